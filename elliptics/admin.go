@@ -16,7 +16,7 @@ type (
 	BackendStatus = wire.BackendStatus
 	// BackendControl is a change to a backend.
 	BackendControl = wire.BackendControl
-	// MonitorCategories choose the parts of a server's statistics.
+	// MonitorCategories selects which parts of a server's statistics Client.Monitor returns.
 	MonitorCategories = wire.MonitorCategories
 )
 
@@ -26,8 +26,8 @@ func (c *Client) Status(ctx context.Context, remote string) (NodeStatus, error) 
 }
 
 // SetStatus changes a server's flags, state and log level, for example to make it read-only or to
-// stop it. A field that has the same value as in wire.QueryNodeStatus is left unchanged on the
-// server. SetStatus returns the new state.
+// stop it, and returns the new state. To change only some fields, start from a copy of
+// wire.QueryNodeStatus, in which every field means "leave unchanged".
 func (c *Client) SetStatus(ctx context.Context, remote string, status NodeStatus) (NodeStatus, error) {
 	var got NodeStatus
 	body, err := c.queryServer(ctx, "status", remote, wire.Header{Command: wire.CmdStatus, Flags: wire.FlagDirect}, status.Append(nil))

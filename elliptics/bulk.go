@@ -57,8 +57,8 @@ func (s *Session) bulkGroup(ctx context.Context, group uint32, keys []Key, found
 }
 
 // bulkPart reads records from one backend. It matches each reply to its key by the ID in the
-// payload. The ID in the header is not usable, because for a key that the backend cannot read, that
-// ID is copied from the request.
+// reply's payload. The ID in the reply's header is unreliable, because if the backend cannot read a
+// key, it merely repeats the ID from the request's header.
 func (s *Session) bulkPart(ctx context.Context, group uint32, keys []Key, found map[Key]*Record) error {
 	attr := wire.IOAttr{Flags: s.ioFlags, Size: uint64(len(keys)) * wire.IOAttrSize}
 	list := make([]byte, 0, attr.Size)

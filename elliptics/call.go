@@ -12,19 +12,19 @@ import (
 type call struct {
 	pool       *sync.Pool
 	trans      uint64
-	head       []byte // header and encoded attributes
+	head       []byte // the request's encoded header and I/O attribute
 	data       [][]byte
 	cost       int64
 	timer      *time.Timer
 	finished   atomic.Bool // the result is final, or the caller has stopped waiting
 	done       chan struct{}
-	lastPacket atomic.Int64 // when the last packet of the reply arrived, in nanoseconds
+	lastPacket atomic.Int64 // when the latest reply packet arrived, in Unix nanoseconds
 	packets    []packet
 	bytes      int64 // total size of the reply packets
 	err        error
 
-	// buf and one are the initial storage for head and packets. They are large enough for nearly
-	// every request, which saves two allocations.
+	// buf and one are the initial backing arrays of the fields head and packets. They are large
+	// enough for nearly every request, which saves two allocations.
 	buf [wire.HeaderSize + wire.IOAttrSize]byte
 	one [1]packet
 }
@@ -47,8 +47,8 @@ func (c *Client) newCall(h *wire.Header, attr *wire.IOAttr, data [][]byte, cost 
 	return p
 }
 
-// finish completes a call. Only the first caller sets the result. After a successful finish, the
-// caller of finish must not touch the call again, because the waiter may return it to the pool.
+// finish completes a call with the result err, unless the call is already finished. The caller must
+// not use the call afterwards, because the waiting goroutine may return it to the pool.
 func (p *call) finish(err error) {
 	if p.finished.CompareAndSwap(false, true) {
 		p.err = err
@@ -56,7 +56,7 @@ func (p *call) finish(err error) {
 	}
 }
 
-// result returns the packets or the error of a finished call.
+// result returns the error of a finished call, or the call itself if it has a reply.
 func (p *call) result() (*call, error) {
 	if p.err != nil {
 		return nil, p.err
@@ -78,7 +78,7 @@ func (p *call) status() error {
 	return nil
 }
 
-// single returns the first packet, and frees the call.
+// single returns the first packet of the reply, discards any others, and frees the call.
 func (p *call) single() packet {
 	first := p.packets[0]
 	release(p.packets[1:])
@@ -102,7 +102,7 @@ func (p *call) free() {
 type packet struct {
 	header wire.Header
 	remote *remote
-	attr   wire.IOAttr // READ replies only
+	attr   wire.IOAttr // the decoded I/O attribute; set only for replies to READ
 	body   []byte
 	pooled *[]byte
 }
@@ -110,9 +110,9 @@ type packet struct {
 // packetOverhead is the estimated memory of a reply packet in addition to its payload.
 const packetOverhead = 512
 
-// The client skips an oversized packet and keeps the connection if the packet is at most
-// maxSkipFactor times MaxReply. A larger announced size is a protocol error, which closes the
-// connection.
+// maxSkipFactor limits the size of an oversized reply packet that the client skips. A packet of up
+// to maxSkipFactor times Config.MaxReply is discarded, and the connection stays open. A larger
+// announced size is a protocol error, which closes the connection.
 const maxSkipFactor = 64
 
 func release(packets []packet) {

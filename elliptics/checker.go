@@ -8,9 +8,9 @@ type Checker int
 // These are the checkers that a session can use. They correspond to the checkers of the original
 // Elliptics client.
 const (
-	One    Checker = iota // at least one
-	Quorum                // more than half
-	All                   // every one
+	One    Checker = iota // at least one group must succeed
+	Quorum                // more than half of the groups must succeed
+	All                   // every group must succeed
 )
 
 func (c Checker) String() string {
@@ -31,7 +31,7 @@ func (c Checker) Need(total int) int {
 // GroupResult is the result of a request in one group.
 type GroupResult struct {
 	Group uint32
-	Info  FileInfo // set for successful writes and lookups
+	Info  FileInfo // the record's size, timestamp, and location; set for successful writes and lookups
 	Err   error
 }
 
@@ -57,7 +57,7 @@ func (s *Session) inAllGroups(ctx context.Context, op string, key Key, request f
 		}()
 	}
 	for range s.groups {
-		<-done // Bounded, because every request honors ctx and the timeout.
+		<-done // Cannot block forever, because every request honors ctx and the timeout.
 	}
 	return results, s.checkResults(op, key, results)
 }

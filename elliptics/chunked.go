@@ -38,7 +38,7 @@ func (s *Session) WriteChunked(ctx context.Context, key Key, r io.Reader, size u
 	}
 	w.Data = [][]byte{buf}
 	if uint64(len(buf)) == size {
-		if size == 0 { // an empty record can only be created by a prepare with a commit
+		if size == 0 { // an empty record needs a write with both the prepare and commit flags
 			w.Flags = wire.IOPrepare | wire.IOCommit | wire.IOPlainWrite
 		}
 		return s.Write(ctx, key, w)
@@ -77,7 +77,8 @@ func (s *Session) WriteChunked(ctx context.Context, key Key, r io.Reader, size u
 	}
 }
 
-// sourceError wraps an error of reading the source before its end.
+// sourceError wraps an error that WriteChunked got from its reader before it had read size bytes.
+// It converts io.EOF to io.ErrUnexpectedEOF.
 func sourceError(key Key, from, size uint64, err error) error {
 	if errors.Is(err, io.EOF) {
 		err = io.ErrUnexpectedEOF

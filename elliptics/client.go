@@ -180,13 +180,13 @@ func (c *Client) Wait(ctx context.Context, groups ...uint32) error {
 	}
 }
 
-// Settle returns when the client has tried to connect to every known node, from Config.Remotes and
-// from a route list, so that the routing table is as complete as it can be. Remotes then reports
-// which nodes are unreachable. Settle fails as Wait does.
+// Settle waits until the client has tried to connect to every known node, whether configured in
+// Config.Remotes or discovered, so that the routing table is as complete as it can be. The method
+// Remotes then reports which nodes are unreachable. Settle returns the same errors as Wait.
 func (c *Client) Settle(ctx context.Context) error { return c.Wait(ctx, noGroup) }
 
-// noGroup is a group number that no node can have. Waiting for this group therefore lasts until
-// every known node has been tried.
+// noGroup is a group number that no node can have. Wait never finds a backend for it, so Wait(ctx,
+// noGroup) blocks until the client has tried to connect to every known node.
 const noGroup = 0
 
 // reached reports the progress of Wait. The result up is true if at least one node is connected,
@@ -221,12 +221,12 @@ func (c *Client) unreachable() error {
 // RemoteStatus describes a node and its connections.
 type RemoteStatus struct {
 	Address     string       // host:port:family or unix:PATH, as dialed
-	Configured  bool         // in Config.Remotes, not discovered
+	Configured  bool         // true if the node is in Config.Remotes, false if it was discovered
 	Connections int          // number of established connections
 	Version     wire.Version // the protocol version; zero if never connected
 	IndexShards int          // the number of shards of each secondary index; 0 if the node has no indexes
 	Backends    []wire.BackendIDs
-	Err         error // why the last attempt to connect failed; nil when up
+	Err         error // why the last attempt to connect failed; nil while connected
 	Stats       RequestStats
 }
 

@@ -26,9 +26,9 @@ type conn struct {
 	remote    *remote
 	nc        net.Conn
 	br        *bufio.Reader
-	budget    *semaphore.Weighted // bytes of unanswered requests
-	wake      chan struct{}       // signals that queue is not empty
-	lastHeard atomic.Int64        // when the last packet arrived, in nanoseconds
+	budget    *semaphore.Weighted // limits the bytes of unanswered requests to Config.MaxQueued
+	wake      chan struct{}       // wakes the writer goroutine when requests are queued
+	lastHeard atomic.Int64        // when the latest packet arrived, in Unix nanoseconds
 	pinging   atomic.Bool         // a ping is in flight
 
 	mu      sync.Mutex
@@ -93,7 +93,8 @@ func lostError(err error) error {
 	return fmt.Errorf("%w: %w", wire.ErrConnectionReset, closeReason(err))
 }
 
-// close closes the connection. Only the first error is kept.
+// close closes the connection, and records err as the reason unless an earlier call has recorded
+// one.
 func (c *conn) close(err error) {
 	c.mu.Lock()
 	if c.err == nil {
@@ -112,8 +113,8 @@ type outgoing struct {
 }
 
 // send sends a request and waits for the complete reply. It fails when no packet arrives for the
-// duration of timeout, or when ctx ends. After it returns, nothing reads data any more. The
-// returned call has at least one packet and may be released with free.
+// duration of timeout, or when ctx ends. Once send has returned, the caller may reuse the slices in
+// data. The returned call has at least one packet and may be released with free.
 func (c *conn) send(ctx context.Context, h wire.Header, attr *wire.IOAttr, data [][]byte, timeout time.Duration) (answer *call, err error) {
 	c.sendAll(ctx, []outgoing{{h, attr, data}}, timeout, func(_ int, a *call, e error) { answer, err = a, e })
 	return answer, err
@@ -216,12 +217,13 @@ func (c *conn) await(ctx context.Context, p *call, timeout time.Duration) (*call
 	}
 }
 
-// abandon stops waiting for a call; a late reply is discarded. It waits until the writer no longer
-// uses the payload, and closes the connection if that takes too long.
+// abandon stops waiting for a call, so that a late reply is discarded. It returns only when the
+// request's payload is no longer being written to the socket. If that takes more than a second, it
+// closes the connection.
 func (c *conn) abandon(p *call, err error) (*call, error) {
 	abandoned := p.finished.CompareAndSwap(false, true)
 	if !abandoned {
-		<-p.done // the call has finished just now
+		<-p.done // the call finished concurrently, so wait for its result
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -384,8 +386,8 @@ func (c *conn) check() {
 	}
 }
 
-// ping sends a status query in the background, and closes the connection if no packet of any kind
-// arrives.
+// ping sends a status query in the background. It closes the connection if no packet of any kind
+// arrives within Config.WaitTimeout.
 func (c *conn) ping() {
 	if !c.pinging.CompareAndSwap(false, true) {
 		return

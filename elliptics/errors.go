@@ -11,16 +11,16 @@ import (
 // These errors are status codes that servers send. The client uses some of the same codes for its
 // own errors. Methods return wrapped errors, so compare them with errors.Is.
 const (
-	ErrPermission      = wire.ErrPermission      // Session.PlainWrite to a committed record
+	ErrPermission      = wire.ErrPermission      // Session.PlainWrite was used on a record that is already committed
 	ErrNotFound        = wire.ErrNotFound        // the group has no such record
 	ErrIO              = wire.ErrIO              // disk error of the server
-	ErrNoRoute         = wire.ErrNoRoute         // no connected node of the group, or too few groups succeeded
+	ErrNoRoute         = wire.ErrNoRoute         // no node is connected that could serve the request
 	ErrTooBig          = wire.ErrTooBig          // read at or past the end of the record
 	ErrAgain           = wire.ErrAgain           // backend is busy
-	ErrInvalid         = wire.ErrInvalid         // bad sizes or flags
+	ErrInvalid         = wire.ErrInvalid         // the request has invalid sizes or flags
 	ErrNoSpace         = wire.ErrNoSpace         // backend is full
 	ErrReadOnly        = wire.ErrReadOnly        // backend is read-only
-	ErrRange           = wire.ErrRange           // Session.Commit beyond the size that Prepare reserved
+	ErrRange           = wire.ErrRange           // the size given to Session.Commit exceeds the size that Prepare reserved
 	ErrProtocol        = wire.ErrProtocol        // the peer does not speak the protocol
 	ErrConflict        = wire.ErrConflict        // the checksum or timestamp condition of a write failed
 	ErrChecksum        = wire.ErrChecksum        // the record is damaged on the server
@@ -37,9 +37,9 @@ var ErrTooLarge = errors.New("answer is too large for the client")
 
 // Error is the error of a single request to one group, or to one server.
 type Error struct {
-	Op     string // read, write, lookup, …
+	Op     string // the operation that failed, such as "read", "write", or "lookup"
 	Group  uint32 // zero for a request to a server rather than a group
-	Remote string // host:port:family; empty when no server was asked
+	Remote string // the server, as host:port:family; empty if the request was never sent to one
 	Key    Key    // zero for a request without a key
 	Err    error
 }
@@ -62,10 +62,12 @@ func (e *Error) Error() string {
 // Unwrap returns e.Err.
 func (e *Error) Unwrap() error { return e.Err }
 
-// Retry reports whether the same request may be sent again, see wire.Retry. It returns RetryNever
-// for errors that are not from this package. For a request to several groups, the result is
-// RetryNever unless a retry can succeed in enough groups to satisfy the checker. Otherwise the
-// result is RetryIdempotent if any group could execute the request twice.
+// Retry reports whether the request that failed with err may be sent again; wire.Retry describes
+// the results. It returns RetryNever for errors that are not from this package.
+//
+// For a request to several groups, Retry returns RetryNever if a retry cannot succeed in enough
+// groups to satisfy the checker. If it can, the result is RetryIdempotent if some group could
+// execute the request twice, and RetrySafe if none could.
 func Retry(err error) wire.Retry {
 	var all *GroupsError
 	if errors.As(err, &all) {

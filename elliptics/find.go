@@ -77,8 +77,8 @@ func (s *Session) find(ctx context.Context, op string, flags wire.IndexFlags, ta
 		op, f.tags[0].Short(), int(f.count)-len(f.answered), f.count, errors.Join(f.errs...))
 }
 
-// group asks one group for the shards that have no result yet. It sends one request to each
-// backend.
+// group queries one group for the index shards that have no result yet. Consecutive shards that
+// belong to the same backend share one request.
 func (f *search) group(ctx context.Context, group uint32) error {
 	count, err := f.s.shards(f.op, f.tags[0], group)
 	if err != nil {
@@ -125,7 +125,7 @@ func (f *search) group(ctx context.Context, group uint32) error {
 	return all.Wait()
 }
 
-// part asks one backend for the given shards.
+// part queries the given index shards, which must all belong to one backend of the group.
 func (f *search) part(ctx context.Context, group uint32, shards []uint32) error {
 	var req wire.IndexFind
 	shardOf := make(map[wire.ID]uint32, len(shards)) // maps the id in a reply to its shard number

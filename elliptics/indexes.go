@@ -45,11 +45,13 @@ func (s *Session) SetIndexes(ctx context.Context, key Key, indexes []Index) ([]G
 	return s.changeIndexes(ctx, "set indexes", key, indexes, 0, 0)
 }
 
-// indexesParallel bounds the parallel requests of one call in a group.
+// indexesParallel bounds the concurrent requests that one secondary-index update or search sends to
+// each group.
 const indexesParallel = 16
 
-// changeIndexes changes, in each group, the table that lists the tags of an object. If action is
-// not zero, it also applies that action to the object's entry in each tag's shard.
+// changeIndexes changes, in each group, the table that lists the tags of an object. It also applies
+// action, such as wire.EntryInsert, to the object's entry in the shard of each tag. An action of 0
+// sends no requests for the shards, because the server updates them itself.
 func (s *Session) changeIndexes(ctx context.Context, op string, key Key, indexes []Index, flags wire.IndexFlags, action uint64) ([]GroupResult, error) {
 	table := key.ObjectTable()
 	return s.inAllGroups(ctx, op, key, func(group uint32) (FileInfo, error) {

@@ -23,10 +23,10 @@ type Iteration struct {
 	Keys []KeyRange
 	// From and To are the inclusive bounds of the records' timestamps; zero means no bound.
 	From, To Time
-	// Data includes the records' data.
+	// Data makes each Entry include the record's data.
 	Data bool
-	// NoMeta leaves out timestamps and user flags. Servers of 2.26 and 3.0, and the embedded node,
-	// send them anyway.
+	// NoMeta asks the server to omit timestamps and user flags. Servers of versions 2.26 and 3.0,
+	// and the embedded node, ignore it and send them anyway.
 	NoMeta bool
 }
 
@@ -36,7 +36,7 @@ type Entry struct {
 	Timestamp   Time
 	UserFlags   uint64
 	Size        uint64 // the record's size in bytes
-	RecordFlags uint64 // see wire.RecordUncommitted: uncommitted records are included
+	RecordFlags uint64 // the record's flags; wire.RecordUncommitted marks an uncommitted record
 	Data        []byte // set only if Iteration.Data is true; the caller may keep it
 	Backend     BackendRef
 	Iterated    uint64 // records of the backend visited so far
@@ -318,7 +318,7 @@ func (st *stream) header() (h wire.Header, err error) {
 	}
 }
 
-// skip discards bytes of the stream.
+// skip discards the next n bytes of the stream. It fails if n is implausibly large.
 func (st *stream) skip(n uint64) error {
 	if n/maxSkipFactor > st.limit {
 		return fmt.Errorf("%w: the node announces a packet of %d bytes, which exceeds the limit", wire.ErrProtocol, n)

@@ -67,7 +67,7 @@ func (s *Session) repairGroups(ctx context.Context, r *Record, key Key, failed [
 		return
 	}
 	attr := wire.IOAttr{ID: key, Timestamp: r.Timestamp, UserFlags: r.UserFlags, Flags: wire.IOCASTimestamp}
-	if len(r.Data) == 0 { // an empty record can only be created by a prepare with a commit
+	if len(r.Data) == 0 { // an empty record needs a write with both the prepare and commit flags
 		attr.Flags |= wire.IOPrepare | wire.IOCommit | wire.IOPlainWrite
 	}
 	_, err := s.WithGroups(groups...).WithChecker(All).inAllGroups(ctx, "write back", key, func(g uint32) (FileInfo, error) {

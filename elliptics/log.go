@@ -9,14 +9,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// Levels of the messages that a client writes to Config.Logger. In addition, it reports an
-// unreachable node at slog.LevelWarn. All three are below slog.LevelInfo, so a program's usual log
-// contains none of these messages.
+// These are the levels of the messages that a client writes to Config.Logger. All three are below
+// slog.LevelInfo, so a program's usual log contains none of these messages. The client also logs
+// unreachable nodes, at slog.LevelWarn.
 const (
 	// LevelConnections reports each node that the client connects to.
 	LevelConnections = slog.LevelInfo - 1
-	// LevelFailures reports each request for a key that fails. A missing record, a failed
-	// compare-and-swap, and a request that its caller canceled are not failures.
+	// LevelFailures reports each failed request for a key. A missing record, a failed
+	// compare-and-swap, and a request that its caller canceled do not count as failures.
 	LevelFailures = slog.LevelInfo - 2
 	// LevelRequests reports every request for a key, with its group, node, status, and duration.
 	LevelRequests = slog.LevelDebug
@@ -28,7 +28,7 @@ type requestLog struct {
 	key   Key
 	group uint32
 	route route
-	began time.Time // zero if the request was never sent
+	began time.Time // when the request was sent; zero if it was never sent
 }
 
 // logRequest logs the result of a request. It neither allocates nor reads the clock unless the

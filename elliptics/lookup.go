@@ -79,7 +79,7 @@ func (s *Session) LookupQuorum(ctx context.Context, key Key) ([]GroupResult, err
 	same := make(map[Time][]GroupResult)
 	var newest Time
 	for range s.groups {
-		r := <-answers // Bounded, because every request honors ctx and the timeout.
+		r := <-answers // Cannot block forever, because every request honors ctx and the timeout.
 		results = append(results, r)
 		if r.Err != nil {
 			continue

@@ -13,7 +13,7 @@ type Record struct {
 	Timestamp   Time
 	UserFlags   uint64
 	TotalSize   uint64   // size of the whole record, bytes
-	RecordFlags uint64   // see wire.RecordUncommitted and the related flags
+	RecordFlags uint64   // the record's flags, such as wire.RecordUncommitted
 	Checksum    [64]byte // SHA-512 of Data, if the read had the flag wire.IOChecksum
 	Group       uint32   // the group it was read from
 	pooled      *[]byte
@@ -52,13 +52,13 @@ func (s *Session) readGroup(ctx context.Context, group uint32, key Key, offset, 
 	return p.read(group, key, size)
 }
 
-// readRequest returns the header and the attribute of a read.
+// readRequest returns the header and the I/O attribute (wire.IOAttr) for a READ request.
 func (s *Session) readRequest(key Key, offset, size uint64, flags wire.IOFlags) (wire.Header, wire.IOAttr) {
 	return wire.Header{ID: key, Command: wire.CmdRead}, wire.IOAttr{Parent: key, ID: key, Flags: flags, Offset: offset, Size: size}
 }
 
 // read returns the Record in the server's reply to a read request. It fails if the reply has more
-// than the requested size, unless that size is 0.
+// than the requested size. A size of 0 requests the rest of the record, so any length is accepted.
 func (p *packet) read(group uint32, key Key, size uint64) (*Record, error) {
 	if size > 0 && uint64(len(p.body)) > size {
 		putBuffer(p.pooled)

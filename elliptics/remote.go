@@ -249,8 +249,8 @@ func hungUp(err error) error {
 	return err
 }
 
-// watch checks the connections and discovers other nodes, first when the remote is connected and
-// then every CheckTimeout.
+// watch pings this remote's idle connections and discovers other nodes through it. It does so as
+// soon as the remote is connected, and then about every CheckTimeout.
 func (r *remote) watch() {
 	for r.ctx.Err() == nil {
 		changed := r.client.nextChange()

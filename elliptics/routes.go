@@ -14,8 +14,8 @@ import (
 // own them. It is immutable and replaced as a whole, so that lookups take no lock.
 type routeTable struct {
 	remotes int                // number of connected remotes
-	groups  map[uint32][]route // sorted by id
-	shards  map[uint32][]int32 // index shard counts that the nodes of a group announced, without duplicates
+	groups  map[uint32][]route // the ring of each group, sorted by id
+	shards  map[uint32][]int32 // for each group, the distinct index shard counts that its nodes announced
 }
 
 // route is a position on the ring of a group, and its owner.
@@ -24,13 +24,13 @@ type route struct {
 	owner
 }
 
-// owner is a backend of a node.
+// owner identifies the backend, and its node, that owns a position on the ring.
 type owner struct {
 	remote  *remote
 	backend uint32
 }
 
-// name returns the address of the owner; "" if there is none.
+// name returns the address of the owner's node, or "" for the zero owner.
 func (o owner) name() string {
 	if o.remote == nil {
 		return ""
@@ -100,8 +100,8 @@ type Routes struct {
 	table *routeTable
 }
 
-// Place is a position of a backend on the ring of its group. The backend owns the keys from this id
-// up to the next place.
+// Place is a position of a backend on the ring of its group. The backend owns the keys from ID up
+// to the ID of the next Place.
 type Place struct {
 	ID      Key
 	Backend BackendRef

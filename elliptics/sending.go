@@ -10,7 +10,7 @@ const (
 	// copyLimit is the size up to which payloads are copied into one buffer, so that many small
 	// requests take a single write. Larger payloads are written without copying.
 	copyLimit = 4 << 10
-	// writeBatch bounds the bytes of one batch.
+	// writeBatch bounds the total bytes of the requests that are written to the socket together.
 	writeBatch = 4 << 20
 	// socketBuffer is the number of bytes that can be written to any socket without blocking, even
 	// if the other end does not read.
@@ -105,7 +105,7 @@ func (c *conn) writeCalls(calls []*call) error {
 			}
 		}
 	}
-	if cap(scratch) < need { // Allocate once, because batch points into scratch.
+	if cap(scratch) < need { // Allocate the full size up front, because batch will point into scratch.
 		scratch = make([]byte, 0, need)
 	}
 	mark := 0

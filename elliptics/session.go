@@ -87,7 +87,8 @@ func (s *Session) WithUserFlags(flags uint64) *Session {
 	return s.with(func(c *Session) { c.userFlags = flags })
 }
 
-// WithIOFlags replaces the flags of every read and write.
+// WithIOFlags sets the I/O flags that are sent with every read and write. It replaces any flags
+// that the session had before.
 func (s *Session) WithIOFlags(flags IOFlags) *Session {
 	return s.with(func(c *Session) { c.ioFlags = flags })
 }

@@ -11,13 +11,13 @@ import (
 // RequestStats counts the session requests to one node since the client learned of the node. Pings
 // and reads of the route list are not counted.
 type RequestStats struct {
-	Requests   uint64        // completed, with or without a reply
-	Unanswered uint64        // completed without a reply: timeout or lost connection
-	Refused    uint64        // answered with an error other than ErrNotFound, ErrConflict, or ErrTooBig
-	InFlight   int64         // not completed yet
+	Requests   uint64        // requests that have completed, with or without a reply
+	Unanswered uint64        // requests that ended in a timeout or a lost connection
+	Refused    uint64        // requests answered with an error other than ErrNotFound, ErrConflict, or ErrTooBig
+	InFlight   int64         // requests that have not completed yet
 	Total      time.Duration // sum of the latencies of answered requests
-	// Buckets is a histogram of the latencies of answered requests, with the upper bounds of
-	// LatencyBuckets and a last bucket for longer ones.
+	// Buckets is a histogram of the latencies of answered requests. LatencyBuckets returns the
+	// upper bound of each bucket but the last, which counts all longer latencies.
 	Buckets []uint64
 }
 
@@ -32,7 +32,8 @@ var latencyBuckets = [...]time.Duration{
 // LatencyBuckets returns the upper bounds of RequestStats.Buckets, in ascending order.
 func LatencyBuckets() []time.Duration { return slices.Clone(latencyBuckets[:]) }
 
-// requestStats holds the counters. It takes no lock, because every request updates it.
+// requestStats holds the live counters behind RequestStats. They are atomic rather than guarded by
+// a lock, because every request updates them.
 type requestStats struct {
 	requests, unanswered, refused, nanos atomic.Uint64
 	inFlight                             atomic.Int64

@@ -17,10 +17,11 @@ const updateAttempts = 10
 
 // Update changes a record atomically within each group. It passes the newest contents (nil if no
 // group has the record) to the function change, and writes the result to each group with a
-// compare-and-swap. Groups whose record changed in between are retried, with increasing pauses, and
-// fail with ErrConflict after the last attempt. If attempts is 0, Update makes up to 10 attempts.
-// The function change is called up to once per attempt and must not keep or modify its argument. If
-// it fails, Update returns its error; if it returns the same contents, nothing is written.
+// compare-and-swap. If another writer changes the record in a group between the read and the write,
+// Update retries that group with increasing pauses. The group fails with ErrConflict after the last
+// attempt. If attempts is 0, Update makes up to 10 attempts. The function change is called up to
+// once per attempt and must not keep or modify its argument. If it fails, Update returns its error;
+// if it returns the same contents, nothing is written.
 //
 // The update is not atomic across groups: two writers can each win in one group, and then each
 // retries in the other. A group without the record accepts every write. The whole record is read
@@ -52,8 +53,8 @@ func (s *Session) Update(ctx context.Context, key Key, attempts int, change func
 	}
 }
 
-// updateOnce makes one attempt to update the record in the groups where the update has not
-// succeeded yet because of a conflict. It returns true if no conflict is left.
+// updateOnce makes one attempt to update the record in each group whose entry in results is
+// ErrConflict, and stores the new outcomes in results. It returns true if no conflict is left.
 func (s *Session) updateOnce(ctx context.Context, key Key, change func([]byte) ([]byte, error), results []GroupResult) (done bool, err error) {
 	var open []uint32
 	at := make(map[uint32]*GroupResult)
@@ -64,7 +65,7 @@ func (s *Session) updateOnce(ctx context.Context, key Key, change func([]byte) (
 		}
 	}
 	session := s.WithGroups(open...)
-	seen, _ := session.LookupChecksum(ctx, key) // the results hold the error of each group
+	seen, _ := session.LookupChecksum(ctx, key) // ignore the combined error, because seen holds the error of each group
 	checksums := make(map[uint32][64]byte)
 	for _, r := range seen {
 		if r.Err == nil || errors.Is(r.Err, wire.ErrNotFound) {

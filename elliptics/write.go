@@ -13,8 +13,8 @@ type Write struct {
 	// before the call returns.
 	Data   [][]byte
 	Offset uint64 // the position in the record at which Data is written; 0 for appends
-	// Flags select the kind of write. By default, Data replaces the record from Offset on, and the
-	// record ends after it.
+	// Flags select the kind of write. Without flags, Data overwrites the record starting at Offset,
+	// and the record is truncated at the end of Data.
 	Flags IOFlags
 	// Num is a size in bytes. With wire.IOPrepare it is the size to reserve, and with wire.IOCommit
 	// it is the final size of the record.
@@ -31,15 +31,16 @@ type Write struct {
 	// Lifetime is how many seconds the record stays in the server's memory cache. It applies only
 	// with the flag wire.IOCache.
 	Lifetime uint64
-	// Checksum requests the SHA-512 of the record after the write, which the server computes by
-	// reading all of it.
+	// Checksum asks the server to return the SHA-512 of the record after the write. To compute it,
+	// the server reads the entire record.
 	Checksum bool
 	// UseReserve lets the write use the disk space that an embedded node keeps in reserve, so that
 	// it succeeds even on a full disk. It is meant for writes that are part of an operation that
 	// frees space, such as a deletion. dnet_ioserv ignores this field.
 	UseReserve bool
-	// Reclaim, together with UseReserve, marks an operation that frees space by the time it
-	// completes, rather than after a grace period. Such a write may use more of the reserve.
+	// Reclaim lets a write with UseReserve use more of the reserved disk space. Set it only if the
+	// write belongs to an operation that frees space as soon as it completes, rather than after a
+	// grace period.
 	Reclaim bool
 }
 
@@ -53,7 +54,7 @@ func (s *Session) Write(ctx context.Context, key Key, w Write) ([]GroupResult, e
 	})
 }
 
-// writeRequest returns the header and the attribute of a write.
+// writeRequest returns the header and the I/O attribute (wire.IOAttr) for a WRITE request.
 func (s *Session) writeRequest(key Key, w *Write) (wire.Header, wire.IOAttr) {
 	attr := wire.IOAttr{
 		ID: key, Start: w.Lifetime, Num: w.Num, Timestamp: w.Timestamp, UserFlags: w.UserFlags,

@@ -62,8 +62,8 @@ func (s *Store) Remove(ctx context.Context, path string) error {
 	return inPath("remove", path, s.remove(ctx, path, maxParallel))
 }
 
-// remove removes a path recursively. Only the directory's own entries are removed concurrently.
-// Deeper levels are removed sequentially.
+// remove removes a path recursively. It removes up to concurrency of a directory's direct entries
+// at a time, and the contents of each subdirectory sequentially.
 func (s *Store) remove(ctx context.Context, path string, concurrency int) error {
 	info, err := s.stat(ctx, path)
 	if err == nil && !info.Dir {

@@ -43,7 +43,7 @@ type Image struct {
 	JSON []byte
 }
 
-// name returns the name of an image for errors.
+// name returns how error messages refer to an image: "image" and the first 12 characters of its ID.
 func name(id string) string {
 	if len(id) > 12 {
 		id = id[:12]
@@ -106,7 +106,8 @@ func (s *Store) Unfinished(ctx context.Context, id string) (bool, error) {
 	return s.Exists(ctx, unfinishedPath(id))
 }
 
-// Ancestry returns the stored list of ids from an image to its root, or nil if there is none.
+// Ancestry reads an image's ancestry file, which lists the IDs of the image, its parent, and so on
+// up to the root image. It returns nil if the file does not exist.
 func (s *Store) Ancestry(ctx context.Context, id string) ([]string, error) {
 	b, err := s.description(ctx, ancestryPath(id))
 	if errors.Is(err, ErrNotExist) {

@@ -31,8 +31,8 @@ func (s *Store) untag(ctx context.Context, path string) error {
 	return err
 }
 
-// tagged returns the paths in the index of a directory. Groups may have missed entries, so tagged
-// requires replies from a majority and merges the results of all.
+// tagged returns the paths in the index of a directory. Any one group may have missed some entries,
+// so tagged queries all groups, merges their replies, and fails unless a majority has replied.
 func (s *Store) tagged(ctx context.Context, dir string) ([]string, error) {
 	groups := s.read.Groups()
 	lists, errs := make([][]string, len(groups)), make([]error, len(groups))
@@ -71,9 +71,10 @@ func (s *Store) taggedIn(ctx context.Context, group uint32, dir string) ([]strin
 	return list, nil
 }
 
-// children filters the data of index entries, and returns the valid paths of entries of dir, sorted
-// and without duplicates. Filtering is needed because the old driver listed the root as an entry of
-// itself, and because a damaged index on a server must not cause the removal of other files.
+// children takes the paths that are stored in the index of dir, and returns those that are valid
+// and directly below dir, sorted and without duplicates. The filter is needed because the old
+// driver listed the root as an entry of itself, and because a damaged index on a server must not
+// cause the removal of other files.
 func children(dir string, data []string) []string {
 	list := slices.DeleteFunc(data, func(p string) bool { return checkPath(p) != nil || parent(p) != dir })
 	slices.Sort(list)

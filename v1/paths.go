@@ -32,7 +32,7 @@ type Repository struct {
 	Name      string
 }
 
-// Library is the default namespace.
+// Library is the namespace of a repository whose name is given without one, such as "ubuntu".
 const Library = "library"
 
 // ParseRepository parses NAME or NAMESPACE/NAME.
@@ -49,8 +49,9 @@ func ParseRepository(s string) (Repository, error) {
 
 func (r Repository) String() string { return r.Namespace + "/" + r.Name }
 
-// dir returns the directory of the repository. The old registry escaped the name when it parsed the
-// request, and escaped both parts when it built the path, so the name is escaped twice.
+// dir returns the directory of the repository. r.Name is escaped twice, because the old registry
+// escaped it once when it parsed the request, and then escaped both the namespace and the name when
+// it built the path.
 func (r Repository) dir() string {
 	return RepositoriesDir + "/" + quote(r.Namespace) + "/" + quote(url.QueryEscape(r.Name))
 }
@@ -85,8 +86,8 @@ func quote(part string) string {
 	return url.QueryEscape(part)
 }
 
-// checkPath rejects paths that the old registry never used. A path with an empty part could be its
-// own parent.
+// checkPath rejects a path that is empty or has an empty component, as in "a//b". The old registry
+// never used such paths, and such a path could be its own parent.
 func checkPath(p string) error {
 	if p == "" {
 		return fmt.Errorf("%w: it is empty", ErrPath)

@@ -143,7 +143,8 @@ func (r *Reader) Close() error {
 	return nil
 }
 
-// fetcher reads a file from several identical copies.
+// fetcher reads a file of which several groups have identical copies. If one group fails, it
+// continues with another.
 type fetcher struct {
 	store  *Store
 	path   string
@@ -169,8 +170,8 @@ func (f *fetcher) run(ctx context.Context, out chan<- *elliptics.Record, from, t
 	return nil
 }
 
-// fetch tries all copies up to fetchAttempts times, with pauses that start at fetchPause and double
-// each time.
+// The method fetch makes up to fetchAttempts rounds through all copies of a file. The pause after
+// the first round is fetchPause, and it doubles with each further round.
 const (
 	fetchAttempts = 4
 	fetchPause    = 100 * time.Millisecond

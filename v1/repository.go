@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// Repositories lists all repositories, sorted by directory.
+// Repositories lists all repositories, sorted by the paths of their directories.
 func (s *Store) Repositories(ctx context.Context) ([]Repository, error) {
 	namespaces, err := s.dirs(ctx, RepositoriesDir)
 	if errors.Is(err, ErrNotExist) {

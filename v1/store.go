@@ -37,9 +37,10 @@ var (
 	ErrNoIndexes = elliptics.ErrNoIndexes
 )
 
-// Store reads and writes the files of the old driver. It is safe for concurrent use. Reads need one
-// group with the newest record; writes need a majority of the groups, regardless of the session's
-// checker.
+// Store reads and writes the files of the old driver. It is safe for concurrent use. A read
+// succeeds if one group with the newest copy of the file answers. A write must reach a majority of
+// the groups. Both rules apply regardless of the elliptics.Checker of the session that was passed
+// to New.
 type Store struct {
 	read  *elliptics.Session
 	write *elliptics.Session
@@ -57,8 +58,9 @@ type Info struct {
 	Modified time.Time
 }
 
-// Stat returns information about a path. It fails with ErrNotExist if a majority of the groups does
-// not have the path; an unreachable group may still have it.
+// Stat returns information about a path. It fails with ErrNotExist if no group has returned the
+// path and a majority of the groups has confirmed its absence. An unreachable group may still have
+// the path.
 func (s *Store) Stat(ctx context.Context, path string) (Info, error) {
 	info, err := s.stat(ctx, path)
 	return info, inPath("stat", path, err)
@@ -84,8 +86,8 @@ func (s *Store) stat(ctx context.Context, path string) (Info, error) {
 	return info, nil
 }
 
-// decode returns the file content that a complete record represents, or reports that it is a
-// directory.
+// decode interprets a record that was read completely. It returns the content of the file, or dir
+// == true if the record stands for a directory.
 func decode(rec *elliptics.Record) (content []byte, dir bool) {
 	switch {
 	case rec.UserFlags == literal:
@@ -97,7 +99,8 @@ func decode(rec *elliptics.Record) (content []byte, dir bool) {
 	return rec.Data, false
 }
 
-// Exists reports whether a file or directory exists. If it fails, the result is unknown.
+// Exists reports whether a file or directory exists. An error means that this could not be
+// determined.
 func (s *Store) Exists(ctx context.Context, path string) (bool, error) {
 	_, err := s.copies(ctx, path)
 	if errors.Is(err, ErrNotExist) {
@@ -188,8 +191,9 @@ func (s *Store) addToIndex(ctx context.Context, path string) error {
 		return err
 	}
 	for dir := parent(path); dir != ""; dir = parent(dir) {
-		// Index existing directories too, because the old driver may have been interrupted between
-		// writing a record and its index entries. The servers write nothing if the entry exists.
+		// Add the directory to its parent's index even if the directory exists, because the old
+		// driver may have been interrupted between writing a record and its index entries. If the
+		// entry is already there, the servers write nothing.
 		if err := s.tag(ctx, dir); err != nil {
 			return err
 		}
@@ -247,7 +251,7 @@ func (s *Store) copies(ctx context.Context, path string) ([]Copy, error) {
 	return found, nil
 }
 
-// inPath adds the operation and the path to an error. It returns nil for nil.
+// inPath adds the operation and the path to an error. It returns nil if err is nil.
 func inPath(op, path string, err error) error {
 	if err == nil {
 		return nil

@@ -28,7 +28,7 @@ func (s *Store) putStream(ctx context.Context, path string, r io.Reader) (writte
 	if err := s.addToIndex(ctx, path); err != nil {
 		return 0, err
 	}
-	var whole []uint32 // the groups that have all parts
+	var whole []uint32 // the groups that have stored every part of the file so far
 	buf := make([]byte, appendSize)
 	defer func() {
 		if err != nil {
@@ -58,9 +58,10 @@ func (s *Store) putStream(ctx context.Context, path string, r io.Reader) (writte
 	}
 }
 
-// grow appends data to a file in the given groups, which have all previous parts, and returns the
-// groups in which the append succeeded. A group that missed a part receives no more, so its record
-// stays older than the others and is not read.
+// grow appends data to a file in the given groups, which must have all previous parts of the file.
+// It returns the groups in which the append succeeded, and the caller sends later parts only to
+// those. The record in a group that missed a part therefore stays older than the other copies, and
+// is not read.
 func (s *Store) grow(ctx context.Context, path string, groups []uint32, data []byte) ([]uint32, error) {
 	results, err := s.write.WithGroups(groups...).WithChecker(elliptics.All).Append(ctx, s.write.Key(path), data)
 	whole, all := succeeded(results), s.write.Groups()

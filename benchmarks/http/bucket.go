@@ -25,7 +25,7 @@ type buckets struct {
 	ours, distribution string // the paths of this project's registry and of CNCF Distribution
 	settle             time.Duration
 
-	name, endpoint string // the bucket, and the URL of the proxy in front of it
+	name, endpoint string // the bucket's name, and the URL of the proxy in front of the bucket
 	proxy          *bucketProxy
 }
 
@@ -88,7 +88,8 @@ func (b *buckets) startDistribution(ctx context.Context, dir, prefix string) (*s
 	return s, s.serve(ctx, setup{dir: dir}, storage, []string{"OTEL_TRACES_EXPORTER=none", "AWS_EC2_METADATA_DISABLED=true"}, b.distribution, "serve")
 }
 
-// command runs a command of this registry, and returns its CPU time and its peak RSS.
+// command runs this project's registry program with the given arguments, and returns the CPU time
+// and the peak RSS of that process.
 func (b *buckets) command(ctx context.Context, args ...string) (used counters, err error) {
 	cmd := exec.CommandContext(ctx, b.ours, args...)
 	cmd.Env = append(os.Environ(), "AWS_ENDPOINT_URL="+b.endpoint)

@@ -22,14 +22,15 @@ type bucketProxy struct {
 	catalog    atomic.Int64 // the uploaded bytes of the backup's metadata, in indexes/ and snapshots/
 	downloaded atomic.Int64 // the bytes of all response bodies
 
-	// These count finished requests: all of them, and the uploads of blobs and of snapshots.
+	// requests counts all finished requests. blobPuts and snapshotPuts count only the finished
+	// uploads of blobs and of snapshots.
 	requests, blobPuts, snapshotPuts atomic.Int64
 }
 
 func newBucketProxy(endpoint *url.URL) *bucketProxy {
 	p := &bucketProxy{}
 	p.next = &httputil.ReverseProxy{
-		// The Host header stays, because the request's signature covers it.
+		// Leave the Host header unchanged, because the request's S3 signature covers it.
 		Rewrite:   func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = endpoint.Scheme, endpoint.Host },
 		Transport: &http.Transport{MaxIdleConnsPerHost: 256, DisableCompression: true},
 		ErrorLog:  log.New(io.Discard, "", 0),
@@ -58,12 +59,12 @@ func (p *bucketProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// throttled limits a body to bucketRate.
+// throttled limits the reading of an HTTP body to bucketRate bytes per second.
 type throttled struct {
 	io.ReadCloser
 	began time.Time
 	read  int64
-	total *atomic.Int64 // may be nil
+	total *atomic.Int64 // if not nil, a shared counter to which the bytes read are added
 }
 
 func (t *throttled) Read(p []byte) (int, error) {

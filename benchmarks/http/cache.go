@@ -55,7 +55,8 @@ type slowWriter struct {
 
 func (w *slowWriter) Write(p []byte) (written int, err error) {
 	for len(p) > 0 && err == nil {
-		// The bytes are counted first, because a client can finish its pull before Write returns.
+		// Count the bytes before writing them, because a client can finish its pull before Write
+		// returns.
 		part, n := p[:min(len(p), 256<<10)], 0
 		w.slow.sent.Add(int64(len(part)))
 		n, err = w.ResponseWriter.Write(part)
@@ -68,7 +69,10 @@ func (w *slowWriter) Write(p []byte) (written int, err error) {
 	return written, err
 }
 
-// pulls holds the results of one cache in one round; see cacheRows.
+// pulls holds the results of one cache in one round. The fields first and second are the seconds
+// that the first and the second pull of an image take. The field together is the seconds that
+// several concurrent clients take to pull an uncached image, and sent is the upstream registry's
+// traffic during those concurrent pulls, as a multiple of the image size.
 type pulls struct{ first, second, together, sent float64 }
 
 var cacheRows = []struct {

@@ -82,7 +82,8 @@ func (l *loadClient) pull(ctx context.Context, addr string) error {
 	return l.eachBlob(func(b *load.Blob) error { return c.PullBlob(ctx, linkRepository, b) })
 }
 
-// program is a real client with its default settings.
+// program is a client that runs an external program, such as docker or oras, with that program's
+// default settings.
 type program struct {
 	fixture *fixture
 	dir     string   // the directory for the client's state
@@ -92,10 +93,11 @@ type program struct {
 	// pushArgs and pullArgs return the arguments of the commands that push and pull an image
 	// reference.
 	pushArgs, pullArgs func(ref string) []string
-	// prepareArgs and forgetArgs return the arguments of each command that the methods prepare and
-	// removeLocal run. They may be nil.
+	// prepareArgs returns the commands that the method prepare runs, and forgetArgs returns those
+	// that removeLocal runs. Each command is a list of arguments. A nil function means no commands.
 	prepareArgs, forgetArgs func(ref string) [][]string
-	// configure writes the client's settings for a registry. This field may be nil.
+	// configure writes the settings that the client needs to reach the registry at addr. It is nil
+	// if the client needs none.
 	configure func(addr string) error
 }
 
@@ -104,7 +106,8 @@ func newProgram(f *fixture, name string) (*program, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w; install it, or select other rows with -rows", err)
 	}
-	// The path of a Unix socket must be short, so the directory is not in f.dir.
+	// Use the system's temporary directory instead of f.dir, because the path of a daemon's Unix
+	// socket must be short.
 	dir, err := os.MkdirTemp("", name+"-")
 	return &program{fixture: f, dir: dir, command: []string{path}}, err
 }
@@ -217,7 +220,8 @@ func newSkopeo(_ context.Context, f *fixture) (client, error) {
 	return p, nil
 }
 
-// newContainerd returns a client whose pulls do not unpack the layers.
+// newContainerd returns a client that runs ctr with a private containerd daemon. Its pulls do not
+// unpack the layers.
 func newContainerd(ctx context.Context, f *fixture) (client, error) {
 	p, err := newProgram(f, "ctr")
 	if err != nil {
@@ -242,8 +246,8 @@ func newContainerd(ctx context.Context, f *fixture) (client, error) {
 	return p, p.startDaemon(ctx, "containerd", "--config", p.in("config.toml"), "--root", p.in("root"), "--state", p.in("state"), "--address", p.in("socket"))
 }
 
-// newDocker returns a client that compresses the layers in each push, and unpacks them in each
-// pull.
+// newDocker returns a client that runs docker with a private daemon. Docker compresses the layers
+// in each push, and unpacks them in each pull.
 func newDocker(ctx context.Context, f *fixture) (client, error) {
 	p, err := newProgram(f, "docker")
 	if err != nil {

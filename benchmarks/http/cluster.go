@@ -14,7 +14,8 @@ import (
 
 // clustered returns a kind that runs a cluster of this project's registry, whose members reach each
 // other over TCP with TLS. Requests go to the leader if toLeader is set. Otherwise they go to a
-// Raft follower, which needs an extra round trip to the leader for each step of a request.
+// Raft follower, which needs an extra round trip to the leader for each write and each read
+// barrier.
 func clustered(name, binary string, members int, toLeader bool) kind {
 	return kind{name, func(ctx context.Context, with setup) (*server, error) {
 		if with != (setup{dir: with.dir}) {
@@ -35,7 +36,9 @@ func clustered(name, binary string, members int, toLeader bool) kind {
 type cluster struct {
 	server
 	binary, dir string
-	names, urls []string // the addresses that members use among themselves, and the URLs for clients
+	// names holds the address at which each member listens for the other members, and urls holds
+	// each member's URL for clients.
+	names, urls []string
 }
 
 func (c *cluster) config(member int) string {

@@ -18,7 +18,7 @@ import (
 // sample is the result of running one benchmark (a load.Row) on one registry in one round.
 type sample struct {
 	load.Result
-	Error string `json:",omitempty"` // set if there is no result
+	Error string `json:",omitempty"` // why the run produced no result; empty if it has one
 
 	CPU           float64 // CPU time of the server, in seconds
 	Peak          int64   // peak RSS of the server, in bytes
@@ -40,7 +40,7 @@ type comparison struct {
 	kinds  []kind
 	rows   []load.Row
 	scale  load.Scale
-	first  int // number of the first round
+	first  int // the index of the first round, which determines the order of the registries
 	rounds int
 	dir    string // the parent directory of the registries' stores
 	say    func(format string, args ...any)

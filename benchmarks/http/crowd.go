@@ -58,9 +58,11 @@ func (c *crowd) run(ctx context.Context, out io.Writer) error {
 	return nil
 }
 
-// measure returns the text of one cell of the table.
+// measure runs the concurrent pushes against one registry, with one protocol and one client
+// behavior. It returns the result as the text of a table cell.
 func (c *crowd) measure(ctx context.Context, s *server, cert *certificate, protocol load.Protocol, behavior crowdBehavior) (string, error) {
-	// All clients connect first, because handshakes time out on a saturated machine.
+	// Connect all clients before any push starts, because TLS handshakes would time out once the
+	// pushes saturate the machine.
 	clients, none := make([]*load.Client, c.pushes), load.NewBlob("none", 1)
 	for i := range clients {
 		clients[i] = load.NewTLSClient(s.url, cert.clientConfig(), protocol)

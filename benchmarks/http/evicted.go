@@ -37,8 +37,8 @@ func session(start func() (*server, error), use func(*server, *load.Client) erro
 	return errors.Join(use(s, client), s.stop())
 }
 
-// pullRow is a row of the table of pulls. The row's clients run concurrently, and each pulls one of
-// the row's images.
+// pullRow is one scenario in the table that printPulls prints. Several clients pull concurrently,
+// and each client pulls one of the scenario's images.
 type pullRow struct {
 	title   string
 	images  []*load.Image
@@ -136,9 +136,9 @@ func (b *buckets) printPulls(ctx context.Context, out io.Writer) error {
 // evictAll makes the registry evict all layers of the images, and waits until it has done so. To
 // force the eviction, it pushes a filler layer that is as large as bucket.local.
 func (b *buckets) evictAll(ctx context.Context, dir string, c *load.Client, images []*load.Image) error {
-	// Back up the layers first, because a layer can be evicted only once the bucket has it.
-	// Otherwise, the filler could be evicted while another layer is still being uploaded. That
-	// layer would then fit on the disk, and would stay there.
+	// Finish the backup before pushing the filler layer, because a layer can be evicted only once
+	// the bucket has it. If an image's layer were still being uploaded, the registry could evict
+	// the filler instead. The image's layer would then fit on the disk, and would never be evicted.
 	if err := b.sync(ctx, dir); err != nil {
 		return err
 	}
@@ -183,10 +183,9 @@ func (b *buckets) pull(ctx context.Context, s *server, c *load.Client, row pullR
 	return pullCosts{elapsed.Seconds() * 1000, float64(b.proxy.downloaded.Load() - downloaded), float64(used.after.peak)}, errors.Join(err, used.err)
 }
 
-// printRestores compares two durations: restoring images from the bucket to a registry that has
-// bucket.local set, and pushing the same images to a registry without a bucket.local with pushing
-// the same images to a registry without a bucket. Each image has its own configuration, and its own
-// layer of the given size.
+// printRestores compares the time to restore images from the bucket with the time to push the same
+// images. The restored registry has bucket.local set, and the registry that receives the pushes has
+// no bucket. Each image has a unique config blob and one unique layer of the given size.
 func (b *buckets) printRestores(ctx context.Context, images int, layer int64, out io.Writer) error {
 	printHead(out, "repositories", []string{"push, s", "restore, s", "ratio"})
 	for _, repositories := range []int{1, images} {

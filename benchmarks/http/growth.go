@@ -83,8 +83,8 @@ func (g *growth) run(ctx context.Context) ([]measurement, error) {
 	return g.rowsOnBoth(ctx, servers)
 }
 
-// fillAll creates a repository with a few tags in the small registry, and fills the other registry
-// to the requested size.
+// fillAll creates a repository with a few tags in the small registry, servers[0], and fills the
+// large registry, servers[1], to the requested size.
 func (g *growth) fillAll(ctx context.Context, servers [2]*server, note string) error {
 	const few = 100
 	c := load.NewClient(servers[0].url)

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	smallLayer = 100 // bytes
-	// recoveryRepositories is the number of repositories that share the images.
+	smallLayer = 100 // the default size of an image's layer, in bytes
+	// recoveryRepositories is the number of repositories over which the images are spread.
 	recoveryRepositories = 100
 	// recoveryTimeout is how long a registry may take to start while it restores itself from the
 	// bucket.
@@ -29,10 +29,10 @@ type recovery struct {
 	// benchmark then runs "restore", with bucket.local set, before it runs "serve".
 	manual bool
 	images int
-	period time.Duration // how long to count S3 requests, for idleDay and again for activeDay
+	period time.Duration // how long each measurement of the backup's S3 request rate lasts
 }
 
-// recoveryCosts are the results for one program.
+// recoveryCosts holds the results of the recovery benchmark for one build of the registry.
 type recoveryCosts struct {
 	small, large       firstPull
 	backupMemory       int64 // what the first backup adds to the peak RSS, in bytes
@@ -112,7 +112,8 @@ func (r *recovery) measure(ctx context.Context, largeLayer int64) (c recoveryCos
 	return c, err
 }
 
-// numberedImage returns an image with its own configuration and layer.
+// numberedImage returns the repository, the tag, and the content of image number i. Each image has
+// a unique config blob and one unique layer of the given size in bytes.
 func numberedImage(i int, layer int64) (repository, tag string, image *load.Image) {
 	return fmt.Sprint(pulledRepository, i%recoveryRepositories), fmt.Sprint("v", i), load.NewImage(fmt.Sprint(i), 1, layer)
 }
@@ -207,7 +208,8 @@ func (r *recovery) requestsPerDay(ctx context.Context, f func() error) (float64,
 	return float64(count()-before) * float64(24*time.Hour) / float64(r.period), nil
 }
 
-// recover starts a registry on an empty disk, and pulls the last image.
+// recover starts a registry on an empty disk, lets it restore itself from the bucket, and pulls the
+// image that was pushed last. It returns the costs up to the end of that pull.
 func (r *recovery) recover(ctx context.Context, prefix string, layer int64) (result firstPull, err error) {
 	dir, err := os.MkdirTemp(r.dir, "")
 	if err != nil {

@@ -19,14 +19,14 @@ type changes struct {
 }
 
 const (
-	// minRounds is the minimum number of rounds for every row; -rounds can raise it. A row that
-	// then seems slower is repeated until a round shows that it is not slower, or until the time is
-	// up.
+	// minRounds is the minimum number of rounds for every benchmark row; -rounds can raise it. If
+	// the new program seems slower in a row after these rounds, that row is repeated until the
+	// slowdown disappears or the time limit (changes.limit) is reached.
 	minRounds = 3
 	// slack is the factor by which the new program may be slower in a row without being reported.
 	slack = 1.1
-	// minCPU is the shortest CPU time that is compared, in seconds, because /proc has a resolution
-	// of 10 ms.
+	// minCPU is a threshold in seconds. CPU times below it are not compared, because the 10 ms
+	// resolution of /proc makes them too imprecise.
 	minCPU = 0.2
 )
 

@@ -41,7 +41,7 @@ func names(kinds []kind) (all []string) {
 // setup describes how a registry runs in one measurement.
 type setup struct {
 	dir           string        // the data directory, which is empty or holds the data of an earlier run
-	cert          *certificate  // nil for plain HTTP
+	cert          *certificate  // the TLS certificate that the registry serves; nil for plain HTTP
 	upstream      string        // URL of the registry to cache; "" for none
 	nodeRoundTrip time.Duration // latency between the registry and its Elliptics nodes
 }
@@ -51,9 +51,11 @@ type server struct {
 	url       string
 	processes []*process // empty if this program has not started the registry
 	links     []*delay.Link
-	shared    bool // the processes outlive the measurement; see reuse
+	// shared is true if several measurements reuse the processes, so that the method stop leaves
+	// them running. See the function reuse.
+	shared bool
 
-	startTimeout time.Duration // default: 30 seconds
+	startTimeout time.Duration // how long to wait for the registry to respond; 0 means 30 seconds
 }
 
 // addr returns the host and port of the registry.
@@ -175,7 +177,8 @@ func zot(binary string) kind {
 // ceiling is the name of the in-memory registry, whose speed is the upper limit for the others.
 const ceiling = "memory"
 
-// inMemory runs this program as an in-memory registry.
+// inMemory returns the kind for the in-memory registry, which runs as a child process of this same
+// executable.
 func inMemory() (kind, error) {
 	self, err := os.Executable()
 	return kind{ceiling, func(ctx context.Context, with setup) (*server, error) {
@@ -229,7 +232,8 @@ storage:
   %s%s`, addr, tls, driverSection, proxy)
 }
 
-// serve starts a registry with a configuration file as its last argument.
+// serve writes a configuration file, and starts the registry binary with args followed by the path
+// of that file.
 func (s *server) serve(ctx context.Context, with setup, storage string, env []string, binary string, args ...string) error {
 	return s.listen(ctx, with.cert, func(addr string) (*process, error) {
 		config := filepath.Join(with.dir, "config.yml")
@@ -311,8 +315,8 @@ var (
 	portsTaken atomic.Int64
 )
 
-// freeAddress returns an unused address. If another process takes the address first, the server
-// fails to start.
+// freeAddress returns an unused address for a server. The address is not reserved, so the server
+// fails to start if another process takes the address first.
 func freeAddress() (addr string, err error) {
 	for range 100 {
 		addr = fmt.Sprint("127.0.0.1:", firstPort+(portOffset+portsTaken.Add(1))%ports)
@@ -340,7 +344,9 @@ func startProcess(dir, name string, env []string, binary string, args ...string)
 	defer log.Close()
 	p.cmd.Stdout, p.cmd.Stderr = log, log
 	p.cmd.Env = append(os.Environ(), env...)
-	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // keeps Ctrl-C from reaching the child, which this program stops
+	// Give the child its own process group, so that Ctrl-C does not reach it. This program stops
+	// the child itself.
+	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if err := p.cmd.Start(); err != nil {
 		return nil, err
 	}

@@ -16,14 +16,18 @@ import (
 type stalls struct {
 	kinds         []kind
 	pushes, pulls int
-	settle        time.Duration // delay before memory is measured
+	settle        time.Duration // how long to wait after the last request has stalled before measuring memory
 	dir           string
 	out           io.Writer
 }
 
 const (
-	stalledBlob = 64 << 20 // more than the socket buffers hold
-	stalledPart = 3 << 20  // less than this registry's chunk size, so that the data stays in memory
+	// stalledBlob is the size of the blob that stalled pulls request. It exceeds the socket
+	// buffers, so the registry cannot finish sending the blob.
+	stalledBlob = 64 << 20
+	// stalledPart is the number of bytes that each push sends before it stalls. It is less than the
+	// chunk size of this project's registry, so the data stays in memory.
+	stalledPart = 3 << 20
 )
 
 func (s *stalls) run(ctx context.Context) error {

@@ -11,10 +11,10 @@ import (
 
 // table prints measurements as Markdown.
 type table struct {
-	servers  []string // the columns
-	baseline string   // the server that the others are compared with, if it is in servers
+	servers  []string // the names of the registries, one for each column
+	baseline string   // the registry that the others are compared with; "" for no comparison
 	rows     []load.Row
-	of       map[[2]string]measurement // by row and server
+	of       map[[2]string]measurement // the measurements, keyed by row and registry name
 	notes    []string
 }
 
@@ -68,8 +68,9 @@ func number(v float64) string {
 	return fmt.Sprintf("%.0f", v)
 }
 
-// rates formats the median and, for several rounds, the range: "500 (480–510)". It adds a note for
-// failures.
+// rates formats the rates of a measurement as a table cell: the median, followed by the range if
+// there were several rounds, as in "500 (480–510)". If anything failed, it adds a footnote with the
+// first error.
 func (t *table) rates(m measurement) string {
 	if len(m.Samples) == 0 {
 		return "–"
@@ -103,7 +104,8 @@ func (t *table) rates(m measurement) string {
 	return fmt.Sprintf("%s [%d]", text, len(t.notes))
 }
 
-// ratio returns the median of a server divided by that of the baseline.
+// ratio formats, for one row, the server's median divided by the baseline server's median. The
+// function of selects the value to compare from each sample.
 func (t *table) ratio(row, server string, of func(sample) float64) string {
 	a, b := median(t.of[[2]string{row, server}].values(of)), median(t.of[[2]string{row, t.baseline}].values(of))
 	if a == 0 || b == 0 {

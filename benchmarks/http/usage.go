@@ -21,9 +21,9 @@ type usage struct {
 
 type counters struct {
 	cpu           float64 // seconds of user and system time
-	read, written uint64  // bytes, of files and sockets
-	resident      int64   // bytes
-	peak          int64   // bytes
+	read, written uint64  // bytes read and written, on files and sockets
+	resident      int64   // current RSS, in bytes
+	peak          int64   // peak RSS, in bytes
 }
 
 // Begin starts the measurement.

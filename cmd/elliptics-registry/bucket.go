@@ -155,8 +155,8 @@ func (t *bucketTool) sync(timeout time.Duration) (bucket.Status, error) {
 	return s, err
 }
 
-// defaultSyncTimeout is the default time limit for a sync. It can be long, because a failure of the
-// bucket ends the sync immediately instead of at the timeout.
+// defaultSyncTimeout is the default time limit for waiting until the backup is up to date. A long
+// limit is harmless, because an error from the bucket ends the wait immediately.
 const defaultSyncTimeout = 24 * time.Hour
 
 // finish prints the backup status. If good is false, it returns an error that makes the command
@@ -171,9 +171,8 @@ func (t *bucketTool) finish(s bucket.Status, good bool) error {
 }
 
 // finishSync prints the backup status after a sync. It fails if some data cannot be backed up, or
-// if another copy of the registry still writes its own branch to the bucket. It does not require
-// the state "in sync", because clients may have pushed during a long upload, so the backup may
-// already lag again.
+// if another copy of the registry still writes its own branch to the bucket. It succeeds even if
+// the backup is not "in sync", because pushes during a long upload can make the backup lag again.
 func (t *bucketTool) finishSync(s bucket.Status, err error) error {
 	if err != nil {
 		return err

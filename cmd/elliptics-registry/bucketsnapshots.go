@@ -27,9 +27,9 @@ type snapshotEntry struct {
 	Name       string `json:"name"`
 	Branch     string `json:"branch"`
 	Superseded bool   `json:"superseded"`
-	// Inherited is true if the snapshot is on a superseded branch, but still belongs to the history
-	// of the bucket's newest snapshot. That is the case if the newer branch was forked from this
-	// snapshot or from a later one.
+	// Inherited is true if the snapshot is an ancestor of the bucket's newest snapshot, although
+	// its own branch was superseded. That is the case if the newer branch was forked at or after
+	// this snapshot.
 	Inherited bool      `json:"inherited"`
 	Time      time.Time `json:"time"`
 	Manifests int       `json:"manifests"`

@@ -23,8 +23,8 @@ type permission struct {
 	Action  policy.Action `json:"action"`
 	Allowed bool          `json:"allowed"`
 	Rules   []string      `json:"rules"`
-	// Violations lists the pull rules that the image named on the command line violates for this
-	// user, or will violate within 14 days.
+	// Violations lists the pull rules that refuse this user's pull of the image, now or within 14
+	// days. It is set only if the command line names an image.
 	Violations []pullrules.Violation `json:"violations,omitempty"`
 	// Unscanned names the pull rules that accept the image only because it has not been scanned.
 	// These rules limit the severity of vulnerabilities, so they might refuse the image after a

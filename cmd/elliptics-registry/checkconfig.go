@@ -142,8 +142,8 @@ func summarizeConfig(s *config.Settings) string {
 	return summary
 }
 
-// configNotes returns lines for "check-config" to print. They name the configuration keys that have
-// no effect, and give the warnings that concern more than a single setting.
+// configNotes returns lines for "check-config" to print. The lines list the configuration keys that
+// have no effect, followed by warnings about the configuration as a whole.
 func configNotes(s *config.Settings) (notes []string) {
 	for _, key := range s.Ignored {
 		notes = append(notes, "ignored: "+key)

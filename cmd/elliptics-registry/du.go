@@ -185,7 +185,7 @@ func printSpace(w io.Writer, r *spaceReport, unique bool) error {
 	if r.Total.Estimated {
 		fmt.Fprintln(w, "the size of unreferenced blobs is estimated from a sample; du --json counts them all")
 	}
-	if e := r.Evicted; e != nil && r.Garbage == nil { // The report covers only some repositories.
+	if e := r.Evicted; e != nil && r.Garbage == nil { // Garbage is nil if "du" was limited to some repositories.
 		fmt.Fprintf(w, "the sizes include layers that are only in the bucket; the whole registry has about %s of them\n", cli.Size(e.Bytes))
 	} else if e != nil {
 		fmt.Fprintf(w, "about %s is on the disk, and %s is only in the bucket, which du does not check\n", cli.Size(max(0, r.Total.Bytes-e.Bytes)), cli.Size(e.Bytes))

@@ -70,13 +70,14 @@ record: 128 hexadecimal digits, as printed by lookup and iterate.`,
 	return cmd
 }
 
-// defaultRemote is the usual address of a node. Tests change it.
+// defaultRemote is the node address that is used if neither the flags nor a data directory select a
+// store. It is a variable so that tests can change it.
 var defaultRemote = "127.0.0.1:1025:2"
 
 // target is a connection to the Elliptics cluster on which a command operates.
 type target struct {
 	client    *elliptics.Client
-	groups    []uint32 // nil means all groups
+	groups    []uint32 // the Elliptics groups to use; nil means all groups
 	namespace string
 	close     func() error
 }
@@ -218,7 +219,7 @@ func (f *storeFlags) key(s *elliptics.Session, arg string) (elliptics.Key, error
 	return s.Key(arg), nil
 }
 
-// table prints rows below a header, or as JSON documents.
+// table prints rows either as aligned text below a header, or as one JSON document for each row.
 type table struct {
 	json *json.Encoder
 	text *tabwriter.Writer

@@ -109,8 +109,8 @@ func timeFlag(name, value string) (elliptics.Time, error) {
 	return elliptics.Time{Sec: sec}, nil
 }
 
-// rangeFlags parses ranges of IDs. An abbreviated first ID is padded with the digit 0, and an
-// abbreviated last ID with the digit f.
+// rangeFlags parses flag values that each give a range of record IDs. If an ID is abbreviated, the
+// start of a range is padded with the hex digit 0, and the end with the hex digit f.
 func rangeFlags(values []string) (list []elliptics.KeyRange, err error) {
 	for _, v := range values {
 		first, last, ok := strings.Cut(v, "-")

@@ -19,7 +19,8 @@ import (
 // pieceSize is how much of a record is transferred per request, in bytes.
 const pieceSize = 4 << 20
 
-// maxInput is the maximum size, in bytes, of an input whose length is not known in advance.
+// maxInput is the maximum number of bytes that a command reads from standard input. That input is
+// buffered in memory, because its length is not known in advance.
 const maxInput = 64 << 20
 
 // recordDocument is what "elliptics read" prints in JSON.

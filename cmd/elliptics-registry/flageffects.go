@@ -80,8 +80,8 @@ func isEmptyList(f *pflag.Flag) bool {
 	return ok && f.Changed && len(list.GetSlice()) == 0
 }
 
-// refusesEmptyLists reports whether a command itself rejects a list flag with an empty value, so
-// that no warning is needed.
+// refusesEmptyLists reports whether a command returns an error for a list flag with an empty value.
+// Such a command needs no warning about the empty value.
 func refusesEmptyLists(cmd *cobra.Command) bool {
 	name := strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")
 	return name == "token create" || name == "merge"
@@ -147,8 +147,9 @@ func warnWithoutEmbeddedNode(cmd *cobra.Command, storage *config.Parameters, fla
 	}
 }
 
-// warnOfPatterns warns about repository patterns that use "**" in a way that matches fewer
-// repositories than the user probably expects.
+// warnOfPatterns warns about repository patterns in which "**" is only a part of a path component,
+// as in "prod**". There it does not match slashes, so the pattern matches fewer repositories than
+// the user probably expects.
 func warnOfPatterns(cmd *cobra.Command, patterns []string) {
 	for _, pattern := range patterns {
 		if err := policy.CheckDoubleStar(pattern); err != nil {

@@ -32,9 +32,9 @@ type followStatusReport struct {
 type followChangeReport struct {
 	DryRun bool   `json:"dry_run"`
 	Source string `json:"source"`
-	// Names lists what the command has changed. "follow confirm" lists tags. "follow acknowledge"
-	// and "follow unacknowledge" list differences between this registry and the source. The other
-	// commands list repositories.
+	// Names lists the items that the command has changed. They are tags for "follow confirm",
+	// differences between this registry and the source for "follow acknowledge" and "follow
+	// unacknowledge", and repositories for all other commands.
 	Names []string `json:"names"`
 	// LocalOnly lists the repositories that "follow failback" has left unchanged. That command
 	// makes local repositories follow the source, which is impossible for repositories that the
@@ -164,9 +164,9 @@ func checkPatterns(patterns []string) error {
 }
 
 // followChangeCommand adds flags and a RunE to cmd, a "follow" subcommand that does its work by
-// calling change. The command prints each name that change returns, after the word in done, such as
-// "promoted". If change returns no names, the command fails with an error that uses nothing as its
-// format string, where %q stands for the name of the source.
+// calling change. For each name that change returns, the command prints the verb in done, such as
+// "promoted", and the name. If change returns no names, the command fails. The string parameter
+// named "nothing" is the format of that error, with %q for the name of the source.
 func followChangeCommand(cmd *cobra.Command, done, nothing string, change func(context.Context, followRequest) ([]string, error)) *cobra.Command {
 	var flags settingsFlags
 	var report cli.ReportFlags

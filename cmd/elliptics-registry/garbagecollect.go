@@ -27,7 +27,7 @@ type collectReport struct {
 	Ended       time.Time `json:"ended"`
 	Complete    bool      `json:"complete"`
 	Expired     int       `json:"expired"`     // tags and untagged manifests deleted by retention rules
-	Notes       int       `json:"notes"`       // scheduled checks for unreferenced objects that were due in this run
+	Notes       int       `json:"notes"`       // the number of scheduled garbage checks that were due in this run
 	Memberships int       `json:"memberships"` // removed links between a repository and a blob
 	Blobs       int       `json:"blobs"`
 	Bytes       int64     `json:"bytes"` // the size of the removed blobs
@@ -38,14 +38,15 @@ type collectReport struct {
 	Condemned   int       `json:"condemned"` // unreferenced objects, to be removed after a grace period
 	Young       int       `json:"young"`     // objects to be checked again later, because they are still needed or restorable
 
-	// RemovedManifests is the number of distinct manifests that the fields Manifests and Forgotten
-	// count. A manifest that both fields include counts only once here.
+	// RemovedManifests is the number of distinct manifests that this run has removed. It is the sum
+	// of Manifests and Forgotten, except that a manifest that is counted in both is counted once
+	// here.
 	RemovedManifests int `json:"removed_manifests"`
 
 	// Retention lists the images that retention rules deleted, up to maxExpired of them.
 	Retention []gc.Expired `json:"retention"`
 
-	Waiting int       `json:"waiting"` // scheduled checks for unreferenced objects that are not due yet
+	Waiting int       `json:"waiting"` // the number of scheduled garbage checks that are not due yet
 	First   time.Time `json:"first"`   // when the first of the waiting checks is due
 	Last    time.Time `json:"last"`
 	// FreeBy is when the disk space of everything deleted will be free.
@@ -73,7 +74,7 @@ type collectItem struct {
 	Until *time.Time `json:"until,omitempty"`
 }
 
-// maxItems limits the number of objects, and of unfinished uploads, that a report lists.
+// maxItems is the maximum length of each of the lists Items and Unfinished in a collectReport.
 const maxItems = 10_000
 
 func garbageCollectCommand() *cobra.Command {

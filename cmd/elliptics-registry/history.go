@@ -18,7 +18,7 @@ import (
 // tagVersion is the JSON output of "history" for one version of a tag.
 type tagVersion struct {
 	Time   time.Time     `json:"time"`
-	Digest digest.Digest `json:"digest,omitempty"` // empty if the tag was deleted
+	Digest digest.Digest `json:"digest,omitempty"` // the tag's target; empty if this version deleted the tag
 	By     string        `json:"by,omitempty"`
 	With   digest.Digest `json:"with,omitempty"` // the manifest whose deletion also deleted the tag
 	State  string        `json:"state,omitempty"`

@@ -153,9 +153,9 @@ func (f *importFlags) run(cmd *cobra.Command, name string, repositories []string
 	if err != nil {
 		return explainPermission(err)
 	}
-	// A source without repository names uses the placeholder name importer.Unnamed, which sorts
-	// before any valid name. The names are sorted, so if the last name is a placeholder, all of
-	// them are, and the user must supply a name.
+	// If the source does not record a repository's name, it reports the placeholder
+	// importer.Unnamed. The list is sorted, and placeholders sort first. If the last name is a
+	// placeholder, the source therefore has no real names, and the user must supply one.
 	if len(names) > 0 && importer.IsUnnamed(names[len(names)-1]) {
 		if len(repositories) != 1 {
 			return cli.Usagef("%s is a single layout without a name; choose one: import %s team/app", name, name)

@@ -47,15 +47,17 @@ const (
 type setup struct {
 	Address, Host, Port string // Address is Host:Port, or only Host if the port is 443
 	TLS                 string
-	Certificate, Key    string // empty with Let's Encrypt or a proxy
+	Certificate, Key    string // paths of the TLS files; empty with Let's Encrypt or a TLS proxy
 	Admin, Bucket       string
 	Password            string // the generated password; empty if the user has chosen one
 
 	Config, Users, Data string
-	Package, Container  bool   // whether the registry runs as the package's service, or in a container
-	Program             string // the name by which the user has called this program
-	Executable          string // the path of this program
-	NeedsCapability     bool   // whether listening on the port needs a Linux capability
+	// Package is true if the registry runs as the systemd service of the deb or RPM package.
+	// Container is true if it runs in a container.
+	Package, Container bool
+	Program            string // the name by which the user has called this program
+	Executable         string // the path of this program
+	NeedsCapability    bool   // whether listening on the port needs a Linux capability
 }
 
 func initCommand() *cobra.Command {

@@ -25,8 +25,8 @@ type mirrorPullReport struct {
 type pulledImage struct {
 	Image     string        `json:"image"`
 	Digest    digest.Digest `json:"digest,omitempty"`
-	Manifests int           `json:"manifests"` // includes the manifests of the image's platforms
-	Bytes     int64         `json:"bytes"`     // the size of all blobs
+	Manifests int           `json:"manifests"` // the number of manifests, including those of the image's platforms
+	Bytes     int64         `json:"bytes"`     // the total size of the image's blobs
 	Error     string        `json:"error,omitempty"`
 }
 

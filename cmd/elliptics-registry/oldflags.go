@@ -8,8 +8,9 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// translateOldArguments translates flags whose meaning has changed. For "fsck" and "scrub", "--json
-// FILE" is now "--report FILE". For "elliptics iterate", "--data" is now "--with-data".
+// translateOldArguments rewrites obsolete flags in args to their current names. For "fsck" and
+// "scrub", it replaces "--json FILE" with "--report FILE". For "elliptics iterate", it replaces
+// "--data" with "--with-data".
 func translateOldArguments(root *cobra.Command, args []string) []string {
 	cmd, _, err := root.Find(args)
 	if err != nil {

@@ -26,7 +26,7 @@ type purgeReport struct {
 	Complete  bool            `json:"complete"`
 	Manifest  bool            `json:"manifest"` // whether the digest identifies a manifest
 	Tags      []string        `json:"tags"`     // tags that were removed with the manifest
-	Children  []digest.Digest `json:"children"` // the manifests that a purged index listed, which are not removed
+	Children  []digest.Digest `json:"children"` // if an index was purged, the manifests that it listed; they are not removed
 	Blobs     []digest.Digest `json:"blobs"`    // blobs that were removed from the repository
 	Gone      []digest.Digest `json:"gone"`     // the entries of Blobs whose content was also removed from the storage
 	Bytes     int64           `json:"bytes"`    // the total size of the objects in Gone
@@ -110,8 +110,9 @@ func purge(t *bucketTool, request gc.Purge, backups bool) (err error) {
 		if err != nil {
 			return err
 		}
-		// Stop only if another registry also writes to the bucket. Any other failure of the bucket
-		// must not delay the removal of a leaked secret from the registry.
+		// Abort the purge only if another registry also writes to the bucket. Ignore all other
+		// bucket errors here, because a purge is often urgent, as when an image has leaked a
+		// secret.
 		if err := backup.CheckDeletion(t.cmd.Context()); errors.Is(err, bucket.ErrShared) {
 			return cli.ProblemsError{Err: fmt.Errorf("nothing was removed: %w, or omit --backups", err)}
 		}

@@ -29,7 +29,7 @@ func (m markerFile) check(dir string) error {
 	}
 	groups, err := node.Groups(dir)
 	if err != nil || len(groups) > 0 {
-		return nil //nolint:nilerr // Opening the store reports this error.
+		return nil //nolint:nilerr // Opening the store reports the error later.
 	}
 	known, err := os.ReadFile(string(m))
 	if err != nil && !os.IsNotExist(err) {

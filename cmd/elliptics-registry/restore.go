@@ -120,16 +120,17 @@ func (f *restoreFlags) restore(t *bucketTool, b *layout.Bucket) error {
 		return cli.Usagef("a registry is running on %s; restore into an empty directory that no registry uses", t.settings.Storage.Embedded)
 	}
 	f.options.Erase = t.storage.Erase
-	// Detach the bucket from the image store. With a bucket attached, the store accepts a manifest
-	// with an evicted blob only after the evicted blobs were compared with the bucket on the
-	// registry's current branch. That check would fail here, because the new registry has no branch
-	// yet. It is also unnecessary, because the restore lists the bucket's objects itself.
+	// Detach the bucket from the image store. With a bucket attached, the store refuses a manifest
+	// that refers to an evicted blob until the registry has verified its evicted blobs against the
+	// bucket. That verification applies to the registry's current branch of snapshots, and the new
+	// registry has no branch yet. The verification is also unnecessary here, because the restore
+	// lists the bucket's objects itself.
 	t.store.SetBucket(nil)
 	if t.storage.Node != nil {
 		for _, st := range t.storage.Node.Stores() {
-			// The room for the restore is the free disk space plus the bytes that are already
-			// stored. Those bytes can only come from an interrupted attempt at this restore, so
-			// they are part of what the restore needs.
+			// Count the bytes that are already stored as available space, in addition to the free
+			// disk space. Those bytes can only come from an interrupted attempt at this restore, so
+			// they need not be written again.
 			if st.DiskBytes > 0 {
 				f.options.Room = func() int64 { return st.FreeBytes + st.Bytes }
 			}

@@ -40,7 +40,9 @@ Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configurati
 			if len(args) > 0 && len(cluster) > 0 {
 				return cli.Usagef("unexpected %q; separate the machines of --cluster with commas only, as in reg1,reg2,reg3", args[0])
 			}
-			if len(args) > 0 { // Users of registry:3 are used to passing the configuration file as an argument.
+			// Give a hint for a stray argument, because registry:3 takes its configuration file
+			// that way.
+			if len(args) > 0 {
 				flag := "--config"
 				if _, err := listenAddress(args[0]); err == nil {
 					flag = "--listen"

@@ -149,8 +149,8 @@ func openTool(cmd *cobra.Command, settings *config.Settings) (*backend.Storage, 
 	return s, log, explainPermission(err)
 }
 
-// onlyReads reports whether a command is read-only, given its flags. Such a command also works on a
-// stopped machine of a cluster.
+// onlyReads reports whether a command, with its current flags, changes nothing in the storage. Such
+// a command can also read the data directory of a cluster member that is not running.
 func onlyReads(cmd *cobra.Command) bool {
 	isSet := func(flag string) bool { return cmd.Flag(flag).Value.String() == "true" }
 	switch strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ") {

@@ -12,7 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
-// localTime is a flag for a time, whose zone defaults to the local one.
+// localTime is a flag value that holds a time. A time without a zone is interpreted as local time.
 type localTime time.Time
 
 func (*localTime) Type() string { return "time" }

@@ -31,15 +31,17 @@ type tokenEntry struct {
 	ID           string          `json:"id"`
 	Name         string          `json:"name,omitempty"`
 	For          string          `json:"for"`
-	Repositories []string        `json:"repositories,omitempty"` // empty if unrestricted
-	Actions      []policy.Action `json:"actions,omitempty"`      // empty if unrestricted
+	Repositories []string        `json:"repositories,omitempty"` // the repositories that the token is limited to; empty if unrestricted
+	Actions      []policy.Action `json:"actions,omitempty"`      // the actions that the token is limited to; empty if unrestricted
 	Created      time.Time       `json:"created"`
 	By           string          `json:"by,omitempty"`
 	Expires      *time.Time      `json:"expires,omitempty"`
 	Used         string          `json:"used,omitempty"` // the day of the last use, in UTC
 	Ended        bool            `json:"ended,omitempty"`
-	ExpiresSoon  bool            `json:"expires_soon,omitempty"` // within 14 days
-	Warnings     []string        `json:"warnings,omitempty"`     // mismatches between the token and the rules, such as an action that its owner lacks
+	ExpiresSoon  bool            `json:"expires_soon,omitempty"` // whether the token expires within 14 days
+	// Warnings describes mismatches between the token and the access rules, such as an action that
+	// the token allows but its owner may not perform.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // newToken is the JSON output of "token create".
@@ -131,7 +133,9 @@ func checkTokenOwner(name string) error {
 // for an unknown user, whose token would not work.
 func ownerCredential(settings *config.Settings, name string) (string, error) {
 	passwords := settings.Config.Auth.HTPasswd
-	if strings.Contains(name, ":") || settings.Config.Auth.Token != nil { // the token server manages its own users
+	// Robots and OIDC users, whose names contain a colon, have no password in the htpasswd file.
+	// Neither do the users of a token server.
+	if strings.Contains(name, ":") || settings.Config.Auth.Token != nil {
 		return "", nil
 	}
 	if passwords == nil {

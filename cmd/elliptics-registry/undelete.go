@@ -25,7 +25,7 @@ type undeleteReport struct {
 	Manifests []digest.Digest `json:"manifests"`        // restored manifests, including children and referrers
 	Tags      []string        `json:"tags"`             // restored tags
 	Digest    digest.Digest   `json:"digest,omitempty"` // the manifest that the requested tag now points to
-	Until     *time.Time      `json:"until"`            // the earliest deadline for restoring any of Manifests
+	Until     *time.Time      `json:"until"`            // the earliest time at which one of Manifests would have stopped being restorable
 }
 
 func undeleteCommand() *cobra.Command {

@@ -151,7 +151,7 @@ func userListCommand() *cobra.Command {
 // userFile is the htpasswd file that the flags of a command select.
 type userFile struct {
 	config, path string
-	settings     *config.Settings // nil with --file
+	settings     *config.Settings // the loaded configuration; nil if --file names the htpasswd file
 }
 
 func (f *userFile) addFlags(cmd *cobra.Command) {

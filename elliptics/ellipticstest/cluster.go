@@ -39,7 +39,9 @@ type Cluster struct {
 type member struct {
 	dir    string
 	groups []uint32
-	listen string // reserved for the whole test, so that no other test takes the port of a stopped node
+	// listen is the node's TCP address. The port is reserved for the whole test, so that no other
+	// test takes it while the node is stopped.
+	listen string
 	log    *slog.Logger
 
 	mu     sync.Mutex
@@ -112,7 +114,7 @@ func (c *Cluster) assignIDs(i int) {
 		}
 		var id wire.ID
 		id[0] = byte(at * 256 / of)
-		id[1], id[2] = byte(at>>8), byte(at) // unique for any number of nodes
+		id[1], id[2] = byte(at>>8), byte(at) // keeps the IDs distinct when several nodes have the same first byte
 		dir := filepath.Join(c.members[i].dir, fmt.Sprint("group-", group))
 		err := os.MkdirAll(dir, 0o700)
 		if err == nil {
@@ -198,8 +200,9 @@ func (c *Cluster) Restart(i int) {
 	m.remote = m.node.Remote()
 }
 
-// Fail injects a fault into the next n requests with command cmd to node i (AnyCommand: any
-// command; n < 0: all requests). If several faults match a request, the oldest applies.
+// Fail injects a fault into the next n requests with command cmd that node i receives. If cmd is
+// AnyCommand, every command matches. If n is negative, the fault applies to all matching requests.
+// If several faults match a request, the oldest applies.
 func (c *Cluster) Fail(i int, cmd wire.Command, n int, f node.Fault) *Failure {
 	return c.FailIf(i, n, f, func(h wire.Header) bool { return cmd == AnyCommand || h.Command == cmd })
 }
@@ -210,8 +213,8 @@ func (c *Cluster) FailIf(i, n int, f node.Fault, match func(wire.Header) bool) *
 	return c.members[i].injector.add(n, f, match)
 }
 
-// Requests returns the number of requests with command cmd (AnyCommand: any command) that node i
-// has received since the cluster was started.
+// Requests returns the number of requests with command cmd that node i has received since the
+// cluster was started. If cmd is AnyCommand, it counts all requests.
 func (c *Cluster) Requests(i int, cmd wire.Command) int {
 	return c.members[i].injector.count(cmd)
 }

@@ -36,9 +36,9 @@ type Config struct {
 	// Backends are the backends that Open opens. At least one is required.
 	Backends []Backend
 
-	// AcceptLoss lets a node start although backend files are missing or truncated and the affected
-	// records are unknown. It also lets OpenDir recreate a missing group as empty. Without it, both
-	// are errors.
+	// AcceptLoss lets a node start even if backend files are missing or truncated, and the node
+	// cannot tell which records were lost. It also lets OpenDir recreate a missing group as empty.
+	// Without AcceptLoss, both situations are errors.
 	AcceptLoss bool
 	// NoGaps prevents the node from starting if part of a backend's log is so corrupted that the
 	// node cannot tell which records that part changed. Without NoGaps, the node logs the
@@ -70,8 +70,8 @@ type Config struct {
 	// MaxPeerMemory is like MaxMemory, but for all external clients together. The limits are
 	// separate so that external and in-process clients never wait for each other's memory. Memory
 	// is allocated as bytes arrive, and is reclaimed from a slow client while others wait. A
-	// request that is larger than its budget waits until it can use the budget alone. Default 128
-	// MiB, and at least 1 MiB.
+	// request that is larger than its whole budget waits until no other request uses that budget.
+	// Default 128 MiB, and at least 1 MiB.
 	MaxPeerMemory int64
 	// MaxRecord limits the length of a record in bytes, including gaps and reserved space. A write
 	// that exceeds it fails with wire.ErrInvalid. Default 1 TiB.
@@ -112,7 +112,8 @@ type Config struct {
 	// tcp is the listener for the address Listen, if the caller has already opened it.
 	tcp net.Listener
 
-	// Tests use the following fields to override the constants of the same names.
+	// Tests set the following fields to override the package's constants receiveTimeout,
+	// maxConnections, and maxBuffered.
 	receiveTimeout time.Duration
 	maxConnections int
 	maxBuffered    uint64

@@ -70,7 +70,7 @@ type conn struct {
 	yielding bool // set by reclaimMemory to make the reader give up a partly received request
 
 	// Only the reader uses the fields below.
-	br       *bufio.Reader // allocated after the first header, so that a silent client needs little memory
+	br       *bufio.Reader // buffers nc; created after the first header, so that a silent client needs little memory
 	head     [wire.HeaderSize]byte
 	gathered gathered
 }
@@ -102,7 +102,8 @@ func (c *conn) serve() {
 		c.drain()
 	}
 	if c.isStopping() {
-		// Requests in progress still get their responses.
+		// The node is shutting down, so wait until the requests in progress have sent their
+		// replies.
 		c.out.idle()
 	}
 	c.out.abort(net.ErrClosed)

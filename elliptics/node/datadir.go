@@ -64,8 +64,8 @@ func (e *InUseError) Error() string {
 	return fmt.Sprintf("data directory %s is in use by process %d: stop it, or talk to its node at %s", e.Dir, e.PID, e.Remote)
 }
 
-// otherUserError wraps the InUseError for a node whose node.json this user has no permission to
-// read.
+// otherUserError wraps an InUseError if the running node belongs to another user, so that this
+// process has no permission to read its node.json.
 type otherUserError struct{ inUse *InUseError }
 
 func (e otherUserError) Error() string {

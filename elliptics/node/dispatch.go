@@ -24,8 +24,8 @@ type command struct {
 type acks uint8
 
 const (
-	acksIfAsked  acks = iota // only if the request has NEED_ACK
-	acksFailures             // always on failure, and on success with NEED_ACK
+	acksIfAsked  acks = iota // acknowledge only if the request has the flag NEED_ACK
+	acksFailures             // acknowledge every failure, and a success only with NEED_ACK
 	acksAlways
 )
 
@@ -117,7 +117,7 @@ func (n *Node) start(do func()) {
 	}
 }
 
-// maxIdle limits the idle goroutines.
+// maxIdle limits the number of idle worker goroutines that are kept for reuse.
 const maxIdle = 64
 
 // work calls the function do and then waits for further functions to run. Reusing the goroutine

@@ -11,7 +11,7 @@ import (
 // Fault describes a fault to inject into a request, for tests of clients (see Config.Intercept).
 // The zero Fault does nothing. If fields conflict, the one declared first wins.
 type Fault struct {
-	Delay time.Duration // wait before the execution; later requests for the key wait too
+	Delay time.Duration // how long to wait before executing; later requests for the key wait too
 
 	Drop   bool        // neither execute nor answer
 	Reset  bool        // reset the connection instead of executing

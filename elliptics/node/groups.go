@@ -108,8 +108,8 @@ func isDir(path string) bool {
 	return err == nil && info.IsDir()
 }
 
-// moveAside frees the path of a group's directory. If something else has that path, such as a file
-// or a dangling link, moveAside renames it.
+// moveAside makes path available for a new group directory. If something else exists at path, such
+// as a file or a dangling link, moveAside renames that entry.
 func moveAside(path string, log *slog.Logger) error {
 	if _, err := os.Lstat(path); err != nil {
 		return nil

@@ -26,7 +26,7 @@ const (
 	idsCopy = "ids.copy"
 )
 
-// maxIDs limits the IDs of a backend.
+// maxIDs limits the number of ring IDs that a backend can have.
 const maxIDs = 1 << 14
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)

@@ -89,9 +89,9 @@ func (n *Node) changeTable(store *engine.DB, key wire.ID, emptyTable wire.IndexT
 	})
 }
 
-// maxTables returns the limit, in bytes, for the total size of the tables that one search reads.
-// The limit is a fraction of the memory budget, because the reply can be twice as long as the
-// tables. The same limit applies to a single table.
+// maxTables returns the maximum total size, in bytes, of the index tables that one search reads. It
+// is also the maximum size of a single table. It is only a quarter of the memory budget for tables,
+// because a search also needs room for its reply, which can be twice as long as the tables.
 func (n *Node) maxTables() int64 { return n.tables.limit / 4 }
 
 // The maximum encoding overhead of a table and of an entry, in bytes.
@@ -100,7 +100,8 @@ const (
 	entryRoom = 2 * wire.IDSize
 )
 
-// find looks for an id in a table.
+// find does a binary search for id in the sorted entries of a table. It returns the position where
+// id is or would be inserted, and whether id was found.
 func find(entries []wire.TableEntry, id *wire.ID) (int, bool) {
 	return slices.BinarySearchFunc(entries, id, func(e wire.TableEntry, id *wire.ID) int { return e.ID.Compare(*id) })
 }
@@ -108,7 +109,7 @@ func find(entries []wire.TableEntry, id *wire.ID) (int, bool) {
 // shardChange is the change of an object's entry in an index shard.
 type shardChange struct {
 	object wire.ID
-	flags  uint64 // wire.EntryInsert and so on
+	flags  uint64 // the kind of change, such as wire.EntryInsert or wire.EntryRemove
 	limit  uint32
 	data   []byte
 }

@@ -47,7 +47,8 @@ func indexesFind(r *request) wire.Status {
 	return failed
 }
 
-// findBlock searches the shards that one block of the request names, and returns the reply packet.
+// findBlock searches the index shards that b names, and returns the reply packet. b is one of the
+// parts of an INDEXES_FIND request.
 func (r *request) findBlock(b *wire.IndexRequest) (p packet, s wire.Status) {
 	n := r.conn.node
 	intersect := b.Flags&wire.IndexIntersect != 0

@@ -8,9 +8,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
-// indexesInternal executes INDEXES_INTERNAL, which adds an object to an index shard, removes it, or
-// removes entire shards. The shard is the record with the header's ID. A request that removes an
-// index may list all of its shards on this backend.
+// indexesInternal executes INDEXES_INTERNAL, which adds an object to an index shard, removes an
+// object from a shard, or deletes entire shards. An addition or a removal applies to the shard with
+// the header's ID. A deletion may list several shards, so that one request can delete all of a
+// tag's shards on this backend.
 func indexesInternal(r *request) wire.Status {
 	n := r.conn.node
 	var ask wire.IndexRequest

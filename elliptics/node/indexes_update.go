@@ -96,8 +96,9 @@ func (r *request) updateIndexes(ask *wire.IndexRequest, reply *wire.IndexReply) 
 	return failed
 }
 
-// sortedTags converts entries to a sorted object table. If a tag occurs twice, the last entry wins.
-// The result more is an upper bound for the encoded size, in bytes.
+// sortedTags converts entries to the sorted entries of an object's table. If a tag occurs twice,
+// the last entry wins. It also returns an upper bound for the encoded size of the entries, in
+// bytes.
 func sortedTags(entries []wire.IndexEntry) (given []wire.TableEntry, more int) {
 	given = make([]wire.TableEntry, 0, len(entries))
 	for _, e := range slices.Backward(entries) {

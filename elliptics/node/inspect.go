@@ -33,9 +33,9 @@ func Groups(dir string) ([]uint32, error) {
 	return slices.Compact(groups), nil
 }
 
-// isGroupFolder reports whether a directory with an IDs file was written by this package. The IDs
-// file does not prove that, because dnet_ioserv has a file of the same name, either beside its data
-// files or in a directory of its own.
+// isGroupFolder reports whether dir, which contains a file named "ids", is a group directory that
+// this package has created. That file alone is no proof, because dnet_ioserv also has a file named
+// "ids", either beside its data files or in a separate directory.
 func isGroupFolder(dir string) bool {
 	abs, _ := filepath.Abs(dir) // If Abs fails, the check for segment files below still works.
 	files, _ := os.ReadDir(dir)
@@ -43,8 +43,8 @@ func isGroupFolder(dir string) bool {
 }
 
 // InUse returns the *InUseError that OpenDir would return, or nil if no node is running on dir. It
-// creates and locks nothing. If dir is the directory of a single group, it returns a different
-// error.
+// creates and locks nothing. If dir is the directory of one group rather than a whole data
+// directory, the error is not an *InUseError.
 func InUse(dir string) error {
 	// Check for the directory of a single group before testing the lock, because a running node
 	// also locks the directories of its groups.

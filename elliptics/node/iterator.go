@@ -108,7 +108,7 @@ type walk struct {
 	batch        []byte      // encoded entries that are sent as one batch
 }
 
-// flushSize is the length at which batched entries are sent, in bytes.
+// flushSize is the number of bytes at which an iterator sends its batch of encoded entries.
 const flushSize = 32 << 10
 
 var errBatchFull = errors.New("batch is full")
@@ -231,10 +231,10 @@ func (w *walk) reply(status int32) wire.IteratorReply {
 	return wire.IteratorReply{Number: w.it.number, Status: status, Iterated: iterated, Total: max(w.total.Load(), iterated)}
 }
 
-// recordData returns a packet with the data of a record from offset, which must not be past its
-// end. A long record is streamed after the caller has closed snap, so recordData takes a new
-// snapshot of it. The record may have changed in between, so the result info describes the version
-// that is sent.
+// recordData returns a packet with the data of a record from offset, which must not be past the
+// record's end. A long record is streamed after the caller has closed snap, so recordData takes a
+// new snapshot of the record. That snapshot may hold a newer version than snap, so the returned
+// info describes the version that is actually sent.
 func (r *request) recordData(key engine.Key, snap *engine.Snapshot, offset uint64) (p packet, info engine.Info, err error) {
 	info = snap.Info()
 	size := info.Size - offset
@@ -277,7 +277,7 @@ func (w *walk) keepAlive() (end func()) {
 	}
 	hdr, out := *w.answer(), w.conn.out
 	hdr.Flags |= wire.FlagMore
-	var mu sync.Mutex // keeps a keep-alive from following the last packet
+	var mu sync.Mutex // prevents sending a keep-alive after the last packet of the reply
 	ended := false
 	var timer *time.Timer
 	beat := func() {

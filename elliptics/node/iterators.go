@@ -20,7 +20,7 @@ type iterators struct {
 
 	mu     sync.Mutex
 	byID   map[uint64]*iterator
-	closed bool // true from close until the backend is opened again
+	closed bool // set by the method close, and cleared when the backend is opened again
 }
 
 // iterator is a running ITERATOR or READ_RANGE request. Other requests can pause, continue, or

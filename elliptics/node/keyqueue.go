@@ -32,7 +32,7 @@ type lockMode uint8
 
 const (
 	lockNone   lockMode = iota
-	lockShared          // held together with other readers
+	lockShared          // a read lock, which several requests can hold at once
 	lockExclusive
 )
 

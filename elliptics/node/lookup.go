@@ -57,8 +57,9 @@ const (
 	externalPiece = 256 << 10
 )
 
-// lane is a pool of buffers that limits how many records are read piece by piece at the same time.
-// Readers return their buffer after each piece, so they share the lane fairly.
+// lane is a fixed-size pool of buffers for reading long records piece by piece. Its size limits the
+// number of pieces that are read at the same time. A reader returns its buffer after each piece, so
+// concurrent readers take turns.
 type lane chan []byte
 
 func newLane(n int) lane {
@@ -84,8 +85,9 @@ func (c *conn) checksum(snap *engine.Snapshot) (sum [64]byte, err error) {
 	return sum, err
 }
 
-// eachPiece reads a range piece by piece, and stops if the connection closes. An external
-// connection reads only one long range at a time.
+// eachPiece reads a range of a record piece by piece, and passes each piece to use. It stops if the
+// connection closes. On an external connection, only one range that is longer than a piece is read
+// at a time.
 func (c *conn) eachPiece(snap *engine.Snapshot, offset, size uint64, use func([]byte) error) error {
 	buffers, most := c.node.internalLane, uint64(pieceSize)
 	if c.external {

@@ -32,13 +32,13 @@ var bufferPools [maxClass]sync.Pool
 
 // buffer holds a payload in pooled memory. It must be freed exactly once.
 type buffer struct {
-	b      []byte // has the requested length
+	b      []byte // the payload; its length is the size that was requested
 	class  int
 	owner  *memory
 	holder *conn
-	// ahead is the connection's own budget for reply payloads (outbox.ahead), or nil if this buffer
-	// is not charged to it. The field part is the number of bytes that were charged; see
-	// outbox.allocate.
+	// ahead is the per-connection budget for reply payloads (outbox.ahead) that this buffer is
+	// charged to, or nil if there is none. The field part is the number of bytes to give back to
+	// that budget when the buffer is freed; see outbox.allocate.
 	ahead *semaphore.Weighted
 	part  int64
 }
@@ -48,8 +48,9 @@ func newMemory(limit int64) *memory {
 }
 
 // get waits until n bytes of the budget are free, and returns a buffer of that size. If n exceeds
-// the limit, get waits until the entire budget is free. If holder is not nil, that connection may
-// be forced to release the buffer.
+// the whole budget, get waits until all of the budget is free. holder is the external connection
+// that uses the buffer, and that must release it if the client is too slow. If holder is nil, the
+// buffer is never reclaimed.
 func (m *memory) get(ctx context.Context, n int64, holder *conn) (*buffer, error) {
 	_, capacity := classOf(n)
 	if part := min(capacity, m.limit); !m.inUse.TryAcquire(part) {
@@ -103,7 +104,7 @@ func (b *buffer) free() {
 		m.mu.Unlock()
 	}
 	b.owner, b.holder = nil, nil
-	bufferPools[b.class].Put(b) // b may now belong to another request
+	bufferPools[b.class].Put(b) // b must not be used after this, because another request may take it
 	m.inUse.Release(lent)
 }
 
@@ -167,8 +168,9 @@ func externalBudgets(limit int64) *budgets {
 	}
 }
 
-// There are four size classes for each power of two, so at most a fifth of a buffer is wasted. In
-// particular, a chunk with its small header does not take twice its size.
+// Pooled buffers have four size classes for each power of two, so at most a fifth of a buffer is
+// wasted. In particular, a payload just above a power of two, such as a chunk plus its header, does
+// not take twice its size.
 const (
 	minBuffer = 1 << 10
 	maxClass  = 4 * 54

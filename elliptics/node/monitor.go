@@ -91,9 +91,9 @@ type (
 	}
 	monitorSummary struct {
 		Records     int64 `json:"records_total"`
-		Removed     int64 `json:"records_removed"`      // not counted by this node
+		Removed     int64 `json:"records_removed"`      // always 0, because this node does not count removed records
 		RemovedSize int64 `json:"records_removed_size"` // bytes that compaction would free
-		Corrupted   int64 `json:"records_corrupted"`    // not counted by this node
+		Corrupted   int64 `json:"records_corrupted"`    // always 0, because this node does not count corrupted records
 		BaseSize    int64 `json:"base_size"`            // total size of all segments, in bytes
 	}
 	monitorConfig struct {
@@ -112,11 +112,11 @@ type (
 		Successes uint64 `json:"successes"`
 		Failures  uint64 `json:"failures"`
 		Size      uint64 `json:"size"` // total bytes of request payloads
-		Time      uint64 `json:"time"` // microseconds
+		Time      uint64 `json:"time"` // total duration of the requests, in microseconds
 	}
 )
 
-// vfsBlock is the block size that free space is counted in, in bytes.
+// vfsBlock is the block size, in bytes, in which the statistics report disk space.
 const vfsBlock = 4096
 
 const monitorTimeLayout = "2006-01-02 15:04:05.000000"

@@ -25,11 +25,13 @@ type Node struct {
 
 	cfg      Config
 	log      *slog.Logger
-	failures rate.Sometimes     // rate-limits the logging of failed requests
-	addr     wire.Addr          // advertised address; zero if it depends on the connection
+	failures rate.Sometimes // rate-limits the logging of failed requests
+	// addr is the address that the node advertises to clients. It is zero if the node listens on
+	// all addresses, in which case each client is told the address that it has dialed.
+	addr     wire.Addr
 	listener net.Listener       // the TCP listener, or nil
 	socket   *unixsock.Listener // the Unix socket listener, or nil
-	dir      *dataDir           // set by OpenDir; nil for Open
+	dir      *dataDir           // the locked data directory; nil if the node was started with Open instead of OpenDir
 
 	peerAddrs atomic.Pointer[[]wire.Addr] // resolved addresses of Config.Peers
 	backends  []*backend                  // in the order of the configuration
@@ -37,29 +39,34 @@ type Node struct {
 
 	readOnly atomic.Bool // set for the whole node by the STATUS command
 
-	internal, external *budgets // memory for payloads
-	tables             *memory  // memory for changes of secondary-index tables, which block other changes while they run
-	internalLane       lane     // buffers for long in-process reads
-	externalLane       lane     // buffers for long reads of external clients
-	disk               chan struct{}
-	cpuSlots           chan struct{} // see request.acquireSlot
-	ownRequest         atomic.Int64  // time of the last in-process request, as returned by the function clock
-	owedRest           atomic.Int64  // accumulated pause that external clients must take, in nanoseconds
-	stats              *stats
-	started            time.Time
+	internal, external *budgets // payload memory for in-process clients and for external clients
+	// tables is the memory budget for rewriting secondary-index tables. It is separate from the
+	// payload budgets, because a rewrite blocks other changes while it runs.
+	tables       *memory
+	internalLane lane // buffers for long in-process reads
+	externalLane lane // buffers for long reads of external clients
+	disk         chan struct{}
+	cpuSlots     chan struct{} // semaphore for CPU-heavy external requests; see request.acquireSlot
+	ownRequest   atomic.Int64  // time of the last in-process request, as returned by the function clock
+	// owedRest is the time, in nanoseconds, that external requests still have to sleep to give
+	// priority to in-process requests. See yieldToOwn.
+	owedRest atomic.Int64
+	stats    *stats
+	started  time.Time
 
 	idle   chan func()  // passes work to an idle goroutine; see work
 	idlers atomic.Int32 // number of idle goroutines
 
 	own      *conn         // pseudo-connection for in-process calls; see records.go
-	ownCalls chan struct{} // see maxOwnCalls
+	ownCalls chan struct{} // semaphore that limits blocking in-process calls to maxOwnCalls
 
-	// ctx is the context of engine operations. It is canceled when Close stops waiting for them.
-	// stopping is closed as soon as the shutdown begins.
+	// ctx is the context of engine operations. It is canceled when Close stops waiting for those
+	// operations to finish. The channel stopping is closed earlier, as soon as the shutdown begins.
 	ctx      context.Context
 	cancel   context.CancelFunc
 	stopping chan struct{}
-	// opening is the context that is used while a backend is being opened.
+	// opening is the context for opening a backend's store. It is canceled when the shutdown
+	// begins.
 	opening       context.Context
 	cancelOpening context.CancelFunc
 
@@ -69,7 +76,7 @@ type Node struct {
 	closing       bool
 	closed        chan struct{} // closed when the shutdown has finished and err is set
 	err           error
-	running       sync.WaitGroup // accept loop and connections
+	running       sync.WaitGroup // tracks the goroutines of listeners, connections, and background work
 }
 
 const (
@@ -265,7 +272,7 @@ func (n *Node) shutdown(ctx context.Context) error {
 func (n *Node) closeBackends() error {
 	var errs []error
 	for _, b := range n.backends {
-		b.control.Lock() // waits for a running reopenDamaged; later calls see that the node is stopping
+		b.control.Lock() // waits for a running reopenDamaged; a later one sees the shutdown and does nothing
 		err := b.close()
 		b.control.Unlock()
 		if err != nil {

@@ -72,9 +72,9 @@ func withOwner(dir string, user int, err error) error {
 	}
 }
 
-// keepOwner transfers the files that root has created in dir to the owner of dir, who could not
-// open them otherwise. It ignores errors, because the node reports any inaccessible file when it
-// next starts.
+// keepOwner gives the files that root has created in dir to the owner of dir, because that user
+// could not open them otherwise. It does nothing unless the process runs as root. It ignores
+// errors, because the node reports any inaccessible file when it next starts.
 func keepOwner(dir string) {
 	if os.Geteuid() != 0 {
 		return

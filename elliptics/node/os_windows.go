@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// lockOffset is the offset of the locked byte. Locks on Windows block reads of their range, so it
-// lies past the end of the file.
+// lockOffset is the offset of the one byte that is locked in a lock file. It lies past the end of
+// the file, because on Windows a lock blocks reads of the locked range.
 const lockOffset = 1 << 30
 
 // tryLock takes an exclusive or shared lock on f without blocking. It returns false if a

@@ -23,8 +23,9 @@ type outbox struct {
 	step   int    // maximum bytes in one write
 	broken func() // called once, when the connection breaks
 
-	// These fields are for external clients. The field pace tracks how fast the client reads, and
-	// the field taken is the number of bytes that it has read.
+	// The next three fields serve to detect slow external clients. The field external is true if
+	// the client is outside this process, pace tracks how fast the client reads, and taken is the
+	// number of bytes that it has read.
 	external bool
 	pace     pace
 	taken    atomic.Int64
@@ -36,7 +37,7 @@ type outbox struct {
 	ahead    *semaphore.Weighted // this connection's budget for reply payloads
 	size     int64               // bytes that are queued or being sent
 	inflight int                 // requests that were admitted and are not finished
-	err      error               // the connection is broken; nothing is sent any more
+	err      error               // why the connection is broken; once it is set, nothing more is sent
 
 	// Only the sender uses the fields below.
 	sent     batch
@@ -74,16 +75,19 @@ const (
 	// maxInflight limits the running and queued requests of one connection. Further requests wait
 	// in the socket.
 	maxInflight = 512
-	// sendTimeout is how long a client may take to read sendStep bytes, or externalStep bytes if it
-	// is external.
+	// sendTimeout is how long a client may take to read the data of one write. A write has at most
+	// sendStep bytes for an in-process client, and at most externalStep bytes for an external
+	// client.
 	sendTimeout  = 60 * time.Second
 	sendStep     = 4 << 20
 	externalStep = 256 << 10
-	// A reply of many packets pauses while more than streamBacklog bytes are queued.
+	// streamBacklog is the number of queued bytes above which a reply with many packets, such as an
+	// iterator's, waits before it queues its next packet.
 	streamBacklog = 1 << 20
-	// maxAhead limits the reply payloads of one connection, in bytes. The limit is high enough to
-	// read one large payload from the disk while another is being sent. More would not be faster,
-	// and would let a stalled client hold memory that others need.
+	// maxAhead limits the total bytes of the reply payloads that one connection holds in memory.
+	// The limit is high enough to read one large payload from the disk while another is being sent.
+	// A higher limit would not be faster, and would let a stalled client hold memory that others
+	// need.
 	maxAhead   = 8 << 20
 	freshAhead = 512 << 10
 	// maxKeptBuffer is the largest batch buffer that is kept for reuse.
@@ -114,9 +118,9 @@ func (o *outbox) admit() bool {
 	return true
 }
 
-// allocate waits for a buffer for a reply payload. The caller must queue or free the buffer.
-// allocate fails if the connection is broken. A client that has not proved to be fast gets only
-// freshAhead bytes instead of maxAhead.
+// allocate waits for a buffer for a reply payload, and fails if the connection is broken. The
+// caller must queue or free the buffer. The buffers of one connection are limited to maxAhead bytes
+// in total, or to the smaller freshAhead until the client has proved to be fast.
 func (o *outbox) allocate(ctx context.Context, m *memory, n int64, holder *conn) (*buffer, error) {
 	part := min(n, maxAhead)
 	if holder != nil && !holder.isFast() {
@@ -151,11 +155,11 @@ func (o *outbox) finish() {
 // packet is a packet to send. It consists of a header, an optional protocol structure such as a
 // wire.IOAttr, and an optional payload. The outbox sets Header.Size.
 type packet struct {
-	hdr  *wire.Header // nil if the stream includes the header
-	body appender     // optional
-	data *buffer      // optional; the outbox takes ownership
-	// stream produces the rest of the payload, whose length in bytes is in the field streamed. The
-	// outbox takes ownership.
+	hdr  *wire.Header // the header; nil if the field stream produces the header too
+	body appender     // an optional protocol structure that follows the header
+	data *buffer      // an optional payload; the outbox takes ownership of it
+	// stream, if set, produces the rest of the payload, and streamed is the number of bytes that it
+	// produces. The outbox takes ownership of the stream.
 	stream   stream
 	streamed uint64
 	last     bool // the last packet of its request
@@ -180,7 +184,8 @@ func (o *outbox) put(p packet) {
 	}
 }
 
-// queue adds p to the next batch. It returns true if the caller has become the sender.
+// queue adds p to the next batch. It returns true if no goroutine is sending, in which case the
+// caller becomes the sender and must call send.
 func (o *outbox) queue(p packet) (send bool) {
 	o.mu.Lock()
 	if o.err != nil {
@@ -257,8 +262,8 @@ func (o *outbox) putAnswers(row []byte, n int) {
 	}
 }
 
-// putStream is like put, for replies of many packets. It blocks while too much is queued, and
-// returns false if the connection is broken.
+// putStream is like put, for a reply that consists of many packets. It first waits while more than
+// streamBacklog bytes are queued. It returns false if the connection is broken.
 func (o *outbox) putStream(p packet) bool {
 	ok := o.awaitRoom()
 	o.put(p)
@@ -440,7 +445,8 @@ func (o *outbox) writeVec(vec [][]byte) error {
 	return err
 }
 
-// writeAll writes buffers of any size, in steps. Streams use it.
+// writeAll writes buffers of any size to the connection, at most o.step bytes at a time. It is the
+// write function that is passed to stream.writeTo.
 func (o *outbox) writeAll(bufs ...[]byte) error {
 	for _, b := range bufs {
 		for len(b) > 0 {

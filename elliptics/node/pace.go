@@ -6,9 +6,9 @@ import (
 )
 
 const (
-	// paceRate is the minimum transfer rate of an external client while others wait for memory, in
-	// bytes per second. paceGrace is how long such a client may pause. While no request waits for
-	// memory, only the much longer timeouts apply.
+	// paceRate is the minimum transfer rate of an external client, in bytes per second, and
+	// paceGrace is how long the client may pause. Both apply only while a request waits for memory.
+	// At other times, only the much longer receiveTimeout and sendTimeout apply.
 	paceRate  = 256 << 10
 	paceGrace = 250 * time.Millisecond
 )
@@ -16,8 +16,8 @@ const (
 // pace is a token bucket that detects whether a client sends or receives too slowly. It counts only
 // the time that the node spends waiting for the client.
 type pace struct {
-	due    atomic.Int64  // deadline (see clock); 0 while not waiting for the client
-	budget time.Duration // remaining waiting time; only used by the waiting goroutine
+	due    atomic.Int64  // when the client becomes too slow, as a value of clock; 0 while not waiting for it
+	budget time.Duration // how much longer the client may keep the node waiting; used only by the waiting goroutine
 }
 
 var processStart = time.Now()
@@ -28,11 +28,12 @@ func clock() int64 { return int64(time.Since(processStart)) + 1 }
 // reset restores the remaining waiting time to its maximum, paceGrace.
 func (p *pace) reset() { p.budget = paceGrace }
 
-// resume starts the clock, because the node begins to wait for the client.
+// resume starts counting down the client's remaining waiting time. It is called when the node
+// begins to wait for the client.
 func (p *pace) resume() { p.due.Store(clock() + int64(p.budget)) }
 
-// pause stops the clock, and adds waiting time to the budget for the n bytes that the client has
-// transferred.
+// pause stops the countdown that resume has started. It credits the client with the time that
+// transferring n bytes takes at paceRate, up to a total of paceGrace.
 func (p *pace) pause(n int) {
 	p.budget = max(time.Duration(p.due.Load()-clock()), -paceGrace)
 	p.budget = min(p.budget+time.Duration(n)*time.Second/paceRate, paceGrace)

@@ -12,8 +12,8 @@ import (
 // record is read twice: once to verify it, and again while it is sent.
 const maxBuffered = 16 << 20
 
-// maxBuffered returns the size of the largest record that is buffered for this connection. The
-// limit is much lower until the client has proved to be fast.
+// maxBuffered returns the size of the largest record that is read into memory, rather than
+// streamed, for this connection. The limit is much lower until the client has proved to be fast.
 func (c *conn) maxBuffered() uint64 {
 	if c.isFast() {
 		return c.node.cfg.maxBuffered
@@ -97,7 +97,8 @@ func (r *request) readStored(io *wire.IOAttr) (packet, wire.Status) {
 	return p, wire.OK
 }
 
-// describeRead turns the I/O attribute of a request into the attribute of the reply.
+// describeRead converts io, in place, from the I/O attribute of a READ request to that of its
+// reply. It fills in the record's metadata, and limits the size to the bytes that exist.
 func describeRead(io *wire.IOAttr, info engine.Info) wire.Status {
 	total := info.Size
 	switch {

@@ -8,8 +8,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
-// rangeOnlyCounts is the I/O flag that makes READ_RANGE return only the number of records. In
-// writes, the same bit has another meaning.
+// rangeOnlyCounts is the I/O flag that makes READ_RANGE return only the number of records. The
+// protocol reuses the bit of wire.IOPlainWrite for it.
 const rangeOnlyCounts = wire.IOPlainWrite
 
 // readRange executes READ_RANGE. It sends the records in a key range, one packet each, and then

@@ -22,8 +22,8 @@ import (
 // firstStep is the size of the first buffer of a client that has not proved to be fast.
 const firstStep = 64 << 10
 
-// receive reads the payload of r. It returns errYielded if the payload was skipped; the connection
-// then stays usable.
+// receive reads the payload of r. If the client is too slow and loses its buffer, receive skips the
+// payload and returns errYielded; the connection then stays usable.
 func (c *conn) receive(r *request) error {
 	size, extended := r.hdr.Size, false
 	if size == 0 {
@@ -121,8 +121,8 @@ func (c *conn) receiveSteps(r *request, size int64) error {
 	}
 }
 
-// endReceive clears the read deadline. If the reader was asked to release its buffer when the
-// payload was already complete, the request keeps the buffer.
+// endReceive clears the read deadline after a payload has been read. It also cancels a pending
+// demand from reclaimMemory to release the buffer, because a complete payload keeps its buffer.
 func (c *conn) endReceive(extended bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -178,8 +178,8 @@ func (c *conn) extend() error {
 	return c.setReadDeadline(time.Now().Add(c.node.cfg.receiveTimeout))
 }
 
-// yielded reports whether err means that reclaimMemory has interrupted the read. If so, the client
-// loses the status of a fast client that it earned by sending a large payload.
+// yielded reports whether err means that reclaimMemory has interrupted the read. In that case it
+// also clears c.keepsUp, so that the client's earlier large payloads no longer prove it to be fast.
 func (c *conn) yielded(err error) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -192,7 +192,8 @@ func (c *conn) yielded(err error) bool {
 }
 
 // isFast reports whether the client has proved to be fast, by sending a large payload or by reading
-// more than a socket can buffer. Its requests then do not compete with those of new clients.
+// more than a socket can buffer. In-process clients always count as fast. Fast clients have their
+// own memory budgets, so they do not compete with clients that may be slow.
 func (c *conn) isFast() bool {
 	return !c.external || c.keepsUp.Load() || c.out.taken.Load() >= keepUpBytes
 }

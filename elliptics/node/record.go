@@ -7,8 +7,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
-// Record is an in-process handle that reads a record from the page cache. It pins nothing between
-// reads, so it never delays compaction, deletions, or shutdown. It is not safe for concurrent use.
+// Record is an in-process handle that reads a record from the page cache. It holds no locks or
+// references between reads, so it never delays compaction, deletions, or shutdown. It is not safe
+// for concurrent use.
 type Record struct {
 	backend *backend
 	store   *engine.DB

@@ -16,7 +16,8 @@ import (
 // A disk may hang. Disk I/O therefore runs on another goroutine, and the caller returns when its
 // context ends.
 
-// maxOwnCalls limits the in-process calls that may block an operating system thread on the disk.
+// maxOwnCalls limits the number of in-process calls that do disk I/O at the same time, because each
+// of them can block an operating system thread.
 const maxOwnCalls = 256
 
 // ErrNeedsRequest means that the in-process API cannot serve a call, so the caller must send it
@@ -24,7 +25,8 @@ const maxOwnCalls = 256
 // group with several backends, or if Config.Intercept is set.
 var ErrNeedsRequest = errors.New("node: this needs a request")
 
-// ErrNotCached means that ReadCached would have to wait.
+// ErrNotCached means that ReadCached has not read the record, because doing so might block, for
+// example on the disk.
 var ErrNotCached = engine.ErrNotCached
 
 // Read is the in-process equivalent of READ. It updates io to describe the result. Calling the
@@ -111,9 +113,9 @@ func (r *request) readAll(snap *engine.Snapshot) (*buffer, error) {
 // all later writes to the group are lost too. The write is durable when the returned function wait
 // has returned nil.
 //
-// The caller must not modify data until the callback done is called. That may be after Write has
-// returned, because the disk may still be writing it. done is always called, unless the error is
-// ErrNeedsRequest.
+// The caller must not modify data until the callback done is called. That may happen after Write
+// has returned, because the data may still be on its way to the disk. done is always called, unless
+// the error is ErrNeedsRequest.
 func (n *Node) Write(ctx context.Context, group uint32, flags wire.Flags, io wire.IOAttr, data [][]byte, done func()) (wait func(context.Context) error, err error) {
 	io.Size = 0
 	for _, d := range data {
@@ -254,7 +256,7 @@ func (r *request) await(ctx context.Context, do func() error) error {
 			err = context.Cause(ctx)
 		}
 		if err != nil && errors.Is(err, context.Cause(ctx)) {
-			err = context.Canceled // r.finish would report a custom cause of cancellation as a disk error
+			err = context.Canceled // replace a custom cancellation cause, which r.finish would report as a disk error
 		}
 		ended <- r.finish(err)
 	})

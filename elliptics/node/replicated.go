@@ -11,7 +11,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
 )
 
-// link is an alias, so that the field that embeds it in Node is not exported.
+// link is an unexported alias of nodelink.Link, so that Node can embed that type without getting an
+// exported field.
 type link = nodelink.Link
 
 // linkedNode implements nodelink.Node.
@@ -141,8 +142,8 @@ func (r *records) use(f func(*engine.DB) error) error {
 	return withStatus(f(store))
 }
 
-// withStatus wraps an engine error with a wire status, if it is an error that a Replicator must
-// handle.
+// withStatus wraps an engine error for corruption, a full disk, or an I/O failure with the matching
+// wire.Status, because a Replicator must handle these cases. It returns other errors unchanged.
 func withStatus(err error) error {
 	switch {
 	case errors.Is(err, engine.ErrCorrupt):

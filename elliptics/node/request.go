@@ -22,7 +22,7 @@ type request struct {
 	data    *buffer
 	done    func() // optional; called when an in-process request no longer uses its data
 
-	backend *backend   // referenced until the last reply; nil if the command needs no backend
+	backend *backend   // the request's backend, kept open until the last reply; nil if the command needs none
 	store   *engine.DB // the backend's store
 	lock    lockMode
 	locked  bool
@@ -31,8 +31,8 @@ type request struct {
 	began    time.Time
 	fault    Fault
 	answered bool
-	hasSlot  bool  // see acquireSlot
-	since    int64 // when the slot was acquired, as returned by the function clock
+	hasSlot  bool  // whether the request holds a CPU slot; see acquireSlot
+	since    int64 // when the CPU slot was acquired, as returned by the function clock
 
 	// Scratch space for building replies.
 	reply wire.Header
@@ -58,7 +58,8 @@ func (r *request) recycle() {
 	requests.Put(r)
 }
 
-// payload returns the bytes after the header and after the I/O attribute, if there is one.
+// payload returns the request's data. It excludes the header and, for commands that have one, the
+// leading I/O attribute.
 func (r *request) payload() []byte {
 	if r.data == nil {
 		return nil
@@ -92,7 +93,8 @@ func (r *request) unlock() {
 	}
 }
 
-// release frees every resource that other requests may be waiting for.
+// release frees the request's CPU slot, key lock, and other shared resources, for which other
+// requests may be waiting.
 func (r *request) release() {
 	r.releaseSlot()
 	r.unlock()
@@ -114,8 +116,8 @@ func (r *request) answer() *wire.Header {
 	return &r.reply
 }
 
-// send queues the last packet of the reply. It releases the request's resources first, because the
-// caller may become the sender for the entire connection.
+// send queues the last packet of the reply. It releases the request's resources first, because this
+// goroutine may then spend a long time sending the queued packets of other requests too.
 func (r *request) send(p packet) {
 	r.release()
 	r.answered = true

@@ -83,8 +83,8 @@ func (n *Node) pushIDs(b *backend) {
 	}
 }
 
-// maxNotificationBacklog limits the bytes that may already be queued for a client when the node
-// adds a notification.
+// maxNotificationBacklog is the number of unsent bytes above which the node disconnects a client
+// instead of queuing another notification for it.
 const maxNotificationBacklog = 4 << 20
 
 var errNotReading = errors.New("the client does not read its notifications")

@@ -52,7 +52,8 @@ func (c *conn) answerAtOnce(r *request) bool {
 	return true
 }
 
-// gather adds a reply with the data of a record to the batch. It closes snap.
+// gather adds a reply with the data of a record to the batch, and closes snap. It returns false,
+// and adds nothing, if the requested range is too long or cannot be read.
 func (c *conn) gather(r *request, snap *engine.Snapshot) bool {
 	defer snap.Close()
 	encoded, ok := appendShortRead(c.gathered.encoded, r.answer(), r.io, snap)
@@ -76,8 +77,9 @@ func appendShortRead(dst []byte, h *wire.Header, io wire.IOAttr, snap *engine.Sn
 	return row, true
 }
 
-// mayGather reports whether the batch can wait for the next request, which is the case if that
-// request is a READ that has already been received completely.
+// mayGather reports whether sending the batch of replies can wait until the next request has been
+// handled. That is the case if the batch is not full, and the next request is a READ that has
+// already been received completely.
 func (c *conn) mayGather() bool {
 	if c.gathered.n >= maxGathered || len(c.gathered.encoded) >= gatheredBytes || c.br == nil || c.br.Buffered() < wire.HeaderSize+wire.IOAttrSize {
 		return false

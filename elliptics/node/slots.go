@@ -47,10 +47,10 @@ func (r *request) withoutSlot(wait func()) {
 
 const (
 	// ownPriorityTime is how long external clients are throttled after an in-process request.
-	// restFactor is the ratio of their pauses to their work.
+	// During that time, they sleep restFactor times as long as they work.
 	ownPriorityTime = 200 * time.Millisecond
 	restFactor      = 3
-	// minRest and maxRest limit a single pause, in nanoseconds.
+	// minRest and maxRest are the shortest and the longest sleep of yieldToOwn, in nanoseconds.
 	minRest = int64(time.Millisecond)
 	maxRest = int64(100 * time.Millisecond)
 )

@@ -12,14 +12,14 @@ type stats struct {
 	commands [maxCommand + 1]commandStats
 }
 
-// maxCommand is the highest command number with its own counters. Unknown commands are counted
-// under 0.
+// maxCommand is the highest command number with its own counters. Commands with higher numbers are
+// counted at index 0.
 const maxCommand = wire.CmdSend
 
 type commandStats struct {
 	successes, failures atomic.Uint64
 	bytes               atomic.Uint64 // total size of request payloads
-	micros              atomic.Uint64 // total time from arrival to reply
+	micros              atomic.Uint64 // total time from arrival to reply, in microseconds
 }
 
 func newStats() *stats { return &stats{} }

@@ -35,5 +35,5 @@ func nodeStatus(r *request) wire.Status {
 	return wire.OK
 }
 
-// logInfo is the log level that is reported.
+// logInfo is the log level that STATUS always reports, whatever the node's logger does.
 const logInfo = 2

@@ -6,7 +6,7 @@ type StoreStatus struct {
 	Open      bool // false if the backend is disabled, in which case the other fields are unknown
 	Records   int64
 	Bytes     int64 // total size of data files
-	LiveBytes int64 // used by records; compaction frees the rest
+	LiveBytes int64 // the part of Bytes that live records use; compaction frees the rest
 	DiskBytes int64 // size of the file system
 	FreeBytes int64 // free space in the file system that this user may use
 	ReadOnly  error // why the store is read-only; nil if it is writable

@@ -195,16 +195,17 @@ func (r *request) writtenChecksum(w *writePlan, data []byte) (sum [64]byte, s wi
 
 // writePlan is the effect of a WRITE on a record.
 type writePlan struct {
-	change  engine.Change // without the data
-	take    uint64        // bytes of the request's data that are stored
+	change  engine.Change // the change for the engine; its data is filled in later
+	take    uint64        // how many bytes of the request's data are stored
 	nothing bool          // the write has no effect
-	answer  uint64        // size to report in the reply
+	answer  uint64        // the record size to report in the reply
 
 	position func() (file string, offset uint64) // location of the record after the write
 }
 
 // planWrite computes the effect of a write on old, which is nil for a missing record. It implements
-// all I/O flags except the conditions.
+// all I/O flags except the compare-and-swap and timestamp conditions, which checkConditions
+// handles.
 //
 // In an uncommitted record, Info.Size is the end of the written data, and Info.Reserved is the
 // limit for further writes. Unwritten ranges keep the bytes of the previous version, or are zero
@@ -313,9 +314,10 @@ func planWrite(old *engine.Info, io *wire.IOAttr) (w writePlan, s wire.Status) {
 	return w, wire.OK
 }
 
-// reservation returns the reserved size of a record after a write. That is the record's current
-// capacity (room) if the new size fits in it, and otherwise 0. This imitates dnet_ioserv, where a
-// record that outgrows its space is moved and loses its reservation.
+// reservation returns the reserved size of a record after a write. If the new size fits in room,
+// the record's current capacity, the record keeps that capacity. Otherwise the result is 0, which
+// means no reservation. This imitates dnet_ioserv, which moves a record that outgrows its space and
+// drops the reservation.
 func reservation(room, size uint64) uint64 {
 	if size > room {
 		return 0

@@ -70,7 +70,7 @@ func (a Addr) String() string {
 
 // Remote is an address as configured, before names are resolved.
 type Remote struct {
-	Host   string // empty for FamilyUnix
+	Host   string // a host name or an IP address; empty for FamilyUnix
 	Port   uint16 // 0 for FamilyUnix
 	Family int    // FamilyIPv4, FamilyIPv6 or FamilyUnix; 0 if Host may resolve to either IP family
 	Path   string // a unix socket's path; empty for the other families
@@ -79,11 +79,15 @@ type Remote struct {
 // unixPrefix is the prefix of a Remote that names a Unix socket.
 const unixPrefix = "unix:"
 
-// ParseRemote reads `host:port:family` (family 2 is IPv4, 10 is IPv6), or `unix:PATH` for the unix
-// socket of a node on this machine, which only embedded nodes have. The first form is split at its
-// last two colons, so an IPv6 literal needs no brackets, but may have them. `host:port` and
-// `[::1]:port` are accepted without a family; the family of a host name is then determined when it
-// is resolved. An IP address always gets its own family.
+// ParseRemote parses the address of a node, in one of these forms:
+//
+//   - `host:port:family`, where family 2 is IPv4 and 10 is IPv6. This form is split at its last two
+//     colons, so brackets around an IPv6 literal are optional.
+//   - `host:port` or `[::1]:port`. The family of a host name is determined when it is resolved.
+//   - `unix:PATH`, for the unix socket of a node on this machine. Only embedded nodes have one.
+//
+// If the host is an IP address, the result has the family of that address, even if s names the
+// other family.
 func ParseRemote(s string) (Remote, error) {
 	fail := func(why string) (Remote, error) {
 		return Remote{}, fmt.Errorf("remote %q: %s; expected host:port:family with family 2 (IPv4) or 10 (IPv6), as in 127.0.0.1:1025:2, or unix:PATH", s, why)

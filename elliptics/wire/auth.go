@@ -1,6 +1,7 @@
 package wire
 
-// AuthCookieSize is the length of a zero-padded cookie, in bytes. At least the last byte is zero.
+// AuthCookieSize is the length in bytes of Auth.Cookie, the string that the servers of a cluster
+// share. The string is padded with zeros, and at least its last byte is zero.
 const AuthCookieSize = 32
 
 // Auth is the payload of AUTH, which servers of a cluster send to each other. It provides no

@@ -56,42 +56,45 @@ func (c Command) String() string {
 // Flags are the header flags of a packet.
 type Flags uint64
 
-// Header flags. A request must never set FlagMore: a server copies it into the reply, which would
-// then never end.
+// These are the header flags. A request must never set FlagMore, because a server copies that flag
+// into its reply, and the client would then wait forever for the reply's last packet.
 const (
 	FlagNeedAck       Flags = 1 << 0 // request: send a final acknowledgement
 	FlagMore          Flags = 1 << 1 // reply: further packets of the same reply follow
-	FlagDirect        Flags = 1 << 3 // process on this node, do not forward to the owner
+	FlagDirect        Flags = 1 << 3 // process on this node instead of forwarding to the node that owns the id
 	FlagNoLock        Flags = 1 << 4 // do not take the per-key lock
 	FlagChecksum      Flags = 1 << 5 // LOOKUP, WRITE: fill FileInfo.Checksum
 	FlagNoCache       Flags = 1 << 6 // LOOKUP: skip the server's cache
-	FlagDirectBackend Flags = 1 << 7 // use Header.Backend instead of the owner of the id
+	FlagDirectBackend Flags = 1 << 7 // use Header.Backend instead of the backend that owns the id
 	FlagTrace         Flags = 1 << 8 // log everything about this request
 	FlagReply         Flags = 1 << 9 // the packet is a reply to a request that the receiver has sent
 
 	// FlagDropNotification, with NOTIFY, ends a subscription.
 	FlagDropNotification Flags = 1 << 32
 
-	// FlagUseReserve, with WRITE, marks a request of an operation that frees space. On a full disk
-	// the embedded node serves it from its reserved space. dnet_ioserv ignores the bit, and header
-	// flags are never stored.
+	// FlagUseReserve marks a WRITE that is part of an operation that frees space. If the disk is
+	// full, the embedded node executes such a write in its reserved space. The original Elliptics
+	// server (dnet_ioserv) ignores this flag, and header flags are never stored with a record.
 	FlagUseReserve Flags = 1 << 40
-	// FlagReclaim, with FlagUseReserve, says that the operation frees space by the time it
-	// completes, rather than after a grace period. Such a request may use more of the reserve.
+	// FlagReclaim is set in addition to FlagUseReserve if the operation has freed space by the time
+	// it completes, rather than after a grace period. Such a request may use more of the embedded
+	// node's reserved space.
 	FlagReclaim Flags = 1 << 41
 )
 
 // Header precedes every payload, in both directions.
 type Header struct {
-	ID      ID      // object id: used for routing, the key lock and conditional commands
-	Group   uint32  // destination group; copied into the reply
-	Status  Status  // replies: 0 or a negative errno
-	Command Command // copied into the reply, except that the per-key replies to BULK_READ have READ
-	Backend int32   // request with FlagDirectBackend: the backend to use; reply: the backend that replied, or -1
-	TraceID uint64  // correlation id for logs
+	ID     ID     // the object's id, which servers use for routing, for the per-key lock, and in conditional commands
+	Group  uint32 // destination group; copied into the reply
+	Status Status // replies: 0 or a negative errno
+	// Command is the command of the request. A reply repeats it, except that the replies for the
+	// individual keys of a BULK_READ have the command READ.
+	Command Command
+	Backend int32  // request with FlagDirectBackend: the backend to use; reply: the backend that replied, or -1
+	TraceID uint64 // correlation id for logs
 	Flags   Flags
 	Trans   uint64 // transaction number chosen by the sender; copied into the reply
-	Size    uint64 // payload length in bytes; untrusted
+	Size    uint64 // the payload length in bytes, as the sender claims it; Decode does not validate it
 }
 
 // Append writes the 120 bytes of h to dst. The reserved field is zero.

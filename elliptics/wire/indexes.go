@@ -1,6 +1,6 @@
 package wire
 
-// IndexFlags are the flags of an index command or of an entry of INDEXES_INTERNAL.
+// IndexFlags are the flags of an IndexRequest.
 type IndexFlags uint32
 
 // Flags of INDEXES_UPDATE. Without a flag, the given tags replace all existing tags of the object.
@@ -9,12 +9,12 @@ const (
 	IndexRemove IndexFlags = 16 // remove the given tags
 )
 
-// These are the flags of INDEXES_FIND. A request has either IndexIntersect or IndexUnite.
-// IndexFind.Append sets indexMore.
+// These are the flags of INDEXES_FIND. A request has either IndexIntersect or IndexUnite. Callers
+// do not set indexMore, because IndexFind.Append does that.
 const (
-	IndexIntersect IndexFlags = 1 // objects that have all tags
-	IndexUnite     IndexFlags = 2 // objects that have any of the tags
-	indexMore      IndexFlags = 8 // another block follows
+	IndexIntersect IndexFlags = 1 // find the objects that have all of the given tags
+	IndexUnite     IndexFlags = 2 // find the objects that have any of the given tags
+	indexMore      IndexFlags = 8 // another element of IndexFind.Blocks follows
 )
 
 // These are the flags of an entry of INDEXES_INTERNAL, the command that changes a tag's shard. An
@@ -31,24 +31,29 @@ const (
 	indexEntrySize = 124
 )
 
-// IndexRequest is the payload of INDEXES_UPDATE and INDEXES_INTERNAL requests, and one of the
-// blocks of INDEXES_FIND.
+// IndexRequest is the payload of INDEXES_UPDATE and INDEXES_INTERNAL requests. The payload of
+// INDEXES_FIND is a sequence of IndexRequests; see IndexFind.
 type IndexRequest struct {
-	// ID and Group identify the object or, in INDEXES_FIND, the index shard of the first tag.
-	ID                ID
-	Group             uint32 // 0 in INDEXES_INTERNAL
-	Flags             IndexFlags
-	Shard, ShardCount uint32 // only in INDEXES_INTERNAL, where they repeat the values in Entries
+	// ID and Group identify the object whose tags are changed. In INDEXES_FIND, they instead
+	// identify the index shard of the first tag in Entries.
+	ID    ID
+	Group uint32 // 0 in INDEXES_INTERNAL
+	Flags IndexFlags
+	// Shard and ShardCount are set only in INDEXES_INTERNAL, where they have the same values as the
+	// fields of the same names in Entries.
+	Shard, ShardCount uint32
 	Entries           []IndexEntry
 }
 
-// IndexEntry is a tag in a request.
+// IndexEntry describes one tag in an IndexRequest.
 type IndexEntry struct {
-	ID                ID     // ID of the tag in INDEXES_UPDATE, otherwise of its index shard
-	Flags             uint64 // INDEXES_INTERNAL: EntryInsert and so on
-	Limit             uint32 // maximum number of entries, with EntryCapped
+	// ID is the ID of the tag in INDEXES_UPDATE. In the other commands, it is the ID of one of the
+	// tag's index shards.
+	ID                ID
+	Flags             uint64 // what INDEXES_INTERNAL does to the shard, such as EntryInsert
+	Limit             uint32 // how many objects the shard may keep, if EntryCapped is set
 	Shard, ShardCount uint32
-	Data              []byte // stored for this pair of object and tag
+	Data              []byte // the data to store with this tag of the object
 }
 
 // Append writes r to dst.
@@ -161,8 +166,8 @@ func (f *IndexFind) Decode(src []byte) error {
 	return nil
 }
 
-// IndexReply is the payload of INDEXES_UPDATE and INDEXES_INTERNAL replies: the results of the
-// index shards.
+// IndexReply is the payload of INDEXES_UPDATE and INDEXES_INTERNAL replies. It reports the result
+// of the change to each index shard.
 type IndexReply struct {
 	Entries []IndexResult
 }

@@ -2,8 +2,9 @@ package wire
 
 import "bytes"
 
-// IndexTable is the contents of an index record: an object table lists the tags of an object, an
-// index shard lists the objects of a tag.
+// IndexTable is the contents of a record of the secondary indexes. There are two kinds of such
+// records: an object table lists the tags of one object, and an index shard lists some of the
+// objects that have one tag.
 type IndexTable struct {
 	Entries           []TableEntry // sorted by id
 	Shard, ShardCount uint32
@@ -16,10 +17,11 @@ type TableEntry struct {
 	Time Time // insertion time by the server's clock; zero in object tables
 }
 
-// tableMagic starts every index record.
+// tableMagic is the first eight bytes of every encoded IndexTable.
 var tableMagic = []byte("\x27\x40\x73\xe7\xfb\x8c\xa3\x5d")
 
-// tableVersion is the first element of every index record.
+// tableVersion is the format version of an IndexTable. It is the first element of the msgpack array
+// that follows tableMagic.
 const tableVersion = 2
 
 // Append writes t to dst.
@@ -84,13 +86,14 @@ type FoundObject struct {
 	Tags []FoundTag
 }
 
-// FoundTag is the data of an object for one tag.
+// FoundTag holds the data that was stored with one tag of a FoundObject.
 type FoundTag struct {
 	Shard ID // the tag's index shard
 	Data  []byte
 }
 
-// foundVersion is the first element of every encoded FoundObject.
+// foundVersion is the format version of a FoundObject. It is the first element of the msgpack array
+// that encodes the object.
 const foundVersion = 1
 
 // Append writes f to dst.
@@ -143,7 +146,8 @@ func (f *IndexFound) Decode(src []byte) error {
 	return u.end()
 }
 
-// Minimum encoded sizes, in bytes. They bound what Decode allocates for an announced count.
+// These are the minimum encoded sizes of array elements, in bytes. The Decode methods use them to
+// limit what they allocate, because the array length in the input cannot be trusted.
 const (
 	minTableEntry  = 1 + 3 + IDSize + 1
 	minFoundTag    = 1 + 3 + IDSize + 1

@@ -11,16 +11,16 @@ type IOFlags uint32
 // These are the flags of IOAttr.
 const (
 	IOAppend              IOFlags = 1 << 1  // WRITE: append at the end of the record
-	IOPrepare             IOFlags = 1 << 4  // WRITE: reserve Num bytes
+	IOPrepare             IOFlags = 1 << 4  // WRITE: reserve IOAttr.Num bytes for a record that is written in steps
 	IOCommit              IOFlags = 1 << 5  // WRITE: make a prepared record visible
-	IOOverwrite           IOFlags = 1 << 7  // no effect since 2.26
+	IOOverwrite           IOFlags = 1 << 7  // has no effect since Elliptics 2.26
 	IONoChecksum          IOFlags = 1 << 8  // WRITE: store without checksum; READ: do not verify
-	IOPlainWrite          IOFlags = 1 << 9  // WRITE: part of a prepare/plain/commit sequence
+	IOPlainWrite          IOFlags = 1 << 9  // WRITE: write a part of a record between its IOPrepare and its IOCommit
 	IOCache               IOFlags = 1 << 10 // use and fill the server's memory cache
-	IOCacheOnly           IOFlags = 1 << 11 // cache only, never disk
+	IOCacheOnly           IOFlags = 1 << 11 // use only the server's memory cache, never its disk
 	IOCacheRemoveFromDisk IOFlags = 1 << 12 // WRITE: when the cache entry expires, delete the record from disk too
-	IOCompareAndSwap      IOFlags = 1 << 13 // WRITE: refuse unless the record's SHA-512 is Parent
-	IOChecksum            IOFlags = 1 << 14 // READ: return the SHA-512 of the returned bytes in Parent
+	IOCompareAndSwap      IOFlags = 1 << 13 // WRITE: refuse unless the SHA-512 of the stored record equals IOAttr.Parent
+	IOChecksum            IOFlags = 1 << 14 // READ: put the SHA-512 of the returned bytes into the reply's IOAttr.Parent
 	IOWriteNoFileInfo     IOFlags = 1 << 14 // WRITE: reply with an acknowledgement only
 	IOCASTimestamp        IOFlags = 1 << 15 // WRITE: refuse a timestamp older than the record's
 	IONoCache             IOFlags = 1 << 28 // skip the cache
@@ -43,7 +43,7 @@ type Time struct {
 	Nsec uint64
 }
 
-// TimeOf converts t; a time before 1970 becomes zero.
+// TimeOf converts a time.Time to a protocol timestamp. A time before 1970 becomes the zero Time.
 func TimeOf(t time.Time) Time {
 	if t.Unix() < 0 {
 		return Time{}
@@ -51,7 +51,7 @@ func TimeOf(t time.Time) Time {
 	return Time{Sec: uint64(t.Unix()), Nsec: uint64(t.Nanosecond())}
 }
 
-// Time converts back to Go's form, in UTC.
+// Time converts the protocol timestamp to a time.Time in UTC.
 func (t Time) Time() time.Time { return time.Unix(int64(t.Sec), int64(t.Nsec)).UTC() }
 
 // IsZero reports whether t is the zero timestamp.
@@ -70,17 +70,24 @@ func (t Time) Compare(u Time) int {
 
 // IOAttr starts the payload of READ, WRITE, DEL and BULK_READ requests and of READ replies.
 type IOAttr struct {
-	Parent      [64]byte // WRITE with IOCompareAndSwap: expected SHA-512; READ reply with IOChecksum: SHA-512 of the data
-	ID          ID       // key; always the same as Header.ID
-	Start       uint64   // cache lifetime in seconds, with IOCache
-	Num         uint64   // PREPARE: bytes to reserve; COMMIT with PLAIN_WRITE: final size
+	// Parent holds a SHA-512. In a WRITE with IOCompareAndSwap, it is the hash that the stored
+	// record must have. In the reply to a READ with IOChecksum, it is the hash of the returned
+	// data.
+	Parent [64]byte
+	ID     ID     // the record's id; always the same as Header.ID
+	Start  uint64 // how long the record stays in the cache, in seconds, if IOCache is set
+	// Num is the number of bytes to reserve if IOPrepare is set. It is the final size of the record
+	// if both IOCommit and IOPlainWrite are set.
+	Num         uint64
 	Timestamp   Time
 	UserFlags   uint64
 	TotalSize   uint64 // READ reply: size of the whole record
-	RecordFlags uint64 // READ reply
+	RecordFlags uint64 // READ reply: the record's flags, such as RecordRemoved
 	Flags       IOFlags
 	Offset      uint64
-	Size        uint64 // bytes to read (0: to the end), or length of the data that follows; untrusted
+	// Size is the number of bytes to read in a READ request, where 0 means up to the end of the
+	// record. In a packet with data, it is the length of that data. Decode does not validate it.
+	Size uint64
 }
 
 // Append writes the 208 bytes of a to dst.

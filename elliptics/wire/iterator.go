@@ -3,8 +3,8 @@ package wire
 // IteratorAction is the action of an ITERATOR request.
 type IteratorAction uint32
 
-// These are the iterator actions. Every action except the one that starts an iterator refers to a
-// running iterator by its number.
+// These are the iterator actions. All of them except IteratorStart apply to the running iterator
+// that IteratorRequest.Number identifies.
 const (
 	IteratorStart    IteratorAction = 1
 	IteratorPause    IteratorAction = 2
@@ -15,23 +15,23 @@ const (
 // IteratorType is the destination of an iterator's records.
 type IteratorType uint32
 
-// These are the iterator types. Servers reject IteratorDisk with status -95.
+// These are the iterator types. Servers reject IteratorDisk with ErrNotSupported.
 const (
 	IteratorDisk       IteratorType = 1
-	IteratorNetwork    IteratorType = 2 // to the client
-	IteratorServerSend IteratorType = 3 // to other groups
+	IteratorNetwork    IteratorType = 2 // send the records to the client
+	IteratorServerSend IteratorType = 3 // copy the records to IteratorRequest.Groups
 )
 
-// IteratorFlags select the records of an iterator and the fields to send.
+// IteratorFlags select which records an iterator visits, and which of their fields it sends.
 type IteratorFlags uint64
 
 // These are the iterator flags. IteratorMove and IteratorOverwrite apply only to iterators of the
 // type IteratorServerSend.
 const (
 	IteratorData      IteratorFlags = 1 << 0 // include the records' data
-	IteratorKeyRange  IteratorFlags = 1 << 1 // only keys within Ranges
-	IteratorTimeRange IteratorFlags = 1 << 2 // only timestamps from Begin to End
-	IteratorNoMeta    IteratorFlags = 1 << 3 // omit timestamps and user flags; servers send them anyway
+	IteratorKeyRange  IteratorFlags = 1 << 1 // visit only the keys within IteratorRequest.Ranges
+	IteratorTimeRange IteratorFlags = 1 << 2 // visit only the records with timestamps from IteratorRequest.Begin to End
+	IteratorNoMeta    IteratorFlags = 1 << 3 // ask to omit timestamps and user flags; servers ignore this flag
 	IteratorMove      IteratorFlags = 1 << 4
 	IteratorOverwrite IteratorFlags = 1 << 5
 )
@@ -42,20 +42,25 @@ type IDRange struct{ First, Last ID }
 // Contains reports whether id lies in the range.
 func (r IDRange) Contains(id ID) bool { return r.First.Compare(id) <= 0 && id.Compare(r.Last) <= 0 }
 
-// EndOfTime is later than every timestamp. An iterator whose Begin and End are both EndOfTime
-// ignores timestamps.
+// EndOfTime is later than every other timestamp. If Begin and End of an IteratorRequest are both
+// EndOfTime, the iterator does not filter the records by timestamp.
 var EndOfTime = Time{Sec: 1<<64 - 1, Nsec: 1<<64 - 1}
 
 // IteratorRequest is the payload of an ITERATOR request.
 type IteratorRequest struct {
-	Number      uint64 // the iterator to pause, continue, or cancel; 0 to start one
-	Action      IteratorAction
-	Begin, End  Time // with IteratorTimeRange; both included
-	Type        IteratorType
-	Flags       IteratorFlags
-	SendTimeout uint32    // timeout for copying one record, in seconds, with IteratorServerSend
-	Ranges      []IDRange // with IteratorKeyRange
-	Groups      []uint32  // with IteratorServerSend
+	Number uint64 // the iterator to pause, continue, or cancel; 0 to start one
+	Action IteratorAction
+	// Begin and End are the inclusive bounds for the records' timestamps, if the flag
+	// IteratorTimeRange is set.
+	Begin, End Time
+	Type       IteratorType
+	Flags      IteratorFlags
+	// SendTimeout is the timeout for copying one record, in seconds, if Type is IteratorServerSend.
+	SendTimeout uint32
+	// Ranges are the keys to visit, if the flag IteratorKeyRange is set.
+	Ranges []IDRange
+	// Groups are the groups to copy the records to, if Type is IteratorServerSend.
+	Groups []uint32
 }
 
 const (
@@ -120,10 +125,10 @@ func (r *IteratorRequest) Decode(src []byte) error {
 	return nil
 }
 
-// IteratorReply is one record returned by an iterator. With IteratorData, its data follows in the
-// packet.
+// IteratorReply describes one record that an iterator returns. If the request had the flag
+// IteratorData, the record's data follows the IteratorReply in the packet.
 type IteratorReply struct {
-	Number      uint64 // number of the iterator
+	Number      uint64 // identifies the iterator; see IteratorRequest.Number
 	Key         ID
 	Status      int32 // 0, or IteratorKeepAlive: the packet has no record
 	Timestamp   Time

@@ -22,7 +22,8 @@ const (
 	packArray16  = 0xdc
 	packArray32  = 0xdd
 
-	// maxArray is the limit for arrays that have no specific limit.
+	// maxArray is the maximum number of elements in a decoded array whose length the format does
+	// not restrict.
 	maxArray = math.MaxInt32
 )
 

@@ -1,6 +1,6 @@
 package wire
 
-// NodeStatusFlags are the states of a whole node.
+// NodeStatusFlags describe the state of a node as a whole, as opposed to one of its backends.
 type NodeStatusFlags int32
 
 // Node states.

@@ -11,7 +11,8 @@ var (
 	Version300 = Version{3, 0, 0, 1}
 )
 
-// Same reports whether two versions are compatible.
+// Same reports whether two versions are compatible, which means that their first two numbers are
+// equal.
 func (v Version) Same(w Version) bool { return v[0] == w[0] && v[1] == w[1] }
 
 // Handshake is the contents of the id field of a REVERSE_LOOKUP packet.
@@ -45,9 +46,11 @@ func HandshakeOf(id ID) Handshake {
 
 // BackendIDs announces the ids of one backend: its positions on the ring of its group.
 type BackendIDs struct {
-	Backend  uint32
-	Group    uint32
-	Disabled bool // only in UpdateIDs: the backend was disabled; Group and IDs are empty
+	Backend uint32
+	Group   uint32
+	// Disabled means that the backend was disabled, in which case Group and IDs are empty. It is
+	// set only in UpdateIDs.
+	Disabled bool
 	IDs      []ID
 }
 
@@ -138,7 +141,7 @@ func (r *RouteList) Decode(src []byte) error {
 	return nil
 }
 
-// Nodes splits the list by node.
+// Nodes returns one slice of addresses for each node in the list.
 func (r *RouteList) Nodes() [][]Addr {
 	var nodes [][]Addr
 	for i := 0; r.PerNode > 0 && i+r.PerNode <= len(r.Addrs); i += r.PerNode {

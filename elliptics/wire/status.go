@@ -6,29 +6,30 @@ import "strconv"
 // error; compare it with errors.Is and the Err constants below.
 type Status int32
 
-// Statuses that servers send, and those that clients set themselves (marked "client side").
+// These are the known statuses. Servers send most of them. Those marked "client side" are set by
+// the client itself. The comment on each status names its errno and lists its causes.
 const (
 	OK                 Status = 0
-	ErrPermission      Status = -1   // EPERM: plain write to a committed record; wrong cookie
-	ErrNotFound        Status = -2   // ENOENT: missing or uncommitted record; lookup of an empty record; plain write without a prepare
+	ErrPermission      Status = -1   // EPERM: IOPlainWrite to a committed record; wrong Auth.Cookie
+	ErrNotFound        Status = -2   // ENOENT: missing or uncommitted record; LOOKUP of an empty record; IOPlainWrite without IOPrepare
 	ErrIO              Status = -5   // EIO: disk error
-	ErrNoRoute         Status = -6   // ENXIO: client side: no route to the group, or too few groups succeeded
-	ErrTooBig          Status = -7   // E2BIG: read at or past the end; plain write beyond the reserved size
+	ErrNoRoute         Status = -6   // ENXIO: no route to the group, or too few groups succeeded (client side)
+	ErrTooBig          Status = -7   // E2BIG: read at or past the end of a record; IOPlainWrite beyond the size that IOPrepare reserved
 	ErrExec            Status = -8   // ENOEXEC: iteration cancelled
 	ErrAgain           Status = -11  // EAGAIN: backend busy
 	ErrNoMemory        Status = -12  // ENOMEM
 	ErrInvalid         Status = -22  // EINVAL: bad sizes or flags
 	ErrNoSpace         Status = -28  // ENOSPC
 	ErrReadOnly        Status = -30  // EROFS: read-only backend or node
-	ErrRange           Status = -34  // ERANGE: commit beyond the reservation; bad iterator range
+	ErrRange           Status = -34  // ERANGE: IOCommit of more bytes than IOPrepare reserved; bad iterator range
 	ErrProtocol        Status = -71  // EPROTO: handshake mismatch; malformed data
-	ErrConflict        Status = -77  // EBADFD: compare-and-swap or timestamp refused
+	ErrConflict        Status = -77  // EBADFD: the condition of IOCompareAndSwap or IOCASTimestamp is not met
 	ErrChecksum        Status = -84  // EILSEQ: stored checksum does not match
 	ErrNotSupported    Status = -95  // ENOTSUP: unknown command; no backend for this group and id
 	ErrConnectionReset Status = -104 // ECONNRESET: connection lost (client side, or a forwarding server)
 	ErrTimeout         Status = -110 // ETIMEDOUT: no reply in time (client side, or a forwarding server)
-	ErrRefused         Status = -111 // ECONNREFUSED: connection attempt
-	ErrAlready         Status = -114 // EALREADY: backend is already in that state
+	ErrRefused         Status = -111 // ECONNREFUSED: the node refused the connection
+	ErrAlready         Status = -114 // EALREADY: the backend is already in the requested state
 	ErrInProgress      Status = -115 // EINPROGRESS: backend is changing state
 )
 
@@ -88,7 +89,8 @@ const (
 	RetryIdempotent
 )
 
-// Retry reports whether sending the request again can succeed and is safe.
+// Retry classifies a request that failed with status s: sending it again is safe (RetrySafe), is
+// safe only if the request is idempotent (RetryIdempotent), or would fail again (RetryNever).
 func (s Status) Retry() Retry {
 	switch s {
 	case ErrNoRoute, ErrAgain, ErrRefused, ErrInProgress:

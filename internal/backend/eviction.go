@@ -10,9 +10,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
-// Eviction moves layers off the disk to keep a fifth of the disk free, but at most maxWantedFree
-// bytes. The cap exists because a large disk that is shared with other programs has room for pushes
-// long before a fifth of it is free.
+// Eviction moves layers off the disk until a fifth of the disk is free, or maxWantedFree bytes if
+// that is less. The cap exists because a large disk that is shared with other programs has room for
+// pushes long before a fifth of it is free.
 const (
 	wantedFreeShare = 5
 	maxWantedFree   = 20 << 30
@@ -20,8 +20,9 @@ const (
 
 func wantedFree(diskSize int64) int64 { return min(diskSize/wantedFreeShare, maxWantedFree) }
 
-// Spare returns how many more bytes the disk of the embedded node can hold while leaving room for
-// pushes. The result is negative if the disk is nearly full.
+// Spare returns how many more bytes the disk of the embedded node can hold before it has less free
+// space than eviction tries to keep for pushes (wantedFree). The result is negative if the disk
+// already has less, and math.MaxInt64 if no embedded node runs in this process.
 func (s *Storage) Spare() (bytes int64) {
 	bytes = math.MaxInt64
 	if s.Node == nil {
@@ -37,8 +38,9 @@ func (s *Storage) Spare() (bytes int64) {
 	return bytes
 }
 
-// LowSpace returns the free space on the disk of the embedded node, and whether it is less than
-// half of what eviction would keep free: a tenth of the disk, or 10 GiB on a large disk.
+// LowSpace reports whether the disk of the embedded node is low on space, and if so, how many bytes
+// are free. Space is low if less than a tenth of the disk and less than 10 GiB is free, which is
+// half of what eviction tries to keep free.
 func (s *Storage) LowSpace() (free int64, low bool) {
 	if s.Node == nil {
 		return 0, false
@@ -76,10 +78,10 @@ func (s *Storage) Free() (bytes int64) {
 	return bytes
 }
 
-// Headroom returns how many bytes a bulk copy may add to this machine's disk. It reserves for
-// pushes half of the space that eviction tries to keep free, so the result is still positive when
-// eviction begins. Headroom queries the file system, so it also works in a command that uses the
-// storage of a running registry.
+// Headroom returns how many bytes a bulk copy may add to this machine's disk. The copy must leave
+// some space for pushes: half as much as eviction tries to keep free. The result is therefore still
+// positive when eviction begins. Headroom queries the file system, so it also works in a command
+// that uses the storage of a running registry.
 func (s *Storage) Headroom() (bytes int64) {
 	free, size, err := engine.DiskUsage(s.Parameters.Embedded)
 	if err != nil {

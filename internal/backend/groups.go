@@ -8,10 +8,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
-// GroupsError is returned when no connected node serves some of the configured groups.
+// GroupsError is returned when at least one of the configured groups has no connected node.
 type GroupsError struct {
 	Groups      []uint32
-	Need        int      // the write quorum
+	Need        int      // the number of groups that a write must reach (the quorum)
 	Of          int      // the number of configured groups
 	Unreachable []string // known nodes that are unreachable, and may serve the missing groups
 }

@@ -11,7 +11,7 @@ import (
 type LastRun struct {
 	Command  string        `json:"command"`
 	Ended    time.Time     `json:"ended"`
-	Took     time.Duration `json:"took"` // nanoseconds
+	Took     time.Duration `json:"took"` // the duration of the run; in JSON, a number of nanoseconds
 	Complete bool          `json:"complete"`
 	Repaired int           `json:"repaired"`
 	Left     int           `json:"left"`

@@ -37,8 +37,8 @@ func openForWriting(ctx context.Context, p config.Parameters, allowReadOnly bool
 	if err := cluster.Check(p.Cluster, p.Secret); err != nil {
 		return nil, err
 	}
-	// A rejoining member can accept lost data: it replaces its records anyway, and a backfill
-	// fetches lost chunks.
+	// A member that is about to rejoin may open a damaged data directory, because it replaces its
+	// records anyway, and a backfill then fetches the chunks that were lost.
 	if cluster.IsRejoining(p.Embedded) {
 		return openNode(ctx, p, logger, func(c *node.Config) { c.AcceptLoss = true })
 	}

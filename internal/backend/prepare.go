@@ -36,8 +36,8 @@ func (s *Storage) beforeForming(prepare Prepare) func(context.Context) error {
 	}
 }
 
-// NewStore returns a store that shares no caches or background work with Store. The caller must
-// close it.
+// NewStore returns a second store on the same data. It shares no caches or background work with the
+// store that Storage.Store returns. The caller must close it.
 func (s *Storage) NewStore() (*store.Records, error) {
 	opt := s.options()
 	opt.Tasks = nil

@@ -46,7 +46,8 @@ func (s *Storage) MayBeOutdated() bool {
 	return (s.Stale || s.localReader != nil) && !cluster.IsOnlyMember(s.Parameters.Embedded)
 }
 
-// readOnlyGroups and readOnlyLocal discard all writes.
+// readOnlyGroups and readOnlyLocal wrap a key-value store. They pass reads on to it, and discard
+// all writes.
 type (
 	readOnlyGroups struct{ *groups.KV }
 	readOnlyLocal  struct{ *local.KV }
@@ -56,8 +57,9 @@ func (readOnlyGroups) Write(context.Context, uint32, string, kv.Write) error    
 func (readOnlyGroups) Remove(context.Context, uint32, string) error                       { return nil }
 func (readOnlyGroups) MarkBootstrap(context.Context, uint32, format.Timestamp, int) error { return nil }
 
-// Batch discards the writes of a batch by sending each request separately, so that the writes go to
-// readOnlyGroups.Write. The promoted method groups.KV.Batch would execute them.
+// Batch executes the reads of a batch, and discards its writes. The embedded groups.KV.Batch would
+// execute the writes, so a batch with writes is split into single requests, and each write then
+// goes to readOnlyGroups.Write.
 func (r readOnlyGroups) Batch(ctx context.Context, group uint32, parts []kv.Part) {
 	if slices.ContainsFunc(parts, func(p kv.Part) bool { return p.Write != nil }) {
 		kv.SendEach(ctx, r, group, parts)

@@ -29,7 +29,7 @@ type Storage struct {
 	Client     *elliptics.Client
 	Node       *node.Node // nil if the node runs in another process
 	logger     *slog.Logger
-	tasks      *task.Runner // nil selects the default of package store
+	tasks      *task.Runner // receives the results of the store's background work; if nil, they are only logged
 	// Cluster is the Raft cluster member that runs in this process, or nil.
 	Cluster *cluster.Cluster
 	// Stale is set if the storage is the data directory of a stopped cluster member. Such a storage
@@ -38,10 +38,14 @@ type Storage struct {
 	groups replicas
 	store  *store.Records
 
-	localReader *cluster.LocalReader // set by ReadOnly; may be nil
+	// localReader reads the local state of a cluster member that has no quorum. It is nil unless
+	// ReadOnly has fallen back to that state.
+	localReader *cluster.LocalReader
 }
 
-// replicas is implemented by local.KV, replicated.KV, and groups.KV.
+// replicas is the key-value store below a Storage, with methods that report which groups refuse
+// writes. It is implemented by local.KV for a single data directory, by replicated.KV for a Raft
+// cluster, and by groups.KV for groups of Elliptics nodes.
 type replicas interface {
 	kv.Store
 	Trace(kv.Tracer)
@@ -51,7 +55,8 @@ type replicas interface {
 	RetryRefused(context.Context)
 }
 
-// closeTimeout limits how long the embedded node may take to finish its requests.
+// closeTimeout is how long Storage.Close waits for the embedded node to finish its running
+// requests.
 const closeTimeout = 5 * time.Second
 
 // Open opens the storage for a registry. It fails with *node.InUseError if a node already runs on
@@ -234,7 +239,8 @@ func (s *Storage) Full() []uint32 { return s.groups.Full() }
 // ReadOnlyGroups lists the groups that refuse writes, as after a disk error.
 func (s *Storage) ReadOnlyGroups() []uint32 {
 	groups := s.groups.ReadOnly()
-	if s.Node != nil { // The node knows of a disk error before the next write fails.
+	if s.Node != nil {
+		// Also ask the embedded node, which knows of a disk error before any write fails.
 		for _, st := range s.Node.Stores() {
 			if st.ReadOnly != nil && !slices.Contains(groups, st.Group) {
 				groups = append(groups, st.Group)

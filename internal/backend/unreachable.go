@@ -16,7 +16,7 @@ import (
 // UnreachableError names the nodes that a tool cannot connect to.
 type UnreachableError struct {
 	Nodes  []string // the addresses of the unreachable nodes
-	Causes []string // the cause for each node
+	Causes []string // why each node is unreachable, in the order of Nodes
 }
 
 // maxNamed is the maximum number of nodes that the error message names.
@@ -37,7 +37,8 @@ func (e *UnreachableError) Error() string {
 // Unwrap returns elliptics.ErrNoRoute.
 func (e *UnreachableError) Unwrap() error { return elliptics.ErrNoRoute }
 
-// Unreachable returns an *UnreachableError, or nil if every known node is connected.
+// Unreachable returns an *UnreachableError that names the known nodes to which the client has no
+// connection. It returns nil if every known node is connected.
 func (s *Storage) Unreachable() error {
 	e := &UnreachableError{}
 	for _, r := range s.Client.Remotes() {
@@ -86,9 +87,10 @@ func startNodes(down error) error {
 }
 
 const (
-	// toolTimeout limits how long a command waits for its storage.
+	// toolTimeout limits how long a command waits for connections to the storage nodes.
 	toolTimeout = 30 * time.Second
-	// restartTimeout is how long a command waits for nodes that refuse connections.
+	// restartTimeout is how long a command keeps trying while every node refuses connections, in
+	// case the nodes are restarting.
 	restartTimeout = 3 * time.Second
 )
 

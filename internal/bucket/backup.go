@@ -34,13 +34,15 @@ type Options struct {
 	// Shortage returns how many bytes eviction must free because the disk is nearly full. These
 	// bytes are freed even if the blobs on the disk are within the limit Local. Default: 0.
 	Shortage func(context.Context) int64
-	// Free returns how many more bytes the disk can hold. Default: any number.
+	// Free returns how many more bytes the disk can hold. If it is nil, the space counts as
+	// unlimited.
 	Free func() int64
 	// MayEvict returns an error if eviction must be postponed, for example because a member of the
 	// cluster is too old to read evicted blobs. begun is false when the registry is about to enable
 	// eviction, and true once it has done so. Default: eviction is never postponed.
 	MayEvict func(begun bool) error
-	// Tokens calls f with the stored form of each token. If it is nil, tokens are left out.
+	// Tokens calls f with the stored form of each access token. If Tokens is nil, the backup omits
+	// the tokens.
 	Tokens func(ctx context.Context, f func(stored []byte) error) error
 	// Exclusive means that no other process uses the registry's storage. This process can then take
 	// the backup's lease at once, without waiting for the lease of a crashed process to expire.
@@ -101,7 +103,7 @@ func New(store *images.Store, bucket *layout.Bucket, opt Options) *Backup {
 // Status returns the status as of the last Refresh, which Run calls every few seconds.
 func (b *Backup) Status() Status { return *b.status.Load() }
 
-// Refresh reads the status from the registry's records.
+// Refresh reloads the backup's status from the registry's records, and caches it for Status.
 func (b *Backup) Refresh(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, renewInterval)
 	defer cancel()

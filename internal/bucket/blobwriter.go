@@ -22,7 +22,7 @@ import (
 
 const (
 	defaultPartSize = 8 << 20
-	maxParts        = 10_000 // the limit of S3
+	maxParts        = 10_000 // the maximum number of parts in an S3 multipart upload
 	// smallMemory limits the total buffer memory of all single-request uploads, and largeMemory
 	// limits the total buffer memory of all multipart uploads, in bytes.
 	smallMemory = 32 << 20

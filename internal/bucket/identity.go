@@ -31,8 +31,8 @@ func identify(ctx context.Context, b *layout.Bucket, s *state.State) (id string,
 		return id, true, fmt.Errorf(`%s %w; choose another prefix, or run "restore %[1]s" with an empty data directory. `+
 			`To replace that registry with this one, run "import %[1]s" if you need its images, and then "bucket claim --take-over"`, b, ErrForeign)
 	case id == "" && len(h.Of(s.Branch)) > 0:
-		return s.ID, false, nil
 		// The bucket has this registry's snapshots, so only registry.json was deleted.
+		return s.ID, false, nil
 	case s.Evicts && len(h.Entries) == 0:
 		// The registry has evicted blobs, but this bucket is empty. Refuse the bucket, because the
 		// registry would not find the blobs there, and would quarantine them all.

@@ -25,7 +25,7 @@ type inventory struct {
 
 	// The uploader's mutex guards the remaining fields.
 	blobs map[string]blobObject // each blob's newest object, keyed by db.PackDigest(digest)
-	bytes int64                 // the total size of those objects
+	bytes int64                 // the total size of the objects in blobs
 }
 
 type blobObject struct {
@@ -73,8 +73,8 @@ func (inv *inventory) has(d digest.Digest, size int64) bool {
 	return ok && o.size == size
 }
 
-// knows reports whether inv.sweeps contains all of the given sweeps. If it does not, a new sweep
-// has begun, and may have marked objects of the inventory for deletion.
+// knows reports whether all of the given sweeps were already known when the inventory was built. If
+// not, a new sweep has begun, and may have marked objects of the inventory for deletion.
 func (inv *inventory) knows(sweeps layout.Sweeps) bool {
 	return !slices.ContainsFunc(sweeps, func(a s3.Object) bool {
 		return !slices.ContainsFunc(inv.sweeps, func(b s3.Object) bool { return a.Key == b.Key })

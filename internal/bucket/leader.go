@@ -21,7 +21,7 @@ const (
 	// status.
 	renewInterval = 5 * time.Second
 	leaseDuration = 20 * time.Second
-	// sweepRetry is the minimum time between two sweeps of one process.
+	// sweepRetry is the minimum time that a process waits after one sweep before it starts another.
 	sweepRetry = time.Hour
 	// evictInterval is the time between two checks for blobs to evict (evict.Evictor.Pass).
 	evictInterval = time.Second
@@ -44,9 +44,9 @@ func (b *Backup) acquireLease(ctx context.Context) (bool, error) {
 	return err == nil, err
 }
 
-// renewLease stores next, the leader's part of the backup's status. The same record holds the
-// lease, so this write also renews the lease. If another process has taken the lease, renewLease
-// stores nothing, and returns true for lost.
+// renewLease stores next, a report with the leader's progress and errors. The record that holds the
+// report also serves as the lease, so this write renews the lease. If another process has taken the
+// lease, renewLease stores nothing, and sets lost to true.
 func (b *Backup) renewLease(ctx context.Context, next report) (lost bool, err error) {
 	// Try twice. On Elliptics groups, an earlier renewal that reported a failure can still take
 	// effect, and then makes this compare-and-swap fail.
@@ -67,7 +67,8 @@ func (b *Backup) renewLease(ctx context.Context, next report) (lost bool, err er
 	return false, err
 }
 
-// withTerm returns r with the fields that make this process the lease holder as of now.
+// withTerm returns a copy of r that names this process as the lease holder, with the current time
+// as the lease's renewal time. It also fills in the bucket's URL.
 func (b *Backup) withTerm(r report) report {
 	r.URL = b.bucket.String()
 	r.Holder = b.lease.Holder()
@@ -203,9 +204,9 @@ func (l *leader) sweepLoop(ctx context.Context) {
 		l.mu.Lock()
 		l.sweepErr = err
 		l.mu.Unlock()
-		// Pause for a little more than an hour. The publisher keeps requesting a sweep until it
-		// notices this one, and it looks for new sweeps only when it writes a snapshot. It writes a
-		// snapshot at least once an hour, so a shorter pause could start a needless second sweep.
+		// Pause for a little more than an hour, to avoid a needless second sweep. The publisher
+		// keeps requesting a sweep until it sees this one in the bucket. It looks only when it
+		// writes a snapshot, which can take up to an hour if the registry does not change.
 		_ = sleep.For(ctx, sweepRetry+5*interval)
 	}
 }

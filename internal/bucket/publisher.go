@@ -25,9 +25,9 @@ type publisher struct {
 	// state is the backup's stored state, as loaded at the start of the round and changed by the
 	// round.
 	state *state.Record[state.State]
-	// serving holds the numbers of the requests that the publisher is working on: one request for a
-	// sync, and one for a stopping process's final backup. Both requests count as fulfilled once
-	// the next snapshot and its blobs are in the bucket.
+	// serving holds the sequence numbers of the two requests that the publisher is working on: a
+	// request for a sync, and a stopping process's request for a final backup. Both count as
+	// fulfilled once the next snapshot and its blobs are in the bucket.
 	serving requests
 
 	inventory *inventory // nil if the bucket must be listed again
@@ -38,8 +38,8 @@ type publisher struct {
 	hourlyDue  bool
 	hourlyRead time.Time              // when a scan last read the hourly data
 	parts      map[string]layout.Part // the catalog parts that a new snapshot can reuse, by fingerprint
-	// head is the last published snapshot. It is set only after a listing has confirmed that no new
-	// sweep appeared while the snapshot was written, and is zero otherwise.
+	// head is the name of the last snapshot that the publisher has written. It stays zero until the
+	// publisher has confirmed that no sweep (a cleanup of the bucket) began during that write.
 	head      layout.Name
 	headParts []layout.Part
 	problems  int       // the Snapshot.Problems count of the snapshot in head
@@ -51,9 +51,9 @@ type publisher struct {
 }
 
 // pending is a snapshot that has been written, but cannot be reported as backed up yet, because
-// some of its blobs may still wait for their upload. scan is the number of the registry scan that
-// produced the snapshot. The Checkpoint is stored once the blobs of that scan and of all earlier
-// scans have been uploaded.
+// some of its blobs may not have been uploaded. The field scan identifies the scan of the registry
+// that produced the snapshot. Once the blobs of that scan and of all earlier scans have been
+// uploaded, the publisher stores the Checkpoint.
 type pending struct {
 	state.Checkpoint
 	scan uint64
@@ -63,11 +63,12 @@ const (
 	// maxWaiting limits how many snapshots the publisher tracks while they wait for their uploads.
 	// The limit is rarely reached, because expired snapshots are removed from that list.
 	maxWaiting = 1000
-	// maxProblems limits how many entries the stored state keeps in a list of data that could not
-	// be backed up or recovered.
+	// maxProblems limits the length of the Problems lists in the backup's stored state. These lists
+	// name the data that could not be backed up or recovered.
 	maxProblems = 20
-	// relistAfter is the age at which the bucket's objects are listed again even if no sweep has
-	// run. The new listing detects objects that were deleted from outside the registry.
+	// relistAfter is the maximum age of the cached listing of the bucket's objects. An older
+	// listing is replaced even if no sweep has run, in order to detect objects that another program
+	// has deleted.
 	relistAfter = sweepInterval + 2*time.Hour
 )
 
@@ -113,9 +114,9 @@ func (p *publisher) rescan() {
 }
 
 // run performs a backup round, and reports whether it has contacted the bucket. It repeats the
-// round if its cached data turns out to be stale. A round of the kind confirmingRound normally only
-// checks which uploads have finished, but it also scans the registry if the publisher has no
-// current snapshot.
+// round if the publisher's cached data turns out to be stale. If kind is confirmingRound, the round
+// normally only checks which uploads have finished. However, it also scans the registry if p.head
+// is zero, because there is then no snapshot to confirm.
 func (p *publisher) run(ctx context.Context, requested requests, kind roundKind) (contacted bool, err error) {
 	for range 4 {
 		contacted, err = p.round(ctx, requested, kind)
@@ -335,17 +336,17 @@ func hasLostNewest(before, after *layout.History, branch string) bool {
 	return len(own) > 0 && !after.Has(own[len(own)-1].Name)
 }
 
-// capture scans the registry. It publishes a snapshot if anything has changed, or if the hourly
-// snapshot is due.
+// capture scans the registry. It publishes a snapshot if anything has changed, and at least once an
+// hour even without a change.
 func (p *publisher) capture(ctx context.Context) error {
 	if p.catalog == nil {
 		p.catalog = catalog.New(p.store, catalog.Options{Salt: p.state.Value.ID, Need: p.uploads.need, Tokens: p.opt.Tokens, PartSize: p.catalogPart})
 	}
 	began, scan := p.opt.Now(), p.uploads.beginScan()
-	// Some data, such as pull times, is backed up only once an hour, with the first snapshot of
-	// each hour of running time. Read that data if such a snapshot is due. Also read it if the last
-	// read is more than an hour old. That happens if the hour ended just after the previous scan
-	// had begun: the resulting snapshot was the first of the new hour, but lacked the hourly data.
+	// Some data, such as pull times, is backed up only with the first snapshot of each hour of
+	// running time. Read that data if such a snapshot is due. Also read it if the last read is more
+	// than an hour old, which means that the first snapshot of this hour has missed the data. That
+	// happens if an hour ends between the start of a scan and the writing of its snapshot.
 	if p.hourlyDue || p.state.Value.IsHourOver(began) || began.Sub(p.hourlyRead) > time.Hour {
 		p.catalog.RefreshHourly()
 		p.hourlyRead = began

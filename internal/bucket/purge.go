@@ -13,7 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 )
 
-// Purge selects the blobs to delete from the bucket, regardless of the snapshots that need them.
+// Purge is a request to delete blobs from the bucket, even if snapshots still need them.
 type Purge struct {
 	// Digest identifies either a single blob, or a manifest in Repository whose blobs are all to be
 	// deleted. The manifest is looked up in the snapshots, so the registry need not have it any
@@ -32,9 +32,11 @@ type Purged struct {
 	Blobs []digest.Digest `json:"blobs"`
 	// Kept lists the blobs that stay, because the registry still has them.
 	Kept []digest.Digest `json:"kept"`
-	// Snapshots lists the snapshots from which some images can no longer be restored.
+	// Snapshots lists the snapshots that need a deleted blob, and so can no longer be restored in
+	// full.
 	Snapshots []layout.Name `json:"snapshots"`
-	// Versioned is true if the bucket has kept the deleted content as noncurrent versions.
+	// Versioned is true if the bucket has S3 versioning enabled, so that the deleted content still
+	// exists as noncurrent object versions.
 	Versioned bool `json:"versioned,omitempty"`
 }
 

@@ -12,7 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// ErrOvertaken means that another registry has added to the backup while it was being loaded.
+// ErrOvertaken means that another registry wrote to the backup while this registry was loading it.
 var ErrOvertaken = errors.New("another registry is still writing to the bucket; stop it, or choose another prefix")
 
 // Loaded describes what a recovery has found in the bucket.

@@ -22,7 +22,7 @@ func unfinishedRestore(s *state.State) error {
 // ErrNotEmpty means that a restore was refused because its target already holds a registry.
 var ErrNotEmpty = errors.New(`the data directory already holds a registry; restore into an empty directory, or add images to this registry with "import"`)
 
-// IsNew reports whether a store has neither repositories nor a backup.
+// IsNew reports whether a store has no repositories, and has never been connected to a backup.
 func IsNew(ctx context.Context, store *images.Store) (bool, error) {
 	saved, err := state.Load(ctx, store)
 	if err != nil || saved.Value.ID != "" {

@@ -6,13 +6,14 @@ const (
 	// interval is the longest time between two scans of the registry for changes. A round that
 	// finds no changes sends one request to the bucket.
 	interval = 30 * time.Second
-	// minSpacing is the shortest time from one scan of the registry to the next round. It applies
-	// to the rounds that start ahead of schedule, because the registry has changed or because the
-	// evictor is waiting for a snapshot.
+	// minSpacing is the minimum time from one scan of the registry to the start of an unscheduled
+	// round. Such a round starts because the registry has changed, or because the evictor is
+	// waiting for a snapshot.
 	minSpacing = time.Second
-	// earlyBurst and earlySpacing are the rate limit for the snapshots that changes trigger before
-	// the regular interval is over. After a burst of earlyBurst snapshots, one is allowed per
-	// earlySpacing. This limits the requests to the bucket under constant load.
+	// earlyBurst and earlySpacing limit the rate of early snapshots, which are written in response
+	// to a change instead of at the regular interval. After a burst of earlyBurst such snapshots,
+	// only one is allowed per earlySpacing. This limits the requests to the bucket under constant
+	// load.
 	earlyBurst   = 10
 	earlySpacing = 20 * time.Second
 	// evictRetry is the longest pause before a failed round, upload, or eviction is retried, if
@@ -20,7 +21,8 @@ const (
 	evictRetry = 5 * time.Second
 )
 
-// roundKind says how much a round does.
+// roundKind selects which steps a backup round performs: scanning the registry, checking the
+// bucket, or both.
 type roundKind int
 
 const (
@@ -30,7 +32,7 @@ const (
 	confirmingRound
 	// earlyRound scans the registry, and contacts the bucket only if the catalog has changed.
 	earlyRound
-	// fullRound scans the registry, and always checks the bucket.
+	// fullRound scans the registry, and lists the bucket's snapshots even if nothing has changed.
 	fullRound
 )
 
@@ -39,22 +41,22 @@ type situation struct {
 	// sinceChecked is the time since the last round that both scanned the registry and contacted
 	// the bucket. sinceScan is the time since the last round that scanned the registry.
 	sinceChecked, sinceScan time.Duration
-	// earlyDebt is the state of the rate limit for early rounds: the time until its token bucket is
-	// full again. Each early round that contacts the S3 bucket adds earlySpacing.
+	// earlyDebt is the time until the rate limit for early rounds allows a full burst again. Each
+	// early round that contacts the bucket adds earlySpacing to it.
 	earlyDebt time.Duration
 
 	failed    bool // the last round has failed
 	evicts    bool // eviction is enabled (Options.Local)
 	requested bool // Sync or Finish has asked for a round since the last round began
-	// syncWaits means that a request for a sync is ready to start, after it had to wait for an
-	// earlier sync to finish.
+	// syncWaits means that a requested sync has not started yet, and that no earlier sync blocks it
+	// any longer.
 	syncWaits    bool
 	evictorWaits bool // some blobs cannot be evicted until a snapshot refers to them
 	changed      bool // the registry may have changed since the last scan
-	uploaded     bool // uploads that a written snapshot waits for have finished or failed
+	uploaded     bool // a snapshot is waiting for its blobs, and their uploads have finished or failed
 }
 
-// nextRound returns the round to start now.
+// nextRound returns the kind of backup round to start now, or noRound if none is due.
 func (s situation) nextRound() roundKind {
 	switch {
 	case s.requested, s.sinceChecked >= interval:

@@ -32,13 +32,14 @@ type scheduler struct {
 	publisher *publisher
 	evictor   *evict.Evictor
 
-	attempted requests // the request counters at the start of the last round
+	attempted requests // the numbers of the latest sync and stop requests when the last round began
 	failure   error    // the error of the last round
 	// checked is the start of the last round that both scanned the registry and contacted the
 	// bucket. scanned is the start of the last round that scanned the registry.
 	checked, scanned time.Time
-	// earlyDebt is the state of the rate limit for early rounds, which a change of the registry
-	// starts ahead of schedule. The limit's token bucket is full again at checked.Add(earlyDebt).
+	// earlyDebt implements the rate limit for early rounds, which start ahead of schedule because
+	// the registry has changed. The limit allows a full burst again at the time
+	// checked.Add(earlyDebt).
 	earlyDebt    time.Duration
 	evictorWaits bool
 

@@ -16,9 +16,10 @@ import (
 // State summarizes a backup.
 type State string
 
-// The states, from the best to the worst.
+// These are the states of a backup, ordered from the best to the worst.
 const (
-	// StateInSync means that everything up to a recent time can be restored.
+	// StateInSync means that all changes, except for those of the last two minutes (maxLag), can be
+	// restored.
 	StateInSync     State = "in sync"
 	StateCatchingUp State = "catching up"
 	// StateAttention means that the backup is running, but that some data cannot be backed up,
@@ -47,8 +48,9 @@ type Status struct {
 	// Running reports whether a process is running the backup. If it is false, the counts of blobs
 	// and bytes are outdated.
 	Running bool `json:"running"`
-	// Synced is the time up to which all acknowledged changes can be restored from Snapshot or a
-	// later snapshot, apart from Problems. It is zero until the first snapshot is complete.
+	// Synced is the time up to which the registry is backed up. All changes that were acknowledged
+	// before that time, except for the data listed in Problems, can be restored from Snapshot or a
+	// later snapshot. Synced is zero until the first snapshot is complete.
 	Synced   time.Time `json:"synced,omitzero"`
 	Snapshot string    `json:"snapshot,omitempty"`
 	// Counted reports whether Blobs, Bytes, PendingBlobs, and PendingBytes are known. They are
@@ -80,7 +82,8 @@ type Status struct {
 	// ProblemCount is the total number of such problems.
 	Problems     []images.Problem `json:"problems,omitempty"`
 	ProblemCount int              `json:"problem_count"`
-	// OpenBranches lists the open branches of other copies of the registry.
+	// OpenBranches lists the branches of snapshots that other copies of the registry have written
+	// to the bucket, and that have not been superseded.
 	OpenBranches []string `json:"open_branches,omitempty"`
 	// SupersededBranches lists the superseded branches that have snapshots outside this registry's
 	// own history. The newest snapshots of such a branch stay until an operator drops them.
@@ -112,7 +115,7 @@ type report struct {
 	// Stop is the number of the last request for a final backup that a stopping process made before
 	// the last round began.
 	Stop uint64 `json:"stop,omitempty"`
-	// Checked is true once the holder has finished a round.
+	// Checked is true once the lease holder has finished its first backup round.
 	Checked       bool     `json:"checked,omitempty"`
 	Error         string   `json:"error,omitempty"`
 	CleanupError  string   `json:"cleanup_error,omitempty"`
@@ -216,7 +219,8 @@ func readStatus(ctx context.Context, store *images.Store, now time.Time) (Status
 	return s, nil
 }
 
-// Advice returns a line for each problem, with the remedy if there is one.
+// Advice returns one line for each problem of the backup. Some lines also say how to fix the
+// problem.
 func (s Status) Advice() (lines []string) {
 	if s.ReadOnly != "" {
 		return []string{s.ReadOnly}

@@ -15,7 +15,8 @@ const (
 	// an outage of the bucket would delay every shutdown until its deadline.
 	stopAttempts     = 3
 	stopAttemptPause = 500 * time.Millisecond
-	// stopMemory is how long the members of a cluster consider another member to be stopping.
+	// stopMemory is how long an entry in the shared list of stopping cluster members stays valid.
+	// Older entries are ignored.
 	stopMemory = 2 * time.Minute
 )
 
@@ -38,8 +39,9 @@ type stopper struct {
 	Done bool `json:"done,omitempty"`
 }
 
-// AnnounceStop asks the other members of a cluster not to stop before this one has called Finish.
-// A server calls it before it waits for its last requests.
+// AnnounceStop asks the other members of a cluster to keep running until this member has made its
+// final backup with Finish. A stopping server calls AnnounceStop before it waits for the client
+// requests in progress to end.
 func (b *Backup) AnnounceStop(ctx context.Context) error { return b.setStopper(ctx, false) }
 
 func (b *Backup) setStopper(ctx context.Context, done bool) error {
@@ -74,9 +76,10 @@ func (b *Backup) forgetStopped(ctx context.Context) error {
 func isDone(m stopper) bool { return m.Done }
 
 // Finish requests a final backup round. It returns when every write that was acknowledged before
-// the call can be restored, except for the data listed in Status.Problems. Unlike Sync, it does not
-// list the bucket's objects again. Run must still be running, and ctx must have a deadline. After a
-// failure, Finish returns the last known status. It must be called only once.
+// the call can be restored, except for the data listed in Status.Problems. After a failure, it
+// returns the last known status. Unlike Sync, Finish does not list the bucket's objects again.
+//
+// Finish must be called only once, while Run is still running, and ctx must have a deadline.
 //
 // While other members of a cluster are stopping too, Finish also waits for them, because they need
 // this member for their quorum.

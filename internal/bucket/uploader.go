@@ -17,7 +17,7 @@ import (
 
 // Small and large blobs have separate queues, so that a large upload never holds up small ones.
 const (
-	smallQueue = iota // blobs that need only one request
+	smallQueue = iota // the queue for blobs that are uploaded in a single request
 	largeQueue
 )
 
@@ -35,11 +35,13 @@ type uploader struct {
 
 	mu        sync.Mutex
 	inventory *inventory // nil while uploads are suspended
-	// The next three fields tell whether a snapshot refers to a blob, which is required before the
-	// blob is evicted. The scans of the registry are numbered. named maps each blob that is large
-	// enough for eviction to the first scan that has found it since the bucket was last listed.
-	// published is the last scan whose snapshot has been written, and branch is that snapshot's
-	// branch. A snapshot therefore refers to a blob if the blob's scan is at most published.
+	// A blob may be evicted only after a snapshot refers to it. The next three fields track that
+	// condition, using the sequence numbers of the scans of the registry.
+	//
+	// named maps each blob that is large enough for eviction to the number of the first scan that
+	// found it, counting only the scans since the bucket was last listed. published is the number
+	// of the last scan whose snapshot has been written, and branch is that snapshot's branch. A
+	// snapshot refers to a blob if the blob's number in named is at most published.
 	named     map[string]uint64
 	published uint64
 	branch    string
@@ -51,10 +53,10 @@ type uploader struct {
 	// lost is set when a blob that was waiting for its upload could not be read. The snapshots that
 	// refer to this blob can then never become complete.
 	lost bool
-	// corrupt maps each blob whose content was unreadable to the version of its record at that
-	// time.
+	// corrupt maps each blob that could not be read to the timestamp that its record had then. The
+	// upload is not tried again while the record has that timestamp.
 	corrupt map[digest.Digest]format.Timestamp
-	failed  *upload       // the last upload that failed, until it succeeds
+	failed  *upload       // the last upload that failed; reset to nil when its retry succeeds
 	changed chan struct{} // closed when a queue may have become ready
 	retry   chan struct{} // closed to end the pauses after failures
 }
@@ -63,7 +65,7 @@ type upload struct {
 	digest digest.Digest
 	size   int64
 	scan   uint64
-	tried  bool // an earlier attempt may have stored the blob
+	tried  bool // an earlier attempt was made, so the blob may already be in the bucket
 	err    error
 }
 
@@ -98,7 +100,7 @@ func drain(c chan struct{}) {
 	}
 }
 
-// retryNow ends the pauses after failed uploads.
+// retryNow makes the uploader retry failed uploads immediately, instead of after its usual pause.
 func (u *uploader) retryNow() {
 	u.mu.Lock()
 	defer u.mu.Unlock()

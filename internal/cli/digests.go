@@ -14,8 +14,8 @@ import (
 	"golang.org/x/term"
 )
 
-// DigestTable prints rows with digests. On a narrow terminal it abbreviates the digests, which
-// commands also accept as arguments.
+// DigestTable prints a table that contains digests. On a narrow terminal, it abbreviates the
+// digests. Commands accept these abbreviations as arguments.
 type DigestTable struct {
 	whole bool
 }
@@ -68,8 +68,8 @@ func tableWidth(rows [][]string) int {
 	return width
 }
 
-// terminalWidth returns the maximum line length of the writer, in characters. Only terminals have
-// such a limit.
+// terminalWidth returns the width of the terminal that out writes to, in characters. If out is not
+// a terminal, it returns a very large number.
 func terminalWidth(out io.Writer) int {
 	const unlimited = 1 << 30
 	f, ok := out.(*os.File)
@@ -110,7 +110,7 @@ func ExpandDigest(d digest.Digest, each func(found func(digest.Digest)) error) (
 	return matches[0], nil
 }
 
-// Plural formats a count with its noun.
+// Plural formats a count with its noun in the singular or plural, as in "1 tag" or "2 tags".
 func Plural(n int, thing string) string {
 	if n == 1 {
 		return "1 " + thing

@@ -22,10 +22,10 @@ type Stage struct {
 	Done  int64
 	Total int64  // 0 if unknown
 	Unit  string // unit of Done and Total, such as UnitBytes; if it is empty, no numbers are shown
-	// Left is the remaining time for all stages. If it is 0, the remaining time of this stage is
-	// estimated from the stage's rate.
+	// Left is the caller's estimate of the remaining time for all stages together. If it is 0, the
+	// remaining time of this stage is estimated from the stage's rate, and shown instead.
 	Left time.Duration
-	Note string // additional text
+	Note string // optional text that is shown at the end of the progress line
 }
 
 // UnitBytes is the Stage.Unit for sizes, which are shown with binary prefixes.
@@ -300,5 +300,5 @@ func (s Stage) counted(rate float64) string {
 	return text
 }
 
-// Size formats a number of bytes.
+// Size formats a number of bytes with a binary prefix, as in "1.5 MiB".
 func Size(n int64) string { return humanize.IBytes(uint64(max(n, 0))) }

@@ -53,7 +53,7 @@ type IncompleteError struct{ Err error }
 func (e IncompleteError) Error() string { return e.Err.Error() }
 func (e IncompleteError) Unwrap() error { return e.Err }
 
-// ExitStatus returns the status of a program that ends with err.
+// ExitStatus returns the exit status for a command that has returned err.
 func ExitStatus(err error) int {
 	var usage UsageError
 	var blind IncompleteError
@@ -201,7 +201,8 @@ var otherNames = map[string]string{
 	"dir": "data", "directory": "data", "storage": "data", "root": "data",
 }
 
-// flagMeant returns the suggestion for an unknown flag.
+// flagMeant returns a hint to append to the error about an unknown flag, such as "; did you mean
+// --listen?". It returns "" if it has no suggestion.
 func flagMeant(cmd *cobra.Command, name string) string {
 	if meant := otherNames[name]; meant != "" && cmd.Flag(meant) != nil {
 		return "; did you mean --" + meant + "?"

@@ -23,9 +23,10 @@ type Bucket struct {
 	// the machine's cloud role.
 	Credentials string `is:"path"`
 	Addressing  string `is:"path|virtual"`
-	// Encryption is AES256, aws:kms, or the ARN of a KMS key.
+	// Encryption selects the server-side encryption of uploaded objects: AES256, aws:kms, or the
+	// ARN of a KMS key. If it is empty, the bucket's default applies.
 	Encryption string
-	// History is how far back a restore can go. Default: DefaultHistory.
+	// History is how far back in time a restore can go. Default: DefaultHistory.
 	History time.Duration `is:"days"`
 	// Local limits the total size of the layers that each machine keeps on its disk. Layers beyond
 	// the limit are stored only in the bucket. If Local is 0, the disks keep every layer.

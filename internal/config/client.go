@@ -67,7 +67,8 @@ func (p *Parameters) ClientConfig(logger *slog.Logger) (elliptics.Config, error)
 	}, err
 }
 
-// clientLogger returns the client's own logger, or nil if neither loglevel nor logfile is set.
+// clientLogger returns a separate logger for the Elliptics client, or nil if neither of the keys
+// loglevel and logfile is set.
 func (p *Parameters) clientLogger() (*slog.Logger, error) {
 	if p.LogLevel == nil && p.LogFile == "" {
 		return nil, nil
@@ -106,8 +107,8 @@ func nameLevel(_ []string, a slog.Attr) slog.Attr {
 	return a
 }
 
-// CheckLogFile returns an error if the Elliptics client's log file cannot be written, as
-// ClientConfig would. If the check creates the file, CheckLogFile removes it again.
+// CheckLogFile returns an error if the Elliptics client's log file cannot be written. ClientConfig
+// would fail with the same error. If the check creates the file, CheckLogFile removes it again.
 func (p *Parameters) CheckLogFile() error {
 	if p.LogFile == "" {
 		return nil

@@ -14,7 +14,7 @@ import (
 // clients describes the users and groups that can log in under a configuration. The configuration
 // check uses it to find entries in access rules that match no client.
 type clients struct {
-	issuers map[string]bool // for each issuer name, whether its users have groups
+	issuers map[string]bool // for each OIDC issuer's name, whether its users have groups
 	groups  []string        // the names in policy.groups
 	local   []string        // users of auth.htpasswd
 	file    string          // the htpasswd file
@@ -34,9 +34,9 @@ func newClients(c *Config) *clients {
 	return k
 }
 
-// everybody matches names such as "everyone", which operators write in access rules to mean all
-// clients, by guessing or from experience with other registries. The check uses it to suggest the
-// correct keywords, "anonymous" and "users".
+// everybody matches names such as "everyone", which operators wrongly write in access rules to mean
+// all clients. The configuration check uses it to suggest the correct keywords, "anonymous" and
+// "users".
 var everybody = regexp.MustCompile(`(?i)^(anonymous|users|everyone|everybody|anyone|anybody|all|public|world|authenticated|logged-?in)$`)
 
 var robotName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._/-]{0,99}$`)
@@ -87,7 +87,8 @@ func (k *clients) whyUnmatched(entry string) (why string, mayChange bool) {
 	return "", false
 }
 
-// checkClients reports the entries of a rule or a group that match no client.
+// checkClients checks a list of users and groups, from an access rule or from policy.groups. It
+// reports each entry that matches no user or group that can log in.
 func (k *rulesChecker) checkClients(key string, list []string) {
 	if slices.ContainsFunc(list, policy.Excludes) && !slices.ContainsFunc(list, func(entry string) bool { return !policy.Excludes(entry) }) {
 		return

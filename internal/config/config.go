@@ -30,7 +30,8 @@ const (
 	DefaultListen = "127.0.0.1:5000"
 	// DefaultData is the data directory of a registry without a configuration.
 	DefaultData = "./registry-data"
-	// DistributionRoot is the volume in which the images registry:2 and registry:3 store data.
+	// DistributionRoot is the directory in which Distribution's container images, registry:2 and
+	// registry:3, store their data.
 	DistributionRoot = "/var/lib/registry"
 
 	// maxPage limits the number of entries in a page of the tag list or of the catalog.
@@ -253,7 +254,8 @@ func read(root *yaml.Node, environ []string, complete func(*yaml.Node)) (*Settin
 	}, nil
 }
 
-// errZot refuses zot's config.json, which is valid YAML but has other keys.
+// errZot is the error for a configuration file of the zot registry (config.json). Such a file
+// parses as YAML, but its keys differ from this registry's.
 var errZot = errors.New("this is a configuration of zot, which cannot be used or converted; start from one in examples/, and " + importAdvice)
 
 // isZot reports whether a document is zot's config.json.

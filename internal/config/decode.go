@@ -25,15 +25,17 @@ type ellipticsKeys struct{}
 
 // field describes a key of a section.
 type field struct {
-	typ   reflect.Type
-	is    string // the "is" struct tag, which names the kind of value, such as "path"; see kindOf
-	want  string // describes valid values for error messages; if empty, the text is derived from typ and is
-	index []int  // the field's position; see reflect.Value.FieldByIndex
+	typ reflect.Type
+	is  string // the "is" struct tag, which names the kind of value, such as "path"; see kindOf
+	// want describes the valid values for error messages. If it is empty, the description is
+	// derived from the fields "typ" and "is".
+	want  string
+	index []int // the field's position; see reflect.Value.FieldByIndex
 }
 
 var fieldCache sync.Map // map[reflect.Type]map[string]field
 
-// fieldsOf returns the keys of a section by their names.
+// fieldsOf returns the fields of a section's struct type t, indexed by their YAML keys.
 func fieldsOf(t reflect.Type) map[string]field {
 	if found, ok := fieldCache.Load(t); ok {
 		return found.(map[string]field)
@@ -84,7 +86,9 @@ type decoder struct {
 	warnings    mistakes
 	unsupported []string // see Settings.Unsupported
 	storage     Parameters
-	item        int // line of the list entry being checked; 0 to use the key's line
+	// item is the line number to report for a mistake in the list entry that is being checked. If
+	// it is 0, the line of the key is reported instead.
+	item int
 
 	// decoded is the length that the list "wrong" had when decoding ended and the consistency
 	// checks began. The method refuse uses it to avoid a second error about a key that could not be
@@ -254,9 +258,9 @@ func (d *decoder) scalar(n *yaml.Node, to reflect.Value, f field, key string) {
 	case reflect.Int:
 		if thousandWithDot.MatchString(s) {
 			report := d.tolerate
-			// If 1.000 was meant as a thousand, reading it as 1 would make a quota refuse images,
-			// or a retention rule delete them. In a policy, the mistake therefore prevents the
-			// start.
+			// A user who writes 1.000 may mean a thousand. Reading the value as 1 could make a
+			// quota refuse images, or a retention rule delete them. In the policy section, this
+			// mistake therefore prevents the registry from starting.
 			if isBelow(key, "policy") {
 				report = d.refuse
 			}
@@ -343,8 +347,8 @@ func (d *decoder) list(n *yaml.Node, f field, key string) []string {
 	return list
 }
 
-// lineOf returns the line number of entry i in the list at the given key, which has the given
-// number of entries. It returns 0 unless the list is written as a YAML sequence of that length.
+// lineOf returns the line number of entry i of the list at the given key. entries is the length of
+// the decoded list. lineOf returns 0 unless the list is written as a YAML sequence of that length.
 func (d *decoder) lineOf(key string, i, entries int) int {
 	if n := d.places[key].value; n != nil && n.Kind == yaml.SequenceNode && len(n.Content) == entries {
 		return n.Content[i].Line
@@ -432,9 +436,10 @@ const minBareSize = 1_000_000
 // Distribution. A smaller number almost certainly lacks its unit.
 const nanosecondsFrom = 100_000_000
 
-// duration decodes a duration such as 30s. "is" holds the field's struct tag of that name. A large
-// number without a unit is accepted as nanoseconds, with a warning, unless the tag is "age". If the
-// tag is "age" or "days", error messages suggest days as the unit.
+// duration decodes a duration such as 30s. The argument "is" is the field's struct tag, such as
+// "age" or "days". For those two tags, error messages suggest days as the unit. A number of at
+// least nanosecondsFrom that has no unit is accepted as nanoseconds, with a warning, unless the tag
+// is "age".
 func (d *decoder) duration(n *yaml.Node, is, key string) time.Duration {
 	s, ok := yamldoc.Text(n)
 	if bare, isNumber := parseNumber(s); ok && isNumber {
@@ -460,8 +465,8 @@ func (d *decoder) duration(n *yaml.Node, is, key string) time.Duration {
 	return value
 }
 
-// withLikelyUnit appends the unit that was probably meant to a duration that was written without
-// one, for use in an error message. For example, it turns 30 into "30s".
+// withLikelyUnit formats n, a duration that was written without a unit, with the unit that was
+// probably meant. For example, it turns 30 into "30s". The result is for error messages.
 func withLikelyUnit(n int64, is, key string) string {
 	name := key[strings.LastIndexByte(key, '.')+1:]
 	unit := "s"

@@ -139,7 +139,7 @@ var attachedPattern = regexp.MustCompile(`^sha256-|\*\.(sig|att|sbom)$`)
 // signature tags, to which retention rules never apply.
 func (k *rulesChecker) checkRetentionEffects(tags []string) {
 	for _, key := range []string{"newest", "newestimages", "pushed", "pulled"} {
-		if k.has(k.at+key) && !k.given(k.at+key) { // A template may have lost the value.
+		if k.has(k.at+key) && !k.given(k.at+key) { // The value is empty, perhaps because a template variable was unset.
 			k.warn(k.at+key, "has no value, so it keeps no tags; give a value, or remove the key")
 		}
 	}

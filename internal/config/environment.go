@@ -117,7 +117,7 @@ func (o *overrider) set(f field, current *yaml.Node, rest []string, currentKey s
 	switch f.typ.Kind() {
 	case reflect.Slice:
 		if f.want != "" {
-			break // Only the keys of storage.elliptics have f.want, and their lists can only be set as a whole.
+			break // Only the keys of storage.elliptics have f.want. A variable cannot set a single entry of their lists.
 		}
 		return o.item(f, current, rest, currentKey)
 	case reflect.Map:
@@ -171,8 +171,9 @@ func (o *overrider) item(f field, current *yaml.Node, rest []string, currentKey 
 // unknown returns the error for an environment variable whose name matches no configuration key.
 // The error suggests a similar name if there is one.
 func (o *overrider) unknown(section reflect.Type, path []string, where string) error {
-	// Scripts use short names such as REGISTRY_TAG and REGISTRY_PATH for their own purposes. Such a
-	// name is therefore an error only if it is one typo away from a top-level key.
+	// Scripts use short variable names such as REGISTRY_TAG and REGISTRY_PATH for their own
+	// purposes. A name with only one word after the prefix is therefore an error only if that word
+	// is one typo away from a top-level key.
 	if where == "" && len(path) == 1 {
 		if key, slip := suggest.Slip(path[0], sortedKeys(fieldsOf(section))); slip {
 			return fmt.Errorf("unknown variable; did you mean %s%s?", variablePrefix, strings.ToUpper(key))
@@ -208,8 +209,8 @@ func (o *overrider) unknown(section reflect.Type, path []string, where string) e
 
 var number = regexp.MustCompile(`^[0-9]+$`)
 
-// variablesOf returns the paths of all keys below a section, spelled as in the names of environment
-// variables.
+// variablesOf returns the paths of all keys below a section of type t, spelled as in the names of
+// environment variables. Where a path contains a list, index is used as the position in that list.
 func variablesOf(t reflect.Type, index string) (list []string) {
 	below := make(map[string]reflect.Type)
 	switch {

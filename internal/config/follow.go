@@ -15,19 +15,20 @@ import (
 // FollowedRegistry is an entry of the follow section: a registry whose repositories this registry
 // copies and keeps current.
 type FollowedRegistry struct {
-	Name string // identifies the source in commands, metrics, and stored data
+	Name string // identifies the followed registry in commands, metrics, and stored data
 	URL  string `is:"url"`
 	Login
 	CA           string        `is:"path"`         // PEM file with additional CA certificates
-	Repositories []string      `is:"repositories"` // names as at the source; default: all
-	Tags         []string      `is:"tags"`         // default: all
-	Into         string        // prefix of the local names; default: none
+	Repositories []string      `is:"repositories"` // the repositories to copy, by their names at the source; default: all
+	Tags         []string      `is:"tags"`         // the tags to copy; default: all
+	Into         string        // the prefix that is added to the names of the copied repositories; default: none
 	Check        time.Duration // the polling interval; default: one minute
-	Rate         Size          // bytes per second; 0 means no limit
-	// FollowDeletions deletes tags that the source has deleted.
+	Rate         Size          // limits the download rate, in bytes per second; 0 means no limit
+	// FollowDeletions makes this registry delete its copy of a tag once the source has deleted the
+	// tag.
 	FollowDeletions bool
-	// MaxChanged is a percentage of the followed tags. If following the source would move or delete
-	// more tags than that within a day, an operator must confirm the changes. The default is 25.
+	// MaxChanged is the percentage of the followed tags that may be moved or deleted within a day
+	// to match the source. Beyond that, an operator must confirm the changes. The default is 25.
 	MaxChanged int
 	// Tokens makes this registry copy the tokens of the source's robot accounts, as well as the
 	// revocations of these tokens.

@@ -10,7 +10,7 @@ import (
 type mistake struct {
 	line     int    // line in the file; 0 if unknown
 	variable string // environment variable that set the key, if any
-	key      string // such as http.addr; may be empty
+	key      string // the key with the mistake, such as http.addr; may be empty
 	text     string
 }
 

@@ -17,7 +17,7 @@ type OIDC struct {
 	Name     string
 	Issuer   string `is:"url"`
 	Audience string
-	Claims   map[string][]string `is:"claims"` // required claims with their possible values
+	Claims   map[string][]string `is:"claims"` // the claims that a token must have, with their accepted values
 	CA       string              `is:"path"`
 	JWKS     string              `is:"path"` // file or URL of the signing keys; default: found by discovery
 	User     string

@@ -56,7 +56,7 @@ type Parameters struct {
 	// embedded node then holds this member's replica. The list is empty if the registry is not part
 	// of a cluster.
 	Cluster []string
-	// Secret is the file with the secret of the cluster.
+	// Secret is the path of the file that holds the cluster's shared secret.
 	Secret string
 	// ClusterListen is the address on which this cluster member accepts connections from the other
 	// members. If it is "", the member listens on all interfaces, and uses the port of its own
@@ -80,15 +80,17 @@ type Parameters struct {
 	// StallTimeout aborts a push or pull whose client has transferred nothing for this long.
 	// Default 1 minute.
 	StallTimeout time.Duration
-	// WriteMemory limits the memory for pushed data that is not stored yet, and ReadMemory limits
-	// the read-ahead of all pulls. Both are in bytes, and default to 128 MiB.
+	// WriteMemory limits the memory for pushed data that is not stored yet. ReadMemory limits the
+	// memory for the data that all pulls together read ahead. Both are in bytes, and default to 128
+	// MiB.
 	WriteMemory, ReadMemory int64
 	// Hosts lists additional host names by which clients may address the registry. To prevent DNS
 	// rebinding, a registry that listens on loopback without authentication or TLS refuses requests
 	// for unknown host names. It always accepts localhost and IP addresses. "*" allows any name.
 	// Reports of running images also use the list, to recognize the images of this registry.
 	Hosts []string
-	// KeepDeleted is how long deleted images can be restored; at least 3 h, default 24 h.
+	// KeepDeleted is how long a deleted image can still be restored. The minimum is 3 hours, and
+	// the default is 24 hours.
 	KeepDeleted time.Duration
 	// ReviewWindow is the time of day when garbage may be collected. If it is nil, garbage is
 	// collected at any time.
@@ -153,7 +155,7 @@ const (
 // parameter defines one key of storage.elliptics: how to parse its value, and how to describe a
 // valid one.
 type parameter struct {
-	form reflect.Type // textForm or listForm
+	form reflect.Type // whether the value is a single text (textForm) or a list (listForm)
 	want string
 	// set parses the key's value, and stores it in p. If set returns errUnexpected, the error
 	// message describes the valid values with the text in the field "want".
@@ -323,7 +325,7 @@ func setSize[T int | int64](to *T, n *yaml.Node, minimum, maximum int64) error {
 // clientLogLevels maps the log levels of docker-registry's Python driver, given by name or by
 // number, to the lowest level that the Elliptics client then logs.
 var clientLogLevels = map[string]slog.Level{
-	"0": slog.LevelError, "data": slog.LevelError, // the client logs nothing at this level
+	"0": slog.LevelError, "data": slog.LevelError, // silent: the client never logs at LevelError
 	"1": slog.LevelWarn, "error": slog.LevelWarn, "warning": slog.LevelWarn, "warn": slog.LevelWarn,
 	"2": elliptics.LevelConnections, "info": elliptics.LevelConnections,
 	"3": elliptics.LevelFailures, "notice": elliptics.LevelFailures,
@@ -373,7 +375,8 @@ func ParseParameters(m map[string]any) (Parameters, error) {
 	return p, nil
 }
 
-// textParameters lists the string keys whose values may look like numbers.
+// textParameters lists the keys of storage.elliptics whose values are strings that can look like
+// numbers. ParseParameters refuses such a value if another YAML parser has converted it.
 var textParameters = []string{"namespace", "embedded", "logfile"}
 
 // parameters reads the values below storage.elliptics.

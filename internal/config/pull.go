@@ -32,8 +32,8 @@ type PullRule struct {
 type PullException struct {
 	ID           string
 	Repositories []string `is:"repositories"`
-	Until        string   // a date, such as 2027-02-01
-	Reason       string   // for the people who review the configuration
+	Until        string   // the date on which the exception ends, such as 2027-02-01
+	Reason       string   // why the exception is acceptable; for readers of the configuration
 }
 
 // pullRules validates and converts policy.pull.
@@ -133,7 +133,8 @@ func isMistypedID(id string) bool {
 	return strings.TrimRight(id, ":._-") != id || strings.HasPrefix(id, "CVE-") && !cveID.MatchString(id)
 }
 
-// exception validates and converts the exception whose keys begin with prefix.
+// exception validates and converts one exception of a pull rule. prefix is the exception's path in
+// the configuration, for error messages.
 func (k *rulesChecker) exception(prefix string, rule *policy.PullRule, e PullException) policy.Exception {
 	switch {
 	case e.ID == "":

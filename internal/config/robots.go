@@ -9,10 +9,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 )
 
-// robots validates and converts policy.robots. Its checks refuse mistakes, which prevents the
-// registry from starting. Older sections only log some mistakes, so that existing files keep
-// working after an upgrade. That is not needed here, because no earlier version accepted these
-// mistakes.
+// robots validates and converts policy.robots. A mistake in this section prevents the registry from
+// starting. Other sections merely log some mistakes, so that files that an earlier version accepted
+// keep working. No earlier version accepted the mistakes that robots checks for.
 func (k *rulesChecker) robots(p *Policy) (rules []policy.RobotRule) {
 	for i, t := range p.Robots {
 		k.rule("robots", i, t.Name, nil)

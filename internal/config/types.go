@@ -21,8 +21,8 @@ type Config struct {
 	HTTP          HTTP
 	Notifications Notifications
 	Redis         Ignored
-	Compatibility Ignored // a section of registry:2
-	Reporting     Ignored // a section of registry:2
+	Compatibility Ignored // exists only in Distribution 2 (the image registry:2)
+	Reporting     Ignored // exists only in Distribution 2 (the image registry:2)
 	Health        Health
 	Catalog       Catalog
 	Tags          Tags
@@ -53,7 +53,8 @@ type Log struct {
 	Hooks Ignored
 }
 
-// Storage is the storage section. storage.elliptics is decoded into Parameters instead.
+// Storage is the storage section. Its field Elliptics is only a placeholder, because the keys below
+// storage.elliptics are decoded into the type Parameters.
 type Storage struct {
 	Elliptics   ellipticsKeys
 	Delete      struct{ Enabled bool }
@@ -67,8 +68,8 @@ type Storage struct {
 // UploadPurging sets how long an upload can be resumed after the registry last received data for
 // it.
 type UploadPurging struct {
-	Enabled          bool          // default true
-	Age              time.Duration // how long an idle upload is kept; 0 selects the default
+	Enabled          bool          // whether idle uploads expire; default: true
+	Age              time.Duration // how long an idle upload is kept; 0 means one week
 	Interval, DryRun Ignored
 }
 
@@ -198,8 +199,8 @@ type Endpoint struct {
 	Name              string
 	Disabled          bool
 	URL               string   `is:"url"`
-	Format            string   `is:"distribution|cloudevents"` // default: distribution
-	Repositories      []string `is:"repositories"`             // default: all
+	Format            string   `is:"distribution|cloudevents"` // the format of the events; default: distribution
+	Repositories      []string `is:"repositories"`             // the repositories whose events are sent; default: all
 	Headers           http.Header
 	Timeout           time.Duration
 	Threshold         int
@@ -251,8 +252,10 @@ type Tags struct{ MaxTags int }
 type Proxy struct {
 	RemoteURL string
 	Login
-	CA                string         `is:"path" json:",omitzero"` // PEM file with additional CA certificates
-	TTL               *time.Duration // nil selects the default, and 0 means forever
+	CA string `is:"path" json:",omitzero"` // PEM file with additional CA certificates
+	// TTL is how long an image stays cached after its last pull. Nil means one week, and 0 means
+	// forever.
+	TTL               *time.Duration
 	CacheWriteTimeout Ignored
 	// Aliases lists other host names of the upstream registry. Clients such as containerd name the
 	// upstream in the query parameter "ns", and may use any of these names there.
@@ -260,7 +263,7 @@ type Proxy struct {
 	// CheckInterval is how long a cached tag is served before it is compared with the upstream
 	// registry again. Nil means one minute, and zero means on every request.
 	CheckInterval *time.Duration
-	// FollowDeletions deletes tags that the mirrored registry has deleted.
+	// FollowDeletions makes the cache delete a tag once the upstream registry has deleted it.
 	FollowDeletions bool
 }
 
@@ -280,20 +283,20 @@ type Mirror struct {
 	Registries []MirroredRegistry
 	// Images lists the images to fetch in advance, such as docker.io/library/alpine:3.
 	Images []string `is:"words"`
-	// Platforms selects the platforms of Images to fetch, such as linux/amd64. The default is all
-	// platforms.
+	// Platforms selects which platforms, such as linux/amd64, are fetched in advance for the
+	// entries of Images. The default is all platforms.
 	Platforms []string `is:"words"`
 }
 
 // MirroredRegistry is an entry of Mirror.Registries.
 type MirroredRegistry struct {
-	Name string // the prefix of its repositories in this registry, such as docker.io
-	URL  string `is:"url"` // default: https:// followed by Name
+	Name string // such as docker.io; prefixes the local names of the mirrored repositories
+	URL  string `is:"url"` // the upstream registry's address; default: https:// followed by Name
 	Login
 	CA           string   `is:"path" json:",omitzero"` // PEM file with additional CA certificates
-	Repositories []string `is:"repositories"`          // default: all
-	// Private lists private upstream repositories that the cache may serve, although the upstream
-	// registry requires a login for them.
+	Repositories []string `is:"repositories"`          // the upstream repositories to mirror; default: all
+	// Private lists the upstream repositories that the cache may serve even though they are
+	// private, which means that the upstream registry requires a login to pull them.
 	Private         []string       `is:"repositories"`
 	Check           *time.Duration // how often tags are revalidated; default: one minute
 	Keep            time.Duration  `is:"age"`                  // how long an image stays cached after its last pull; 0 means as long as there is space
@@ -321,7 +324,7 @@ func (r *MirroredRegistry) CheckEvery() time.Duration {
 
 // Validation is the validation section.
 type Validation struct {
-	Enabled   bool // an older key, without effect
+	Enabled   bool // accepted for compatibility with Distribution, but has no effect
 	Disabled  bool
 	Manifests struct {
 		URLs struct {
@@ -352,9 +355,9 @@ type Authority struct {
 	Identities []string `is:"words"`
 }
 
-// Policy is the policy section. A field that is added to it needs the JSON option omitempty,
-// because the members of a cluster compare hashes of this struct's JSON. Without the option, old
-// and new versions would compute different hashes for the same settings.
+// Policy is the policy section. Any new field in this struct needs the JSON option omitempty,
+// because the members of a cluster compare hashes of the struct's JSON. Without the option, old and
+// new versions of the program would compute different hashes for the same settings.
 type Policy struct {
 	Repository Ignored
 	// Access contains the access rules. An empty list denies everything, whereas a missing key

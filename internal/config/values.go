@@ -154,7 +154,7 @@ func isURL(s string) bool {
 	return err == nil && u.Host != "" && (u.Scheme == "http" || u.Scheme == "https")
 }
 
-// WithoutLogin returns a valid URL without its user name and password, for display.
+// WithoutLogin removes the user name and password from a URL, for display. The URL must be valid.
 func WithoutLogin(address string) string {
 	u, err := url.Parse(address)
 	if err != nil || u.User == nil {

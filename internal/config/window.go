@@ -8,8 +8,8 @@ import (
 // Window is a daily time span in local time. It may cross midnight.
 type Window struct{ From, To time.Duration } // both are offsets from midnight
 
-// shortestWindow is the minimum length of a Window. Windows restrict when garbage collection runs.
-// It starts only about every 20 minutes, so it could miss a much shorter window.
+// shortestWindow is the minimum length of a Window. A Window restricts when garbage collection
+// runs. A collection starts only about every 20 minutes, so it could miss a much shorter window.
 const shortestWindow = time.Hour
 
 // parseWindow parses a window such as 22:00-06:00.

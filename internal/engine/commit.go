@@ -84,8 +84,8 @@ func (s *DB) append(ctx context.Context, old *record, f *frame, data [][]byte) (
 	default:
 		c.record = old
 	}
-	// Wake the syncer now if this change or a later one was made without Change.Lazy. A later
-	// change becomes durable only after this one, so it may be waiting for this change.
+	// Wake the syncer now, unless this change and all later changes are lazy (Change.Lazy). Later
+	// changes matter because they cannot become durable before this change does.
 	awaited := s.awaited >= c.seq
 	s.mu.Unlock()
 	if awaited || s.syncRequests.Load() > 0 {
@@ -164,7 +164,7 @@ func (s *DB) needsSync() bool {
 func (s *DB) awaitSync() {
 	interval := s.opt.SyncInterval
 	if s.opt.Sync == SyncNone {
-		interval = 30 * time.Second // in this mode, syncs serve only to keep the index up to date
+		interval = 30 * time.Second // with SyncNone, syncs serve only to keep the index up to date
 	}
 	due := time.NewTimer(interval)
 	defer due.Stop()

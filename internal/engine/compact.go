@@ -131,9 +131,13 @@ const (
 
 // spaceRequest describes the space that a change needs after it failed on a full disk.
 type spaceRequest struct {
-	size  uint64 // frame size in bytes
-	files int    // how many of the diskReserve files the change may use; if 0, the change does not wait for space
-	freed int64  // the value of DB.freed before the change was attempted
+	size uint64 // frame size in bytes
+	// files is the number of diskReserve files that the change may use. It is 0 for an ordinary
+	// write, which fails on a full disk instead of waiting for space.
+	files int
+	// freed is the value of the counter DB.freed before the change was attempted. A different value
+	// later means that compaction has released space since.
+	freed int64
 }
 
 // hasRoomFor reports whether the change described by n is worth retrying. That is the case if space
@@ -239,8 +243,8 @@ func (s *DB) fits(g *segment) bool {
 	return !ok || live == 0 || spare > live+s.diskReserve.fileSize
 }
 
-// compactSegments compacts each segment whose percentage of live bytes is below the given
-// percentage.
+// compactSegments compacts each segment in which live data makes up less than the given percentage.
+// rate limits the writes in bytes per second; 0 means no limit.
 func (s *DB) compactSegments(ctx context.Context, percent int64, rate int64) error {
 	select {
 	case s.compacting <- struct{}{}:
@@ -379,8 +383,8 @@ func (s *DB) flush(ctx context.Context) error {
 }
 
 // move copies the live data of one record from segment g to the end of the log, and returns the
-// number of bytes copied. The key of the frame f identifies the record. If f is a tombstone, the
-// boolean argument says whether the tombstone must be kept.
+// number of bytes copied. The key of the frame f identifies the record. If f is a tombstone, move
+// copies it only if the argument "needed" is true.
 func (s *DB) move(ctx context.Context, g *segment, f *frame, needed bool) (moved int64, err error) {
 	if f.kind == kindVoid {
 		return 0, nil
@@ -416,8 +420,8 @@ func (s *DB) move(ctx context.Context, g *segment, f *frame, needed bool) (moved
 		return 0, err
 	}
 	parts := cur.runsIn(g.id)
-	// If there are no parts to move, the record needs only frame headers from this segment, so its
-	// data stays in place.
+	// The list of parts is empty if this segment has none of the record's data, but only frames
+	// that a rebuild of the index needs (record.base). The data then stays where it is.
 	stays := len(parts) == 0
 	for i := 0; i < len(parts); i++ {
 		p := parts[i]

@@ -37,15 +37,17 @@ type frame struct {
 	dataLen uint64
 	offset  uint64
 	info    Info
-	keep    uint64 // put only: how many bytes at the start of the previous version are kept
-	prev    uint64 // put with keep > 0: identifies the previous version (see tagOf); 0 if unknown
+	keep    uint64 // in a put frame, how many leading bytes of the previous version are kept
+	// prev identifies the version of the record that a put frame changes (see tagOf). It is 0 if
+	// that version is unknown, or if the frame keeps no bytes of it.
+	prev uint64
 	// version orders the changes of a record. In a put frame, it equals frame.seq. In a delete,
 	// copy, or map frame, it is the sequence number of the original change, which stays the same
 	// when compaction writes the data again.
 	version  uint64
 	durable  uint64 // frames up to this sequence number were durable when this frame was written
 	tableSum uint32
-	parts    *record // map only: the locations of the record's extents
+	parts    *record // in a map frame, the locations of the record's extents
 	reserve  int     // how many of the diskReserve files the write may use; not stored on disk
 	lazy     bool    // see Change.Lazy; not stored
 	cold     bool    // see Change.Cold; not stored
@@ -97,7 +99,8 @@ func (t *table) end() {
 	}
 }
 
-// maxBehind is the largest difference between frame.seq and frame.durable that a header can store.
+// maxBehind is the largest value that a header can store for frame.seq minus frame.durable. That
+// difference says how far the syncs were behind when the frame was written.
 const maxBehind = 1<<24 - 1
 
 // lengthBits is the number of low bits of the header's length field that contain the data length.

@@ -49,7 +49,7 @@ const (
 // reads.
 const indexCache = 32 << 20
 
-// openIndex opens or creates the database in a subdirectory.
+// openIndex opens or creates the pebble database in the given subdirectory of the store.
 func (s *DB) openIndex(name string, create bool) (x *index, err error) {
 	log := s.opt.Logger
 	h := newIndexFS(s.opt.FS, s.dir, s.diskReserve, log, s.indexFailed)
@@ -157,8 +157,8 @@ func (s *DB) markDamaged(path string, why error) {
 	}
 }
 
-// reportDamage calls Options.OnDamage if the index is damaged. During Open it does nothing, because
-// Open calls it again when it has finished.
+// reportDamage calls Options.OnDamage if the index is damaged. While Open is running, reportDamage
+// does nothing, because Open calls reportDamage again once the store is open.
 func (s *DB) reportDamage(x *index) {
 	if s.opened.Load() && x.damaged.Load() {
 		s.reportOnce.Do(func() { go s.opt.OnDamage() })
@@ -172,7 +172,8 @@ func (x *index) shrinks() bool {
 	return !blocked && x.db.compacting() || x.db.hasObsoleteTables()
 }
 
-// indexCloseTimeout is the timeout for each step of closing a store.
+// indexCloseTimeout is the timeout for flushing the index when the store is closed or Open fails.
+// Closing the pebble database afterwards has a separate timeout of the same length.
 const indexCloseTimeout = 3 * time.Second
 
 // close closes the pebble database. If that times out, it stops pebble's writes to the disk

@@ -36,23 +36,27 @@ type indexFS struct {
 	// is not called if the reason for detaching is ErrClosed.
 	onDetach func(error)
 
-	starting      atomic.Bool // set during Open, when a write must not wait for disk space
-	noCompactions atomic.Bool // set when no further compactions may start
+	starting atomic.Bool // set during Open, when a write must not wait for disk space
+	// noCompactions is set after damage or a fatal error in the index, to keep pebble from starting
+	// further compactions.
+	noCompactions atomic.Bool
 	waiting       atomic.Int32
 	delayed       atomic.Int32 // the number of compactions that are waiting for disk space
 
 	mu           sync.Mutex
 	detachReason error
 	detachedCh   chan struct{} // closed when the index is detached from the disk
-	ending       chan struct{} // closed before the database is closed
-	memory       map[string]*partialFile
-	size         int64 // total bytes in memory
+	// ending is closed when the index shuts down. That wakes the compactions that are blocked in
+	// this file system.
+	ending chan struct{}
+	memory map[string]*partialFile
+	size   int64 // total size of the file data that is kept in memory, in bytes
 }
 
 // partialFile is a file that is partly or completely in memory.
 type partialFile struct {
-	path string // name of the part on disk
-	disk int64  // the number of bytes of the file that are on the disk
+	path string // the path of the file's part on the disk
+	disk int64  // the number of bytes at the start of the file that are on the disk
 	tail []byte
 }
 
@@ -111,8 +115,9 @@ func (fsys *indexFS) end(why error) {
 // roomRetryInterval is how often a write to a full disk is retried.
 const roomRetryInterval = 250 * time.Millisecond
 
-// try runs a write operation, and retries it while the disk is full. It returns false if the index
-// is detached from the disk, either from before the call or because this operation failed.
+// try runs a write operation, and retries it while the disk is full or the error is temporary. If
+// the operation fails permanently, try detaches the index from the disk, so that further writes go
+// to memory. It returns false if the index is detached, whether by this call or by another.
 func (fsys *indexFS) try(do func() error) bool {
 	if fsys.detached() != nil {
 		return false
@@ -157,8 +162,8 @@ func isTransient(err error) bool {
 	return isNoSpace(err)
 }
 
-// once runs an operation, such as a sync, without retrying it on failure. A retry would be unsafe,
-// because the state of the data is unknown after a failed sync.
+// once runs an operation, such as a sync, and detaches the index from the disk if the operation
+// fails. A retry would be unsafe, because the state of the data is unknown after a failed sync.
 func (fsys *indexFS) once(do func() error) {
 	if fsys.detached() != nil {
 		return
@@ -269,8 +274,8 @@ func (fsys *indexFS) OpenDir(name string) (vfs.File, error) {
 	return f, nil
 }
 
-// Remove removes a file. It logs most errors instead of returning them, because the next start
-// removes leftover files.
+// Remove removes a file. It returns an error only if the file does not exist. It just logs other
+// errors, because the next start removes leftover files.
 func (fsys *indexFS) Remove(name string) error {
 	fsys.mu.Lock()
 	detached := fsys.detachReason != nil
@@ -291,7 +296,7 @@ func (fsys *indexFS) Remove(name string) error {
 	return nil
 }
 
-// RemoveAll passes the name of a directory to indexFS.Remove.
+// RemoveAll is the same as indexFS.Remove, so it does not remove the contents of a directory.
 func (fsys *indexFS) RemoveAll(name string) error { return fsys.Remove(name) }
 
 // Rename moves a file, on the disk or in memory.

@@ -17,7 +17,7 @@ type lastChanges [1 << 10]uint64
 func (c *lastChanges) of(key *Key) *uint64 { return &c[int(binary.LittleEndian.Uint16(key[:]))%len(c)] }
 
 // flushToIndex is like flush, but returns a sequence number up to which all changes are in the
-// index. It also succeeds if the store is read-only after a disk error.
+// index. If the store is read-only after a disk error, it returns 0 and no error.
 func (s *DB) flushToIndex(ctx context.Context) (indexed uint64, err error) {
 	s.mu.Lock()
 	indexed = s.seq
@@ -29,8 +29,9 @@ func (s *DB) flushToIndex(ctx context.Context) (indexed uint64, err error) {
 	return indexed, err
 }
 
-// getListed is like Get, but saves the lookup if the given index entry of the key is still current.
-// "indexed" is the sequence number up to which the index had all changes when the entry was read.
+// getListed is like Get, but takes the key's encoded index entry, which an iterator has read. If
+// the key has not changed since, getListed uses that entry instead of looking the key up. When the
+// entry was read, the index had all changes up to the sequence number "indexed".
 func (s *DB) getListed(ctx context.Context, key Key, entry []byte, indexed uint64) (*Snapshot, error) {
 	s.mu.Lock()
 	current := !s.closed && *s.lastChanges.of(&key) <= indexed

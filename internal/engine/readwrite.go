@@ -24,9 +24,9 @@ type Change struct {
 	// Cold marks data that is unlikely to be read soon. Such data is dropped from the page cache
 	// after its sync, so that it does not evict data that is in use.
 	Cold bool
-	// UseReserve allows a small change to use the reserved disk space (Options.MinFree). Set it if
-	// the change belongs to an operation whose purpose is to release disk space. If even the
-	// reserved space is not enough, the change waits for compaction.
+	// UseReserve allows a change of up to maxReserveWrite bytes to use the reserved disk space
+	// (Options.MinFree). Set it if the change belongs to an operation whose purpose is to release
+	// disk space. If even the reserved space is not enough, the change waits for compaction.
 	UseReserve bool
 	// Reclaim, together with UseReserve, lets a change use a larger part of the reserved disk
 	// space. Set it if the change belongs to an operation that releases disk space immediately.
@@ -48,7 +48,7 @@ type Commit struct {
 	written bool // the write of the frame has finished; guarded by DB.mu
 	done    chan struct{}
 	err     error
-	now     bool // the change is acknowledged before it is durable
+	now     bool // Wait returns at once, because the SyncMode is not SyncAlways
 	lazy    bool // see Change.Lazy
 	cold    bool // see Change.Cold
 }
@@ -61,8 +61,8 @@ func (c *Commit) Info() Info {
 	return c.record.info
 }
 
-// Position returns the location of the change: a file name relative to the store's directory, and
-// an offset.
+// Position returns the location of the changed record: a file name relative to the store's
+// directory, and an offset. After a deletion, it returns "" and 0.
 func (c *Commit) Position() (file string, offset uint64) {
 	if c.record == nil {
 		return "", 0
@@ -107,8 +107,9 @@ func (s *DB) current(key Key) (*record, *Commit, error) {
 // are derived from each other may differ in only a few bytes.
 func (s *DB) lockOf(key *Key) *sync.Mutex { return &s.keys[key[0]^key[1]^key[63]] }
 
-// Get returns a record. It waits until the record's newest change is acknowledged according to the
-// SyncMode, so that no caller sees changes that a crash would undo.
+// Get returns a record, or fails with ErrNotFound. It waits until the record's newest change is
+// acknowledged according to the SyncMode, so that with SyncAlways no caller sees a change that a
+// crash would undo. It does not wait for a change with Change.Lazy.
 func (s *DB) Get(ctx context.Context, key Key) (*Snapshot, error) {
 	return s.get(ctx, key, func(c *Commit) error {
 		if c.lazy {
@@ -118,8 +119,8 @@ func (s *DB) Get(ctx context.Context, key Key) (*Snapshot, error) {
 	})
 }
 
-// get implements Get and Newest. If the newest change of the key is not durable yet, it calls the
-// function that the caller passes.
+// get implements Get and Newest. If the newest change of the key is not durable yet, get first
+// passes that change to the function "wait", which decides whether to block until it is durable.
 func (s *DB) get(ctx context.Context, key Key, wait func(*Commit) error) (*Snapshot, error) {
 	for range maxMoves {
 		if err := ctx.Err(); err != nil {

@@ -133,7 +133,8 @@ func (s *DB) sources(last uint64) (list []byte, err error) {
 	return list, nil
 }
 
-// checkpointRebuild regularly saves the progress of a rebuild, in the background.
+// checkpointRebuild starts to save the progress of a rebuild in the background, if
+// Options.checkpointInterval has passed since the progress was last saved.
 func (s *DB) checkpointRebuild() error {
 	if !s.building || time.Since(s.checkpointed) < s.opt.checkpointInterval {
 		return nil

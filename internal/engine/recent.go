@@ -26,8 +26,9 @@ func (r *recentRecords) slot(key *Key) *atomic.Pointer[recentRecord] {
 	return &r[int(n)%len(r)]
 }
 
-// get returns the cached record for a key. On a cache miss, it calls the function that the caller
-// passes. It caches the result, unless the record has changed during that call.
+// get returns the cached record for a key. On a cache miss, it loads the record with the function
+// "read". It caches the result, unless the record has changed during that call or has too many
+// extents (maxRecentExtents).
 func (r *recentRecords) get(key Key, read func() (*record, error)) (*record, error) {
 	place := r.slot(&key)
 	old := place.Load()
@@ -49,8 +50,9 @@ func (r *recentRecords) peek(key *Key) (rec *record, known bool) {
 	return nil, false
 }
 
-// changed updates the cache after a change of the index. It evicts the key instead if the change
-// failed, or if the record is too large to cache (see maxRecentExtents).
+// changed stores the entry c in the cache after c was written to the index; err is the result of
+// that write. If the write failed, or if the record has too many extents (maxRecentExtents),
+// changed clears the key's cache slot instead.
 func (r *recentRecords) changed(c *recentRecord, err error) {
 	place := r.slot(&c.key)
 	if err != nil || !c.record.isShort() {

@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// extent is a byte range of a record that is stored in a single frame.
+// extent is a byte range of a record. All bytes of an extent are stored in a single frame.
 type extent struct {
 	at      uint64 // offset in the record
 	n       uint64
@@ -23,10 +23,10 @@ type record struct {
 	segment uint64 // segment with the frame of the last change
 	pos     uint64
 	extents []extent // sorted by offset, without overlaps; gaps between extents read as zeros
-	// base lists the segments that a rebuild of the index needs for this record. They contain the
-	// most recent frame that replaced the entire record, and the frames of all later changes. A
-	// rebuild replays all of these frames, even a frame whose bytes have all been overwritten
-	// since.
+	// base lists the segments whose frames a rebuild of the index must replay to restore this
+	// record. These frames are the most recent frame that replaced the entire record, and the
+	// frames of all later changes. A rebuild needs such a frame even if all of its bytes have been
+	// overwritten since.
 	base []uint64
 }
 
@@ -120,10 +120,10 @@ func (r *record) apply(f *frame, segment, pos uint64) (*record, bool) {
 			next.extents = overlay(nil, data)
 			break
 		}
-		// This frame copies only a part of the record. If the copied version is newer than the
-		// known version, the frame that created it is missing from the log, so mark the record's
-		// other bytes as lost for now. A map frame or a newer change later in the log supplies
-		// those bytes.
+		// This frame copies only a part of the record. If its version is newer than have.version,
+		// the frame that originally wrote this version is missing from the log. In that case, mark
+		// the record's other bytes as lost for now. A map frame or a newer change later in the log
+		// supplies those bytes.
 		if f.version > have.version {
 			next.extents = []extent{{n: f.info.Size}}
 		} else {
@@ -217,7 +217,8 @@ func (r *record) addLiveBytes(live map[uint64]int64, sign int64) {
 	}
 }
 
-// isOnePiece reports whether a single copy frame can contain the whole record.
+// isOnePiece reports whether the record is empty, or consists of one extent that is small enough
+// for a single copy frame (copyPiece).
 func (r *record) isOnePiece() bool {
 	if len(r.extents) == 0 {
 		return r.info.Size == 0
@@ -225,8 +226,8 @@ func (r *record) isOnePiece() bool {
 	return len(r.extents) == 1 && r.extents[0].n == r.info.Size && r.info.Size <= copyPiece
 }
 
-// needs reports whether the record depends on a segment, either for data or for a frame that
-// record.base refers to.
+// needs reports whether the record depends on a segment. That is the case if the segment contains
+// some of the record's data, or a frame that a rebuild of the index must replay (record.base).
 func (r *record) needs(segment uint64) bool {
 	return r != nil && (slices.Contains(r.base, segment) || slices.ContainsFunc(r.extents, func(e extent) bool { return e.segment == segment }))
 }

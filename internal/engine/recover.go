@@ -304,7 +304,8 @@ func (s *DB) findLosses(list map[uint64]listEntry, from position, index bool) (o
 // ErrLoss is returned by Open if data is missing.
 var ErrLoss = errors.New("not started because data is missing")
 
-// checkLosses decides whether the store may start with the remaining data.
+// checkLosses returns ErrLoss if data is missing and it is unknown which records are affected,
+// unless Options.AcceptLoss is set. It only logs all other losses.
 func (s *DB) checkLosses(losses []loss, empty, wasUsed bool) error {
 	unknown := empty && (wasUsed || len(losses) > 0)
 	var what []string

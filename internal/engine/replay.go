@@ -23,8 +23,8 @@ func (s *DB) replay(ids []uint64, from position) (unread bool, err error) {
 		log.total += s.segments[id].end - start(id)
 	}
 	// Each frame header says up to which sequence number the log was durable when the frame was
-	// written. Find the highest such number. Scan the segments backward, and stop once all frames
-	// of the earlier segments are known to be durable.
+	// written. Find the highest such number. Scan the segments backward, and stop as soon as the
+	// number found so far covers all frames of the remaining segments.
 	for _, id := range slices.Backward(ids) {
 		first := uint64(0)
 		_, failed, err := s.eachFrame(s.segments[id], start(id), s.unconfirmed(s.segments[id]), func(f *frame, _ uint64) error {
@@ -65,7 +65,7 @@ type replay struct {
 	durable   uint64 // highest sequence number that any frame confirms as durable
 	truncated bool   // a crash has truncated the log, so all further frames are dropped
 	unread    bool   // a read error has occurred, so frames that seem missing may still exist
-	failed    error  // the error that prevents rewriting frames
+	failed    error  // the write or sync error that has stopped the rewriting of frames
 
 	done, total uint64 // progress in bytes
 	reported    time.Time
@@ -250,7 +250,8 @@ const (
 	progressLogged = 10 * time.Second
 )
 
-// progress reports the number of replayed bytes.
+// progress passes the number of replayed bytes to Options.Progress and logs it, at most as often as
+// progressEvery and progressLogged allow.
 func (l *replay) progress(done uint64) {
 	now := time.Now()
 	if now.Sub(l.reported) < progressEvery {

@@ -39,11 +39,11 @@ const (
 	// releases space only later, such as a deletion that can be undone, therefore cannot starve a
 	// change that releases space immediately. Compaction may use all files, because no space is
 	// released without compaction.
-	reserveForRemoval = 2            // Change.UseReserve: steps of deletions that can be undone
-	reserveForReclaim = 3            // Change.Reclaim: steps of final deletions
+	reserveForRemoval = 2            // Change.UseReserve: a write for a deletion that can be undone
+	reserveForReclaim = 3            // Change.Reclaim: a write for a permanent deletion
 	reserveForDelete  = 4            // Change.Delete: removal of records
-	reserveForTables  = 5            // start of an index compaction
-	reserveForStore   = reserveFiles // compaction, the index, and the list of segments
+	reserveForTables  = 5            // the start of a compaction of the index
+	reserveForStore   = reserveFiles // segment compaction, index writes, and the list of segments
 
 	// maxReserveWrite is the largest write that may use the disk reserve, in bytes. If such a write
 	// is an append, it may rewrite up to maxReserveMerge existing bytes to merge extents.
@@ -201,12 +201,12 @@ func (r *diskReserve) releaseUpTo(files int) bool {
 	return false
 }
 
-// use calls the function that the caller passes. As long as that function fails for lack of disk
-// space, this method removes one reserve file and calls the function again.
+// use calls the function "do". As long as that function fails for lack of disk space, this method
+// removes one reserve file and calls the function again.
 func (r *diskReserve) use(do func() error) error { return r.useUpTo(reserveFiles, do) }
 
-// useUpTo is like diskReserve.use, but removes a reserve file only while fewer than "files" reserve
-// files are missing. Files that earlier calls have removed count toward that limit.
+// useUpTo is like diskReserve.use, but the argument "files" limits how many reserve files may be
+// missing in total. Files that earlier calls have removed count toward that limit.
 func (r *diskReserve) useUpTo(files int, do func() error) error {
 	for {
 		err := do()

@@ -115,8 +115,9 @@ func (s *DB) unconfirmed(g *segment) func(f *frame, at uint64) bool {
 	}
 }
 
-// lookAhead reads the headers of consecutive frames. It returns two offsets: the end of the frames
-// that a later frame confirms as durable, and the position at which it stopped reading.
+// lookAhead reads the headers of consecutive frames in g, starting at pos. It returns two offsets
+// in g. The frames before the first offset are durable, because a later frame confirms them. The
+// second offset is where lookAhead stopped reading.
 func (s *DB) lookAhead(g *segment, pos uint64) (confirmed, end uint64) {
 	var ends []uint64      // end offsets of the unconfirmed frames
 	var first, next uint64 // sequence numbers of the first unconfirmed frame, and of the next expected frame
@@ -175,7 +176,8 @@ func unreadError(g *segment, pos uint64, err error) error {
 	return fmt.Errorf("cannot read %s from byte %d on: %w. If the disk does not recover, start with --accept-loss to discard the rest of that file", filepath.Base(g.path), pos, err)
 }
 
-// retryRead retries a read after an error that may be temporary.
+// retryRead calls the function "read" up to four times, until it no longer fails with an I/O error.
+// Such an error may be temporary.
 func retryRead(read func() error) (err error) {
 	for i := range 4 {
 		if err = read(); !isReadError(err) {
@@ -186,7 +188,7 @@ func retryRead(read func() error) (err error) {
 	return err
 }
 
-// startCanceled returns an error if Open should stop.
+// startCanceled returns an error if Open is still running and Options.Starting has been canceled.
 func (s *DB) startCanceled() error {
 	if s.opened.Load() {
 		return nil
@@ -217,11 +219,12 @@ func (s *DB) checkFrame(g *segment, pos uint64, f *frame) error {
 	return nil
 }
 
-// badBlock is how many bytes are skipped after a read error.
+// badBlock is the size, in bytes, of the block that findFrame skips after a read error.
 const badBlock = 4096
 
-// findFrame searches for the next header in [pos, size). If findFrame skips read errors, it returns
-// the most recent read error as its third result, even if it then finds a header.
+// findFrame searches for the next frame header in the range [pos, size) of a segment. If
+// DB.skipUnreadable is set, it continues after read errors. It then returns the most recent read
+// error, even if it also finds a header.
 func (s *DB) findFrame(g *segment, pos, size uint64) (at uint64, ok bool, unread error) {
 	buf := make([]byte, min(1<<20, size-pos))
 	head := make([]byte, headerSize)

@@ -22,7 +22,7 @@ type segment struct {
 	end       uint64 // position of the next frame
 	synced    uint64 // length that is known to be durable
 	allocated uint64 // end of the preallocated space
-	refs      int    // number of readers
+	refs      int    // the number of readers that have pinned the segment
 	retired   bool   // the file is removed when the last reader finishes
 	listed    bool   // the segment is in listFile
 	unlisted  bool   // the segment was removed from listFile, which happens before its file is removed
@@ -105,8 +105,8 @@ func syncDir(fs vfs.FS, dir string) error {
 }
 
 // reserve assigns a position in the log to a frame of the given size. If the disk is full, the
-// method makes room by deleting files of the reserved space (diskReserve), until at most
-// maxPlaceholders of these files are gone. DB.mu must be held.
+// method makes room by deleting files of the reserved space (diskReserve). maxPlaceholders limits
+// how many of these files may be missing in total. DB.mu must be held.
 func (s *DB) reserve(size uint64, maxPlaceholders int) (*segment, uint64, error) {
 	if err := s.checkIndexRoom(maxPlaceholders > 0); err != nil {
 		return nil, 0, err
@@ -183,8 +183,9 @@ func (s *DB) trim(g *segment) {
 const maxWaiting = 10_000
 
 // checkIndexRoom returns an error while the index is waiting for disk space, because further
-// changes would accumulate in memory. It still allows up to maxWaiting urgent changes, which are
-// changes that may use the reserved disk space. DB.mu must be held.
+// changes would accumulate in memory. As an exception, it accepts up to maxWaiting changes for
+// which urgent is true. A change is urgent if it may use the reserved disk space. DB.mu must be
+// held.
 func (s *DB) checkIndexRoom(urgent bool) error {
 	if !s.index.fsys.full() {
 		s.waiting = 0

@@ -138,7 +138,8 @@ func (p *Snapshot) segmentOf(e extent) (*segment, error) {
 	return nil, fmt.Errorf("%w: %d bytes of the record are in segment %d, which is missing", ErrCorrupt, e.n, e.segment)
 }
 
-// readRaw is like readExtent, but does not verify checksums.
+// readRaw is like readExtent, but does not verify checksums, and fills b with zeros if the data is
+// lost.
 func (p *Snapshot) readRaw(e extent, off uint64, b []byte) error {
 	g, err := p.segmentOf(e)
 	if err == nil {

@@ -24,12 +24,16 @@ type Time = wire.Time
 
 // Info describes a record.
 type Info struct {
-	Size      uint64 // the size of the record, in bytes
-	Reserved  uint64 // stored for the caller; the engine does not interpret it
+	Size uint64 // the size of the record, in bytes
+	// Reserved is stored for the caller, and the engine does not interpret it. An Elliptics node
+	// uses it for the size that a client has reserved for the record.
+	Reserved  uint64
 	Timestamp Time
 	UserFlags uint64
 	Flags     uint64 // stored for the caller; must be less than 1<<16
-	Index     uint64 // stored for the caller; must be less than 1<<48
+	// Index is stored for the caller, and the engine does not interpret it. A cluster uses it for
+	// the Raft log index of the record's last change. It must be less than 1<<48.
+	Index uint64
 }
 
 // flagsAndIndex packs Flags and Index into their stored form.
@@ -62,7 +66,8 @@ const (
 	SyncAlways SyncMode = iota
 	// SyncInterval acknowledges changes immediately and syncs every Options.SyncInterval.
 	SyncInterval
-	// SyncNone acknowledges changes immediately, and lets the engine decide when to sync.
+	// SyncNone acknowledges changes immediately. It syncs only when the engine itself needs a sync,
+	// and every 30 seconds to keep the index up to date.
 	SyncNone
 )
 
@@ -85,7 +90,7 @@ func (m SyncMode) String() string { return [...]string{"always", "interval", "no
 // Options configure a store; the zero value of each field is its default.
 type Options struct {
 	Sync         SyncMode
-	SyncInterval time.Duration // default 1 s
+	SyncInterval time.Duration // the time between syncs in the mode SyncInterval; default 1 s
 	SegmentSize  int64         // size of segments, in bytes; default: see setSizes
 	// MinFree is the disk space, in bytes, that is reserved so that deletions, compaction and index
 	// writes still work on a full disk. See setSizes for the default. The maximum is 1/16 of the
@@ -169,7 +174,7 @@ type DB struct {
 	keys        [256]sync.Mutex // striped locks for the keys; see lockOf
 
 	listing        sync.Mutex    // held while the list of segments is written
-	compacting     chan struct{} // semaphore for compaction
+	compacting     chan struct{} // a lock that allows only one compaction at a time
 	tombstones     tombstones
 	building       bool        // Open is rebuilding the index
 	resumed        bool        // the rebuild was started by an earlier Open
@@ -194,22 +199,28 @@ type DB struct {
 	missing  map[uint64]listEntry // segments whose files are missing
 	removed  map[uint64]bool      // segments that compaction has removed
 	lastID   uint64               // the highest segment number that is known to have been used
-	waiting  int                  // the number of changes added to the index while it waits for disk space
-	active   *segment
-	live     map[uint64]int64 // live bytes by segment
-	records  int64
-	pending  []*Commit       // changes that wait for a sync, in log order
-	newest   *Commit         // the last change in the log
-	awaited  uint64          // sequence number of the last change without Change.Lazy
-	overlay  map[Key]*Commit // for each key, its newest change, if that change is not in the index yet
-	wake     chan struct{}   // wakes the syncer
-	closed   bool
-	lost     map[uint64]struct{} // segments whose live data compaction could not move because it is damaged
-	copied   atomic.Int64        // bytes written by compaction
-	freed    atomic.Int64        // the number of segments that compaction has freed
+	// waiting counts the changes that were accepted since the index began to wait for disk space.
+	// It is limited to maxWaiting.
+	waiting int
+	active  *segment
+	live    map[uint64]int64 // live bytes by segment
+	records int64
+	pending []*Commit       // changes that wait for a sync, in log order
+	newest  *Commit         // the last change in the log
+	awaited uint64          // sequence number of the last change without Change.Lazy
+	overlay map[Key]*Commit // the newest change of each key, until that change is in the index
+	wake    chan struct{}   // wakes the syncer
+	closed  bool
+	// lost contains the segments that compaction could not empty, because some of their live data
+	// is damaged.
+	lost   map[uint64]struct{}
+	copied atomic.Int64 // bytes written by compaction
+	// freed is incremented whenever compaction may have released disk space, which tells a change
+	// that failed on a full disk to try again.
+	freed atomic.Int64
 
-	revisions   revisions   // guarded by mu
-	lastChanges lastChanges // guarded by mu
+	revisions   revisions   // the results of DB.Revision; guarded by mu
+	lastChanges lastChanges // lets Iterate recognize stale index entries; guarded by mu
 }
 
 // Open opens or creates the store in a directory, and replays the part of the log that is not in

@@ -62,9 +62,9 @@ type tombstones struct {
 	filters map[uint64]*bloomFilter
 	size    int // total size of the filters, in bytes
 	removed int // number of segments removed since Open
-	// The field "needed" caches the result of neededTombstones for each segment. "counted" holds
-	// the value that the field "removed" had when that result was computed. The result is valid
-	// only until another segment is removed, because a removal can make tombstones unnecessary.
+	// The field "needed" caches the result of neededTombstones for each segment. Removing any
+	// segment invalidates these results, because it can make tombstones unnecessary. To detect
+	// that, "counted" records for each result how many segments had been removed at the time.
 	counted map[uint64]int
 	needed  map[uint64]int64
 }
@@ -139,7 +139,8 @@ func (s *DB) mayBeOlder(ctx context.Context, id uint64, key *Key) (bool, error) 
 	return found, err
 }
 
-// neededTombstones returns the size of the tombstones in a segment that are still needed.
+// neededTombstones returns the total size, in bytes, of the tombstones that compaction must keep if
+// it compacts segment g.
 func (s *DB) neededTombstones(ctx context.Context, g *segment) (int64, error) {
 	if at, ok := s.tombstones.counted[g.id]; ok && at == s.tombstones.removed {
 		return s.tombstones.needed[g.id], nil

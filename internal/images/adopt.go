@@ -85,8 +85,8 @@ func (s *Store) takeOver(ctx context.Context, old *format.Record, name string) e
 	return err
 }
 
-// HasContent reports whether the blob with digest d has exactly the given content. If d is empty,
-// it checks the content of the upload with the given ID instead.
+// HasContent reports whether the blob with digest d is stored in exactly the chunks that c
+// describes. If d is empty, it checks the upload with the given ID instead of a blob.
 func (s *Store) HasContent(ctx context.Context, d digest.Digest, upload string, c format.Content) (bool, error) {
 	key := db.BlobKey(d)
 	if d == "" {

@@ -24,9 +24,9 @@ const announceBatch = 128
 // (db.Manifest.Absent), because that list is stored in the index's record.
 const maxAbsent = 256
 
-// announceAll adds back-references to all references of the manifest, and then reads the
-// references, the manifest, and its tags. It works in batches, so that a manifest with many
-// references is refused at the first missing one.
+// announceAll adds a back-reference to each blob and child that the manifest refers to. It then
+// reads the records of these objects, of the manifest, and of the request's tags. It works in
+// batches, so that a push with many references stops at the first batch in which one is missing.
 func (p *put) announceAll(ctx context.Context, ts format.Timestamp) (old *format.Record, tags []*db.Tag, err error) {
 	for rest := p.doc.References; ; {
 		now := rest[:min(len(rest), announceBatch)]
@@ -97,8 +97,9 @@ func (p *put) precheck(ctx context.Context) error {
 	}
 }
 
-// hasSeen reports whether precheck can skip the layer or child r. That is the case if r may be
-// missing, or if this process has already seen r or the pushed manifest in the repository.
+// hasSeen reports whether precheck can skip reading the layer or child r. It can if r is allowed to
+// be missing, or if this process has already seen that the repository has r or has the pushed
+// manifest.
 func (p *put) hasSeen(r db.Reference) bool {
 	return r.Optional || p.skipsBackrefs || p.store.links.get(db.LinkKey(p.repository, r.Digest)) ||
 		p.store.catalogued.get(db.ManifestKey(p.repository, r.Digest)) != 0

@@ -25,7 +25,8 @@ import (
 
 var cosignSuffixes = []string{".sig", ".att", ".sbom"}
 
-// DigestTag returns the attached tag without a suffix, such as sha256-0123….
+// DigestTag returns the digest d in the form of a tag name, such as sha256-HEX. The names of all
+// tags that are attached to the manifest d begin with this name.
 func DigestTag(d digest.Digest) string { return d.Algorithm().String() + "-" + d.Encoded() }
 
 // CosignTags returns the tags under which cosign attaches documents to a manifest.
@@ -67,7 +68,8 @@ func (s *Store) GoesWithImage(repository, tag string, d digest.Digest) bool {
 	return tag == DigestTag(d) && s.db.CheckDeletable(repository, tag) == nil
 }
 
-// CountTags returns the number of ordinary tags in the tag list of a repository.
+// CountTags returns the number of tags in the tag list of a repository, not counting attached tags
+// such as sha256-HEX.sig.
 func CountTags(tags *store.List) (n int) {
 	for e := range tags.All() {
 		if AttachedTo(e.Name) == "" {

@@ -19,12 +19,14 @@ import (
 // period after the blob is removed.
 type Blob struct {
 	Digest digest.Digest
-	Size   int64     // bytes
-	Pushed time.Time // when it was pushed or mounted to the repository; approximate after repeated pushes
+	Size   int64 // bytes
+	// Pushed is when the blob was pushed or mounted to the repository. If that happened several
+	// times, the time is approximate.
+	Pushed time.Time
 
 	store  *Store
 	record *format.Record
-	open   func(ctx context.Context, offset, length int64) BlobReader // set by NewBlob
+	open   func(ctx context.Context, offset, length int64) BlobReader // if not nil, supplies the content instead of a Store; see NewBlob
 }
 
 // NewBlob returns a blob that is not, or not yet, in a Store. The blob's Reader method calls the

@@ -28,9 +28,11 @@ type Block struct {
 	// These manifests are blocked too. The children are known only if the index was stored in this
 	// registry.
 	Parts  []digest.Digest
-	Reason string // at most MaxReason bytes
+	Reason string // why the image is blocked; at most MaxReason bytes
 	By     string
-	Since  time.Time // when the image was blocked; Store.Block ignores it when it replaces an entry
+	// Since is when the image was blocked. If Store.Block replaces an existing entry, it uses the
+	// current time instead of this value.
+	Since time.Time
 }
 
 const (
@@ -104,7 +106,7 @@ func (s *Store) Block(ctx context.Context, b Block) error {
 	if e.Value, err = json.Marshal(blockEntry{b.Digest, b.Reason, b.By[:min(len(b.By), 40)]}); err != nil {
 		return err
 	}
-	if len(e.Value) > format.MaxEntryValue { // the reason has many characters that JSON escapes
+	if len(e.Value) > format.MaxEntryValue { // JSON escaping can make the reason exceed the size limit of a list entry
 		return errors.New("the reason is too long")
 	}
 	entries := []format.ListEntry{e}

@@ -61,7 +61,7 @@ func (s *Store) Overview(ctx context.Context, repository string) (o Overview, er
 	return o, nil
 }
 
-// TagEntry is a tag in the list of a repository.
+// TagEntry is one tag in the result of Store.TagList, with the time at which the tag was set.
 type TagEntry struct {
 	Name string
 	Set  time.Time
@@ -108,8 +108,9 @@ type Sharing struct {
 	Repositories []string // other repositories that have the blob and are visible to the caller
 }
 
-// Sharing reports how a blob is shared. The limit applies both to the manifests counted and to the
-// repositories listed. Repositories for which maySee returns false do not affect the result.
+// Sharing reports how many manifests of the repository use the blob d, and which other repositories
+// have the blob. It counts at most limit manifests, and lists at most limit repositories.
+// Repositories for which maySee returns false do not affect the result.
 func (s *Store) Sharing(ctx context.Context, repository string, d digest.Digest, limit int, maySee func(repository string) bool) (sharing Sharing, err error) {
 	backrefs, err := s.records.List(ctx, db.BackrefList(repository, d))
 	if err != nil {

@@ -161,8 +161,8 @@ func (s *Store) DeleteUnless(ctx context.Context, repository string, d digest.Di
 			return db.ErrConflict
 		}
 	}
-	var last []*db.Tag     // the final batch of tags, which is written with the manifest
-	var steps []store.Step // the steps for that batch
+	var last []*db.Tag     // the latest batch of tags; the final batch is deleted together with the manifest
+	var steps []store.Step // the pending writes that delete the tags in last
 	for batch := range slices.Chunk(tags, announceBatch) {
 		if err := s.records.WriteSteps(ctx, steps...); err != nil {
 			return err
@@ -208,9 +208,9 @@ func (s *Store) ReadTags(ctx context.Context, repository string, names []string)
 }
 
 // DeletedBy returns the user who deleted a manifest, or who began to delete it. It takes the name
-// from the tags that the deletion has removed. The result found is false if the deletion has
-// removed no tag. If rec is in StateDeleting, a false result means that the deletion had no effect
-// or was refused.
+// from the tags that the deletion has removed, so found is false if the deletion has removed no
+// tag. If found is false and the manifest's record rec is still in StateDeleting, the deletion was
+// refused or had no effect.
 func (s *Store) DeletedBy(ctx context.Context, repository string, d digest.Digest, rec *format.Record) (actor string, found bool, err error) {
 	names, err := s.db.TagsEverSet(ctx, repository, d)
 	if err != nil {

@@ -31,8 +31,8 @@ var (
 	ErrNotDeleted = errors.New("nothing to restore")
 	// ErrTooLarge means that a manifest is larger than Options.MaxManifest.
 	ErrTooLarge = errors.New("manifest is too large")
-	// ErrPrecondition means that the tag does not meet the condition in PutManifest.IfMatch or
-	// PutManifest.IfNoneMatch.
+	// ErrPrecondition means that a tag is not in the state that a conditional request requires, for
+	// example through PutManifest.IfMatch or PutManifest.IfNoneMatch.
 	ErrPrecondition = errors.New("the precondition of the request failed")
 )
 
@@ -58,7 +58,7 @@ func (e *MissingError) Error() string {
 // InUseError means that something to be deleted is still in use.
 type InUseError struct {
 	Digest digest.Digest // the blob or manifest to be deleted
-	User   string        // the digest of a manifest or index that refers to it, or a tag
+	User   string        // the tag, or the digest of the manifest or index, that refers to Digest
 	// Pending is true if the manifest named by User does not exist yet, but a push that may still
 	// be in progress has added a back-reference for it.
 	Pending bool

@@ -21,8 +21,8 @@ import (
 type Bucket interface {
 	// Open returns a reader for a range of an evicted blob. The range must lie within the blob.
 	Open(ctx context.Context, d digest.Digest, rec *format.Record, offset, length int64) BlobReader
-	// Used records that a blob on the disk was just read or, if pushed is true, pushed. It must not
-	// block.
+	// Used records an access to a blob that is on the disk. The access is a push if pushed is true,
+	// and a read otherwise. Used must not block.
 	Used(d digest.Digest, size int64, pushed bool)
 	// Check fails with ErrBucketUnavailable unless the bucket is known to hold the objects of the
 	// evicted blobs.
@@ -114,7 +114,7 @@ func (r *movingReader) reopen(failure error) error {
 	if !db.Visible(rec) && !db.Revivable(rec) {
 		return fmt.Errorf("%s: %w", r.digest, ErrBlobUnknown)
 	}
-	_ = r.Close() // It has already failed.
+	_ = r.Close() // The old reader has already failed, so ignore this error.
 	// Read the range from its start again, and discard the bytes that were already returned,
 	// because only a whole object can be verified against its digest.
 	r.open(rec, r.start)

@@ -29,7 +29,8 @@ type Fingerprinter struct {
 	cache memo.Cache[string, cachedFingerprint]
 }
 
-// maxFingerprints limits the memory of a Fingerprinter to about 35 MiB.
+// maxFingerprints is the number of fingerprints that a Fingerprinter caches. A full cache takes
+// about 35 MiB.
 const maxFingerprints = 200_000
 
 // cachedFingerprint is a fingerprint together with the revisions of the lists that it was computed
@@ -110,7 +111,9 @@ func (f *Fingerprinter) remember(repository string, c cachedFingerprint) {
 	f.cache.Put(repository, c, weight)
 }
 
-// Lists reads the lists of each of the given repositories, with one request.
+// Lists reads, with one request, the lists from which the fingerprints of the given repositories
+// are computed. The result has one slice for each repository, in the order that Fingerprint
+// expects.
 func (f *Fingerprinter) Lists(ctx context.Context, repositories []string) ([][]*store.List, error) {
 	all, err := f.store.records.ListAll(ctx, f.keys(repositories)...)
 	return slices.Collect(slices.Chunk(all, len(f.lists))), err

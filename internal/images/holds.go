@@ -87,9 +87,10 @@ func (s *Store) Holds(ctx context.Context, q HoldQuery) (Holds, error) {
 	return f.Holds, nil
 }
 
-// Repushed returns the time at which a client pushed a manifest again by digest, without a tag.
-// Such a push is usually followed by a new tag or index. The result is 0 unless the push is newer
-// than all of the manifest's back-references. It is also 0 if the manifest has no back-references.
+// Repushed returns the time at which a client pushed an existing manifest again by digest, without
+// a tag. Such a push is usually followed by a new tag or index. The result is 0 if there was no
+// such push after a tag or index last referred to the manifest. It is also 0 if nothing has ever
+// referred to the manifest, that is, if backrefs is empty.
 func Repushed(rec *format.Record, backrefs *store.List) format.Timestamp {
 	if !db.Visible(rec) || backrefs.Len() == 0 || db.WasMirrored(rec) {
 		return 0
@@ -127,7 +128,7 @@ func (f *holdFinder) find(ctx context.Context, backrefs *store.List) error {
 			continue
 		case err != nil:
 			f.Holder = e.Name
-			return nil //nolint:nilerr // a back-reference in a later format may still need the manifest
+			return nil //nolint:nilerr // a newer release may have written this back-reference, so keep the manifest
 		case tag != "":
 			err = f.addTag(ctx, tag, e.Timestamp)
 		default:

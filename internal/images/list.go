@@ -91,11 +91,12 @@ func (s *Store) Referrers(
 	return page, more, nil
 }
 
-// referrer returns the descriptor of a referrer, or nil if it does not exist.
+// referrer returns the descriptor of the manifest that e, an entry in a list of referrers, names.
+// It returns nil if that manifest does not exist.
 func (s *Store) referrer(ctx context.Context, repository string, e format.ListEntry) (*v1.Descriptor, error) {
 	d, err := db.UnpackDigest(e.Name)
 	if err != nil {
-		return nil, nil //nolint:nilerr // skip an entry of a later version of the format
+		return nil, nil //nolint:nilerr // skip an entry that only a newer release can decode
 	}
 	rec, err := s.records.Read(ctx, db.ManifestKey(repository, d))
 	if err != nil || !db.Visible(rec) {

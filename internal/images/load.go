@@ -283,9 +283,9 @@ func (r *RepositoryLoader) addEvicted(b *batch, d digest.Digest, e *format.Evict
 
 // AddTag adds a tag. The slice states holds the tag's current state, followed by its earlier
 // states, newest first. If the current state has no digest, the tag is added as deleted. If times
-// is zero, the tag counts as just pushed, so a tag that is added later counts as newer. The
-// function exists must report whether a manifest was loaded. AddTag fails with ErrTagInvalid if the
-// name is not a valid tag.
+// is the zero value, the tag counts as pushed now, so the order of the calls decides which tags are
+// newer. The callback named exists must report whether a manifest was loaded. AddTag fails with
+// ErrTagInvalid if the name is not a valid tag.
 func (r *RepositoryLoader) AddTag(ctx context.Context, name string, states []TagChange, times TagTimes, exists func(digest.Digest) bool) error {
 	if err := CheckTag(name); err != nil {
 		return err

@@ -16,8 +16,9 @@ const (
 	maxTag        = 128
 )
 
-// The grammars come from "Pulling manifests" in the OCI distribution specification. CheckTag checks
-// the length separately, because a counted repetition such as {0,127} makes a pattern slow.
+// These patterns come from "Pulling manifests" in the OCI distribution specification. tagPattern
+// omits the limit on a tag's length, because a counted repetition such as {0,127} makes a pattern
+// slow. CheckTag checks the length instead.
 var (
 	repositoryPattern = regexp.MustCompile(`^[a-z0-9]+((\.|_|__|-+)[a-z0-9]+)*(/[a-z0-9]+((\.|_|__|-+)[a-z0-9]+)*)*$`)
 	tagPattern        = regexp.MustCompile(`^[a-zA-Z0-9_][a-zA-Z0-9._-]*$`)

@@ -67,10 +67,11 @@ func (s *Store) findOrphans(ctx context.Context, repository string, manifests, t
 }
 
 // recentlyDeleted lists the deleted manifests whose children or attachments may still exist as
-// orphans. That includes manifests whose content garbage collection has already erased, because
-// their last orphan is deleted up to two grace periods after that.
+// orphans. That includes manifests whose content garbage collection has already erased, because an
+// orphan can outlive the erasure by up to two grace periods. It examines only the most recently
+// deleted manifests, up to limit.
 //
-// The result recent contains all of these deleted manifests. The result erased contains the subset
+// The result recent contains all manifests that were found. The result erased contains the subset
 // whose content has already been erased.
 func (s *Store) recentlyDeleted(ctx context.Context, repository string, manifests *store.List, limit int) (recent, erased []digest.Digest, err error) {
 	var dropped []digest.Digest
@@ -120,7 +121,7 @@ func (s *Store) childrenOfErased(
 	for _, name := range page {
 		d, err := db.UnpackDigest(name)
 		if err != nil {
-			continue // skip an entry written by a later version of the format
+			continue // skip an entry that only a newer release can decode
 		}
 		backrefs, err := s.records.List(ctx, db.BackrefList(repository, d))
 		if err != nil {

@@ -49,7 +49,8 @@ const followActorPrefix = "(follow "
 // FollowActor returns the user name under which the follower of a source makes its changes.
 func FollowActor(source string) string { return followActorPrefix + source + ")" }
 
-// check returns a *PolicyError unless the actor may change the repository.
+// check returns a *PolicyError unless the actor may change the repository. Only its own follower
+// may change a followed repository, and no follower may change any other repository.
 func (o *Owner) check(repository, actor string) error {
 	switch {
 	case o.Followed() && actor != FollowActor(o.Source):

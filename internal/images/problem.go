@@ -28,7 +28,7 @@ func (p Problem) Compare(q Problem) int {
 	return cmp.Or(cmp.Compare(p.Repository, q.Repository), cmp.Compare(p.Tag, q.Tag), cmp.Compare(p.Digest, q.Digest))
 }
 
-// Name returns REPOSITORY:TAG@DIGEST, without a tag or digest that is "".
+// Name returns REPOSITORY[:TAG][@DIGEST]. An empty tag or digest is left out.
 func Name(repository, tag string, d digest.Digest) string {
 	if tag != "" {
 		repository += ":" + tag

@@ -70,7 +70,7 @@ func (s *Store) Pulled(repository string, d digest.Digest) {
 // most once a day. It first waits for any concurrent call, so that all earlier pulls are in the
 // storage when it succeeds.
 func (s *Store) StorePulls(ctx context.Context) error {
-	ctx = kv.UseReserve(ctx) // retention rules also run on a full disk
+	ctx = kv.UseReserve(ctx) // store pulls even on a full disk, because retention still relies on them
 	p := &s.pulls
 	if err := p.writer.LockContext(ctx); err != nil {
 		return err

@@ -46,8 +46,9 @@ type PutManifest struct {
 	// current time.
 	Pushed time.Time
 	By     string
-	// Imported relaxes validation to accept what other registries and earlier versions accepted:
-	// duplicate keys, wrong sizes, and indexes with missing children.
+	// Imported relaxes validation to accept manifests that other registries and earlier releases
+	// accepted: those with duplicate JSON keys or wrong sizes in descriptors, and indexes with
+	// missing children.
 	Imported bool
 	// Origin is the upstream registry from which the manifest was mirrored, or "" if a client
 	// pushes the manifest. The references of a mirrored manifest may be missing.
@@ -136,7 +137,7 @@ func (s *Store) PutManifest(ctx context.Context, repository string, request PutM
 	return p.run(ctx)
 }
 
-// run executes a valid request.
+// run locks the request's tags and executes the request, which must already have been validated.
 func (p *put) run(ctx context.Context) (*db.Manifest, error) {
 	s, repository := p.store, p.repository
 	p.client = ctx
@@ -177,9 +178,9 @@ func (p *put) runLocked(ctx context.Context) (*db.Manifest, error) {
 	return m, nil
 }
 
-// attempt executes the request with one timestamp. It fails with db.ErrConflict if the stored
-// manifest has a newer timestamp, and with kv.ErrStale if another request has changed a tag that is
-// set conditionally.
+// attempt makes one attempt to execute the request, using ts as the timestamp of its writes. It
+// fails with db.ErrConflict if the stored manifest has a newer timestamp. If the tags are set with
+// a compare-and-swap, it fails with kv.ErrStale when another request has changed one of them.
 func (p *put) attempt(ctx context.Context, ts format.Timestamp) (*format.Record, error) {
 	if err := p.precheck(ctx); err != nil {
 		return nil, err
@@ -258,11 +259,12 @@ func (p *put) meetsConditions(t *db.Tag) bool {
 // and the new time keeps the manifest from being deleted before that index arrives.
 func (p *put) byDigest() bool { return len(p.Tags) == 0 && p.fromClient() }
 
-// fromClient reports whether the request is a push, as opposed to an undelete or a copy.
+// fromClient reports whether the request is an ordinary push by a client. It is false if the
+// manifest is being restored, mirrored, or imported.
 func (p *put) fromClient() bool { return p.restore == nil && p.Origin == "" && !p.Imported }
 
 // checkTags parses the records of the request's tags and returns the tags that still have to be
-// set. It fails if a tag must not be set.
+// set. It fails with ErrPrecondition if a tag does not meet IfMatch, IfNoneMatch, or IfUnchanged.
 func (p *put) checkTags(records []*format.Record) ([]*db.Tag, error) {
 	tags := make([]*db.Tag, 0, len(p.Tags))
 	for i, name := range p.Tags {
@@ -321,9 +323,9 @@ func (p *put) nextVersion(ctx context.Context, ts format.Timestamp, old *format.
 	}
 	if exists && !refresh {
 		// Keep Mtime, because the manifest itself does not change. This write only advances the
-		// record's timestamp, to match the back-references that this request has just added. A
-		// later deletion derives its own timestamp from the record's. It must be newer than these
-		// back-references, or they would look like a push in progress.
+		// record's timestamp, to match the back-references that this request has just added. That
+		// is needed because a later deletion derives its timestamp from the record's. If the
+		// deletion were older than these back-references, they would look like a push in progress.
 		rec.Mtime = old.Mtime
 	}
 	if exists {
@@ -444,12 +446,13 @@ func (p *put) manifestEntry(version format.Timestamp) format.ListEntry {
 	return e
 }
 
-// write writes the manifest's record, unless the record already exists, and the manifest's list
-// entries. It also makes sure that the repository is in the catalog.
+// write writes the manifest's list entries and its record rec. It skips the record if rec == old,
+// which means that this version is already stored. It also makes sure that the repository is in the
+// catalog.
 //
-// changes holds all tag changes of the request, and write adds their entries to the tag list. If
-// unconditional is not empty, it equals changes, and write also stores the tags' records, after the
-// manifest. If it is empty, the caller stores the tags' records itself.
+// changes holds all tag changes of the request, and write adds their entries to the tag list.
+// unconditional selects who stores the tags' records. It is either equal to changes, in which case
+// write stores them after the manifest, or empty, in which case the caller stores them later.
 func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag, changes, unconditional []tagChange) error {
 	s := p.store
 	name := db.PackDigest(p.Digest)
@@ -524,7 +527,8 @@ func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag
 	return nil
 }
 
-// writeTags writes tag records with one request each.
+// writeTags writes the records of the changed tags concurrently, with a separate storage request
+// for each tag.
 func (p *put) writeTags(ctx context.Context, changes []tagChange) error {
 	var g errgroup.Group
 	for _, c := range changes {
@@ -579,7 +583,7 @@ func (p *put) restoreIfDeleted(ctx context.Context, rec *format.Record, changes 
 	back := p.withoutTags()
 	_, err = back.runLocked(ctx)
 	var missing *MissingError
-	if errors.As(err, &missing) { // the manifest's references were also deleted
+	if errors.As(err, &missing) { // the manifest cannot be restored, because its blobs or children are gone too
 		for _, c := range left {
 			t := *c.tag
 			t.Digest, t.Record = p.Digest, c.rec
@@ -636,8 +640,9 @@ func (p *put) attribute() ([]byte, error) {
 	return json.Marshal(a)
 }
 
-// checkSize refuses a descriptor whose size differs from the stored size, because clients that
-// verify sizes could not pull the image. A size of 0 means unknown.
+// checkSize fails if the size that the manifest states for the blob or child r differs from the
+// size in that object's record, rec. Clients that verify sizes could not pull such an image. A
+// stated size of 0 means that the size is unknown, and is accepted.
 func (p *put) checkSize(r db.Reference, rec *format.Record) error {
 	if r.Size == 0 || r.Size == rec.Size() || p.restore != nil || p.Imported || p.Origin != "" || p.store.opt.Validation.Disabled {
 		return nil

@@ -22,7 +22,8 @@ type RemoveImage struct {
 	DryRun bool
 }
 
-// RemovedImage describes what was removed or, in a dry run, would be.
+// RemovedImage describes the image and tags that RemoveImage has removed. After a dry run, it
+// describes those that a real run would remove.
 type RemovedImage struct {
 	Digest digest.Digest // the digest of the image
 	Tags   []string

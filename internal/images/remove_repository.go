@@ -36,7 +36,8 @@ type RemovedItem struct {
 	Size      int64
 }
 
-// RemovedRepository counts what was removed or, in a dry run, would be.
+// RemovedRepository counts the manifests and tags that RemoveRepository has removed. After a dry
+// run, it counts those that a real run would remove.
 type RemovedRepository struct {
 	Manifests, Tags int
 	// Until is the time until which an undelete is guaranteed to be able to restore the repository.
@@ -79,7 +80,7 @@ func (s *Store) RemoveRepository(ctx context.Context, request RemoveRepository) 
 		return s.removeRepository(ctx, request, maxConcurrentRemovals)
 	}
 	err = s.WithScratch(func(scratch *Store) error {
-		removed, err = scratch.removeRepository(ctx, request, 1) // report the manifests in order
+		removed, err = scratch.removeRepository(ctx, request, 1) // a concurrency of 1 keeps the reported manifests in order
 		return err
 	})
 	removed.Until = time.Time{}
@@ -160,7 +161,7 @@ type remover struct {
 	removal     *db.Removal
 	startedAt   format.Timestamp // content that is pushed after this time is kept
 	listed      *store.List      // the tag list as it was when the removal began
-	mu          sync.Mutex       // guards result, countedAttached, and Found
+	mu          sync.Mutex       // guards result and countedAttached, and serializes the calls of Found
 	// countedAttached holds the attached tags, such as sha256-HEX.sig, that were already counted.
 	// Such a tag is found twice: when the image that it is named after is deleted, and when the
 	// manifest that it points to is deleted.
@@ -168,7 +169,7 @@ type remover struct {
 }
 
 const (
-	// removePage is the number of manifests listed at a time.
+	// removePage is the number of manifests that the removal of a repository handles in one batch.
 	removePage            = 500
 	maxConcurrentRemovals = 16
 )
@@ -238,7 +239,7 @@ func (r *remover) removeManifests(ctx context.Context, indexes bool) (used error
 func (r *remover) removeManifest(ctx context.Context, e format.ListEntry, indexes bool) error {
 	d, err := db.UnpackDigest(e.Name)
 	if err != nil {
-		return nil //nolint:nilerr // skip an entry of a later version of the format
+		return nil //nolint:nilerr // skip an entry that only a newer release can decode
 	}
 	rec, err := r.records.Read(ctx, db.ManifestKey(r.Repository, d))
 	if err != nil {

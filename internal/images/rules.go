@@ -73,7 +73,7 @@ func (p *put) extends(ctx context.Context, t *db.Tag) (bool, error) {
 	}
 	before, err := p.store.db.ParseManifest(m.Content, m.MediaType)
 	if err != nil || !appendOnly(t.Name, t.Digest, before) {
-		return false, nil //nolint:nilerr // an unreadable manifest stays immutable
+		return false, nil //nolint:nilerr // the current manifest is unreadable or not an attachment, so the tag must not move
 	}
 	key := func(x v1.Descriptor) string {
 		encoded, _ := json.Marshal(x) // cannot fail: a descriptor has only strings and numbers
@@ -146,7 +146,7 @@ func (p *put) applyDecision(ctx context.Context, tag string, d digest.Digest) er
 	}
 	doc, err := s.db.ParseManifest(m.Content, m.MediaType)
 	if err != nil {
-		return nil //nolint:nilerr // the present rules do not allow it
+		return nil //nolint:nilerr // the current validation rules reject the manifest, so leave the tag unset
 	}
 	m.AllowMissing(doc)
 	other := &put{
@@ -211,8 +211,8 @@ func (p *put) countTags(tags []*db.Tag, changes []tagChange) {
 	}
 }
 
-// record stores since as the timestamp of the record of the blob, manifest, or tag t. It reports
-// whether a timestamp had already been stored for t. q.mu must be held.
+// record remembers a timestamp for t, which is a blob, manifest, or tag. since is the timestamp of
+// t's stored record. The result is true if q already had a timestamp for t. q.mu must be held.
 func (q *putQuota) record(t *db.QuotaItem, since format.Timestamp) (known bool) {
 	if q.timestamps == nil {
 		q.timestamps = make(map[string]format.Timestamp)

@@ -70,7 +70,8 @@ func (s *Store) Snapshot(ctx context.Context, busy ...BusyTagError) (*Snapshot, 
 	return m, nil
 }
 
-// snapshotReads is the number of concurrent reads.
+// snapshotReads limits how many reads a Snapshot runs concurrently when it goes through
+// repositories, tags, or manifests.
 const snapshotReads = 32
 
 // Time returns when the snapshot was taken.
@@ -129,7 +130,8 @@ func (s *Snapshot) Repository(name string) *RepositorySnapshot {
 	return &RepositorySnapshot{Snapshot: s, name: name, manifests: make(map[digest.Digest]*format.Record)}
 }
 
-// Damaged reports whether the lists of tags or manifests are incomplete.
+// Damaged reports whether the repository's list of tags or its list of manifests is corrupted or
+// lost, and may therefore lack entries.
 func (r *RepositorySnapshot) Damaged(ctx context.Context) (bool, error) {
 	manifests, tags, err := r.db.Lists(ctx, r.name)
 	if err != nil || manifests.Damaged() || tags.Damaged() || manifests.Empty() == tags.Empty() {
@@ -146,7 +148,8 @@ func (r *RepositorySnapshot) Damaged(ctx context.Context) (bool, error) {
 	return err == nil && (manifests.Empty() || tags.Empty()), err
 }
 
-// hasTag reports whether one of the listed tags exists, or a tag points to a listed manifest.
+// hasTag reports whether the repository has at least one tag. Either of the two lists may be lost,
+// so it checks both the tags in the tag list and the back-references of the listed manifests.
 func (r *RepositorySnapshot) hasTag(ctx context.Context, manifests, tags *store.List) (bool, error) {
 	for e := range tags.All() {
 		if t, err := r.db.ReadTag(ctx, r.name, e.Name); err != nil || t.Digest != "" {
@@ -156,7 +159,7 @@ func (r *RepositorySnapshot) hasTag(ctx context.Context, manifests, tags *store.
 	for e := range manifests.All() {
 		d, err := db.UnpackDigest(e.Name)
 		if err != nil {
-			continue // skip an entry written by a later version of the format
+			continue // skip an entry that only a newer release can decode
 		}
 		if names, err := r.db.CurrentTags(ctx, r.name, d); err != nil || len(names) > 0 {
 			return err == nil, err
@@ -302,8 +305,9 @@ func (r *RepositorySnapshot) deletedSince(ctx context.Context, tagDeletion db.Ta
 // afterwards.
 func (r *RepositorySnapshot) target(ctx context.Context, state db.TagChange) (*format.Record, error) {
 	rec, err := r.manifest(ctx, state.Digest, time.Time{})
-	// The cached record may be stale if the manifest was pushed together with the tag, so read the
-	// record again.
+	// According to the cached record, the manifest did not exist. However, the record may have been
+	// cached before the manifest and this tag were pushed, so read it again if it is older than the
+	// tag.
 	if err == nil && !r.existed(rec) {
 		rec, err = r.manifest(ctx, state.Digest, state.Set)
 	}
@@ -323,8 +327,8 @@ func (r *RepositorySnapshot) existed(rec *format.Record) bool {
 }
 
 // Manifests calls f, one call at a time, for each manifest that existed at the time of the
-// snapshot, whether tagged or not. It misses an unreferenced manifest that has since been deleted
-// and pushed again.
+// snapshot, whether tagged or not. It misses a manifest that was deleted and pushed again after
+// that time. Callers can find such a manifest only through a tag or an index that refers to it.
 func (r *RepositorySnapshot) Manifests(ctx context.Context, f func(digest.Digest) error) error {
 	list, err := r.records.List(ctx, db.ManifestsList(r.name))
 	if err != nil {
@@ -336,7 +340,7 @@ func (r *RepositorySnapshot) Manifests(ctx context.Context, f func(digest.Digest
 	for e := range list.ByAge() {
 		d, err := db.UnpackDigest(e.Name)
 		if err != nil || e.Timestamp > r.at {
-			continue // skip entries of a later version of the format, and manifests pushed after the snapshot
+			continue // skip manifests pushed after the snapshot, and entries that only a newer release can decode
 		}
 		g.Go(func() error {
 			rec, err := r.readManifest(gctx, d)

@@ -48,8 +48,8 @@ type Store struct {
 	originKnown atomic.Bool
 	legacy      atomic.Pointer[LegacyUpstream]
 	pulls       pulls
-	targets     directCache[digest.Digest] // the last known manifest of each tag, by tag key
-	links       directCache[bool]          // true if the repository was seen to have the blob, by db.LinkKey
+	targets     directCache[digest.Digest] // caches the manifest that each tag last pointed to, by db.TagKey
+	links       directCache[bool]          // caches which repositories were seen to have which blobs, by db.LinkKey
 	// catalogued lets a repeated push skip the check that its repository is in the catalog. It maps
 	// the key of a manifest to the timestamp of the version that this process has added to the list
 	// of manifests. While that version exists, the repository is not empty, so it stays in the

@@ -23,7 +23,7 @@ const FollowerHeader = "Elliptics-Follower"
 type Summary struct {
 	Registry     string              `json:"registry"` // the ID of the registry that offers the repositories
 	Repositories []RepositorySummary `json:"repositories"`
-	Next         string              `json:"next,omitempty"` // the next page begins after this name
+	Next         string              `json:"next,omitempty"` // where the next page starts (exclusive); "" on the last page
 	// Probe is the random value that Store.NewProbe has stored most recently. It is set only if the
 	// follower has the same ID as this registry. By comparing the value, the follower can tell
 	// whether it is talking to itself or to a copy of its storage.
@@ -35,7 +35,7 @@ type RepositorySummary struct {
 	Name string `json:"name"`
 	// Fingerprint is a hash of the lists of tags and manifests, including their timestamps.
 	Fingerprint string `json:"fingerprint,omitempty"`
-	Age         int64  `json:"age"` // seconds since the newest list entry was added
+	Age         int64  `json:"age"` // seconds since the last addition to the repository's lists of tags and manifests
 	// Via lists the IDs of the registries through which the repository's images were replicated to
 	// this registry.
 	Via []string `json:"via,omitempty"`
@@ -176,8 +176,8 @@ func (s *Store) TagState(ctx context.Context, repository, tag string) (TagState,
 	return TagState{tag, t.Digest, t.Set}, err
 }
 
-// eachRecord reads the record of each name in batches, and calls f with them in order. A record
-// that has never existed is nil.
+// eachRecord reads the record with the key key(name) for each of the names, in batches. It calls f
+// for each name, in order. f receives a nil record if the key has never existed.
 func (s *Store) eachRecord(ctx context.Context, names []string, key func(name string) string, f func(name string, rec *format.Record) error) error {
 	for batch := range slices.Chunk(names, announceBatch) {
 		keys := make([]string, len(batch))

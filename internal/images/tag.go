@@ -46,7 +46,8 @@ func (s *Store) DeleteUnchangedTag(ctx context.Context, repository string, read 
 	return s.deleteTag(ctx, repository, read.Name, actor, func(t *db.Tag) bool { return !t.ChangedSince(read) })
 }
 
-// deleteTag deletes a tag if it meets a condition, which may be nil.
+// deleteTag deletes a tag. If condition is not nil and returns false for the tag's current state,
+// deleteTag fails with ErrPrecondition instead.
 func (s *Store) deleteTag(ctx context.Context, repository, tag, actor string, condition func(*db.Tag) bool) error {
 	if err := CheckTag(tag); err != nil {
 		return err
@@ -102,8 +103,9 @@ func (s *Store) deleteTag(ctx context.Context, repository, tag, actor string, co
 	})
 }
 
-// Untag replaces the record of a tag with a tombstone that has the timestamp ts and keeps the
-// history. It then removes the tag from the tag list. c.Digest must be empty.
+// Untag deletes the tag t. It replaces the tag's record with a tombstone that has the timestamp ts
+// and keeps the tag's history, and then removes the tag from the tag list. c is the history entry
+// for the deletion, so c.Digest must be empty.
 func (s *Store) Untag(ctx context.Context, repository string, t *db.Tag, c db.TagChange, ts format.Timestamp) error {
 	rec, err := t.ChangedRecord(repository, c, ts, s.records.Now())
 	if err != nil {

@@ -22,7 +22,8 @@ type ManifestTimes struct {
 	Version format.Timestamp `json:"version,omitempty"`
 }
 
-// ManifestTimesOf returns the times of the manifest m, whose record is rec.
+// ManifestTimesOf returns who pushed the manifest m and when, in the form that a backup stores. rec
+// is the manifest's record.
 func ManifestTimesOf(m *db.Manifest, rec *format.Record) ManifestTimes {
 	return ManifestTimes{By: m.By, Pushed: m.Pushed.UTC(), Renewed: unlessEqual(rec.Mtime.Time(), m.Pushed), Version: rec.Timestamp.Step(0)}
 }
@@ -39,7 +40,8 @@ type TagTimes struct {
 	Version format.Timestamp `json:"version,omitempty"`
 }
 
-// TagTimes returns the times of a tag that has a record. e is the tag's entry in the tag list.
+// TagTimes returns the times that a backup stores for the tag t. t.Record must not be nil. e is the
+// tag's entry in the tag list.
 func (s *Store) TagTimes(ctx context.Context, repository string, t *db.Tag, e format.ListEntry) (TagTimes, error) {
 	times := TagTimes{Version: t.Record.Timestamp}
 	if t.Digest == "" {

@@ -16,9 +16,9 @@ type Reference struct {
 	Digest    digest.Digest
 	Size      int64 // in bytes, according to the manifest
 	MediaType string
-	Manifest  bool // a manifest or index, according to the media type
-	Child     bool // listed in an index: a manifest or, in a BuildKit cache, a blob
-	Optional  bool // may be missing
+	Manifest  bool // the media type is that of a manifest or an index
+	Child     bool // the reference is an entry of an index; BuildKit caches also list blobs there
+	Optional  bool // the referring manifest is valid even if this object is missing
 }
 
 // References returns the references of a manifest, with each digest appearing once, and the

@@ -31,7 +31,7 @@ type Undelete struct {
 	// IfMatch, if not empty, is the manifest that Tag must currently point to. If the tag points
 	// elsewhere, the undelete fails with ErrPrecondition.
 	IfMatch digest.Digest
-	By      string // the user; default: db.ByUndelete
+	By      string // the user name to record for the change; default: db.ByUndelete
 	// DryRun makes the undelete change nothing. A dry run only checks that the content still
 	// exists, and ignores quotas and immutable tags. To predict the result exactly, run a real
 	// undelete inside Store.WithScratch, which discards all changes.
@@ -40,12 +40,13 @@ type Undelete struct {
 
 func (u *Undelete) String() string { return Name(u.Repository, u.Tag, u.Digest) }
 
-// Undeleted lists what was restored or, in a dry run, would be.
+// Undeleted lists the manifests and tags that an undelete has restored. After a dry run, it lists
+// those that a real run would restore.
 type Undeleted struct {
 	Manifests []digest.Digest // the restored manifests, including children and referrers
 	Tags      []string
-	// Until is the earliest of the deadlines by which these manifests had to be restored. It is
-	// zero if no manifest was restored.
+	// Until is when the first of these manifests would have become impossible to restore, had it
+	// stayed deleted. It is zero if no manifest was restored.
 	Until time.Time
 }
 
@@ -162,7 +163,8 @@ func (u *undeletion) checkBlocked(tag string, d digest.Digest, mirrored bool) er
 	return refusal
 }
 
-// restoreTag points a tag at the manifest that it pointed to earlier.
+// restoreTag points the requested tag back to a manifest from its history. It uses the requested
+// digest or, if the request has none, the manifest that the tag pointed to previously.
 func (u *undeletion) restoreTag(ctx context.Context) error {
 	t, err := u.db.ReadTag(ctx, u.request.Repository, u.request.Tag)
 	if err != nil {
@@ -362,7 +364,8 @@ func (u *undeletion) restoreReference(ctx context.Context, name string, r db.Ref
 		blob, err = u.db.KeepBlob(ctx, blob)
 	}
 	if err != nil || !db.Visible(blob) {
-		// If the blob is gone, err is nil. The push of the manifest then reports the missing blob.
+		// If the blob is gone, this returns nil. The caller goes on to push the manifest, and that
+		// push reports the missing blob.
 		return err
 	}
 	claim, err := u.db.Claim(ctx, u.request.Repository, db.QuotaItem{Kind: db.ItemBlob, Repository: u.request.Repository, Digest: r.Digest, Size: blob.Size()})
@@ -403,7 +406,7 @@ func (u *undeletion) restoreAttached(ctx context.Context, d digest.Digest, subje
 	for e := range referrers.ByAge() {
 		referrer, err := db.UnpackDigest(e.Name)
 		if err != nil {
-			continue // skip an entry written by a later version of the format
+			continue // skip an entry that only a newer release can decode
 		}
 		rec, err := u.records.Read(ctx, db.ManifestKey(u.request.Repository, referrer))
 		if err != nil {
@@ -494,7 +497,7 @@ func (u *undeletion) restoreRepository(ctx context.Context) error {
 	for e := range list.ByAge() {
 		d, err := db.UnpackDigest(e.Name)
 		if err != nil {
-			continue // skip an entry written by a later version of the format
+			continue // skip an entry that only a newer release can decode
 		}
 		switch err := u.restoreManifest(ctx, d); {
 		case errors.Is(err, ErrTooLate):

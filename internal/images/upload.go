@@ -68,7 +68,7 @@ type renewingReader struct {
 	io.Reader
 	store       *Store
 	ctx         context.Context //nolint:containedctx // the context of the request
-	upload      **format.Record // points to nil if nothing is stored yet
+	upload      **format.Record // the caller's pointer to the upload's record, which is nil until data is stored
 	nextRenewal time.Time       // the earliest time of the next renewal
 }
 
@@ -146,12 +146,13 @@ type Upload struct {
 	ID      string
 	Size    int64 // the number of bytes stored, which is the offset of the next part
 	Started time.Time
-	// Digest is set if the upload was completed as this blob.
+	// Digest is the digest of the resulting blob once the upload has been completed, and "" before.
 	Digest digest.Digest
 }
 
-// Upload returns the state of an upload, which is empty if it has received nothing. It fails with
-// ErrUploadUnknown if the upload was cancelled, belongs to another repository, or has expired.
+// Upload returns the state of an upload. An upload that has received no data has a Size of 0.
+// Upload fails with ErrUploadUnknown if the upload was cancelled, belongs to another repository, or
+// has expired.
 func (s *Store) Upload(ctx context.Context, repository, id string) (Upload, error) {
 	rec, err := s.readUpload(ctx, repository, id)
 	if err != nil {
@@ -260,7 +261,7 @@ type pieceReader struct {
 	r        io.Reader
 	left     int64
 	deadline time.Time
-	more     bool // the underlying reader may have more
+	more     bool // the piece ended at its size or time limit, so the body may have more data
 }
 
 func (p *pieceReader) Read(b []byte) (int, error) {
@@ -339,7 +340,9 @@ func (s *Store) appendPiece(ctx context.Context, repository, id string, base *fo
 	return next, failed
 }
 
-// openUpload returns the record of an upload to be continued at offset.
+// openUpload returns the record of an upload that is about to receive more data, or nil if the
+// upload has no data yet. It fails with *OffsetError if offset differs from the number of bytes
+// stored. A negative offset skips that check.
 func (s *Store) openUpload(ctx context.Context, repository, id string, offset int64) (*format.Record, error) {
 	rec, err := s.readUpload(ctx, repository, id)
 	if err != nil {
@@ -368,7 +371,8 @@ func (s *Store) resume(ctx context.Context, rec *format.Record) (*format.Record,
 	return renewed, err
 }
 
-// writer returns a writer that appends to the content of base, or that begins new content.
+// writer returns a writer that appends to the content of the upload record base. If base is nil,
+// the writer begins new content for the record with the given key.
 func (s *Store) writer(ctx context.Context, key string, base *format.Record) *store.ContentWriter {
 	if base == nil {
 		return s.records.NewWriter(ctx, key)
@@ -404,8 +408,9 @@ func hashState(h hash.Hash) ([]byte, bool) {
 	return state, err == nil
 }
 
-// writeRest writes the remaining data of a blob and returns the blob's hash, or nil if the hash
-// could not be computed incrementally.
+// writeRest copies the remaining data of a blob from r to w, and returns the hash of the entire
+// blob. The hash is nil if the record upload has data but no usable saved hash state, in which case
+// the caller must use rehash.
 func (s *Store) writeRest(
 	ctx context.Context, w *store.ContentWriter, r io.Reader, algorithm digest.Algorithm, upload *format.Record,
 ) (sum hash.Hash, err error) {
@@ -420,7 +425,7 @@ func (s *Store) writeRest(
 	return sum, err
 }
 
-// rehash computes the hash of stored content.
+// rehash reads content back from the storage, and hashes it with the algorithm of the digest d.
 func (s *Store) rehash(ctx context.Context, d digest.Digest, content format.Content, inline []byte) (hash.Hash, error) {
 	h := d.Algorithm().Hash()
 	r := s.records.Reader(ctx, &format.Record{State: format.StateOpen, Name: db.BlobKey(d), Content: content, Inline: inline}, 0, -1)

@@ -21,7 +21,7 @@ func (s *Store) RepositoryCount(ctx context.Context) (int, error) {
 type Usage struct {
 	Tags      int // the number of tags, without attached tags such as sha256-HEX.sig
 	Manifests int
-	Bytes     int64 // manifests and their blobs, each counted once
+	Bytes     int64 // the total size of the manifests and their blobs, each counted once
 	Partial   bool  // Bytes is too low, because not all manifests were read
 }
 
@@ -35,7 +35,8 @@ type Part struct {
 	Orphaned bool
 }
 
-// Usage measures the size of a repository. It reads at most maxManifests manifests.
+// Usage measures the size of a repository. It reads at most maxManifests manifests, and sets
+// Partial in the result if the repository has more.
 func (s *Store) Usage(ctx context.Context, repository string, maxManifests int) (Usage, error) {
 	sizes := make(partSizes)
 	manifests, tags, err := s.db.Lists(ctx, repository)
@@ -131,7 +132,7 @@ func (w *partWalker) add(ctx context.Context, r *walkedRepository, tags *store.L
 	queued := 0
 	for e := range r.manifests.All() {
 		d, err := db.UnpackDigest(e.Name)
-		if err != nil { // skip an entry written by a later version of the format
+		if err != nil { // skip an entry that only a newer release can decode
 			continue
 		}
 		queued++

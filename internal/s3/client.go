@@ -27,8 +27,8 @@ const (
 	// slowestUpload is the lowest expected upload speed, in bytes per second. A request's deadline
 	// is extended by the time that its body takes at this speed.
 	slowestUpload = 8 << 10
-	// attempts limits how often a request is sent. The pauses between attempts grow from 0.2
-	// seconds to one second.
+	// attempts is the maximum number of times that one request is sent. The pauses between attempts
+	// grow from 0.2 seconds to one second.
 	attempts = 6
 )
 
@@ -38,7 +38,7 @@ type client struct {
 	location    Location
 	endpoint    string
 	credentials string             // describes the source of the credentials
-	encryption  encrypt.ServerSide // nil for the bucket's default
+	encryption  encrypt.ServerSide // the encryption that uploads request; nil for the bucket's default
 	versions    *versionDetector
 
 	downloadTimeout time.Duration
@@ -208,8 +208,8 @@ func (c *client) FinishUpload(ctx context.Context, u Upload, etags []string) err
 	for i, etag := range etags {
 		parts[i] = minio.CompletePart{PartNumber: i + 1, ETag: etag}
 	}
-	// Some servers copy all parts when the upload is completed, so pass a size that extends the
-	// deadline by one second for each part.
+	// Some servers copy all parts when they complete an upload, which takes time. c.do derives its
+	// deadline from a body size, so pass a size that adds one second for each part.
 	return c.do(ctx, "s3:PutObject", u.Key, len(parts)*slowestUpload, func(ctx context.Context, key string) error {
 		_, err := c.core.CompleteMultipartUpload(ctx, c.location.Bucket, key, u.ID, parts, minio.PutObjectOptions{})
 		return err

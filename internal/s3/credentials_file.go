@@ -20,7 +20,8 @@ import (
 // These intervals say how long credentials are cached before their source is read again.
 const (
 	rereadInterval = time.Second
-	// processInterval applies to a profile that runs a program or contacts a server.
+	// processInterval is how long credentials are cached if the AWS profile obtains them by running
+	// a program or by contacting a server.
 	processInterval = time.Minute
 )
 

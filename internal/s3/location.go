@@ -19,7 +19,7 @@ func IsURL(s string) bool { return strings.HasPrefix(strings.ToLower(s), "s3://"
 
 var bucketName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{1,61}[A-Za-z0-9]$`)
 
-// ParseURL parses s3://BUCKET or s3://BUCKET/PREFIX. Its errors do not repeat the text, which may
+// ParseURL parses s3://BUCKET or s3://BUCKET/PREFIX. Its errors do not quote s, because s may
 // contain a misplaced secret.
 func ParseURL(s string) (Location, error) {
 	if !IsURL(s) {
@@ -49,8 +49,8 @@ func (l Location) key(relative string) string {
 	return l.Prefix + "/" + relative
 }
 
-// ParseEndpoint parses the address of an S3 server, such as https://s3.example.com. Its errors do
-// not repeat the text.
+// ParseEndpoint parses the address of an S3 server, such as https://s3.example.com. Its errors
+// quote only the scheme and the host, because the rest of s may contain credentials.
 func ParseEndpoint(s string) (*url.URL, error) {
 	u, err := url.Parse(strings.TrimRight(s, "/"))
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" {

@@ -27,15 +27,16 @@ type Options struct {
 	// Region is the bucket's region. Default: AWS_REGION, AWS_DEFAULT_REGION, or the region that
 	// the server reports.
 	Region string
-	// Credentials is CloudRole, or the path of an AWS credentials file or of a directory with a
-	// file for each variable. Default: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY,
-	// AWS_SHARED_CREDENTIALS_FILE, the files in ~/.aws, or the role of a pod or a task.
+	// Credentials selects the source of the credentials. It is the constant CloudRole, the path of
+	// an AWS credentials file, or the path of a directory with one file for each AWS_* variable.
+	// Default: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, AWS_SHARED_CREDENTIALS_FILE, the files
+	// in ~/.aws, or the IAM role of the Kubernetes pod or ECS task.
 	Credentials string
 	// RoleByDefault falls back to the IAM role of the EC2 instance if Credentials is empty and no
 	// other credentials are found.
 	RoleByDefault bool
-	// Addressing is "virtual" to put the bucket's name into the host name, or "path". Default:
-	// virtual for AWS, Google, and Alibaba.
+	// Addressing says where requests carry the bucket's name: "virtual" puts it into the host name,
+	// and "path" puts it into the URL path. Default: "virtual" for AWS, Google, and Alibaba.
 	Addressing string
 	// Encryption is the server-side encryption that uploads ask for: AES256, aws:kms, or the ARN of
 	// a KMS key. Default: the bucket's own setting.
@@ -101,10 +102,11 @@ func parseEncryption(setting string) (encrypt.ServerSide, error) {
 }
 
 var (
-	// awsHost matches the global endpoint and the ordinary regional ones.
+	// awsHost matches the host names of Amazon S3's global endpoint and of its ordinary regional
+	// endpoints, such as s3.eu-west-1.amazonaws.com.
 	awsHost = regexp.MustCompile(`^s3(\.dualstack)?(\.[a-z0-9-]+)?\.amazonaws\.com$`)
-	// awsRegion matches ordinary regions, including those in China and those of the European
-	// Sovereign Cloud.
+	// awsRegion matches the names of ordinary AWS regions, such as eu-west-1, including those in
+	// China and those of the European Sovereign Cloud.
 	awsRegion = regexp.MustCompile(`^([a-z]{2}|eusc-[a-z]{2})-[a-z]+-[0-9]+$`)
 )
 

@@ -38,15 +38,15 @@ type Client interface {
 	FinishUpload(ctx context.Context, u Upload, etags []string) error
 	// AbortUpload discards an upload. It succeeds if the upload does not exist.
 	AbortUpload(ctx context.Context, u Upload) error
-	// Uploads returns the unfinished multipart uploads. MinIO cannot list uploads by prefix, so it
-	// returns none, but it removes abandoned uploads by itself.
+	// Uploads returns the unfinished multipart uploads. On a MinIO server, the result is empty,
+	// because MinIO cannot list uploads by prefix. MinIO removes abandoned uploads by itself.
 	Uploads(ctx context.Context) ([]Upload, error)
 
 	// String returns the location, as in s3://bucket/prefix.
 	String() string
 }
 
-// Object is an entry of a listing.
+// Object describes a stored object, as Client.List reports it.
 type Object struct {
 	Key      string
 	Size     int64     // in bytes

@@ -12,9 +12,9 @@ func KeepsVersions(c Client) bool {
 	return ok && own.versions.found.Load()
 }
 
-// versionDetector is an HTTP transport that detects versioned buckets by the delete-marker header
-// in responses to DELETE requests, which minio-go discards. Unlike GetBucketVersioning, this needs
-// no additional permission.
+// versionDetector is an HTTP transport that detects whether a bucket has versioning. It looks for
+// the delete-marker header in responses to DELETE requests, because minio-go discards that header.
+// Unlike GetBucketVersioning, this method needs no additional permission.
 type versionDetector struct {
 	http.RoundTripper
 	found atomic.Bool

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/distribution/distribution/v3/registry/auth"
-	_ "github.com/distribution/distribution/v3/registry/auth/token" // for tokens
+	_ "github.com/distribution/distribution/v3/registry/auth/token" // registers the verifier for auth.token
 	"github.com/go-jose/go-jose/v4"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
@@ -31,10 +31,16 @@ import (
 // logins holds the authentication methods that the configuration's auth section sets up, such as an
 // htpasswd file and OIDC issuers. These methods can be set up before the storage is opened.
 type logins struct {
-	sources   []access.Source
-	passwords *access.Passwords                                 // one of sources; nil without auth.htpasswd
-	issuers   *oidc.Source                                      // one of sources; nil without auth.oidc
-	external  func(*http.Request, []api.Access) (string, error) // nil if no external server issues tokens
+	sources []access.Source
+	// passwords checks logins against the htpasswd file, and is also listed in sources. It is nil
+	// without auth.htpasswd.
+	passwords *access.Passwords
+	// issuers checks the tokens of OIDC issuers, and is also listed in sources. It is nil without
+	// auth.oidc.
+	issuers *oidc.Source
+	// external checks a request's token from an external token server, and returns the user. It is
+	// nil without auth.token.
+	external func(*http.Request, []api.Access) (string, error)
 }
 
 // newLogins sets up the configured authentication methods, and fails if one of their files is
@@ -118,8 +124,8 @@ func authorize(a *access.Authorizer) func(*http.Request, []api.Access) (api.Gran
 	return a.Authorize
 }
 
-// isPublic returns the function for api.Options.Public. The result is nil if every client has full
-// access.
+// isPublic returns the callback api.Options.Public, which reports whether anonymous clients may
+// pull a repository. The result is nil if every client has full access.
 func isPublic(a *access.Authorizer) func(repository string) bool {
 	if a == nil {
 		return nil
@@ -130,8 +136,9 @@ func isPublic(a *access.Authorizer) func(repository string) bool {
 	}
 }
 
-// newExternalTokens returns a function that authorizes requests according to auth.token and returns
-// the user.
+// newExternalTokens returns a function that verifies a request's token from the external token
+// server configured in auth.token. The function returns the token's user if the token grants the
+// requested access.
 func newExternalTokens(c *config.Config, log *slog.Logger) (func(*http.Request, []api.Access) (string, error), error) {
 	controller, bundle, err := tokenChecks(c.Auth.Token, c.Auth.Parameters())
 	if err != nil {
@@ -211,7 +218,7 @@ func knownKeys(text []byte) []byte {
 		Keys []json.RawMessage `json:"keys"`
 	}
 	if json.Unmarshal(text, &set) != nil {
-		return text // Distribution reports the error.
+		return text // Distribution reports the invalid JSON when it reads the key set.
 	}
 	known := slices.DeleteFunc(slices.Clone(set.Keys), func(key json.RawMessage) bool { return json.Unmarshal(key, new(jose.JSONWebKey)) != nil })
 	if len(known) == 0 || len(known) == len(set.Keys) {

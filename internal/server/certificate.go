@@ -18,12 +18,15 @@ type certificate struct {
 
 	mu      sync.Mutex
 	current *tls.Certificate
-	changed [2]time.Time // modification times of the files when current was loaded
+	// changed holds the modification times of the certificate and key files, as of the last time
+	// that they were loaded or that refresh failed to load them.
+	changed [2]time.Time
 	checked time.Time
 	failure error // why the changed files cannot be loaded, or nil
 }
 
-// certificateCheckInterval limits how often the files are checked for changes.
+// certificateCheckInterval is the minimum time between two checks of the certificate and key files
+// for changes.
 const certificateCheckInterval = time.Second
 
 // get implements tls.Config.GetCertificate.
@@ -34,7 +37,7 @@ func (c *certificate) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	return c.current, nil
 }
 
-// refresh loads the files if they have changed. The caller must hold c.mu.
+// refresh reloads the certificate and key files if they have changed. The caller must hold c.mu.
 func (c *certificate) refresh() {
 	if time.Since(c.checked) < certificateCheckInterval {
 		return
@@ -75,7 +78,7 @@ func (c *certificate) load(times [2]time.Time) error {
 	return nil
 }
 
-// times returns the modification times of the files.
+// times returns the modification times of the certificate file and the key file.
 func (c *certificate) times() (t [2]time.Time) {
 	for i, name := range []string{c.file, c.key} {
 		if info, err := os.Stat(name); err == nil {

@@ -71,7 +71,7 @@ func checkMachines(machines []string) error {
 func Warnings(s *config.Settings) []string {
 	var w warnings
 	log := slog.New(&w)
-	_, _ = newHostParts(s, log) // Check reports the errors.
+	_, _ = newHostParts(s, log) // Only the warnings matter here; the function Check reports errors.
 	_, _ = newServerTLS(s.Config, log)
 	if s.Storage.Secret != "" {
 		if keys, err := peers.ReadSecrets(s.Storage.Secret); err == nil && keys.Warning() != "" {

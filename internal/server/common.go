@@ -31,8 +31,8 @@ func commonSettings(running *config.Settings) map[string]string {
 		"users": users, "auth": auth, "policy": c.Policy, "mirror": []any{c.Mirror, c.Proxy}, "validation": c.Validation,
 		"signatures": c.Signatures,
 	}
-	// Omit an empty follow section, so that the digests match those of older versions, which do not
-	// have this section.
+	// Omit an empty follow section. Older versions of the registry do not have this section, and
+	// their digests must still match those of this version.
 	if len(c.Follow) > 0 {
 		parts["follow"] = c.Follow
 	}

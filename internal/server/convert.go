@@ -25,7 +25,7 @@ func (s *Server) convert(ctx context.Context, settings *config.Settings) error {
 	}
 	records := s.storage.Store()
 	if err := upgrade.Check(ctx, records); !errors.Is(err, upgrade.ErrNeeded) {
-		return nil // newHost reports other errors
+		return nil // No conversion is needed, or the check has failed and newHost repeats it.
 	}
 	opt := upgrade.Options{Logger: s.log}
 	parts, err := options.Images(settings, s.log)

@@ -25,8 +25,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
 
-// newFollowers creates a follow.Follower for each source registry, which copies repositories from
-// that source. It does not start them. It creates none if the registry is read-only.
+// newFollowers creates one follow.Follower for each source registry, but does not start the
+// followers. Each follower copies repositories from its source. If this registry is read-only, no
+// followers are created.
 func (s *Server) newFollowers(sources []follow.Options) error {
 	h := s.host
 	if options.ReadOnly(s.config) {

@@ -29,8 +29,8 @@ func foreignImages(dataDir, distributionRoot string) string {
 	if HasDistributionImages(dataDir) {
 		return fmt.Sprintf("%s contains images of registry:2 or registry:3, %s%[1]s (and then move %[3]s elsewhere)", dataDir, advice, filepath.Join(dataDir, "docker"))
 	}
-	// What the remaining checks find is less likely to be a mistake, so warn about it only on the
-	// first start. If the data directory already holds a store, this is not the first start.
+	// The checks below find images that are less likely to indicate a mistake, so run them only on
+	// the first start. If the data directory already holds a store, this is not the first start.
 	if groups, _ := node.Groups(dataDir); len(groups) > 0 {
 		return ""
 	}

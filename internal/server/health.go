@@ -19,10 +19,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
-// healthCheckInterval is the default interval of the checks in the health section.
+// healthCheckInterval is the default interval of the checks in the configuration's health section.
 const healthCheckInterval = 10 * time.Second
 
-// registerChecks starts the checks in the health section. They run until ctx is done.
+// registerChecks starts the checks in the configuration's health section. They run until ctx is
+// done.
 func registerChecks(ctx context.Context, c *config.Config, registry *health.Registry, storage func(context.Context) error, log *slog.Logger) {
 	uses := make(map[string]int)
 	start := func(name string, threshold int, every time.Duration, check func(context.Context) error) {

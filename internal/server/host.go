@@ -33,7 +33,7 @@ import (
 // Server.routes.
 type host struct {
 	api        http.Handler
-	signIn     http.Handler // nil without OIDC issuers
+	signIn     http.Handler // serves the OIDC sign-in; nil if no issuer is configured
 	compatible check
 	records    *store.Records
 	store      *images.Store
@@ -41,15 +41,19 @@ type host struct {
 	pullRules  *pullrules.Checker
 	tokens     *tokens.Store
 	authorizer *access.Authorizer  // nil if every client has full access
-	mirror     func() mirror.Stats // nil without a mirror
-	registries *mirror.Registries  // nil without a mirror section
-	cache      *mirrorcache.Cache  // nil without a mirror section
+	mirror     func() mirror.Stats // returns the pull-through cache's statistics; nil without one
+	// registries is the pull-through cache for the upstream registries in the configuration's
+	// mirror section. It is nil if that section lists none.
+	registries *mirror.Registries
+	// cache limits the disk space that mirrored images use. It is nil if the configuration's mirror
+	// section lists no registries, or if the registry is read-only.
+	cache *mirrorcache.Cache
 	// waiting lists the upstream images that the pull-through cache does not serve under their tags
 	// yet, because the configured delay has not passed. It is nil if no delay is configured.
 	waiting   func(ctx context.Context, repository string) ([]delay.Image, error)
-	notifier  *webhook.Notifier // nil without notification endpoints
+	notifier  *webhook.Notifier // sends webhook events; nil if no endpoint is configured
 	followers []*follow.Follower
-	backup    *bucket.Backup // nil without a bucket
+	backup    *bucket.Backup // backs up the registry to its bucket; nil without a bucket
 	// drill is the message that explains why the registry is read-only, if its data comes from a
 	// trial restore (a drill). The field is used only if no bucket is configured. With a bucket,
 	// the message comes from the status of the backup.
@@ -67,11 +71,11 @@ type hostParts struct {
 	trust   *signature.TrustStore
 	audit   *access.Audit
 	proxies trustedProxies
-	url     *url.URL // http.host; nil to use the host of each request
+	url     *url.URL // the public URL from http.host; if nil, each request's host is used
 
 	prefetched []mirror.Pull
 	followed   []follow.Options
-	bucket     *layout.Bucket // nil if none is configured
+	bucket     *layout.Bucket // the S3 bucket for backups and eviction; nil if none is configured
 }
 
 // newHostParts creates the registry's components that do not need the storage. It fails if the
@@ -302,8 +306,8 @@ func (h *host) close() {
 	}
 }
 
-// readInline returns a function that returns the content of a small record, or nil if it does not
-// exist.
+// readInline returns a function that reads the content of a small record, which is stored inline
+// rather than in chunks. The function returns nil if the record does not exist.
 func readInline(records *store.Records) func(ctx context.Context, name string) ([]byte, error) {
 	return func(ctx context.Context, name string) ([]byte, error) {
 		rec, err := records.Read(ctx, name)

@@ -39,7 +39,7 @@ var localNames = []string{
 // hostGuard checks the Host and Origin headers of requests, to refuse requests that another website
 // has made a browser send.
 type hostGuard struct {
-	names  []string // lower case
+	names  []string // the host names to accept in the Host header, in lower case
 	cors   bool     // the configuration allows other origins
 	logger *slog.Logger
 }
@@ -107,7 +107,7 @@ func (g *hostGuard) refuse(r *http.Request, message string) *api.Problem {
 	return api.Denied(message)
 }
 
-// truncated limits the length of client input.
+// truncated shortens a client's input to its first 100 bytes, for use in a message.
 func truncated(s string) string {
 	if len(s) > 100 {
 		s = strings.ToValidUTF8(s[:100], "") + "…"

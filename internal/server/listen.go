@@ -69,8 +69,8 @@ func listenError(key, address string, err error, remedy string) error {
 // serverTLS is the TLS configuration and the source of its certificates.
 type serverTLS struct {
 	config *tls.Config
-	files  *certificate   // nil with http.tls.letsencrypt
-	acme   *certs.Manager // nil with certificate files
+	files  *certificate   // the certificate from files; nil with http.tls.letsencrypt
+	acme   *certs.Manager // obtains certificates through ACME; nil if they come from files
 }
 
 // newServerTLS loads the files in the http.tls section. It returns nil if TLS is not configured.

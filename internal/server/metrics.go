@@ -24,9 +24,9 @@ const (
 	// storage, and a scrape that finds older values starts a refresh.
 	usageInterval  = 10 * time.Minute
 	checksInterval = time.Minute
-	// readRetryInterval is the delay before a failed refresh is retried.
+	// readRetryInterval is the delay before a failed read of metrics from the storage is retried.
 	readRetryInterval = 15 * time.Second
-	// readTimeout limits a refresh.
+	// readTimeout limits the duration of one background read of metrics from the storage.
 	readTimeout = 5 * time.Minute
 	// maxManifests limits how many manifests are read to measure the size of one repository.
 	maxManifests = 2000

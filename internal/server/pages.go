@@ -120,8 +120,8 @@ func (s *Server) cluster(ctx context.Context) web.Cluster {
 type sessions struct {
 	config     *config.Config
 	suspended  func() string      // returns why the backup makes the registry read-only, or ""
-	authorizer *access.Authorizer // nil if there are no users
-	issuers    *oidc.Source       // may be nil
+	authorizer *access.Authorizer // checks logins and permissions; nil if there are no users
+	issuers    *oidc.Source       // the OIDC issuers to sign in with; nil if none is configured
 	host       *url.URL
 	log        *slog.Logger
 }

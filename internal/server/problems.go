@@ -53,7 +53,7 @@ const (
 type gracePeriods struct {
 	startup time.Duration // for conditions that are normal just after a start
 	task    time.Duration // for a background task that keeps failing
-	scan    time.Duration // for images that await a scan while no scan result arrives
+	scan    time.Duration // for a scanner that sends no results although images await a scan
 }
 
 // monitor computes the status of the registry.

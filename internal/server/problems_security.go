@@ -48,9 +48,10 @@ func (s *Server) tokenProblems(ctx context.Context) ([]problem.Problem, error) {
 	return []problem.Problem{tokenExpiring.New("Tokens expire soon: "+examples(expiring), `Replace each token, and then run "token revoke ID".`)}, nil
 }
 
-// abandonedScans is how long after the last vulnerability scan the registry assumes that scanning
-// was stopped on purpose, and stops warning about it. It never assumes this if it has access rules
-// or pull rules, because these rules show whether the operator still wants scans.
+// abandonedScans is how long the registry warns that vulnerability scans have stopped, counted from
+// the last scan. After that time, it assumes that scanning was stopped on purpose. If access rules
+// or pull rules are configured, the warning does not expire, because these rules show whether the
+// operator still wants scans.
 const abandonedScans = 30 * 24 * time.Hour
 
 // scanProblems reports a problem if images await a vulnerability scan, but scan results have

@@ -14,7 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/metrics"
 )
 
-// Unavailable is the problem of a registry that cannot serve pulls.
+// Unavailable is the kind of problem that the status reports when the registry cannot serve pulls.
 var Unavailable = problem.Define("registry-unavailable", problem.Critical)
 
 var (
@@ -32,7 +32,8 @@ var (
 const (
 	// taskGrace is how long a background task may fail before it is reported.
 	taskGrace = time.Minute
-	// maxCheckAge is the age at which the last fsck or scrub is overdue.
+	// maxCheckAge is how long after the last run of fsck or scrub the next run is reported as
+	// overdue.
 	maxCheckAge = 45 * 24 * time.Hour
 )
 
@@ -87,7 +88,7 @@ func (s *Server) storageProblems(ctx context.Context) (list []problem.Problem, _
 // fsck has completed, because maintenanceProblems then reports any damage that remains.
 func (s *Server) newContentCheck() func(context.Context) ([]problem.Problem, error) {
 	var known uint64      // the number of quarantined records at the last check
-	var noticed time.Time // when that number last rose; zero if fsck has run since then
+	var noticed time.Time // when known last increased; zero if fsck has completed since then
 	return func(ctx context.Context) ([]problem.Problem, error) {
 		if n := s.host.records.Stats().Quarantined; n > known {
 			known = n

@@ -45,7 +45,9 @@ type GroupState struct {
 	Group uint32 `json:"group"`
 	State string `json:"state"` // up, backfilling, partial, full, read-only, or away
 
-	backfilling bool // true even if State names a more urgent problem
+	// backfilling is true if the group awaits a backfill, even if State shows a more urgent
+	// problem, such as a full disk.
+	backfilling bool
 }
 
 // Condition is the response of /readyz. The endpoint is public, so the response contains no
@@ -90,7 +92,7 @@ type readiness struct {
 	probe    func(context.Context) []quorum.Probe
 	storage  writable
 	nodes    func() []elliptics.RemoteStatus
-	checks   *health.Registry // the checks in the health section
+	checks   *health.Registry // the checks from the configuration's health section
 	cluster  *cluster.Cluster // nil unless this is a cluster member
 	tasks    *task.Runner
 	stopping atomic.Bool
@@ -103,7 +105,8 @@ type readiness struct {
 	probes []quorum.Probe
 }
 
-// groups returns the state of the groups, which may be up to probeInterval old.
+// groups returns the result of probing each Elliptics group. The results are cached for
+// probeInterval.
 func (r *readiness) groups() []quorum.Probe {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -156,7 +159,9 @@ func (r *readiness) condition(ctx context.Context) Condition {
 	up, written := 0, 0
 	for _, p := range probes {
 		g := GroupState{Group: p.Group, State: groupUp, backfilling: p.Backfilling()}
-		problem := func(state, reason string) { // the last call determines the state
+		// problem records a problem of this group. All reasons are kept, but each call overwrites
+		// the group's state.
+		problem := func(state, reason string) {
 			g.State = state
 			c.Reasons = append(c.Reasons, fmt.Sprintf("group %d %s", p.Group, reason))
 		}
@@ -288,7 +293,7 @@ const parameterQuorum = "quorum"
 
 var healthPaths = []string{pathLive, pathReady, pathStartup}
 
-// healthChecks serves healthPaths.
+// healthChecks returns the handler for /livez, /readyz, and /startupz.
 func healthChecks(condition func(context.Context) Condition) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()

@@ -28,7 +28,8 @@ import (
 // make that check during startup, while Server.starting still handles all requests.
 
 const (
-	// maxStartPause limits the pause between two attempts to start.
+	// maxStartPause is the longest pause before a starting registry retries the check of its
+	// storage and its bucket.
 	maxStartPause = 8 * time.Second
 	// slowAnswer is how long a starting registry waits for its bucket to respond before it logs a
 	// warning.
@@ -87,16 +88,18 @@ func (s *Server) checkOpened(ctx context.Context, b *layout.Bucket) error {
 	})
 }
 
-// prepare checks that a data directory is not empty while the bucket b holds a backup. It runs
-// before a single server serves from the directory, and before a member bootstraps a cluster with
-// it. b may be nil.
+// prepare keeps the registry from starting with an empty data directory when the bucket b holds a
+// backup. It runs before a single server serves from the directory, and before a member bootstraps
+// a cluster with the directory. b is nil if no bucket is configured.
 //
 // If the directory is empty and the bucket holds a backup, prepare restores the backup if
 // bucket.restore is set, and fails otherwise. It waits while the bucket is unavailable.
 func (s *Server) prepare(ctx context.Context, storage *backend.Storage, b *layout.Bucket) error {
 	return s.awaitStore(ctx, storage, func(records *store.Records, store *images.Store) error {
 		if upgrade.Check(ctx, records) != nil {
-			return nil // The store is not empty, and newHost reports the error.
+			// A store in an older format is not empty. newHost repeats this check, and reports its
+			// error.
+			return nil
 		}
 		// If the registry is empty, CheckUnused contacts the bucket, and an unreachable bucket can
 		// take a minute to cause an error. Report the wait in the meantime.

@@ -121,8 +121,8 @@ func mirroredRegistry(prefix, name string, api http.Handler) http.Handler {
 	})
 }
 
-// withHeader returns a handler that adds the headers in http.headers to the responses of the
-// handler next.
+// withHeader returns a handler that sets the given response headers, and then calls next. The
+// headers come from the configuration key http.headers.
 func withHeader(header http.Header, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		for key, values := range header {

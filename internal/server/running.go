@@ -45,9 +45,10 @@ func (s *Server) runningOptions(parts hostParts) web.RunningOptions {
 	return opt
 }
 
-// mirroredRepository returns the name of the local repository that caches the repository path of
-// the registry upstream. It returns "" if the pull-through cache does not serve that repository. If
-// upstream is empty, path is the repository name as a client of this registry would write it.
+// mirroredRepository returns the name of the local repository that caches a repository of an
+// upstream registry, or "" if the pull-through cache does not serve that repository. upstream names
+// the registry, and path is the repository's name in that registry. If upstream is empty, path is
+// instead the name that a client of this registry would use.
 func (h *host) mirroredRepository(ctx context.Context, upstream, path string) string {
 	known := h.registries != nil
 	if known && upstream != "" {

@@ -43,14 +43,14 @@ type Server struct {
 	listener  net.Listener
 	starting  *starting
 	failed    chan error   // errors of the HTTP servers
-	debug     *debugServer // nil if not configured
+	debug     *debugServer // serves health, metrics, and profiles; nil without http.debug.addr
 	version   string       // version of the program
 	statusKey string       // the secret for LocalStatusPath; "" without a data directory
 	announced string       // the file that holds the registry's address; "" if not written
 
-	tls          *serverTLS   // nil without TLS
-	redirects    *http.Server // nil without http.tls.redirect
-	stopRenewals func()       // nil without http.tls.letsencrypt
+	tls          *serverTLS   // the TLS configuration and certificates; nil without TLS
+	redirects    *http.Server // redirects plain HTTP to HTTPS; nil without http.tls.redirect
+	stopRenewals func()       // stops the renewal of certificates; nil without http.tls.letsencrypt
 
 	endChecks  context.CancelFunc
 	requests   requests

@@ -27,7 +27,7 @@ const (
 type starting struct {
 	groups   []uint32
 	log      *slog.Logger
-	waited   <-chan struct{} // closed after startWait
+	waited   <-chan struct{} // closed when startWait has passed since the startup began
 	serves   chan struct{}   // closed when Server.Run begins to serve
 	progress atomic.Pointer[string]
 	blocked  atomic.Pointer[localStatus] // nil unless an error blocks the startup

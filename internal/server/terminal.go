@@ -38,7 +38,7 @@ type visit struct {
 	last    time.Time // end of the last request
 	running int
 	in, out int64
-	tag     string // tag of a requested manifest
+	tag     string // the last tag by which the client has requested a manifest
 	digest  string
 	pulled  bool   // a manifest was sent
 	pushed  string // digest of a manifest pushed without a tag

@@ -17,7 +17,7 @@ import (
 // tokenPage gives the web pages access to the token store and to the audit log.
 type tokenPage struct {
 	store     *tokens.Store
-	passwords *access.Passwords // nil without auth.htpasswd
+	passwords *access.Passwords // the users of the htpasswd file; nil without auth.htpasswd
 	audit     *access.Audit
 	rules     func() *policy.Rules // the current rules
 }

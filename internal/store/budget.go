@@ -20,7 +20,7 @@ type budget struct {
 	limit   int64
 	sem     *semaphore.Weighted
 	used    atomic.Int64 // bytes in use
-	streams atomic.Int64 // open streams
+	streams atomic.Int64 // number of open Readers or ContentWriters that share the budget
 }
 
 func newBudget(limit int64) *budget {
@@ -30,7 +30,8 @@ func newBudget(limit int64) *budget {
 func (b *budget) open()  { b.streams.Add(1) }
 func (b *budget) close() { b.streams.Add(-1) }
 
-// share returns the fair share of one stream, in bytes.
+// share returns the memory limit divided by the number of open streams, which is one stream's fair
+// share in bytes.
 func (b *budget) share() int64 { return b.limit / max(1, b.streams.Load()) }
 
 // try acquires n bytes without blocking. It returns false if fewer than n bytes are free, or if

@@ -34,11 +34,11 @@ type ContentWriter struct {
 
 	store  *Records
 	name   string          // name of the record that will reference the content
-	ctx    context.Context // cancels waiting for memory
+	ctx    context.Context // ends a wait for buffer memory when it is canceled
 	slot   chan struct{}
 	begun  time.Time
 	base   format.Content // existing content that a resumed writer appends to
-	inline []byte         // inline data of the resumed record, until it is copied to the first segment
+	inline []byte         // the inline content of the record passed to ResumeWriter, until it is copied to the buffer
 
 	mu      sync.Mutex      // guards the fields below, because the stall timer also sends chunks
 	extents []format.Extent // extents that this writer has sent
@@ -48,12 +48,12 @@ type ContentWriter struct {
 	// that extent.
 	intent     *sendIntent
 	chunk      int // chunk size of the current or next extent, in bytes
-	fullChunks int // number of consecutive full chunks
+	fullChunks int // number of consecutive full chunks that were sent; see growAfter
 	segs       []*segment
 	hashing    hashQueue
-	previous   hashQueue   // a copy of w.hashing from when the last chunk was sent; see awaitHashing
+	previous   hashQueue   // lets awaitHashing wait for the bytes that were queued up to the last sent chunk
 	lastWrite  time.Time   // when the client last sent data
-	stallTimer *time.Timer // created on first use
+	stallTimer *time.Timer // sends the buffered data if the client stalls; nil until needed
 	timerArmed bool
 	ended      bool
 
@@ -87,14 +87,16 @@ func (s *segment) commit(n int) {
 }
 
 const (
-	// writeStall is how long a client may be idle before its buffered data is stored.
+	// writeStall is how long a client may be idle before the writer sends the buffered data to the
+	// storage, to free the memory.
 	writeStall = 2 * time.Second
 	// shortMemoryWait is how long a writer waits for more memory before it frees its own buffer by
 	// sending an incomplete chunk. memoryTimeout is how long the writer continues to wait after
 	// that, before it fails with ErrBusy.
 	shortMemoryWait = 100 * time.Millisecond
 	memoryTimeout   = 30 * time.Second
-	// growAfter is the number of consecutive full chunks after which the chunk size grows.
+	// growAfter is the number of consecutive full chunks after which a writer that has reduced its
+	// chunk size raises the size again.
 	growAfter = 16
 	// maxExtents is the maximum number of extents that one writer creates. When a writer reaches
 	// its last permitted extent, it sets the chunk size to a single segment. Every full segment is
@@ -249,7 +251,7 @@ func (w *ContentWriter) freeSpace() ([]byte, error) {
 // newly allocated memory.
 //
 // awaitMemory waits only if the storage node runs in this process, because the wait is then short.
-// It also does not wait while all writers together use less memory than two chunks take.
+// It also skips the wait while the buffers of all writers together are smaller than two chunks.
 func (w *ContentWriter) awaitMemory() {
 	if s := w.store; s.local.Load() && s.writes.used.Load() >= int64(2*s.maxChunk()) {
 		w.starting.Wait() // cannot block forever: every chunk write has a timeout
@@ -312,7 +314,7 @@ func (w *ContentWriter) send() error {
 	w.pending.Go(func() {
 		started := sync.OnceFunc(w.starting.Done)
 		defer func() {
-			started() // must come after w.err is set, because Start checks w.err as soon as started has run
+			started() // must come after w.err is set, because this call unblocks Start, which then checks w.err
 			hashing.wait()
 			release()
 			<-w.slot
@@ -405,7 +407,7 @@ func (w *ContentWriter) stalled() {
 	w.segs = []*segment{filling}
 }
 
-// end stops the stall timer.
+// end records that no more data will be written, and stops w.stallTimer.
 func (w *ContentWriter) end() {
 	w.ended = true
 	if w.stallTimer != nil {
@@ -503,7 +505,7 @@ func (w *ContentWriter) Abandon() {
 	lost := format.TrashEntry{Content: format.Content{ID: w.base.ID, Extents: w.extents}, Paths: []string{w.name}}
 	select {
 	case <-w.failed:
-		lost.Removed = !w.flushed // no record can reference the content
+		lost.Removed = !w.flushed // if the content was never returned to the caller, no record can reference it
 	default:
 	}
 	if err := w.store.AddTrash(ctx, lost); err != nil {

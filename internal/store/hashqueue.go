@@ -16,9 +16,8 @@ type hashQueue struct {
 	last chan struct{} // closed when all batches are hashed; nil before the first batch
 }
 
-// add queues for hashing the bytes of the given segments that have not been queued before. It does
-// nothing if the hash is nil. The segments must not be reused until a later call of q.wait has
-// returned.
+// add queues the given segments for hashing, except for the bytes that were queued earlier. It does
+// nothing if sum is nil. The segments must not be reused until a later call of q.wait has returned.
 func (q *hashQueue) add(sum hash.Hash, segs []*segment) {
 	if sum == nil {
 		return
@@ -65,9 +64,9 @@ func (q *hashQueue) finish(sum hash.Hash, segs []*segment) {
 
 // awaitHashing is called after a chunk was sent, and limits how much data can be waiting to be
 // hashed. Normally it waits only until the preceding chunk is hashed, so the writer can fill the
-// next chunk while the chunk that was just sent is hashed. If all writers together use more memory
-// than two chunks take, the processors or the storage are busy anyway. In that case awaitHashing
-// also waits for the chunk that was just sent, which saves memory.
+// next chunk while the chunk that was just sent is hashed. If the buffers of all writers together
+// exceed the size of two chunks, the processors or the storage are busy anyway. In that case
+// awaitHashing also waits for the chunk that was just sent, which saves memory.
 func (w *ContentWriter) awaitHashing() {
 	if s := w.store; s.writes.used.Load() > int64(2*s.maxChunk()) {
 		w.hashing.wait()

@@ -22,7 +22,7 @@ var ErrForeign = errors.New("the record belongs to another namespace")
 // own bytes, because a scan returns only the hash of the key.
 type Name struct {
 	Key  string
-	Path string // path of a file or directory; for a chunk, the record that it was written for
+	Path string // name of the record, directory, or list; for a chunk, name of the record that it was written for
 	// The remaining fields are set only for chunks and owner logs.
 	Content format.ContentID
 	Extent  format.ContentID
@@ -208,8 +208,8 @@ func (s *Records) searchGroup(ctx context.Context, p kv.Placer, g uint32) error 
 	return p.EndScan(ctx, scan)
 }
 
-// CheckHealthy returns nil if every group is known to have all its acknowledged writes, each on the
-// node that owns its key. Unlike VerifyBalanced, it never scans the groups.
+// CheckHealthy returns nil if every group is known to be in sync, and to store each record on the
+// node that owns the record's key. Unlike VerifyBalanced, it never scans the groups.
 func (s *Records) CheckHealthy(ctx context.Context) error { return s.groups.CheckHealthy(ctx) }
 
 // strayReader reads a misplaced record (kv.Stray) from the node that stores it, instead of from the

@@ -24,8 +24,7 @@ type State[S any] interface {
 	// Size returns the number of known names, including removed names, and the approximate length
 	// of their entries in bytes.
 	Size() (names, bytes int)
-	// Lacks returns the encoded entries that are in the given state but are missing from the
-	// receiver.
+	// Lacks returns, in encoded form, the entries that "other" has and the receiver does not have.
 	Lacks(other S) []byte
 	// Compacted returns the log without superseded entries. It also omits a name's tombstone if the
 	// callback canDrop returns true for that name.
@@ -40,9 +39,9 @@ type Journals[S State[S]] struct {
 
 	mu    sync.Mutex
 	byKey map[string]*list.Element
-	// Each push touches several short logs that are rarely needed again, and cheap to read if they
-	// are. They have a small queue of their own, so that they neither fill the cache nor evict the
-	// long logs.
+	// short and long are the LRU queues for short logs (up to maxShortLog) and for all other logs.
+	// Each push touches several short logs, which are rarely needed again and are cheap to reread.
+	// Their separate, small queue keeps them from filling the cache and evicting the long logs.
 	short, long lruQueue
 }
 
@@ -53,13 +52,16 @@ type lruQueue struct {
 }
 
 const (
-	// maxShortLog is the memory of the largest log that counts as short, in bytes.
+	// maxShortLog is the most memory, in bytes, that a cached log may use and still belong to the
+	// queue Journals.short.
 	maxShortLog = 8 << 10
-	// shortLogsDivisor determines the share of Options.ListMemory that short logs may use.
+	// shortLogsDivisor limits the short logs in the cache (Journals.short) to 1/shortLogsDivisor of
+	// Options.ListMemory.
 	shortLogsDivisor = 16
 )
 
-// NewJournals returns an empty cache for the logs with the given user flags.
+// NewJournals returns an empty cache for logs of one kind. "flags" are the Elliptics user flags
+// that identify that kind, such as format.FlagsList.
 func NewJournals[S State[S]](s *Records, flags uint64, emptyState func(key string) S) *Journals[S] {
 	js := &Journals[S]{store: s, flags: flags, empty: emptyState, byKey: make(map[string]*list.Element)}
 	js.short.limit = s.opt.ListMemory / shortLogsDivisor
@@ -76,7 +78,7 @@ type Journal[S State[S]] struct {
 
 	mu              sync.Mutex
 	state           S
-	copies          []logCopy // one for each group
+	copies          []logCopy // the read position in each group's replica, indexed like Groups.IDs
 	read            time.Time // the time at which the most recent read began
 	damaged         bool      // the log is corrupted, so an entry may be missing
 	torn            bool      // in the most recent read, a replica ended with a partial entry
@@ -97,7 +99,8 @@ const (
 	nameOverhead = 96
 )
 
-// Get returns the cached log for key. The log need not exist in the store.
+// Get returns the cached log for key. If the log is not cached, Get adds an empty Journal to the
+// cache, without I/O. The log need not exist in the store.
 func (js *Journals[S]) Get(key string) *Journal[S] {
 	js.mu.Lock()
 	defer js.mu.Unlock()
@@ -111,7 +114,7 @@ func (js *Journals[S]) Get(key string) *Journal[S] {
 	return j
 }
 
-// uncached returns a log that has not been read, without adding it to the cache.
+// uncached returns a new, empty Journal for key, without adding it to the cache.
 func (js *Journals[S]) uncached(key string) *Journal[S] {
 	return &Journal[S]{key: key, all: js, state: js.empty(key), copies: make([]logCopy, len(js.store.groups.IDs))}
 }
@@ -126,7 +129,7 @@ func (js *Journals[S]) peek(key string) *Journal[S] {
 	return nil
 }
 
-// account updates the memory usage of j in the cache.
+// account updates the amount of memory that the cache attributes to j, which may evict other logs.
 func (js *Journals[S]) account(j *Journal[S]) {
 	j.mu.Lock()
 	names, bytes := j.state.Size()
@@ -148,8 +151,9 @@ func (js *Journals[S]) queueOf(j *Journal[S]) *lruQueue {
 	return &js.long
 }
 
-// insert caches a log that uses the given number of bytes. It then evicts the least recently used
-// other logs while the log's queue exceeds its limit. The caller must hold js.mu.
+// insert adds j to the cache, and attributes the given number of bytes to it. While j's LRU queue
+// exceeds its memory limit, insert then evicts the least recently used log of that queue, but never
+// j itself. The caller must hold js.mu.
 func (js *Journals[S]) insert(j *Journal[S], bytes int64) {
 	j.accounted = bytes
 	q := js.queueOf(j)

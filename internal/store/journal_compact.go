@@ -12,8 +12,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// compactLater starts a background job if the replicas of the log differ, or if the log consists
-// mostly of superseded entries.
+// compactLater starts a background job that runs Compact, if the replicas of the log differ or if
+// the log consists mostly of superseded entries.
 func (j *Journal[S]) compactLater() {
 	s := j.all.store
 	j.mu.Lock()
@@ -102,7 +102,7 @@ func (j *Journal[S]) Compact(ctx context.Context, isWorthwhile func(before, afte
 				gs.Repaired(group, quorum.RepairedList)
 			}
 			length += uint64(len(log.Value) + len(lacks))
-			continue // leave this replica for the next run to compact
+			continue // compaction of this replica is left to the next call
 		}
 		kept := states[i].Compacted(log.Value, canDrop)
 		if len(kept) == len(log.Value) || !isWorthwhile(len(log.Value), len(kept)) {

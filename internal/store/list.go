@@ -14,8 +14,8 @@ import (
 // immutable snapshot. A nil List is empty.
 type List struct {
 	name    string
-	names   entryMap // newest entry for each name, including dropped names
-	present int      // number of names that are not dropped
+	names   entryMap // newest entry for each name, which is a tombstone if the name was removed
+	present int      // number of names in the list, not counting removed names
 	bytes   int      // total length of all names and values
 	fence   format.Timestamp
 	newest  format.Timestamp // newest timestamp of all entries
@@ -98,13 +98,13 @@ func (l *List) Get(name string) (format.ListEntry, bool) {
 	return l.names.Get(name)
 }
 
-// Has reports whether a name is present and not dropped.
+// Has reports whether a name was added to the list and has not been removed since.
 func (l *List) Has(name string) bool {
 	e, ok := l.Get(name)
 	return ok && !e.Dropped()
 }
 
-// Len returns the number of names that are not dropped.
+// Len returns the number of names in the list, not counting removed names.
 func (l *List) Len() int {
 	if l == nil {
 		return 0
@@ -148,7 +148,7 @@ func (l *List) Page(after string, n int, keep func(format.ListEntry) bool) (page
 	return page, more
 }
 
-// All yields the entries of all names that are not dropped, in byte order.
+// All yields the entries of the list, sorted bytewise by name. It skips removed names.
 func (l *List) All() iter.Seq[format.ListEntry] {
 	return func(yield func(format.ListEntry) bool) {
 		if l == nil {
@@ -177,7 +177,7 @@ func (l *List) Names(after string, n int) (page []string, more bool) {
 	return page, more
 }
 
-// ByAge yields every entry, including those of dropped names, the newest first.
+// ByAge yields the entry of every name, newest first. It includes the tombstones of removed names.
 func (l *List) ByAge() iter.Seq[format.ListEntry] {
 	return func(yield func(format.ListEntry) bool) {
 		if l == nil {
@@ -233,8 +233,8 @@ func appendTo(j *Journal[*List], entries []format.ListEntry) (*kv.Write, error) 
 	j.View(func(l *List) { named = l.named })
 	var b []byte
 	if !named || len(j.copies) > 1 && !j.isEverywhere(1) {
-		// The log may not exist yet in some group, and every replica must contain the name of the
-		// list. So write an entry with that name first.
+		// Every replica of the log must contain the list's own name, and some group may not have a
+		// replica yet. So begin with an entry that holds that name.
 		b = (&format.ListEntry{Type: format.ListName, Timestamp: ts, Name: j.key}).Append(b)
 	}
 	for i := range entries {

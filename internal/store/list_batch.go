@@ -72,9 +72,10 @@ func (s *Records) Revisions(ctx context.Context, names ...string) ([]uint64, err
 	return revisions, nil
 }
 
-// readShortLists returns one group's replicas of lists. The result for a missing replica is an
-// empty slice, and the result for a long, damaged, or unreadable replica is nil. It fails only if a
-// read has failed and every result is nil.
+// readShortLists reads the named lists from one group, and returns their logs. The log of a missing
+// list is an empty, non-nil slice. The log is nil if the list is damaged, unreadable, or longer
+// than shortList bytes. readShortLists returns an error only if a read has failed and every log is
+// nil.
 func (s *Records) readShortLists(ctx context.Context, group uint32, names []string) (logs [][]byte, err error) {
 	parts := make([]kv.Part, len(names))
 	for i, name := range names {

@@ -120,7 +120,7 @@ func (s *Records) eachEntryOf(ctx context.Context, group uint32, name string, pr
 		switch {
 		case took > 0:
 			last = bytes.Clone(newest)
-		case !ended: // the buffer contains no valid entry
+		case !ended: // the buffer contains no valid entry, so skip all but a possible partial entry at its end
 			took, last = len(rest)-format.MaxListFrame, nil
 		}
 		used += uint64(took)

@@ -26,16 +26,16 @@ const (
 	smallWindow = format.BlockSize
 	window      = 1 << 20
 	windowAhead = 3
-	// A reader fetches at most windowAhead+1 windows per round trip to the storage, so high latency
-	// limits its throughput. If even the reader's fastest fetch took at least farLatency, its
-	// windows may therefore grow to farWindow bytes. With the default chunk size, such a window is
-	// an entire chunk. That saves a further round trip: if a chunk is split into several windows,
-	// the later windows must wait for the first one, which contains the chunk's checksum table.
+	// A Reader fetches at most windowAhead+1 windows per round trip to the storage, so high latency
+	// limits its throughput. To compensate, its windows may grow to farWindow bytes if even its
+	// fastest fetch took at least farLatency. With the default chunk size, such a window is an
+	// entire chunk. That saves a further round trip: if a chunk is split into several windows, the
+	// later windows must wait for the first one, which contains the chunk's checksum table.
 	farWindow  = 4 << 20
 	farLatency = 10 * time.Millisecond
-	// shareParts limits the size of a window to 1/shareParts of the stream's fair share of the
-	// memory budget. A stream whose client has stalled keeps only one window, and so releases most
-	// of its share.
+	// shareParts limits the size of a window to 1/shareParts of the Reader's fair share of the
+	// memory budget (budget.share). A Reader whose client has stalled keeps only one window, and so
+	// releases most of its share.
 	shareParts = 8
 	// readStall is how long a client may take to read the data that the Reader has just delivered.
 	// After that time, the Reader discards its prefetched data to free memory.
@@ -44,19 +44,19 @@ const (
 
 // span is a part of one chunk, or of the inline content.
 type span struct {
-	extent   *format.Extent // nil for inline content
+	extent   *format.Extent // the extent that contains the chunk; nil for inline content
 	chunk    int
 	size     int // size of the entire chunk
 	from, to int // byte range within the chunk
-	skip     int // bytes at the start that the caller does not want
+	skip     int // number of bytes at the start of the span that precede the requested offset
 }
 
 // fetched holds the pending or completed read of one range of the content (a span). Such a read is
 // also called a window.
 type fetched struct {
-	at    int64 // offset in the content
-	cost  int64 // bytes charged to the budget
-	free  bool  // true if this read uses the stream's one small window that does not count against the budget
+	at    int64 // offset of this range in the content
+	cost  int64 // bytes of the shared memory budget that this range holds
+	free  bool  // true if this range is the one per Reader that is exempt from the memory budget
 	done  chan struct{}
 	value kv.Value
 	data  []byte
@@ -85,15 +85,15 @@ type Reader struct {
 	latency time.Duration // duration of the fastest fetch so far; 0 before the first fetch
 
 	mu          sync.Mutex // guards the fields below, which the stall timer also uses
-	next        int64      // offset of the next span to fetch
+	next        int64      // offset in the content at which the next fetch begins
 	window      int
-	held        int64 // bytes charged to the budget
-	exemptInUse bool  // true while the one small window that does not count against the budget is in use
+	held        int64 // bytes of the shared memory budget that this Reader holds
+	exemptInUse bool  // true while the Reader holds its one buffer that is exempt from the budget
 	queue       []*fetched
 	first       *fetched // the first fetch from the current chunk; later fetches reuse its checksum table
 	firstAt     span
 	delivered   time.Time   // when the client received r.cur; zero while the client waits for the storage
-	stallTimer  *time.Timer // created at the first read-ahead
+	stallTimer  *time.Timer // discards prefetched data if the client stalls; nil until needed
 	closed      bool
 	dropped     sync.WaitGroup // discarded fetches that are still running
 }
@@ -113,9 +113,12 @@ func newReader(ctx context.Context, s *Records, rec *format.Record, offset, leng
 }
 
 // acquire reserves memory for a window, which is one prefetched range of the content. It returns
-// the window's size, which does not exceed the argument. If the budget has no room, acquire falls
-// back to the stream's one small window that does not count against the budget; the result "free"
-// is then true. The caller must hold r.mu, as for all methods from here through Reader.drop.
+// the window's size, which does not exceed "most". Each Reader may hold one small window that does
+// not count against the shared memory budget. If the budget has no room, acquire returns that
+// window and sets "free", or returns ok == false if that window is in use too.
+//
+// The caller must hold r.mu. The same applies to release, trim, plan, fill, grow, fillAhead, and
+// drop.
 func (r *Reader) acquire(most int) (size int, free, ok bool) {
 	share := r.memory.share()
 	size = min(most, max(smallWindow, int(share/shareParts)/format.BlockSize*format.BlockSize))
@@ -142,7 +145,8 @@ func (r *Reader) release(f *fetched) {
 	f.free, f.cost = false, 0
 }
 
-// trim returns to the shared budget the memory that was reserved for f beyond the needed bytes.
+// trim shrinks the memory reservation of f to "need" bytes, and returns the excess to the shared
+// budget.
 func (r *Reader) trim(f *fetched, need int) {
 	if unused := f.cost - int64(need); f.cost > 0 && unused > 0 {
 		f.cost -= unused
@@ -222,8 +226,9 @@ func (r *Reader) grow() {
 // fillAhead prefetches about as much as the client reads in one second.
 func (r *Reader) fillAhead() { r.fill(int(min(windowAhead, r.pace/int64(r.window)))) }
 
-// fetch reads and verifies the span s, and stores the result in f. Unless f is firstOfChunk, it
-// waits for that fetch and reuses its checksum table.
+// fetch reads and verifies the span s, and stores the result in f. firstOfChunk is the first fetch
+// from the same chunk, and may be f itself. Any later fetch waits for that first fetch, and reuses
+// the checksum table that it has read.
 func (r *Reader) fetch(f *fetched, s span, firstOfChunk *fetched) {
 	defer close(f.done)
 	if f != firstOfChunk {
@@ -249,8 +254,9 @@ func (r *Reader) drop() {
 	r.next, r.first = r.queue[0].at, nil
 	for _, f := range r.queue {
 		if f.free {
-			// This fetch uses the Reader's one small window that does not count against the budget.
-			// Make that window available now, because the next read may need it.
+			// Each Reader has one small window that is exempt from the memory budget, and this
+			// fetch holds it. Release that window without waiting for the fetch, because the next
+			// read may need it.
 			r.exemptInUse, f.free = false, false
 		}
 		r.dropped.Go(func() {
@@ -366,7 +372,7 @@ func (r *Reader) advance() error {
 	r.mu.Unlock()
 	<-f.done // cannot block forever: every request has a timeout and ends with r.ctx
 	if err := f.err; err != nil {
-		if kv.IsNotFound(err) { // a missing chunk truncates the content
+		if kv.IsNotFound(err) { // report a missing chunk as a premature end of the content
 			err = fmt.Errorf("%w: %w", io.ErrUnexpectedEOF, err)
 		}
 		r.cur = f

@@ -28,7 +28,7 @@ type localReader struct {
 	disabled bool // the reader has fallen back to normal requests
 	at       span // identifies the chunk that is currently opened for reading
 	chunk    *quorum.LocalChunk
-	piece    fetched // the most recent piece
+	piece    fetched // the part of the content that readLocal has returned most recently
 }
 
 // readLocal reads the next piece of content directly from the embedded node. It returns nil if the
@@ -72,14 +72,14 @@ func (r *Reader) readLocal() *fetched {
 	return nil
 }
 
-// read reads the part of a chunk that s describes into p.
+// read fills p with the part of a chunk that the span s describes.
 func (n *localReader) read(r *Reader, s span, p []byte) (err error) {
 	if n.chunk != nil && n.at.extent == s.extent && n.at.chunk == s.chunk && n.chunk.ReadBlocks(p, s.from) == nil {
 		return nil
 	}
-	// Open the chunk that contains the span. Either no chunk is open, or the span is in a different
-	// chunk than the previous span, or the node's compaction has moved the chunk since it was
-	// opened.
+	// Open the chunk that contains the span. This point is reached in three cases: no chunk is open
+	// yet, a different chunk is open, or the open chunk can no longer be read because the node's
+	// compaction has moved it on disk.
 	n.at = s
 	if n.chunk, err = r.store.groups.OpenLocalChunk(r.ctx, s.extent.ID, s.chunk, s.size); err != nil {
 		return err

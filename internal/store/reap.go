@@ -13,8 +13,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// reap processes one trash entry. It removes the entry's content and the entry's tombstone, each
-// only if it is no longer needed.
+// reap processes one trash entry, which may name content, a record's tombstone, or both. It removes
+// the content unless a record still references it, and removes the tombstone unless the record's
+// name is in use again.
 func (s *Records) reap(ctx context.Context, e format.TrashEntry, r *Reaped) error {
 	if !e.Content.Empty() {
 		if err := s.reapContent(ctx, e, r); err != nil {
@@ -31,10 +32,10 @@ func (s *Records) reap(ctx context.Context, e format.TrashEntry, r *Reaped) erro
 	return err
 }
 
-// reapContent removes those extents of a trash entry that no record references. If the content's
-// owner log, or a record that may have referenced the content, changed recently, a reader may still
-// be using the extents, or they may be moving to another record. In that case they are kept for
-// another grace period.
+// reapContent removes those extents of a trash entry that no record references. It keeps them for
+// another grace period if the content's owner log has changed recently, or if a record that may
+// have referenced the content has changed recently. After such a change, a reader may still be
+// using the extents, or they may be moving to another record.
 func (s *Records) reapContent(ctx context.Context, e format.TrashEntry, r *Reaped) error {
 	needed, o, err := s.Needed(ctx, e.Content.ID, e.Paths)
 	if kv.IsDamage(err) {

@@ -81,8 +81,8 @@ func (s *Records) Unanimous(ctx context.Context, rec *format.Record) (bool, erro
 // and stops.
 func (s *Records) Hours(ctx context.Context, minGroups int, from, to int64, keysOfHour func(hour int64) []string) iter.Seq2[int64, error] {
 	const together = 256 // the number of keys in one batch
-	// If fewer keys than this remain, yield their hours without a check. It is then cheaper for the
-	// caller to read the keys directly than to check first whether they exist.
+	// If fewer keys than this remain, yield their hours without checking whether the keys exist.
+	// For so few keys, it is cheaper to let the caller read them directly.
 	const few = 64
 	return func(yield func(int64, error) bool) {
 		for from <= to {

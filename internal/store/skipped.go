@@ -7,12 +7,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// ErrSkipped means that a maintenance job has skipped the steps that needed an unreadable record,
-// but has finished all of its other work. It is returned wrapped.
+// ErrSkipped means that a maintenance job, such as EmptyTrash, has skipped the work that depended
+// on an unreadable record, but has finished all of its other work. It is returned wrapped.
 var ErrSkipped = errors.New("some data was left for a later run, because a replica is unreadable")
 
-// Skips lets a maintenance job continue after a step has failed because of an unreadable record.
-// A nil *Skips tolerates nothing. It is not safe for concurrent use.
+// Skips lets a maintenance job continue after a part of its work has failed because of an
+// unreadable record (see Tolerate). A nil *Skips suppresses no errors. It is not safe for
+// concurrent use.
 type Skips struct{ first error }
 
 // Tolerate returns nil if err only means that a record is unreadable, and remembers the first such

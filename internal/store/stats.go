@@ -14,10 +14,11 @@ type Stats struct {
 	Uploads, Downloads MemoryStats
 }
 
-// MemoryStats describes the use of a memory budget that streams share.
+// MemoryStats describes the use of the buffer memory that is shared by all uploads, or by all
+// downloads.
 type MemoryStats struct {
-	Used, Limit int64 // bytes
-	Streams     int64 // number of open streams
+	Used, Limit int64 // the memory in use and its limit, in bytes
+	Streams     int64 // number of open uploads or downloads
 }
 
 func (b *budget) stats() MemoryStats {

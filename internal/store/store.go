@@ -27,9 +27,11 @@ type Options struct {
 	// that it is filling; default 4. Lower values leave the disk idle between syncs.
 	ChunksInFlight int
 	// TrashGrace is how long unreferenced content is kept so that running reads can finish; default
-	// 1 hour. Every step of an upload must finish within this time.
+	// 1 hour. Each step of an upload, such as appending data or committing the result, must also
+	// finish within this time.
 	TrashGrace time.Duration
-	// Timeout limits operations that are detached from their caller's context; default 1 minute.
+	// Timeout limits the duration of work that the caller cannot cancel, such as chunk writes and
+	// background repairs; default 1 minute.
 	Timeout time.Duration
 	// AllGroups makes every operation require all groups instead of a majority. It is for tools
 	// that must not miss data that is stored only in an unreachable group.
@@ -53,7 +55,8 @@ type Options struct {
 	ReadMemory int64
 	// Logger receives messages for operators. By default, nothing is logged.
 	Logger *slog.Logger
-	// Tasks receives the results of all background work on this store. The default only logs them.
+	// Tasks is told whether each background job on this store has succeeded or failed. The default
+	// Runner only logs these results.
 	Tasks *task.Runner
 	// Now is the wall clock; default time.Now.
 	Now func() time.Time
@@ -111,7 +114,7 @@ type Records struct {
 	opt         Options
 	groups      *quorum.Groups
 	clock       *format.Clock // the same clock that the field groups uses
-	compactions atomic.Int32  // number of background compactions of logs
+	compactions atomic.Int32  // number of running or waiting background jobs that compact logs
 	lists       *Journals[*List]
 	reads       *budget     // the memory budget of Readers, limited by Options.ReadMemory
 	writes      *budget     // the memory budget of ContentWriters, limited by Options.WriteMemory
@@ -139,8 +142,8 @@ func New(groups kv.Store, opt Options) (*Records, error) {
 	return s, nil
 }
 
-// Close waits for background work. It does not flush writers that are still in use. The chunks that
-// such writers have sent remain in the store, but are not acknowledged.
+// Close waits for background work to finish. It does not flush the ContentWriters that are still in
+// use. The chunks that such writers have sent remain in the store, but no record references them.
 func (s *Records) Close() error {
 	s.groups.Tasks.Close()
 	return nil
@@ -177,8 +180,8 @@ func (s *Records) Detach(ctx context.Context) (context.Context, context.CancelFu
 const maxAttempts = 30
 
 // Retry calls f with a new timestamp. As long as f returns kv.ErrStale because of a concurrent
-// writer, Retry backs off and calls f again with another new timestamp. Errors include the
-// operation and the name.
+// writer, Retry backs off and calls f again with another new timestamp. It gives up after
+// maxAttempts calls. The arguments "operation" and "name" are used only in error messages.
 func (s *Records) Retry(ctx context.Context, operation, name string, f func(ts format.Timestamp) error) error {
 	for attempt := range maxAttempts {
 		if s.groups.Tasks.Closed() {

@@ -22,16 +22,17 @@ const MinContentGrace = 24 * timescale.Hour
 // current hour, and removed after Options.TrashGrace unless a record refers to it by then. Trash
 // logs are append-only, and are removed as a whole.
 
-// AddTrash schedules content for removal. It raises the entry's timestamp to the current time,
-// because the caller may pass the older timestamp of the deletion itself.
+// AddTrash schedules content for removal. If the entry's timestamp is in the past, for example
+// because the caller has used the timestamp of the record's tombstone, AddTrash replaces it with
+// the current time.
 func (s *Records) AddTrash(ctx context.Context, e format.TrashEntry) error {
 	e.Timestamp = max(e.Timestamp, s.clock.Next())
 	return s.groups.AppendLog(ctx, format.TrashKey(format.TrashHour(e.Timestamp)), format.FlagsTrash, e.Timestamp, e.Encode())
 }
 
-// trashAgain is the number of already emptied hours that TrashHours scans again, counted back from
-// the result of TrashCursor. Clock skew and delayed requests can add entries to an hour that was
-// already emptied.
+// trashAgain is how many hours before the trash cursor (see TrashCursor) TrashHours begins. The
+// trash of those hours was already emptied, but clock skew and delayed requests can add entries
+// afterwards.
 const trashAgain = 3
 
 // TrashHours yields the hours that may have a trash log. It starts a few hours before the given
@@ -68,13 +69,13 @@ func (s *Records) InitTrash(ctx context.Context) error {
 type Reaped struct {
 	Chunks     int
 	Tombstones int
-	Kept       int // trash entries whose content a record still refers to
-	Waiting    int // discarded contents whose grace period has not ended
+	Kept       int // trash entries whose content was kept because a record may still refer to it
+	Waiting    int // number of discarded Content values whose grace period has not ended
 }
 
 // EmptyTrash removes discarded content whose grace period has ended. It is safe to run at any time,
-// on any number of machines. The trash has one log per hour, and the next call retries each log
-// that could not be emptied in every group. Nothing is removed unless every group is balanced, with
+// on any number of machines. The trash has one log per hour. If a log cannot be emptied in all
+// groups, the next call retries that log. Nothing is removed unless every group is balanced, with
 // each record on the node that owns it. If some content had to stay because a record is unreadable,
 // the error wraps ErrSkipped.
 func (s *Records) EmptyTrash(ctx context.Context) (Reaped, error) {
@@ -128,9 +129,10 @@ func (s *Records) ReadTrash(ctx context.Context, h int64, want int) ([]quorum.An
 	}, nil)
 }
 
-// waitingTrash returns the number and total bytes of the objects in the trash logs, starting at the
-// given hour, according to a majority of the groups. An object that is listed several times is
-// counted once, and an object that was removed early is not counted.
+// waitingTrash returns the number and the total size of the discarded Content values in the trash
+// logs from the given hour onward. It reads a majority of the groups. Content that is listed
+// several times is counted once, and content that was already removed (format.TrashEntry.Removed)
+// is not counted.
 func (s *Records) waitingTrash(ctx context.Context, from int64) (n int, bytes int64, err error) {
 	type listed struct {
 		content format.ContentID

@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// result returns the path of a release artifact.
+// result returns the path of the release artifact whose file name ends with suffix.
 func (r *release) result(suffix string) string {
 	return filepath.Join(r.out, name+"_"+strings.TrimPrefix(r.version, "v")+"_"+suffix)
 }
@@ -23,7 +23,7 @@ func (r *release) result(suffix string) string {
 type member struct {
 	name string
 	mode int64
-	from string // path of its content
+	from string // the path of the local file that provides the content
 }
 
 // archive packs the program and its documentation, for systems without a package.

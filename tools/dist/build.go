@@ -152,8 +152,8 @@ func licenses(program string) ([]byte, error) {
 	return text.Bytes(), nil
 }
 
-// licenseFiles returns the license files of a module. It fails if there are none, because the
-// module could not be redistributed.
+// licenseFiles returns the names of the license files in a module's directory. It fails if there
+// are none, because a module without a license must not be redistributed.
 func licenseFiles(dir string) ([]string, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {

@@ -46,7 +46,8 @@ func (r *release) chart() error {
 	})
 }
 
-// chartVersion sets the version in a Chart.yaml.
+// chartVersion returns the Chart.yaml in b with its version and appVersion set to those of the
+// release.
 func (r *release) chartVersion(b []byte) ([]byte, error) {
 	lines := strings.Split(string(b), "\n")
 	found := 0

@@ -24,7 +24,9 @@ const (
 	imageUser   = 65532 // the conventional non-root user of distroless images
 	imageConfig = "/etc/elliptics-registry/config.yml"
 	imageData   = "/var/lib/elliptics-registry"
-	imageMemory = "/var/lib/elliptics-registry-known/registry" // the marker file for --remember; outside the data volume, in the container's writable layer
+	// imageMemory is the marker file for the flag --remember, which detects an unexpectedly empty
+	// data directory. The file is outside the data volume, in the container's writable layer.
+	imageMemory = "/var/lib/elliptics-registry-known/registry"
 )
 
 // image creates the container image for the Linux targets: one archive per architecture, for
@@ -126,7 +128,7 @@ func (r *release) imageOf(t target) (v1.Image, error) {
 	return mutate.ConfigFile(img, file)
 }
 
-// addBase adds all files except the program.
+// addBase writes all directories and files of the container image, except the program, to w.
 func (r *release) addBase(w *tar.Writer) error {
 	for _, d := range []struct {
 		name  string
@@ -151,8 +153,8 @@ func (r *release) addBase(w *tar.Writer) error {
 	if err := addFile(w, "etc/group", 0o644, []byte(group), r.date); err != nil {
 		return err
 	}
-	// The configuration belongs to the container's user, so that the command "elliptics-registry
-	// init" can replace the file when its directory is a volume.
+	// The configuration file is owned by the container's user, so that the command
+	// "elliptics-registry init" can replace the file when its directory is a volume.
 	config, err := os.ReadFile("deploy/container/config.yml")
 	if err != nil {
 		return err
@@ -205,8 +207,8 @@ func (r *release) layout(dir string, add func(layout.Path, layout.Option) error)
 	}))
 }
 
-// describeForDocker adds the file manifest.json to an OCI image layout. `docker load` and the
-// transport docker-archive: need this file in addition to the layout's index.json.
+// describeForDocker adds the file manifest.json to an OCI image layout. `docker load` and skopeo's
+// `docker-archive:` transport need this file in addition to the layout's index.json.
 func describeForDocker(dir string, img v1.Image, ref string) error {
 	manifest, err := img.Manifest()
 	if err != nil {
@@ -224,7 +226,8 @@ func describeForDocker(dir string, img v1.Image, ref string) error {
 	return os.WriteFile(filepath.Join(dir, "manifest.json"), b, 0o644)
 }
 
-// pack writes a layout to an archive, in lexical order.
+// pack writes the files of the OCI image layout in dir to a tar archive, in lexical order. The
+// archive is the release artifact whose name ends with suffix.
 func (r *release) pack(dir, suffix string) error {
 	var files []string
 	if err := filepath.WalkDir(dir, func(p string, d os.DirEntry, err error) error {

@@ -8,9 +8,9 @@ import (
 	"strings"
 
 	"github.com/goreleaser/nfpm/v2"
-	_ "github.com/goreleaser/nfpm/v2/deb" // registers itself
+	_ "github.com/goreleaser/nfpm/v2/deb" // registers the Debian format with nfpm
 	"github.com/goreleaser/nfpm/v2/files"
-	_ "github.com/goreleaser/nfpm/v2/rpm" // registers itself
+	_ "github.com/goreleaser/nfpm/v2/rpm" // registers the RPM format with nfpm
 )
 
 // packages builds the Debian and RPM packages from deploy/packages/nfpm.yaml.

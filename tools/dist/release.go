@@ -12,14 +12,15 @@ import (
 	"time"
 )
 
-// release has the common properties of all artifacts.
+// release describes the release that is being built. It holds the properties that all artifacts
+// share.
 type release struct {
 	root    string    // the repository's root directory
 	out     string    // directory for the artifacts
 	work    string    // directory for intermediate files
-	version string    // as the program reports it: v1.2.3, or a Go pseudo-version
-	commit  string    // the full hash
-	date    time.Time // the commit's date, used for all files
+	version string    // the version that the program reports: v1.2.3, or a Go pseudo-version
+	commit  string    // the full hash of the commit
+	date    time.Time // the timestamp of all files in the artifacts; by default, the commit's date
 
 }
 
@@ -46,7 +47,7 @@ func findRelease() (*release, error) {
 	}
 	r.date = time.Unix(seconds, 0).UTC()
 	describe, err := output("git", "describe", "--tags", "--match", "v[0-9]*", "--dirty", "--long")
-	if err != nil { // no tag yet
+	if err != nil { // git describe fails if there is no version tag yet.
 		describe = ""
 	}
 	dirty, err := output("git", "status", "--porcelain", "--untracked-files=no")
@@ -59,9 +60,9 @@ func findRelease() (*release, error) {
 
 var described = regexp.MustCompile(`^(v\d+\.\d+\.\d+\S*)-(\d+)-g[0-9a-f]+(-dirty)?$`)
 
-// versionOf returns the version of a commit from the output of git describe, TAG-N-gHASH, which is
-// empty before the first tag. A tagged commit has the tag as its version. Any other commit has a
-// version that sorts after the previous tag.
+// versionOf returns the version of a commit. describe is the output of git describe in the form
+// TAG-N-gHASH, or "" if there is no tag yet. The version of a tagged commit is its tag. Any other
+// commit has a version that sorts after the previous tag.
 func versionOf(describe, commit string, date time.Time, dirty bool) string {
 	stamp := date.Format("20060102150405") + "-" + commit[:12]
 	version := "v0.0.0-" + stamp
@@ -81,8 +82,8 @@ func versionOf(describe, commit string, date time.Time, dirty bool) string {
 	return version
 }
 
-// packageVersion converts a version for Debian and RPM, where "~" sorts before the release and "-"
-// is not allowed.
+// packageVersion converts a version to the syntax of Debian and RPM packages, which do not allow
+// "-". A pre-release such as v1.2.3-rc1 becomes 1.2.3~rc1, which sorts before 1.2.3.
 func packageVersion(version string) string {
 	v := strings.TrimPrefix(version, "v")
 	v, build, _ := strings.Cut(v, "+")

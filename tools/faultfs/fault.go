@@ -11,23 +11,25 @@ import (
 
 // fault describes which operations fail, and how.
 type fault struct {
-	Ops   string        // any of: create open read write alloc sync rename remove
+	Ops   string        // the affected operations, separated by spaces: create open read write alloc sync rename remove
 	Match string        // a regular expression for the affected paths; empty matches all
 	Errno syscall.Errno // the error to inject; if it is 0, the operation is only delayed
 	Share int           // percentage of operations that fail; 0 means all
 	Once  bool
-	Short bool          // a failing write first writes part of its data
+	Short bool          // if true, a failing write first writes part of its data
 	Delay time.Duration // how long each affected operation waits; the wait ends early if the fault ends
-	Below int64         // only reads that start below this offset fail, as with bad sectors; 0: all
+	// Below, if not 0, limits the failing reads to those that start below this file offset, which
+	// simulates bad sectors.
+	Below int64
 }
 
-// faults injects the active fault into operations.
+// faults holds the active fault, and decides which file system operations it affects.
 type faults struct {
 	mu     sync.Mutex
 	now    fault
 	match  *regexp.Regexp
 	struck int
-	ended  chan struct{} // closed when the next fault replaces this one
+	ended  chan struct{} // closed when the active fault is replaced, which ends its delays
 }
 
 func (f *faults) set(now fault) {
@@ -42,8 +44,9 @@ func (f *faults) set(now fault) {
 	f.ended = make(chan struct{})
 }
 
-// strike returns the error to inject into an operation, and whether the operation should partly
-// succeed first.
+// strike applies the active fault to an operation. It waits for the fault's delay, and returns the
+// error to inject, or 0 if the operation should succeed. If short is true, the operation should
+// partly succeed before it fails.
 func (f *faults) strike(op, path string) (errno syscall.Errno, short bool) {
 	return f.strikeAt(op, path, 0)
 }

@@ -91,7 +91,8 @@ func run(dir, mountpoint string, in io.Reader, out io.Writer) error {
 	return errors.Join(lines.Err(), unmount(server))
 }
 
-// unmount retries, because the kernel closes the files of a killed process shortly after it exits.
+// unmount unmounts the file system. It retries for up to five seconds, because the kernel closes
+// the files of a killed process only shortly after the process has exited.
 func unmount(server *fuse.Server) (err error) {
 	for range 100 {
 		if err = server.Unmount(); err == nil {

@@ -73,7 +73,7 @@ func (l *Link) Close() {
 
 func (l *Link) serve(ctx context.Context, client net.Conn) {
 	defer client.Close()
-	time.Sleep(2 * l.oneWay) // the TCP handshake
+	time.Sleep(2 * l.oneWay) // simulate the round trip of the TCP handshake
 	server, err := new(net.Dialer).DialContext(ctx, "tcp", l.target)
 	if err != nil {
 		return
@@ -90,7 +90,7 @@ func (l *Link) serve(ctx context.Context, client net.Conn) {
 type packet struct {
 	due    time.Time
 	data   []byte
-	buffer *[packetSize]byte // holds data; nil for a small packet
+	buffer *[packetSize]byte // the pooled buffer that backs the field data; nil if data is a small copy
 }
 
 var buffers = sync.Pool{New: func() any { return new([packetSize]byte) }}
@@ -122,7 +122,7 @@ func (l *Link) forward(to, from net.Conn) {
 	for p := range packets {
 		time.Sleep(time.Until(p.due))
 		if _, err := to.Write(p.data); err != nil {
-			_ = from.Close() // ends the reader
+			_ = from.Close() // makes the reading goroutine above exit
 		}
 		if p.buffer != nil {
 			buffers.Put(p.buffer)

@@ -134,7 +134,8 @@ func run(ctx context.Context) error {
 	return nil
 }
 
-// sample is the result of one copy. The peaks are resident memory in bytes.
+// sample is the result of one run of a copy tool. toolPeak and registryPeak are the peak RSS of the
+// tool and of the target registry, in bytes.
 type sample struct {
 	seconds                float64
 	toolPeak, registryPeak int64
@@ -188,15 +189,16 @@ type registry struct {
 
 func (r *registry) data() string { return filepath.Join(r.dir, "data") }
 
-// command returns a command that sees none of the user's logins and caches.
+// command returns an exec.Cmd for args, with an environment that hides the user's logins and
+// caches.
 func (r *registry) command(ctx context.Context, args []string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.Env = []string{"HOME=" + r.dir, "PATH=" + os.Getenv("PATH"), "OTEL_TRACES_EXPORTER=none"}
 	return cmd
 }
 
-// start runs the command line that the caller's function returns, and waits until the registry
-// responds.
+// start starts a registry process with the command line that the function configure returns, and
+// waits until the registry responds.
 func start(ctx context.Context, configure func(*registry) ([]string, error)) (_ *registry, err error) {
 	listener, err := net.Listen("tcp4", "127.0.0.1:0")
 	if err != nil {

@@ -19,7 +19,7 @@ type Scale struct {
 
 	Images       int // the number of small images
 	Tags         int // the number of tags that point to one manifest
-	Listed       int // the number of tags in a tag list
+	Listed       int // the number of tags that the tag-listing benchmarks push and list
 	Repositories int // the number of repositories in the catalog
 	Page         int
 	Heads        int
@@ -56,23 +56,23 @@ type Meter interface {
 
 // Result is the result of a row.
 type Result struct {
-	Rate     float64 // in the row's unit
+	Rate     float64 // the throughput, in the unit Row.Unit
 	Seconds  float64
-	Ops      float64            // operations that succeeded
-	Failed   int                // operations that failed
-	Failure  string             // the first error
+	Ops      float64            // the number of operations that succeeded
+	Failed   int                // the number of operations that failed
+	Failure  string             // the error of the first failed operation
 	Received uint64             // bytes that arrived at the client's sockets
-	Ratios   map[string]float64 // additional results of the row
+	Ratios   map[string]float64 // benchmark-specific ratios by name, such as ReceivedOfBlob
 }
 
 // Bench runs rows against one registry.
 type Bench struct {
 	Client *Client
 	Scale  Scale
-	Meter  Meter // may be nil
+	Meter  Meter // notified when the measured part begins and ends; may be nil
 
-	// Unique is part of all names and contents, so that rows can run repeatedly on the same
-	// registry.
+	// Unique is a string that is included in every generated name and blob, so that a benchmark can
+	// run repeatedly on the same registry without colliding with its earlier runs.
 	Unique string
 	// Grown names an existing large repository, for the rows that measure how size affects speed.
 	// If Grown is empty, these rows create their own repository.
@@ -82,7 +82,8 @@ type Bench struct {
 	result Result
 }
 
-// Run runs a row. It returns an error if there is no result at all.
+// Run runs one benchmark. It returns an error if the preparation or the verification fails, or if
+// none of the measured operations succeeds.
 func (b *Bench) Run(ctx context.Context, row Row) (Result, error) {
 	b.row, b.result = row.Key, Result{Ratios: map[string]float64{}}
 	err := row.run(ctx, b)

@@ -55,7 +55,8 @@ func (b *Blob) sum() {
 	b.Digest = "sha256:" + hex.EncodeToString(h.Sum(nil))
 }
 
-// next returns the contiguous content at an offset.
+// next returns the blob's content from the offset at, up to the end of the repeating unit or the
+// end of the blob, whichever comes first.
 func (b *Blob) next(at int64) []byte {
 	piece := b.unit[at%int64(len(b.unit)):]
 	return piece[:min(int64(len(piece)), b.Size-at)]

@@ -86,7 +86,7 @@ func (e *StatusError) Error() string {
 // request describes one HTTP request. The field wants lists the expected statuses.
 type request struct {
 	method string
-	path   string // or a full URL, such as a Location
+	path   string // a path on the registry, or a full URL such as the value of a Location header
 	header map[string]string
 	body   io.Reader
 	length int64 // the length of the body; -1 for chunked encoding
@@ -101,7 +101,8 @@ func (c *Client) do(ctx context.Context, r request) (*http.Response, error) {
 		address = c.base + address
 	}
 	if r.body != nil && r.length != 0 {
-		// Hide the type of the reader, so that net/http uses the given length.
+		// Wrap the reader to hide its concrete type, so that net/http uses r.length instead of
+		// deriving a length from the reader.
 		r.body = struct {
 			io.Reader
 			io.WriterTo
@@ -186,8 +187,9 @@ func location(resp *http.Response, err error) (string, error) {
 	return l.String(), nil
 }
 
-// patch sends a part of a blob. A streamed part uses chunked encoding, as docker does. Otherwise
-// patch sends the part's length and range.
+// patch uploads a part of a blob with a PATCH request, and returns the next upload location. If
+// streamed is true, it uses chunked encoding, as docker does. Otherwise it sets Content-Length and
+// Content-Range.
 func (c *Client) patch(ctx context.Context, at string, b *Blob, offset, length int64, streamed bool) (string, error) {
 	r := request{method: http.MethodPatch, path: at, body: b.Reader(offset, length), length: length,
 		header: map[string]string{"Content-Type": mediaBytes}, wants: []int{http.StatusAccepted}}
@@ -323,7 +325,7 @@ func (c *Client) Resume(ctx context.Context, repo string, b *Blob, cut int64) er
 	if !errors.Is(err, errHungUp) {
 		return fmt.Errorf("an upload that was interrupted on purpose ended with an unexpected error: %w", err)
 	}
-	// The registry may not have noticed the disconnect yet.
+	// Retry for a while, because the registry may not have noticed the disconnect yet.
 	const timeout, pause = 10 * time.Second, 2 * time.Millisecond
 	for end := time.Now().Add(timeout); ; {
 		done, err := c.resume(ctx, at, b)
@@ -341,8 +343,8 @@ func (c *Client) Resume(ctx context.Context, repo string, b *Blob, cut int64) er
 	}
 }
 
-// resume asks the registry for the offset of an upload, and sends the rest of the blob. It sends
-// nothing if the reported offset is still 0.
+// resume asks the registry for the offset of an interrupted upload, and sends the rest of the blob.
+// If the registry reports no stored bytes yet, resume sends nothing and returns false.
 func (c *Client) resume(ctx context.Context, at string, b *Blob) (bool, error) {
 	resp, err := c.call(ctx, request{method: http.MethodGet, path: at, wants: []int{http.StatusNoContent}})
 	if err != nil {

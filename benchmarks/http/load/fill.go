@@ -10,7 +10,7 @@ const FilledRepository = "filled/tags"
 
 // Fill specifies how many objects to create when a registry is filled through its API.
 type Fill struct {
-	Tags         int // the number of tags in one repository, a hundred per manifest
+	Tags         int // the number of tags in FilledRepository; each manifest gets a hundred of them
 	Repositories int
 	Blobs        int // the number of tiny blobs, spread over at most a thousand repositories
 }
@@ -20,8 +20,8 @@ func (f Fill) Union(other Fill) Fill {
 	return Fill{max(f.Tags, other.Tags), max(f.Repositories, other.Repositories), max(f.Blobs, other.Blobs)}
 }
 
-// FillOf returns a Fill with n objects of one kind. The kind is a name that Run passes to its
-// progress callback.
+// FillOf returns a Fill with n objects of the kind what, which is "tags", "repositories", or
+// "blobs". Run passes the same names to its progress callback.
 func FillOf(what string, n int) (f Fill) {
 	switch what {
 	case fillTags:
@@ -90,7 +90,8 @@ func (f Fill) Run(ctx context.Context, c *Client, existing Fill, report func(wha
 	return nil
 }
 
-// retry repeats failed operations, because filling is not measured.
+// retry calls do up to five times, until it succeeds. Retries cannot distort the results, because
+// filling a registry is not measured.
 func retry(ctx context.Context, do func() error) (err error) {
 	for range 5 {
 		if err = do(); err == nil || ctx.Err() != nil {

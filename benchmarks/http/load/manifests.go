@@ -138,7 +138,8 @@ func (c *Client) Missing(ctx context.Context, repo, reference string) error {
 
 var nextLink = regexp.MustCompile(`<([^>]*)>; *rel="?next"?`)
 
-// walk reads a given number of pages of a list, or all of them.
+// walk requests a paginated list at path, and returns the names from the JSON field key of each
+// page. The parameters last, size, and pages work like after, size, and pages in Tags.
 func (c *Client) walk(ctx context.Context, path, last string, size, pages int, key string) ([]string, error) {
 	q := url.Values{}
 	if size > 0 {
@@ -190,7 +191,8 @@ func (c *Client) Catalog(ctx context.Context, last string, size, pages int) ([]s
 	return c.walk(ctx, "/v2/_catalog", last, size, pages, "repositories")
 }
 
-// sameNames compares a list with the pushed names.
+// sameNames returns an error unless got, in any order, holds exactly the names in the sorted list
+// want.
 func sameNames(got, want []string) error {
 	got = slices.Clone(got)
 	slices.Sort(got)

@@ -42,7 +42,8 @@ func (m *meter) dial(ctx context.Context, network, address string) (net.Conn, er
 	return counted, nil
 }
 
-// Close counts the received bytes and closes the connection.
+// Close adds the bytes that the connection has received to the meter's total, and closes the
+// connection.
 func (c *conn) Close() error {
 	c.m.mu.Lock()
 	if _, open := c.m.open[c]; open {
@@ -53,7 +54,8 @@ func (c *conn) Close() error {
 	return c.TCPConn.Close()
 }
 
-// received returns the number of bytes that the kernel has acknowledged on a connection.
+// received returns the number of bytes that the kernel has received on a TCP connection, including
+// bytes that the program has not read.
 func received(c syscall.Conn) (n uint64) {
 	raw, err := c.SyscallConn()
 	if err != nil {

@@ -52,7 +52,8 @@ func pushChunks(ctx context.Context, b *Bench) error { return b.pushLarge(ctx, 1
 
 func pushFour(ctx context.Context, b *Bench) error { return b.pushLarge(ctx, 4, 0) }
 
-// pushLarge pushes a large blob, or several blobs with the same total size, and reads them back.
+// pushLarge measures n concurrent pushes of blobs that total Scale.Size bytes, and then pulls the
+// blobs to verify them. Each blob is sent in parts of chunk bytes, or in one request if chunk is 0.
 func (b *Bench) pushLarge(ctx context.Context, n int, chunk int64) error {
 	repo := b.repo("large")
 	size := b.Scale.Size / int64(n)
@@ -92,7 +93,8 @@ func (b *Bench) pullLarge(ctx context.Context, workers, n int) error {
 	})
 }
 
-// pieces returns the offsets of the ranges of a large blob.
+// pieces divides a blob of Scale.Size bytes into ranges of Scale.Range bytes, and returns the
+// offset of each range.
 func (b *Bench) pieces() []int64 {
 	var offsets []int64
 	for at := int64(0); at < b.Scale.Size; at += b.Scale.Range {

@@ -73,8 +73,8 @@ func putTags(ctx context.Context, b *Bench) error {
 	return all(ctx, b.Scale.Tags, func(ctx context.Context, n int) error { return b.Client.GetManifest(ctx, repo, b.tag(n), i) })
 }
 
-// tagged pushes n tags for one manifest. If Bench.Grown is set, the tags go to the repository that
-// it names, which already has other tags.
+// tagged pushes one image with n tags. It uses the existing large repository Bench.Grown if that is
+// set, and otherwise a new repository.
 func (b *Bench) tagged(ctx context.Context, n int) (repo string, i *Image, err error) {
 	repo = b.shared("tagged")
 	if i, err = b.one(ctx, repo); err != nil {
@@ -114,8 +114,9 @@ func list(ctx context.Context, b *Bench) error { return b.listTags(ctx, 0) }
 
 func listPages(ctx context.Context, b *Bench) error { return b.listTags(ctx, b.Scale.Page) }
 
-// listTags pushes tags and measures listing them. If Bench.Grown is set, the list also has other
-// tags.
+// listTags pushes tags and measures listing them in pages of the given size, where 0 means
+// unpaginated. If Bench.Grown names an existing large repository, the tags are pushed there, and
+// only their part of the list is read.
 func (b *Bench) listTags(ctx context.Context, size int) error {
 	repo, _, err := b.tagged(ctx, b.Scale.Listed)
 	if err != nil {
@@ -161,8 +162,8 @@ func newRepositories(ctx context.Context, b *Bench) error {
 	return all(ctx, len(images), func(ctx context.Context, i int) error { return b.Client.PullImage(ctx, repo(i), "1", images[i]) })
 }
 
-// catalog creates repositories and measures listing them. The catalog may also have other
-// repositories.
+// catalog creates repositories and measures listing them. It tolerates other repositories that
+// already exist in the registry.
 func catalog(ctx context.Context, b *Bench) error {
 	from := b.repo("0")
 	i, err := b.one(ctx, from)

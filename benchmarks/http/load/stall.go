@@ -12,9 +12,9 @@ import (
 
 // Stalled is a set of requests that have started and do not end until Release is called.
 type Stalled struct {
-	Begun   atomic.Int64 // started as intended
-	Refused atomic.Int64 // rejected with 503 or 429
-	Failed  atomic.Int64 // failed in other ways
+	Begun   atomic.Int64 // the number of requests that have started as intended
+	Refused atomic.Int64 // the number of requests that were rejected with 503 or 429
+	Failed  atomic.Int64 // the number of requests that have failed with any other error
 
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
@@ -76,8 +76,8 @@ func (c *Client) FloodPushes(ctx context.Context, repo string, n int) *Stalled {
 	})
 }
 
-// waiting is a reader that stands for the rest of a request body. It blocks until the request is
-// released.
+// waiting is a reader that stalls an upload in the middle of its body. Its Read blocks until
+// Stalled.Release is called.
 type waiting struct {
 	ctx context.Context
 	s   *Stalled

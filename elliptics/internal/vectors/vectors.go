@@ -88,8 +88,8 @@ type IDs struct {
 	Key         string
 	ID          wire.ID
 	ObjectTable wire.ID
-	ObjectShard map[uint32]uint32    // the map key is the number of shards per tag
-	IndexShards map[uint32][]wire.ID // the map key is the number of shards per tag
+	ObjectShard map[uint32]uint32    // the object's shard number, keyed by the number of shards per tag
+	IndexShards map[uint32][]wire.ID // the IDs of the tag's shards, keyed by the number of shards per tag
 }
 
 // LoadIDs reads the test data of derived ids.

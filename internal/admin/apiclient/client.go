@@ -24,7 +24,7 @@ import (
 
 const (
 	requestTimeout = time.Minute
-	maxResponse    = 32 << 20 // bytes
+	maxResponse    = 32 << 20 // the maximum size of a response body, in bytes
 )
 
 // Client is a client of one registry. It is safe for concurrent use.
@@ -53,7 +53,7 @@ func (c *Client) Close() { c.http.CloseIdleConnections() }
 type Error struct {
 	Status  int      `json:"-"`
 	Message string   `json:"error"`
-	Reasons []string `json:"reasons"` // only from /readyz
+	Reasons []string `json:"reasons"` // why the registry is not ready; only /readyz sets this field
 }
 
 func (e *Error) Error() string {

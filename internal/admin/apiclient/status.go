@@ -33,8 +33,9 @@ func LocalTransport(network, address string) *http.Transport {
 	}
 }
 
-// statusAttempts limits how often a request is sent while the response is 404. During a rolling
-// upgrade, a load balancer may choose an older machine that lacks the requested route.
+// statusAttempts is the maximum number of attempts for a request that keeps getting the status 404.
+// Another attempt can succeed because, during a rolling upgrade, a load balancer may have chosen an
+// older machine that lacks the requested route.
 const statusAttempts = 8
 
 // Problems returns the status of the registry, including its current problems. It retries a 404

@@ -209,8 +209,9 @@ func (c *capture) repository(ctx context.Context, name string) error {
 	}
 	var entries []ocilayout.Entry
 	manifests := 0
-	// Add each manifest without a tag to index.json. Include the children of indexes, because the
-	// zot registry, which can serve these layouts, serves only the manifests that index.json lists.
+	// Add an index.json entry for each untagged manifest. That includes the children of indexes,
+	// because the zot registry, which can serve these layouts, serves only the manifests that
+	// index.json lists.
 	for _, d := range slices.Sorted(maps.Keys(r.found)) {
 		if e := r.found[d]; e != nil {
 			manifests++
@@ -251,8 +252,8 @@ func (r *repositoryCapture) manifest(ctx context.Context, d digest.Digest) error
 	m, err := r.at.Content(ctx, d)
 	switch {
 	case errors.Is(err, images.ErrManifestUnknown) && !r.listed[d]:
-		// The manifest is only the child of an index. Its absence is not a problem, because an
-		// index may list children that the registry does not have.
+		// The missing manifest is known only because an index refers to it. That is not a problem,
+		// because an index may list children that the registry does not have.
 		return nil
 	case errors.Is(err, images.ErrManifestUnknown), images.IsLost(err):
 		r.problem(Problem{Repository: r.name, Digest: d, Reason: err.Error()})

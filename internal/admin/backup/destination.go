@@ -52,7 +52,8 @@ func isTar(name string, snapshots bool) bool {
 	return ext == ".tar" || strings.EqualFold(ext, ".tar") && !snapshots && !isDirectory(name)
 }
 
-// compressedSuffixes are the endings of archives that an export cannot write.
+// compressedSuffixes are the file name extensions of compressed archives. An export cannot write
+// such archives, so CheckDestination rejects these names.
 var compressedSuffixes = []string{".gz", ".tgz", ".bz2", ".xz", ".txz", ".zst", ".tzst", ".zip"}
 
 // foreignNotation matches destinations that other tools would not treat as a local path: a URL,
@@ -230,12 +231,14 @@ func (d *destination) sync() error {
 	return syncAll(d.dir)
 }
 
-// close releases the lock. The unfinished export stays for the next run to reuse.
+// close releases the lock on the destination. It leaves an unfinished export on the disk, so that
+// the next export can reuse its blobs.
 func (d *destination) close() error { return d.lock.Close() }
 
-// prune keeps the given number of the newest dated exports, and moves the older ones into
-// unfinishedDir. It returns the names of the moved exports. The caller then deletes that
-// directory's contents. If the process is killed before that, a later export deletes them.
+// prune keeps the given number of the newest dated exports, moves the older ones into
+// unfinishedDir, and returns the names of the moved exports. The caller must then empty
+// unfinishedDir. If the process is killed before it has done so, a later export deletes the moved
+// exports.
 func (d *destination) prune(keep int) (removed []string, err error) {
 	all, err := d.list()
 	if err != nil {

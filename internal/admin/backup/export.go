@@ -67,7 +67,9 @@ type Exporter struct {
 	report    ExportReport
 	transfers ctxlock.Keyed[digest.Digest]
 
-	afterMoment, afterBlob func() // for tests
+	// These hooks are for tests. afterMoment is called after the export has chosen its point in
+	// time, and afterBlob is called after each copied blob.
+	afterMoment, afterBlob func()
 }
 
 // NewExporter returns an Exporter. Call its Run method to perform the export.
@@ -129,8 +131,8 @@ func (ex *Exporter) toDirectory(ctx context.Context, name string) (err error) {
 	}
 	keep := ex.opt.Keep
 	if ex.opt.Outdated || ex.report.ProblemCount > 0 || ex.report.Manifests == 0 {
-		// Keep all older exports, because this export may lack data. That includes an empty export,
-		// which may only mean that the registry's data was unreachable.
+		// Keep all older exports, because this export may lack data. An empty export is suspect
+		// too, because the registry's data may merely have been unreachable.
 		keep = 0
 	}
 	done = true

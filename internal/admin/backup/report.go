@@ -13,13 +13,13 @@ type Problem = images.Problem
 // ExportCounts counts the contents of an export.
 type ExportCounts = statefile.Counts
 
-// maxListed is the maximum number of problems in a report.
+// maxListed is the maximum length of ExportReport.Problems. Further problems are only counted.
 const maxListed = 10_000
 
 // ExportReport says what an export has written or, in a dry run, would write.
 type ExportReport struct {
 	DryRun   bool `json:"dry_run"`
-	Complete bool `json:"complete"` // false if the export was interrupted and is unusable
+	Complete bool `json:"complete"` // false if the export failed or was interrupted, and is unusable
 	// Moment is the point in time that the export represents.
 	Moment time.Time `json:"moment"`
 	// Outdated means that the export may lack changes from before Moment; see

@@ -19,14 +19,15 @@ import (
 // each blob that the new export can leave out to the export that contains the blob.
 type Base map[digest.Digest]baseBlob
 
-// baseBlob is a blob of an earlier export.
+// baseBlob identifies the earlier export that contains a blob, and holds the blob's size there.
 type baseBlob struct {
 	statefile.Export
-	size int64 // the size of its file, or unknownSize
+	size int64 // the size of the blob's file in bytes, or unknownSize
 }
 
-// unknownSize is the value of baseBlob.size if the earlier export is incremental too, and has no
-// file for the blob because a still older export contains it.
+// unknownSize is the value of baseBlob.size for a blob whose file was not examined. That happens if
+// the base export is itself incremental, and has left the blob out because an even older export
+// contains it.
 const unknownSize = -1
 
 // isWhole reports whether the blob's file in the earlier export is complete, by comparing the

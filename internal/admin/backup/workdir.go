@@ -9,9 +9,9 @@ import (
 
 const (
 	workPrefix = ".export-"
-	// unlockedPrefix starts the name of a new work directory that is not locked yet. Other exports
-	// remove unlocked directories whose names start with workPrefix, so a directory is renamed to
-	// that prefix only after it has been locked.
+	// unlockedPrefix starts the name of a new work directory until the directory is locked. Only
+	// then is the directory renamed to start with workPrefix, because other exports remove every
+	// unlocked directory that has workPrefix.
 	unlockedPrefix = ".new-export-"
 	workLock       = ".lock" // the lock file; its name cannot collide with a repository name
 )

@@ -45,8 +45,8 @@ type configFile struct {
 			Mirrors map[string]any
 			Configs map[string]struct{ TLS map[string]any }
 		}
-		// LocalPull affects how config_path is read. Unless it is true, containerd 2.1 and later
-		// mistake a list of directories in config_path for the name of a single directory
+		// LocalPull affects how config_path is read. Unless LocalPull is true, containerd 2.1 and
+		// later mistake a list of directories in config_path for the name of a single directory
 		// (github.com/containerd/containerd/issues/12808).
 		LocalPull *bool `toml:"use_local_image_pull"`
 	}

@@ -17,8 +17,9 @@ import (
 	"github.com/BurntSushi/toml"
 )
 
-// findHostsFile returns the hosts.toml that containerd reads for a registry. containerd uses the
-// first directory that exists, even if that directory contains only certificates.
+// findHostsFile returns the path of the hosts.toml that containerd reads for a registry. In each of
+// dirs, containerd looks for a subdirectory named after the registry, and then for "_default". It
+// uses the first subdirectory that exists, even if that contains only certificates.
 func findHostsFile(dirs []string, registry string) (string, error) {
 	names := []string{registry, "_default"}
 	if i := strings.LastIndexByte(registry, ':'); i > 0 {
@@ -42,7 +43,8 @@ func findHostsFile(dirs []string, registry string) (string, error) {
 	return "", fmt.Errorf("containerd has no mirror of %s: create %s", registry, filepath.Join(dirs[0], "_default", "hosts.toml"))
 }
 
-// hostsFile is a hosts.toml. Its top-level settings apply to Server only.
+// hostsFile is the content of a hosts.toml. The embedded hostSettings are the file's top-level
+// settings, which apply only to the address in Server, not to the entries in Host.
 type hostsFile struct {
 	hostSettings
 	Server string                  `toml:"server"`
@@ -104,7 +106,7 @@ func asList(value any) []any {
 // host is a server that containerd queries for an image.
 type host struct {
 	url          *url.URL // the API endpoint; nil for the image's own registry
-	capabilities []string // in lower case; empty means all
+	capabilities []string // the operations that the host supports, in lower case; empty means all
 	header       http.Header
 	tls          *tls.Config
 }
@@ -112,8 +114,8 @@ type host struct {
 // readHosts returns the entries of a hosts.toml in the order in which containerd queries them. The
 // last entry represents the file's top-level "server" key.
 func readHosts(file string, version2 bool) ([]host, error) {
-	// ignored words an error for the user. If the file has an error, containerd only logs it,
-	// ignores the file, and pulls from the image's own registry.
+	// The function ignored turns an error in the file into a message for the user. containerd only
+	// logs such an error, ignores the file, and pulls from the image's own registry.
 	ignored := func(err error) error { return fmt.Errorf("containerd ignores %s: %w", file, err) }
 	text, err := os.ReadFile(file)
 	if err != nil {

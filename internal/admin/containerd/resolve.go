@@ -80,8 +80,8 @@ func Resolve(ctx context.Context, config Config, image reference.Named) (r Resol
 		}
 		err := m.resolve(ctx, image)
 		r.Attempts = append(r.Attempts, Attempt{strings.TrimSuffix(m.url.String(), "/v2"), err})
-		// containerd accepts any response with status 200, even one that is not a manifest, so it
-		// queries no further host in either case.
+		// Stop after any response with status 200, even one that is not a manifest, because
+		// containerd accepts such a response and queries no further host.
 		if err == nil || errors.Is(err, errNotManifest) {
 			r.FallsBack = false
 			break

@@ -48,9 +48,10 @@ func (r *run) checkImages(ctx context.Context) error {
 }
 
 // eachRecord calls f for every list, and for every record except the files and directories of the
-// Distribution storage driver. A run may call eachRecord several times. The first call also reports
-// the records whose timestamps are in the future, which saves reading all records again for that
-// check.
+// Distribution storage driver. For an unreadable record, f gets an empty name and nil.
+//
+// A run may call eachRecord several times. The first call also reports the records whose timestamps
+// are in the future, so that this check needs no separate pass over all records.
 func (r *run) eachRecord(ctx context.Context, f func(name string, rec *format.Record) error) error {
 	for slice := range r.state.Slices {
 		list, err := r.checker.Slice(ctx, slice, r.state.Slices)

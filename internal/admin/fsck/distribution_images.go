@@ -95,7 +95,8 @@ func (r *run) checkDistributionTag(ctx context.Context, repository, tag, dir str
 		if isMissing(err) {
 			err = nil
 		}
-		return err // the tag was changed concurrently
+		// The tag has changed concurrently, or could not be read again, so report no finding.
+		return err
 	}
 	r.report(check.Finding{Problem: "tag without manifest", Path: name, Detail: "manifest " + dgst.String() + " is not in the repository", Remedy: "push the tag again, or delete it"})
 	return nil

@@ -29,8 +29,8 @@ type Evicted struct {
 	Bytes int64 `json:"bytes"`
 	// Each of the blobs is counted in exactly one of the following fields, according to the outcome
 	// of its check.
-	Verified  int `json:"verified"` // the content matches its digest
-	Listed    int `json:"listed"`   // an object has the right size, but was not read
+	Verified  int `json:"verified"` // the blob was downloaded, and matches its digest
+	Listed    int `json:"listed"`   // the bucket lists the blob with the right size; the blob was not read
 	Lost      int `json:"lost"`
 	Unchecked int `json:"unchecked"`
 	// Error is the reason why Fsck could not use the bucket.
@@ -44,7 +44,9 @@ type evictedCheck struct {
 	bucket Bucket
 	// run.mu guards these fields.
 	failure error
-	has     func(d digest.Digest, size int64) bool // nil if the bucket has not been listed
+	// has reports whether the bucket's listing contains a blob with the given size. It is nil if
+	// the bucket has not been listed, or if a request to the bucket has failed.
+	has func(d digest.Digest, size int64) bool
 }
 
 func (r *run) evictedStep() step {
@@ -78,8 +80,8 @@ func (c *evictedCheck) list(ctx context.Context) (err error) {
 	return ctx.Err()
 }
 
-// fail records an error of the bucket, and makes the step skip the bucket from then on, because
-// each further request might wait for a timeout.
+// fail records that a request to the bucket has failed. The step then sends no more requests to the
+// bucket, because each of them might wait for a timeout.
 func (c *evictedCheck) fail(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -92,7 +94,7 @@ func (c *evictedCheck) checkRecord(ctx context.Context, s *check.Copies) (findin
 	}
 	name, rec, err := c.checker.ReadNewest(ctx, s)
 	if errors.Is(err, format.ErrDamaged) {
-		return nil, nil // An earlier step has reported this problem.
+		return nil, nil // An earlier step has already reported the damaged record.
 	}
 	if err != nil || !db.Visible(rec) || rec.Evicted == nil {
 		return nil, err

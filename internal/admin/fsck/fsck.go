@@ -67,9 +67,9 @@ var smallKinds = []format.RecordKind{
 	format.RecordDir, format.RecordList, format.RecordTrash, format.RecordCursor, format.RecordBallot,
 }
 
-// recordsCost, listsCost, namedCost, and contentCost estimate how long the steps of Fsck take.
-// Their factors come from measurements, and their unit is the time that it takes to read one
-// record.
+// recordsCost, listsCost, namedCost, and contentCost estimate how long the steps of Fsck take, in
+// units of the time to read one record. The constant factors in the formulas come from
+// measurements.
 
 func recordsCost(c check.Census) float64 { return float64(c.Records - c.Chunks) }
 func listsCost(c check.Census) float64   { return 0.3 * recordsCost(c) }

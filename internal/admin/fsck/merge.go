@@ -25,10 +25,10 @@ type MergeReport struct {
 	Moved     int64    `json:"moved"`
 	Bytes     int64    `json:"moved_bytes"`
 	Misplaced int64    `json:"misplaced"`         // records found on a node that does not own their key
-	Others    int64    `json:"of_others"`         // misplaced records of other namespaces, not moved
-	Removed   int      `json:"emptied_removed"`   // records that were removed after being empty for hours
+	Others    int64    `json:"of_others"`         // misplaced records that were not moved, because they belong to other namespaces
+	Removed   int      `json:"emptied_removed"`   // empty records that earlier moves left on the old nodes, and that this run removed
 	Gone      []string `json:"gone,omitempty"`    // nodes that now count as permanently removed
-	Leaving   []string `json:"leaving,omitempty"` // nodes without records, which can be stopped
+	Leaving   []string `json:"leaving,omitempty"` // nodes of Options.Leaving that are now empty, and can be stopped
 }
 
 // Merge rebalances each group after nodes have joined or left, by moving records to the nodes that

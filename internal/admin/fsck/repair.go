@@ -40,7 +40,8 @@ type Options struct {
 	// digests, instead of comparing only their sizes.
 	Bucket   func(*images.Store) (Bucket, error)
 	Download bool
-	// Images holds the options of the serving registries. Only Fsck uses it.
+	// Images must hold the options with which the registries on this storage run. Only Fsck uses
+	// this field.
 	Images images.Options
 	// AllNamespaces makes Merge move all records in the Elliptics groups, including those of other
 	// namespaces and other programs. Gone tells Merge that the nodes that are unreachable now will
@@ -83,10 +84,11 @@ const (
 
 // run holds the state of a check of the entire storage while the check is in progress.
 type run struct {
-	opt       Options
-	files     *driverfs.FS
-	checker   *driverfs.Checker
-	registry  *images.Store // only Fsck sets this field and the next
+	opt     Options
+	files   *driverfs.FS
+	checker *driverfs.Checker
+	// registry and integrity are set only in a run of Fsck. Otherwise they are nil.
+	registry  *images.Store
 	integrity *integrity.Checker
 	limiter   *throttle.Limiter
 	census    check.Census

@@ -19,7 +19,7 @@ type Report struct {
 	Bytes       uint64          `json:"bytes"` // the size of the records in one group
 	Read        int64           `json:"read"`  // bytes read by this run
 	Unreachable []string        `json:"nodes_away,omitempty"`
-	Problems    map[string]int  `json:"problems"` // number of findings by problem
+	Problems    map[string]int  `json:"problems"` // the number of findings for each kind of problem
 	Repaired    int             `json:"repaired"`
 	Left        int             `json:"left"`
 	Findings    []check.Finding `json:"findings"` // the first maxFindings findings

@@ -22,7 +22,7 @@ type state struct {
 	Slice    int             `json:"slice"`
 	Path     string          `json:"path"`
 	Findings []check.Finding `json:"findings"`
-	Evicted  Evicted         `json:"evicted,omitzero"` // totals for the key ranges that are finished
+	Evicted  Evicted         `json:"evicted,omitzero"` // the counts of evicted blobs in the key ranges that have been checked
 
 	file  string
 	saved time.Time

@@ -23,8 +23,8 @@ type step struct {
 	weight      func(s *check.Copies) int64 // returns how much a record adds to the progress
 	total       func(r *run) int64
 	unit        string
-	// cost estimates how long the step takes, in units of the time to read one record. It is nil if
-	// that time is negligible.
+	// cost estimates how long the step takes, in units of the time to read one record. The field is
+	// nil for a step that takes negligible time.
 	cost func(c check.Census) float64
 	// reads lists the kinds of records that checkRecord reads completely. The run prefetches small
 	// records of these kinds in batches.
@@ -55,7 +55,8 @@ func (s *step) work(c check.Census) float64 {
 
 var errInterrupted = errors.New("interrupted")
 
-// runSteps runs the steps, starting from the saved state.
+// runSteps runs the steps and returns the report. If an earlier run was interrupted, runSteps
+// resumes at the checkpoint in r.state.
 func (r *run) runSteps(ctx context.Context, steps []step) (*Report, error) {
 	err := r.runStepsFromState(ctx, steps)
 	r.mu.Lock()
@@ -156,11 +157,14 @@ func (r *run) runSlices(ctx context.Context, s step) error {
 	return nil
 }
 
-// eachConcurrently calls f for each record in the list. Options.Parallel is the number of slots for
-// concurrent work. Small records whose kind is in prefetchKinds are read in batches, and each batch
-// takes one slot. Any other small record takes an eighth of a slot, because its check mostly waits
-// for the network. A large record takes a full slot. So does a small record outside a batch if
-// readsContent is true, because f then also reads the content that the record refers to.
+// eachConcurrently calls f concurrently for each record in the list. The calls share
+// Options.Parallel slots as follows:
+//
+//   - Small records whose kind is in prefetchKinds are read in batches. Each batch takes one slot.
+//   - Any other small record takes an eighth of a slot, because its check mostly waits for the
+//     network. If readsContent is true, it takes a full slot instead, because f then also reads the
+//     content that the record refers to.
+//   - A large record takes a full slot.
 func (r *run) eachConcurrently(ctx context.Context, list []*check.Copies, prefetchKinds []format.RecordKind, readsContent bool, f func(ctx context.Context, s *check.Copies) error) error {
 	const large = 8
 	slots := semaphore.NewWeighted(int64(r.opt.Parallel) * large)

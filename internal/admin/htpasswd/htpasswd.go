@@ -27,8 +27,8 @@ const MaxPassword = 72
 // lockTimeout is how long a change waits for other changes.
 const lockTimeout = 10 * time.Second
 
-// ErrExists and ErrNotFound are returned if a user unexpectedly does or does not exist. The file is
-// unchanged in both cases.
+// ErrExists is returned when a user to be added already exists. ErrNotFound is returned when a user
+// to be changed or removed does not exist. The file is unchanged in both cases.
 var (
 	ErrExists   = errors.New("the user already exists")
 	ErrNotFound = errors.New("there is no such user")
@@ -117,7 +117,8 @@ func replace(text []byte, user string, newLine []byte) (changed []byte, found bo
 	return changed, found
 }
 
-// update replaces the file atomically, and keeps its owner and its mode.
+// update locks the htpasswd file, and atomically replaces its text with the result of change. The
+// file keeps its owner and its mode.
 func update(ctx context.Context, path string, change func(text []byte) ([]byte, error)) error {
 	path, err := filepath.EvalSymlinks(path)
 	if err != nil {

@@ -67,9 +67,9 @@ func (im *Importer) convertCopies(ctx context.Context, l *layer, img *v1.Image, 
 	for i, c := range copies {
 		open := func() (*v1.Reader, error) { return im.source.OpenCopy(ctx, path, c) }
 		if i == 0 {
-			// The first copy is the newest one. Read it with Open, which continues from another
-			// group that has an identical copy if a group fails. OpenCopy reads from only one
-			// group.
+			// The first copy is the newest one. Read it with Open rather than OpenCopy, which reads
+			// from only one group. If a group fails, Open continues with another group that has an
+			// identical copy.
 			open = func() (*v1.Reader, error) { return im.source.Open(ctx, path, 0, -1) }
 		}
 		source, err := open()
@@ -135,8 +135,9 @@ func (l *layer) check(c contents, sum hash.Hash) (*blobState, error) {
 	state.Warnings = warnings
 	if !c.sizeFits(l.declaredSize) {
 		wrong := fmt.Sprintf("its json announces %d bytes of files, it has %d", l.declaredSize, c.files)
-		// A wrong size counts as damage only if no checksum was verified. A matching checksum
-		// proves that the layer is unchanged since its push, so the size is then only a warning.
+		// A size mismatch counts as damage only if no checksum was verified. A matching checksum
+		// proves that the layer is unchanged since its push, so the mismatch is then only a
+		// warning.
 		if !verified {
 			return nil, l.damage("%s", wrong)
 		}

@@ -22,8 +22,8 @@ import (
 
 // Options configure an import.
 type Options struct {
-	Format  Format       // default Docker
-	Library LibraryNames // default LibraryBoth
+	Format  Format       // the format of the imported manifests; default Docker
+	Library LibraryNames // the new names for the namespace "library"; default LibraryBoth
 	// Rename maps a repository of the old registry, as namespace/name, to its name in this
 	// registry.
 	Rename map[string]string
@@ -74,7 +74,9 @@ type counters struct {
 // Progress is the progress of a run.
 type Progress struct {
 	Tags, TagsDone, Failed int64
-	Bytes, BytesDone       int64 // size of the layers in the old registry
+	// Bytes is the total size, in the old registry, of the layers to convert. BytesDone is how many
+	// of these bytes have been read or skipped.
+	Bytes, BytesDone int64
 }
 
 // Progress returns the progress of the current run. It may be called at any time.
@@ -163,8 +165,8 @@ func (im *Importer) importTag(ctx context.Context, w *work) error {
 			if gctx.Err() != nil {
 				return context.Cause(gctx)
 			}
-			// Use ctx instead of gctx, so that a failure of this image does not cancel a layer that
-			// other images need.
+			// Use ctx instead of gctx, so that a failure of this image does not cancel the
+			// conversion of a layer that other images need too.
 			blobs[i], err = im.converted(ctx, l, repo)
 			return err
 		})
@@ -218,9 +220,9 @@ func (im *Importer) publish(ctx context.Context, t *Tag, repo, tag string, chain
 		return err
 	}
 	d := digest.FromBytes(content)
-	// Record that the import assigns this manifest to the tag before setting the tag. In the
-	// opposite order, a crash between the two steps would leave a tag that the next import takes
-	// for a client's push, and does not update.
+	// Save the tag's state, which marks this manifest as imported, before setting the tag. In the
+	// opposite order, a crash between the two steps would leave a tag that the next import mistakes
+	// for a client's push, and therefore does not update.
 	if err := im.saveTagState(ctx, repo, tag, t.Image, d); err != nil {
 		return err
 	}
@@ -255,8 +257,9 @@ func permanent(err error) bool {
 	return errors.As(err, &damage) || errors.Is(err, v1.ErrNoIndexes) || errors.Is(err, images.ErrPurged)
 }
 
-// tooManyFailures counts err as a storage failure if a retry might succeed. It reports whether so
-// many tags have failed in a row that the import must stop.
+// tooManyFailures adds a tag's error to the count of consecutive storage failures, unless the error
+// is permanent. It reports whether the count has reached maxStorageFailures, in which case the
+// import must stop.
 func (im *Importer) tooManyFailures(err error) bool {
 	return !permanent(err) && im.failures.Add(1) >= maxStorageFailures
 }

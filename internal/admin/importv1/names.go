@@ -17,9 +17,9 @@ type LibraryNames string
 
 // These are the values of LibraryNames.
 const (
-	LibraryBoth  LibraryNames = "both"  // ubuntu and library/ubuntu
-	LibraryShort LibraryNames = "short" // ubuntu
-	LibraryFull  LibraryNames = "full"  // library/ubuntu
+	LibraryBoth  LibraryNames = "both"  // import library/ubuntu as both ubuntu and library/ubuntu
+	LibraryShort LibraryNames = "short" // import library/ubuntu as ubuntu
+	LibraryFull  LibraryNames = "full"  // import library/ubuntu under the same name
 )
 
 // names returns the repositories of this registry into which the old repository r is imported. A

@@ -14,7 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/v1"
 )
 
-// planParallel bounds the tags that are examined in parallel.
+// planParallel is the maximum number of tags that Plan examines in parallel.
 const planParallel = 16
 
 // Plan lists the work that Run will do. A Plan can be run only once.
@@ -38,7 +38,7 @@ type layer struct {
 	inspectMu    sync.Mutex
 	inspected    bool
 	parent       string
-	declaredSize int64 // the Size in the image's json file
+	declaredSize int64 // the layer's size according to the key Size in the image's json file
 	empty        bool  // the image's metadata declares the layer empty
 	source       sourceState
 	state        *blobState // the blob from an earlier import; nil if the layer must be converted
@@ -47,7 +47,7 @@ type layer struct {
 	convertOnce sync.Once
 	made        *blobState
 	fail        error
-	moved       int64 // the bytes of this layer that Progress.BytesDone includes
+	moved       int64 // how many bytes of this layer have been counted in Progress.BytesDone
 }
 
 // Plan determines the work for the selected tags, or for all tags if none is selected. It reads no
@@ -149,7 +149,7 @@ func cannotList(what string, err error) error {
 	return fmt.Errorf("%s cannot be listed: %w", what, err)
 }
 
-// splitTag returns the repository and the tag of Tag.From or Tag.To.
+// splitTag splits a name of the form repository:tag, such as Tag.From or Tag.To, at its last colon.
 func splitTag(s string) (repo, tag string) {
 	i := strings.LastIndexByte(s, ':')
 	return s[:i], s[i+1:]

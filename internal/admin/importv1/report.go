@@ -26,10 +26,10 @@ type Tag struct {
 	// To is the tag of this registry, as repository:tag.
 	To     string `json:"to"`
 	Status Status `json:"status"`
-	// Reason explains every status but Imported.
+	// Reason tells the user why the tag was not imported. It is empty if the status is Imported.
 	Reason   string        `json:"reason,omitempty"`
 	Warnings []string      `json:"warnings,omitempty"`
-	Image    string        `json:"image,omitempty"` // id in the old registry
+	Image    string        `json:"image,omitempty"` // the image's ID in the old registry
 	Manifest digest.Digest `json:"manifest,omitempty"`
 	Layers   int           `json:"layers,omitempty"` // the number of layers, including empty ones
 	// Private is true if the old registry restricted access to the repository. The import does not
@@ -51,11 +51,11 @@ type Report struct {
 
 // LayerCount counts layers by result.
 type LayerCount struct {
-	Known     int   `json:"known"`     // converted by an earlier run
-	Converted int   `json:"converted"` // converted by this run, or to be converted
+	Known     int   `json:"known"`     // layers that an earlier run has converted
+	Converted int   `json:"converted"` // layers that this run has converted or, in a plan, will convert
 	Failed    int   `json:"failed"`
 	Read      int64 `json:"bytes_read"`    // bytes read from the old registry
-	Written   int64 `json:"bytes_written"` // bytes of blobs written by this run, including duplicates
+	Written   int64 `json:"bytes_written"` // total size of the converted blobs, even of those that the registry already had
 	Remaining int64 `json:"bytes_remaining"`
 }
 

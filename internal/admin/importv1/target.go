@@ -125,7 +125,7 @@ type upload struct {
 	repo   string
 	sum    hash.Hash
 	size   int64
-	begin  bytes.Buffer // the start of the blob, buffered until w is created
+	begin  bytes.Buffer // the first bytes of the blob, buffered until the streaming upload starts
 	id     string
 	w      *io.PipeWriter
 	ended  chan error

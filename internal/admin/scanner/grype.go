@@ -28,7 +28,7 @@ type grypeOutput struct {
 		Name, Version string
 		DB            struct {
 			Status struct{ Built time.Time }
-			Built  time.Time // before database schema 6
+			Built  time.Time // the database's date in schemas before 6, which lack Status.Built
 		}
 	}
 }

@@ -66,9 +66,9 @@ const (
 	// list. The time is short because the new list may begin with images that were just pushed, and
 	// a pull rule may block these images until they are scanned.
 	listAge = 30 * time.Second
-	// maxIdleLists limits how many times in a row Run accepts an empty list of images while the
-	// registry is still building its search index, from which it computes that list. Before each
-	// response, the registry waits up to 10 seconds for the search index.
+	// maxIdleLists is how many times in a row Run asks again after the registry has listed no
+	// images to scan while it is still building its search index. The registry computes the list
+	// from that index, and waits up to 10 seconds for the index before each response.
 	maxIdleLists = 90
 )
 

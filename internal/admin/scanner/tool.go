@@ -47,12 +47,14 @@ func FindTool(name string) (*Tool, error) {
 // run is the scan of one image. Its directories are below one temporary directory.
 type run struct {
 	tool   *Tool
-	image  string // the OCI layout
-	output string // the files that the tool writes, including its standard output
+	image  string // the directory that holds the image as an OCI layout
+	output string // the directory for the tool's output files, including its standard output
 	// temp is the tool's working directory and its TMPDIR. The scanner removes the directory,
 	// because a tool that is killed cannot delete its own temporary files.
-	temp      string
-	maxOutput int64 // limits the files in output plus the tool's standard error, in bytes
+	temp string
+	// maxOutput is the maximum total size, in bytes, of the files in the output directory and the
+	// tool's standard error.
+	maxOutput int64
 }
 
 func (r *run) file(name string) string { return filepath.Join(r.output, name) }
@@ -204,6 +206,6 @@ func newFinding(advisory string, related []string, severity string) scan.Finding
 	if severity == "negligible" {
 		severity = "low"
 	}
-	f.Severity, _ = scan.ParseSeverity(severity) // Any other rating is scan.Unknown.
+	f.Severity, _ = scan.ParseSeverity(severity) // An unrecognized severity becomes scan.Unknown.
 	return f
 }

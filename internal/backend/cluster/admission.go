@@ -9,8 +9,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
 )
 
-// removedReason is the prefix of errRemoved's text. A member recognizes that it was removed by this
-// prefix, which is the same in every release.
+// removedReason is the prefix of errRemoved's text. A member looks for this prefix in a peer's
+// refusal to learn that it was removed, so the prefix must be the same in every release.
 const removedReason = "has removed this machine from its cluster"
 
 // These errors are sent to a member whose request is refused. That member prints the error after
@@ -85,9 +85,10 @@ func (c *Cluster) checkAdmitted(ctx context.Context) (witnessed uint64, refusal 
 				"or run \"cluster recover\" on a separate network to use the clone by itself", c.cfg.Dir, quote(a.address))
 		}
 	}
-	// Ignore members of unrelated clusters if they are only a minority of this cluster's machines.
-	// An example is a replacement machine that was started with a wrong list of names. Such a
-	// machine refuses this member, and would otherwise keep the majority from restarting.
+	// Ignore the machines that belong to unrelated clusters, as long as they are at most half as
+	// many as this cluster has members. An example is a replacement machine that was started with a
+	// wrong list of names. Such a machine refuses this member, and would otherwise keep the
+	// majority from restarting.
 	unrelated := func(a answer) bool {
 		return a.hello.Cluster != own.Cluster && a.hello.Predecessor != own.Cluster && (own.Predecessor == 0 || a.hello.Predecessor != own.Predecessor)
 	}

@@ -144,7 +144,8 @@ func (s *Status) faults() []fault {
 	if s.Evicts {
 		full = "Eviction frees space on NAMES once the bucket has the layers. If a disk stays full, run bucket status, or enlarge the disk."
 	}
-	// Replacing a member, removing a member, and deleting data all need a quorum.
+	// Without a quorum, give other advice, because replacing a member, removing a member, and
+	// deleting data are all impossible then.
 	if s.MayFail < 0 {
 		unreachable = "Restart NAMES, or check the network. If the machines are gone permanently, see elliptics-registry cluster recover --help."
 		full = "Free space on NAMES: enlarge the disk, or remove other files from it."

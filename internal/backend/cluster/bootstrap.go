@@ -78,10 +78,10 @@ type decision struct {
 }
 
 // decide chooses how a machine gets into a cluster, given its own identity and the answers of the
-// seeds. If no cluster exists yet, the bootstrap member is the machine that already stores images.
-// If no machine has images, it is a machine that has begun to form the cluster, or else the machine
-// with the lowest ID. The choice is the same on all machines with the same seeds, because no
-// machine except the chosen one changes its answer during the bootstrap.
+// seeds. If no cluster exists yet, the bootstrap member is, in order of preference: the machine
+// that already stores images, a machine that has begun to form the cluster, or the machine with the
+// lowest ID. All machines with the same seeds make the same choice, because only the chosen machine
+// changes its answer during the bootstrap.
 func decide(own hello, answers []answer) decision {
 	var clusters, withImages, awaited []string
 	var cluster ID
@@ -202,7 +202,8 @@ func (c *Cluster) setWaiting(awaited string) {
 		return
 	}
 	w.nextLog = time.Now().Add(logWaitAgain)
-	// Call Config.Waits only while Open is still running. During that time, c.Watched returns nil.
+	// Call Config.Waits only while Open is still running, which is the case as long as c.Watched
+	// returns nil.
 	if c.cfg.Waits != nil && c.Watched() == nil {
 		c.cfg.Waits()
 	}

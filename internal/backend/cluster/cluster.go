@@ -34,8 +34,8 @@ type Config struct {
 	Names []string
 	// Secret is the path of the file with the secret that all members share.
 	Secret string
-	// Listen is the address on which other members reach this one. The default is the port of the
-	// first name, on all interfaces.
+	// Listen is the address on which this member listens for the other members. By default, it
+	// listens on all interfaces, on the port of the entry of Names that sorts first.
 	Listen string
 	// Dir is the data directory. Group is the Elliptics group in that directory that the cluster
 	// replicates.
@@ -43,7 +43,8 @@ type Config struct {
 	Group  uint32
 	Local  local.Options
 	Logger *slog.Logger
-	// Tasks receives the results of the background work. The default only logs them.
+	// Tasks receives the results of the member's background work. If Tasks is nil, the results are
+	// only logged.
 	Tasks *task.Runner
 	// Waits, if not nil, is called periodically while Open waits for other machines.
 	Waits func()
@@ -65,9 +66,9 @@ type Cluster struct {
 	cfg   Config
 	log   *slog.Logger
 	node  *node.Node
-	seeds []string // Config.Names as addresses
-	// process is a random ID that distinguishes this process from other processes with the same
-	// data directory.
+	seeds []string // Config.Names as a sorted list of host:port pairs
+	// process is a random ID that distinguishes this process from earlier processes on the same
+	// data directory, and from processes on clones of that directory.
 	process uint64
 	started time.Time
 	// hadImages is set if the data directory had images before the cluster formed.
@@ -126,9 +127,10 @@ func Check(names []string, secret string) error {
 	return err
 }
 
-// Open forms a cluster, joins one, or resumes as the member that the data directory belongs to. It
-// returns when the cluster has formed, or when ctx ends. A member of a formed cluster does not wait
-// for a quorum. Close must be called before the node is closed.
+// Open starts a member on the embedded node n. It forms a cluster, joins one, or resumes as the
+// member that the data directory belongs to. It returns when the cluster has formed, or when ctx
+// ends. If the cluster had already formed, Open does not wait for a quorum. Close must be called
+// before n is closed.
 func Open(ctx context.Context, n *node.Node, cfg Config) (*Cluster, error) {
 	c, err := newCluster(ctx, n, cfg)
 	if err != nil {
@@ -190,7 +192,7 @@ func newCluster(ctx context.Context, n *node.Node, cfg Config) (c *Cluster, err 
 	return c, err
 }
 
-// lookForImages sets c.hadImages.
+// lookForImages checks whether the data directory has images, and stores the result in c.hadImages.
 func (c *Cluster) lookForImages(ctx context.Context) error {
 	found, err := hasImages(ctx, c.node, c.cfg.Group)
 	c.hadImages.Store(found)
@@ -251,9 +253,10 @@ func (c *Cluster) start(ctx context.Context) error {
 	if err := c.store.Start(cfg); err != nil {
 		return err
 	}
-	// RequireEntry checks that the local log has the entry that other members know this member to
-	// have stored. The error can be ignored: if the entry is missing, the Raft member stops before
-	// it can vote, and then rejoins the cluster if that loses nothing.
+	// witnessed is the highest log index that the other members have seen this member store.
+	// RequireEntry checks that the local log still has that entry. The error can be ignored,
+	// because if the entry is missing, the Raft member stops before it can vote. It then rejoins
+	// the cluster if that loses no writes.
 	_ = c.store.Member().RequireEntry(ctx, witnessed)
 	renamed := make(chan struct{})
 	c.tasks.Go(func() {

@@ -39,7 +39,8 @@ type Comparison struct {
 	Diverged []string `json:"diverged,omitempty"`
 }
 
-// coversAnother reports whether at least one other member was compared completely.
+// coversAnother reports whether at least one other member was compared completely. It also returns
+// true if the cluster has no other members.
 func (c *Comparison) coversAnother(otherMembers int) bool {
 	return otherMembers == 0 || len(c.NotCompared) < otherMembers
 }
@@ -84,7 +85,7 @@ func (c *Cluster) describeComparison(pass *replicated.Comparison) Comparison {
 type compareStep struct {
 	Enforce bool
 	Pass    replicated.Comparison
-	Result  Comparison // only in the response
+	Result  Comparison // the outcome of the comparison so far; set only in the response
 }
 
 // Compare makes the running member compare all its records with those of the other members. If

@@ -66,7 +66,8 @@ func (c *Cluster) candidates() []string {
 	return slices.Compact(list)
 }
 
-// runDiscovery looks for other members whenever some are missing.
+// runDiscovery probes the known addresses every discoveryInterval, whenever needsDiscovery gives a
+// reason to, such as an unreachable member or a missing leader.
 func (c *Cluster) runDiscovery() {
 	for sleep.For(c.ctx, discoveryInterval) == nil {
 		if c.needsDiscovery() {
@@ -151,10 +152,10 @@ func (c *Cluster) recordAnswers(answers []answer) (members, relatives []string) 
 		if slices.Contains(c.members.Removed, id) {
 			continue
 		}
-		// If the member still answers at its current address, keep that address, because any other
-		// process with the same ID is a clone. Return only that address, so that the caller does
-		// not fetch the clone's copy of the membership. That copy can be wrong, because the clone
-		// of a sole voter can commit its own address to it.
+		// If the member still answers at its known address, keep that address, because any other
+		// process with the same ID is a clone. Do not return the clone's address, or the caller
+		// would fetch the membership from the clone. The clone's membership can be wrong, because
+		// the clone of a sole voter can commit its own address to the membership record.
 		address := c.addressOf(id)
 		if !slices.Contains(at, address) {
 			c.log.Info("found a machine of the cluster at a new address", "before", address, "address", at[0])
@@ -167,9 +168,9 @@ func (c *Cluster) recordAnswers(answers []answer) (members, relatives []string) 
 	return members, slices.Concat(predecessors, successors, siblings)
 }
 
-// recordPeerMembership handles the membership ms that another member has sent, by queuing its
-// addresses for probing. The other member may have diverged, so this member adopts ms only if it
-// has not been able to read its own membership record.
+// recordPeerMembership queues the addresses in ms, the membership that a peer has sent, for
+// probing. The peer may have diverged, so this member adopts ms as its membership only if it has
+// not been able to read its own membership record.
 func (c *Cluster) recordPeerMembership(ms membership) {
 	if c.membership().Version == 0 && ms.find(c.identity().Member) != nil {
 		c.setMembership(membership{Version: provisionalVersion, Formed: ms.Formed, Members: ms.Members})
@@ -204,8 +205,8 @@ func (c *Cluster) ownAddress(answers []answer) (address string) {
 	return address
 }
 
-// registerName corrects this member's address in the membership. It returns when the address is
-// right.
+// registerName stores this member's current address in the membership record, if the record has a
+// different one. It retries until it succeeds or the member is closed.
 func (c *Cluster) registerName() {
 	for {
 		ctx, cancel := context.WithTimeout(c.ctx, changeTimeout)

@@ -48,7 +48,8 @@ type identity struct {
 	// Replaces is the previous ID of a member that has not finished rejoining. The log and the
 	// records in the directory still belong to that ID.
 	Replaces ID `json:"replaces,omitempty"`
-	// Predecessor is the ID of the cluster from which "cluster recover" created this cluster, or 0.
+	// Predecessor is the ID of the old cluster from which the command "cluster recover" created
+	// this cluster. It is 0 if this cluster was not created by a recovery.
 	Predecessor ID `json:"predecessor,omitempty"`
 	// Recovering means that the command "cluster recover" has begun to rewrite the directory, and
 	// has not finished.
@@ -89,8 +90,9 @@ func loadIdentity(dir string) (id identity, err error) {
 	return id, nil
 }
 
-// checkLog returns an error if the identity and the Raft log in the data directory do not belong
-// together, unless a rejoin will resolve that.
+// checkLog returns an error if the Raft log in the data directory belongs to a different member
+// than the identity file names, unless a rejoin has been requested or is in progress. It also
+// returns an error if the only member of a cluster has lost its log.
 func (c *Cluster) checkLog() error {
 	id := c.identity()
 	owner := ID(c.store.LogOwner())
@@ -101,9 +103,9 @@ func (c *Cluster) checkLog() error {
 	case id.Cluster == 0, owner == 0, owner == id.Member, owner == id.Replaces:
 		return nil
 	case rejoinRequested(c.cfg.Dir) && len(id.Others) > 0:
-		// The log belongs to a different member ID than the identity file names. Take the ID of the
-		// log's owner, so that the rejoin replaces that member. The ID in the file may belong to a
-		// healthy peer, which must not be removed.
+		// The identity file and the log name different members. Adopt the ID from the log, so that
+		// the rejoin replaces the log's owner. The ID in the file may belong to a healthy peer,
+		// which must not be removed.
 		return c.updateIdentity(func(id *identity) { id.Member, id.Replaces = owner, 0 })
 	}
 	return fmt.Errorf("%s belongs to another machine, or dates from before a rejoin; restore this machine's current file, or run \"cluster rejoin --export DIRECTORY\"", file)
@@ -162,8 +164,8 @@ func (id *identity) save(dir string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// hasImages reports whether an Elliptics group has images. It ignores the few records that every
-// start writes.
+// hasImages reports whether an Elliptics group has images. It ignores the few records that a
+// registry writes at every start, even if it is empty.
 func hasImages(ctx context.Context, n *node.Node, group uint32) (bool, error) {
 	return hasRecord(ctx, n, group, format.RecordChunk, format.RecordFile, format.RecordDir, format.RecordList)
 }

@@ -105,9 +105,9 @@ func (l *leadership) step(ctx context.Context) (idle bool, err error) {
 		return ms.Formed && ms.staying() == len(ms.Members), err
 	}
 	// Look for a leaving learner that is unreachable or has stopped. Such a learner serves no
-	// clients, so it is removed without the delay of drain. Its removal does not wait for
-	// proveChunks either, unless only one member will remain. The remaining member will have the
-	// only copy, so it must first check its disk, which proveChunks makes it do.
+	// clients, so it is removed at once, without being drained. Its removal also skips proveChunks,
+	// unless only one member will remain. That last member will hold the only copy of the data, so
+	// proveChunks must first make it check its disk.
 	absent := slices.IndexFunc(p.remove, func(id ID) bool { return states[id].Error != "" })
 	if absent < 0 || ms.staying() == 1 {
 		if proven, err := l.proveChunks(ctx, p.voters, members, states); !proven {
@@ -124,7 +124,8 @@ func (l *leadership) step(ctx context.Context) (idle bool, err error) {
 	return false, l.drain(ctx, &ms, p.remove)
 }
 
-// do calls f on the Raft member, unless the term l.term has ended.
+// do calls f on the Raft member. If the Raft term in which this leadership began has ended, do
+// returns consensus.ErrNotLeader instead.
 func (l *leadership) do(ctx context.Context, f func(*consensus.Member) error) error {
 	r := l.store.Member()
 	return r.Do(ctx, func(m *consensus.Member) error {
@@ -232,10 +233,11 @@ func (l *leadership) proveChunks(ctx context.Context, voters []ID, members []can
 		case !l.proof.requested[m.id]:
 			l.proof.requested[m.id] = l.store.RequestBackfill(ctx, uint64(m.id)) == nil
 			proven = false
-		// Either condition shows that the member has finished a comparison since the announcement.
-		// Both are needed. A member that cannot keep up with steady pushes never reports Complete,
-		// but its ComparedIndex advances. An older release reports no ComparedIndex, but it reports
-		// Complete only after a comparison that began after RequestBackfill.
+		// Either condition shows that the member has finished a comparison since the announcement,
+		// and neither covers all members. A member that cannot keep up with steady pushes never
+		// reports Complete, but its ComparedIndex advances. An older release reports no
+		// ComparedIndex, but it reports Complete only after a comparison that began after
+		// RequestBackfill.
 		case s.ComparedIndex >= l.proof.index || s.Complete:
 			proofs = append(proofs, m.id)
 		default:

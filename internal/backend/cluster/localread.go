@@ -30,8 +30,9 @@ const (
 	maxLocalValue = 1 << 30
 )
 
-// localStatuses maps the HTTP statuses of localValuePath to the errors of a read. A missing key is
-// reported as 410, because a server also sends 404 for a path that it does not know.
+// localStatuses maps the HTTP status of a response at localValuePath to the read error that it
+// stands for. A missing key is reported as 410 rather than 404, because a server also sends 404 for
+// a path that it does not know.
 var localStatuses = map[int]wire.Status{
 	http.StatusGone:                         wire.ErrNotFound,
 	http.StatusUnprocessableEntity:          wire.ErrChecksum,
@@ -40,7 +41,7 @@ var localStatuses = map[int]wire.Status{
 
 // quorumAnswer is the response to localQuorumPath.
 type quorumAnswer struct {
-	Error string `json:"error,omitempty"` // why a read barrier failed
+	Error string `json:"error,omitempty"` // why the member cannot complete a read barrier; empty if it can
 }
 
 // handleLocalReads adds the handlers that a LocalReader calls.

@@ -20,13 +20,14 @@ const (
 	membershipKey = "cluster:members"
 	// maxRemoved is the maximum number of IDs in membership.Removed.
 	maxRemoved = 1000
-	// provisionalVersion is the version of a membership that was copied from another member instead
-	// of read from the local record. It is low so that the record replaces the copy: the record has
-	// a higher version as soon as it lists any member besides the bootstrap member.
+	// provisionalVersion is the version that a member gives to a membership that it has copied from
+	// a peer because it could not read its own membership record. The number is low so that the
+	// record replaces the copy once it is readable. A record that lists more than the bootstrap
+	// member always has a higher version.
 	provisionalVersion = 1
 	// followInterval is how often a member reads the membership record.
 	followInterval = 200 * time.Millisecond
-	// changeTimeout bounds a change of the membership.
+	// changeTimeout limits how long one attempt to read or change the membership record may take.
 	changeTimeout = 10 * time.Second
 )
 
@@ -111,7 +112,8 @@ func (c *Cluster) membership() membership {
 	return c.members
 }
 
-// memberIDs implements replicated.Config.Members.
+// memberIDs returns the IDs in the newest known membership. It implements
+// replicated.Config.Members.
 func (c *Cluster) memberIDs() (ids []uint64) {
 	for _, m := range c.membership().Members {
 		ids = append(ids, uint64(m.ID))
@@ -119,8 +121,9 @@ func (c *Cluster) memberIDs() (ids []uint64) {
 	return ids
 }
 
-// pendingRemoval implements replicated.Config.Removal. It reads the stored membership record,
-// because the copy in memory is refreshed only every followInterval.
+// pendingRemoval reports whether other members are being removed. It implements
+// replicated.Config.Removal. It prefers the stored membership record to the copy in memory, because
+// the copy is refreshed only every followInterval.
 func (c *Cluster) pendingRemoval(ctx context.Context) replicated.Removal {
 	ms := c.membership()
 	if b, err := c.store.Metadata(ctx, membershipKey); err == nil {
@@ -180,8 +183,8 @@ func (c *Cluster) setMembership(ms membership) {
 	}
 }
 
-// swapMembership replaces the known membership with ms if ms is newer, and passes the addresses in
-// ms to the network.
+// swapMembership replaces the known membership with ms if ms is newer. In that case, it also gives
+// the members' addresses to c.network, which sends the Raft messages.
 func (c *Cluster) swapMembership(ms membership, own ID) (old membership, newer bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -253,8 +256,8 @@ func (c *Cluster) rewriteMembership(ctx context.Context, lost error) ([]byte, er
 	return b, c.store.OverwriteMetadata(ctx, membershipKey, b)
 }
 
-// changeMembership changes the membership by compare-and-swap. After a conflict, it reads the
-// membership again, and calls the caller's function again.
+// changeMembership applies change to the membership, and stores the result by compare-and-swap.
+// After a conflict with a concurrent update, it rereads the membership and calls change again.
 func (c *Cluster) changeMembership(ctx context.Context, change func(*membership) error) error {
 	for {
 		ms, old, err := c.readMembership(ctx)
@@ -293,7 +296,7 @@ func (c *Cluster) add(ctx context.Context, j joinRequest) error {
 	case j.Member == 0:
 		return errors.New("the request names no member")
 	case len(ms.Members) == 0 || len(ms.Members) == 1 && ms.Members[0].ID == j.Member:
-		return errStarting // refuse for now, because the new member would learn no addresses
+		return errStarting // refuse for now, because the response would contain no other member's address
 	case c.store.Member().Err() != nil, c.store.Member().Leaderless() > callTimeout:
 		return errors.New("the machine has no quorum; run \"cluster status\" on that machine")
 	}

@@ -2,8 +2,9 @@ package cluster
 
 import "slices"
 
-// isExcluded reports whether the cluster has stopped sending changes to this member, or will stop
-// soon. An excluded member must not serve stale reads.
+// isExcluded reports whether this member is leaving or rejoining, or whether the cluster refuses it
+// as removed or as a clone. The cluster has stopped sending changes to such a member, or will stop
+// soon, so the member must not serve stale reads.
 func (c *Cluster) isExcluded() bool {
 	self, watched := c.Self(), c.Watched()
 	return self.Leaving || self.Replaces != 0 || watched != nil && (watched.Removed || watched.Clone)

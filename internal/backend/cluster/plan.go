@@ -29,7 +29,9 @@ type candidate struct {
 // plan is the next change of Raft's configuration.
 type plan struct {
 	voters []ID // sorted; equal to the current voters if they do not change
-	remove []ID // learners that are leaving; empty while the voters still have to change
+	// remove lists the leaving learners that can be removed now. It is empty as long as the voters
+	// still have to change.
+	remove []ID
 }
 
 // voterCount returns how many of n members are voters. The result is odd, because an even number of

@@ -122,7 +122,8 @@ func (s *Status) listProblems(starting bool) (list []problem.Problem) {
 	}
 	faults := s.faults()
 	for i, f := range faults {
-		// One fault causes others, so list each member only under its first fault.
+		// A member's first fault often causes further faults, so list each member only under its
+		// first one.
 		isFirst := func(m *State) bool {
 			return !m.Leaving && slices.IndexFunc(faults, func(f fault) bool { return f.affects(m) }) == i
 		}

@@ -16,7 +16,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/replicated"
 )
 
-// Recovery describes the data of a member that is recovered.
+// Recovery is the report of Recover and CheckRecover. It says how recent the member's data is, and
+// how much of that data may be lost or damaged.
 type Recovery = replicated.Recovery
 
 // DamageAdvice tells the operator what to do about a damaged member of a cluster with several

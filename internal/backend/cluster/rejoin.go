@@ -71,7 +71,9 @@ func (c *Cluster) dropRejoinRequest(s *Status) {
 	}
 }
 
-// rejoinAfterRollback implements replicated.Config.Rejoin.
+// rejoinAfterRollback implements replicated.Config.Rejoin, which is called when this member has
+// lost log entries that it had acknowledged. It checks that a rejoin loses no writes, rejoins the
+// cluster, and returns the member's new ID.
 func (c *Cluster) rejoinAfterRollback(ctx context.Context, tip consensus.Tip) (id uint64, err error) {
 	c.log.Warn("this machine has lost writes that it had acknowledged, as after a restore from a snapshot; " +
 		"it stops voting, and rejoins the cluster once the cluster confirms that it has all of this machine's changes")
@@ -86,7 +88,7 @@ func (c *Cluster) rejoinAfterRollback(ctx context.Context, tip consensus.Tip) (i
 
 // prefixAnswer is the response at prefixPath.
 type prefixAnswer struct {
-	Contains bool `json:"contains"` // the result of consensus.Runner.Contains
+	Contains bool `json:"contains"` // true if the caller's log is proved to be a prefix of the cluster's log
 }
 
 // provePrefix checks that this member's log is a prefix of the cluster's log. It sends tip, which
@@ -108,7 +110,7 @@ func (c *Cluster) provePrefix(ctx context.Context, tip consensus.Tip) error {
 			switch {
 			case err == nil && answer.Contains:
 				return nil
-			case err == nil, refused && refusal.Status == http.StatusNotFound: // an older release cannot compare
+			case err == nil, refused && refusal.Status == http.StatusNotFound: // 404 comes from an older release, which cannot compare logs
 				refuted = true
 			default:
 				obstacle = fmt.Sprintf("%s to compare their histories (%s)", quote(a.address), reason(err))

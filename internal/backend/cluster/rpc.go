@@ -35,7 +35,7 @@ type hello struct {
 	Member      ID       `json:"member"`
 	Cluster     ID       `json:"cluster,omitempty"`
 	Predecessor ID       `json:"predecessor,omitempty"`
-	HasImages   bool     `json:"hasImages,omitempty"` // only reported before the machine has a cluster
+	HasImages   bool     `json:"hasImages,omitempty"` // the machine stores images; reported only until it belongs to a cluster
 	Forming     bool     `json:"forming,omitempty"`   // the machine has called Config.BeforeForming
 	Seeds       []string `json:"names"`
 	// Witnessed is the highest committed log index that the caller has stored, as far as the
@@ -131,9 +131,9 @@ func (c *Cluster) whenReady(handler http.HandlerFunc) http.HandlerFunc {
 			return
 		}
 		message := errStarting.Error()
-		// Tell the caller which machines this member is waiting for, except in the answer to a join
-		// request. A joining machine quotes that answer when it describes what it is waiting for
-		// itself, so the descriptions would nest.
+		// Tell the caller which machines this member is waiting for, unless the caller wants to
+		// join. A joining machine includes this answer in its own description of what it is waiting
+		// for, so the descriptions would nest.
 		if awaited := c.Self().Waits; awaited != "" && r.URL.Path != joinPath {
 			message += "; it waits for " + awaited
 		}
@@ -196,7 +196,7 @@ type answer struct {
 	address string
 	hello   hello
 	process uint64
-	err     error // nil if a machine has answered
+	err     error // why the probe failed; nil if a machine has answered
 }
 
 // probe asks the machine at an address for its identity.

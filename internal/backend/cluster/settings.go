@@ -34,7 +34,8 @@ func (c *Cluster) CompareSettings(read func() map[string]string) {
 // refers to may differ, or a member may not have reloaded its configuration.
 func (c *Cluster) SetLoaded(digests map[string]string) { c.loaded.Store(&digests) }
 
-// loadedSuffix marks the entries of State.Differs that come from State.Loaded.
+// loadedSuffix is appended to the name of a setting in State.Differs if the difference was found
+// only in State.Loaded, and not in State.Settings.
 const loadedSuffix = " (as loaded)"
 
 func (s *State) hasLoadedOtherSettings() bool {
@@ -47,9 +48,9 @@ func compareSettings(machines []State) {
 	compareDigests(machines, loadedSuffix, func(m *State) map[string]string { return m.Loaded })
 }
 
-// compareDigests finds the most common digest of each setting. If a member has another digest, it
-// appends the setting's name and suffix to that member's Differs. It skips the members that report
-// no digests, such as members that run an earlier version.
+// compareDigests finds the most common digest of each setting. For each member with a different
+// digest, it adds the setting's name, followed by suffix, to the member's State.Differs. It skips
+// the members that report no digests, such as members that run an earlier version.
 func compareDigests(machines []State, suffix string, digestsOf func(*State) map[string]string) {
 	var names []string
 	for i := range machines {

@@ -15,8 +15,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/replicated"
 )
 
-// barrierTimeout bounds the read barrier with which a member proves that it participates in Raft.
-// It is shorter than callTimeout, so that the caller learns of a failure.
+// barrierTimeout bounds the read barrier that a member runs, when it is asked for its state, to
+// prove that it participates in Raft. It is shorter than callTimeout, so that the member can report
+// a failed barrier before the request itself times out.
 const barrierTimeout = 2 * time.Second
 
 // Role is the part that a member plays in Raft.
@@ -39,12 +40,12 @@ type State struct {
 	Votes bool      `json:"votes,omitempty"`
 	Time  time.Time `json:"time"` // the current time on the member's clock
 
-	// Error says why the member is out of the cluster. If Error is set and none of the following
-	// fields gives another cause, the member is unreachable.
+	// Error says why the member does not take part in the cluster. If Error is set, but none of
+	// Failed, Diverged, Outdated, Replaced, and Replaces is, the member is unreachable.
 	Error    string `json:"error,omitempty"`
 	Failed   bool   `json:"failed,omitempty"`   // the member runs, but its storage has failed
 	Diverged bool   `json:"diverged,omitempty"` // the member's history contradicts the cluster's
-	Outdated bool   `json:"outdated,omitempty"` // the member has received data that needs a newer release
+	Outdated bool   `json:"outdated,omitempty"` // the member runs a release that is too old for data that it has received
 	Replaced bool   `json:"replaced,omitempty"` // a machine with another data directory answers at the member's address
 	Replaces ID     `json:"replaces,omitempty"` // the ID that a rejoining member gives up
 	// Waits describes the machines that the member is waiting for before it can finish starting.
@@ -54,9 +55,9 @@ type State struct {
 	// applying the records. Otherwise Isolated is set.
 	Isolated bool `json:"isolated,omitempty"`
 	Behind   bool `json:"behind,omitempty"`
-	// Unreachable lists the members to which this member cannot send Raft messages. CannotReach has
-	// the names of those members in that list that are voters and still take part in Raft, which
-	// points to a broken link between two running members.
+	// Unreachable lists the members to which this member cannot send Raft messages. CannotReach
+	// names the subset of Unreachable that are voters and still take part in Raft. An entry in
+	// CannotReach therefore indicates a broken link between two running members.
 	Unreachable []ID     `json:"unreachable,omitempty"`
 	CannotReach []string `json:"cannotReach,omitempty"`
 	// Conflicts are the members whose logs contradict this member's log. A leader with a quorum
@@ -79,7 +80,7 @@ type State struct {
 	MissingChunks  uint64    `json:"missingChunks,omitempty"`
 	LostChunks     uint64    `json:"lostChunks,omitempty"`
 	AwaitedCopies  uint64    `json:"awaitedCopies,omitempty"`
-	Backfilled     uint64    `json:"backfilledBytes,omitempty"` // bytes fetched since the process started
+	Backfilled     uint64    `json:"backfilledBytes,omitempty"` // bytes of missing chunks fetched since the process started
 	ChunksCompared time.Time `json:"chunksCompared,omitzero"`
 	ComparedIndex  uint64    `json:"comparedIndex,omitempty"`
 	// Comparison is the result of the member's latest comparison of its records with the other
@@ -87,26 +88,28 @@ type State struct {
 	// other member.
 	Comparison      *Comparison `json:"comparison,omitempty"`
 	RecordsCompared time.Time   `json:"recordsCompared,omitzero"`
-	// Missed lists the members that did not receive a chunk that this member wrote, and that this
-	// member has not yet told about the missing chunk.
+	// Missed lists the peers that failed to receive a chunk from this member, and have not yet been
+	// told that they lack it.
 	Missed []ID `json:"missed,omitempty"`
 
 	Full       bool   `json:"full,omitempty"`       // the member's disk has refused a write
-	DiskFree   int64  `json:"diskFree,omitempty"`   // bytes
-	DiskSize   int64  `json:"diskSize,omitempty"`   // bytes; 0 if it is unknown
+	DiskFree   int64  `json:"diskFree,omitempty"`   // free space on the member's disk, in bytes
+	DiskSize   int64  `json:"diskSize,omitempty"`   // size of the member's disk in bytes; 0 if it is unknown
 	ReadErrors uint64 `json:"readErrors,omitempty"` // read errors of the member's disk since the start of the process
 
 	Leaving  bool `json:"leaving,omitempty"`  // the member's removal was requested
 	Draining bool `json:"draining,omitempty"` // the member is about to be removed, and its health check fails
-	Removed  bool `json:"removed,omitempty"`  // the removal has finished; only the member's own status still lists it
+	Removed  bool `json:"removed,omitempty"`  // the removal has finished; only the removed member itself still reports this state
 
-	Clock    string            `json:"clock,omitempty"`    // the offset of the member's clock, if it exceeds maxSkew
+	// Clock says how far the member's clock is off, as in "2m0s behind the majority". It is empty
+	// if the difference is within maxSkew.
+	Clock    string            `json:"clock,omitempty"`
 	Secrets  int               `json:"secrets,omitempty"`  // number of cluster secrets that the member has loaded
 	Settings map[string]string `json:"settings,omitempty"` // digests of the parts of the configuration; see CompareSettings
 	Loaded   map[string]string `json:"loaded,omitempty"`   // digests of the settings in effect; see SetLoaded
 	Differs  []string          `json:"differs,omitempty"`  // names of the settings that differ from the majority's
 
-	raft configuration // the member's applied Raft configuration
+	raft configuration // the latest Raft configuration that the member has applied
 }
 
 // configuration is a Raft configuration. Its fields are those of the same name in consensus.Status.
@@ -116,7 +119,8 @@ type configuration struct {
 }
 
 // stateResponse is the response at statePath. Took is the time that the member needed to determine
-// its State, which the caller subtracts to get the network's round-trip time.
+// its State. The caller subtracts Took from the duration of the call to get the network's
+// round-trip time.
 type stateResponse struct {
 	State
 	Raft configuration `json:"raft"`
@@ -137,14 +141,15 @@ func (s *State) participates() bool {
 	return s.Error == "" && !s.Isolated && !s.Behind && s.Waits == ""
 }
 
-// diskFails reports whether the member cannot store changes, or cannot read much of what it has
-// stored.
+// diskFails reports whether the member's storage has failed, or its disk has had at least
+// replicated.FailingDisk read errors.
 func (s *State) diskFails() bool { return s.Failed || s.ReadErrors >= replicated.FailingDisk }
 
 // isLost reports whether the member can never vote again under its current ID.
 func (s *State) isLost() bool { return s.Diverged || s.Replaced || s.Replaces != 0 }
 
-// isUnreachable reports whether the member does not answer, or refuses the request.
+// isUnreachable reports whether the member did not answer the request for its state, or refused
+// that request.
 func (s *State) isUnreachable() bool { return s.Error != "" && !s.Failed && !s.Outdated && !s.isLost() }
 
 // disagreesWith reports whether the member's records differ from those of the named member, and no
@@ -153,7 +158,9 @@ func (s *State) disagreesWith(name string) bool {
 	return s.Comparison != nil && slices.Contains(s.Comparison.undecided(), name)
 }
 
-// isReliable reports whether the member could keep the cluster running while others fail.
+// isReliable reports whether the member could keep the cluster running while others fail. Such a
+// member takes part in Raft, is in sync, has a working disk that is not full, and reaches all
+// running voters.
 func (s *State) isReliable() bool {
 	return s.participates() && s.Complete && !s.Full && !s.diskFails() && len(s.CannotReach) == 0
 }
@@ -338,8 +345,9 @@ const (
 	// leaderSilence is how long a member may go without a heartbeat and still count as being in
 	// contact with its leader.
 	leaderSilence = time.Second
-	// firstContact is how long a new member counts as being in contact with a leader although it
-	// has not heard from one. The leader needs this time to add the member to Raft's configuration.
+	// firstContact is a grace period during which a new member counts as being in contact with a
+	// leader, even if it has not heard from one yet. The leader needs this time to add the member
+	// to Raft's configuration.
 	firstContact = 10 * time.Second
 )
 
@@ -401,8 +409,9 @@ func (c *Cluster) stateOf(ctx context.Context, id ID) State {
 		}
 		return State{Error: "replaced: a machine with another data directory answers at its address", Replaced: true}
 	case r.Role == "":
-		// The member reports no role, so it runs an older release, which performs no read barrier
-		// for its state. Assume that the member participates in Raft if it keeps up with the log.
+		// The member reports no role, so it runs an older release, which reports its state without
+		// running a read barrier first. Assume that the member participates in Raft if it keeps up
+		// with the log.
 		r.Isolated = r.Error == "" && r.Applied < c.appliedEarlier()
 		if r.Isolated {
 			r.Complete = false
@@ -419,8 +428,9 @@ func (c *Cluster) stateOf(ctx context.Context, id ID) State {
 // connection costs a TLS handshake.
 const reconnectInterval = 10 * time.Second
 
-// reconnect closes the idle connections after the wrong machine has answered. The next call then
-// resolves the name again, and may reach the right machine.
+// reconnect closes the idle connections to other members, at most once per reconnectInterval. It is
+// called when the wrong machine has answered at a member's address. The next request then resolves
+// the host name again, and may reach the right machine.
 func (c *Cluster) reconnect() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -20,10 +20,11 @@ type Status struct {
 	// Clone means that they refuse that member because it is a clone of a running member.
 	Removed bool `json:"removed,omitempty"`
 	Clone   bool `json:"clone,omitempty"`
-	// Predecessors are the running members of the cluster from which this cluster was recovered.
-	// Successors are the running members of a cluster that was recovered from this cluster.
-	// Siblings are the running members of another cluster that was recovered from the same
-	// predecessor. If any list is not empty, two separate registries are running under one name.
+	// These lists name running members of other clusters that are related to this cluster through
+	// the command "cluster recover". Predecessors belong to the cluster from which this cluster was
+	// recovered. Successors belong to a cluster that was recovered from this cluster. Siblings
+	// belong to a cluster that was recovered from the same original as this cluster. If any list is
+	// not empty, two separate registries are running under one name.
 	Predecessors []string `json:"predecessors,omitempty"`
 	Successors   []string `json:"successors,omitempty"`
 	Siblings     []string `json:"siblings,omitempty"`
@@ -80,8 +81,9 @@ func (s *Status) leaderAhead() *State {
 	return &s.Machines[i]
 }
 
-// evaluate computes the remaining fields of the status from the states that the members have
-// reported.
+// evaluate computes the derived fields of the status, such as MayFail, Next, and each member's role
+// and lag, from the states that the members have reported. voters and outgoing are the new and the
+// old voters of Raft's configuration; outgoing is empty unless the voters are changing.
 func (s *Status) evaluate(voters, outgoing []uint64) {
 	slices.SortFunc(s.Machines, func(a, b State) int { return cmp.Or(strings.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
 	var missed []ID
@@ -95,9 +97,8 @@ func (s *Status) evaluate(voters, outgoing []uint64) {
 		s.Clone = s.Clone || m.Error == errClone.Error()
 	}
 	if self := s.find(s.Self); self != nil && self.participates() && s.hasOtherParticipant() {
-		// This member takes part in a quorum, so the cluster accepts it. If another member has
-		// refused it as removed or as a clone, that member is outside the quorum, so ignore the
-		// refusal.
+		// This member takes part in a quorum, so the cluster accepts it. Any peer that has refused
+		// this member as removed or as a clone must be outside that quorum, so ignore its refusal.
 		s.Removed, s.Clone = false, false
 	}
 	for i := range s.Machines {
@@ -234,9 +235,9 @@ func (s *Status) CheckStop(name string) error {
 	}
 	voters := s.names(func(o *State) bool { return o.Votes })
 	remaining := s.names(func(o *State) bool { return o.Votes && o != m && o.isReliable() })
-	// While another member is being removed, the named member may be about to become the only
-	// voter, so it must keep running. However, a broken member may be stopped, because the removal
-	// may be waiting until that member has been repaired.
+	// While the removal of another member is in progress, m may be about to become the only voter,
+	// so m must keep running. If m is broken, however, it may be stopped, because that removal may
+	// be waiting for m to be repaired.
 	isBroken := !m.participates() || m.Full || m.diskFails()
 	mayBeNeeded := !isBroken && len(s.names(func(o *State) bool { return o.Leaving && o != m })) > 0
 	if !s.Formed || s.MayFail < 0 || len(remaining) <= len(voters)/2 || mayBeNeeded {

@@ -77,7 +77,8 @@ func (s *KV) FinishLeave(ctx context.Context, group uint32, remote string, allNa
 	return err
 }
 
-// HasLeft reports whether a node has left permanently and is not missing in any group.
+// HasLeft reports whether the node at the given address has left permanently. It returns false
+// while any group still counts that node as missing.
 func (s *KV) HasLeft(ctx context.Context, remote string) bool {
 	left := false
 	for _, g := range s.groups {

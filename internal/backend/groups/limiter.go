@@ -28,8 +28,8 @@ func newLimiter(opt Options) *limiter {
 	}
 }
 
-// limiterTimeout bounds the wait for a free slot. Slots do become free, because every request has a
-// timeout of its own.
+// limiterTimeout is how long a request waits for a free slot in a limiter. A slot always becomes
+// free eventually, because the request that holds it has a timeout of its own.
 const limiterTimeout = time.Minute
 
 // acquire waits for a free slot. If err is nil, the caller must call release.

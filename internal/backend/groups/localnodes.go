@@ -18,11 +18,11 @@ import (
 // verifies the data.
 type localNodes struct {
 	mu    sync.Mutex
-	known map[string]localNode // by address
+	known map[string]localNode // cached results of localNodes.readable, by node address
 }
 
 type localNode struct {
-	readable bool // becomes false when opening one of the node's files fails
+	readable bool // the node is on this machine, and opening its files has not failed
 	until    time.Time
 }
 

@@ -27,10 +27,11 @@ import (
 // only the topology log to the wiped node, so the node's own marker stays missing.
 
 const (
-	// markersKey is the key of a node's own markers, in the registry's namespace.
+	// markersKey is the key of the journal in which each node stores its own disk markers. The key
+	// is in the registry's namespace.
 	markersKey = "disk:"
-	// markerPrefix starts the name of a marker, "disk:NODE-ID:RANDOM", both in the node's markers
-	// and in the topology log.
+	// markerPrefix starts the name of a disk marker, which has the form "disk:NODE-ID:RANDOM". A
+	// marker has the same name in the node's own journal (markersKey) and in the topology log.
 	markerPrefix = "disk:"
 )
 
@@ -66,10 +67,10 @@ func entryID(name string, prefixes []string) (id wire.ID, ok bool) {
 	return id, false
 }
 
-// isCurrent reports whether an entry that entriesByNode has returned is still in the log, and
-// describes the node that currently has the entry's id. When a node leaves, its ids are dropped
-// from the log, and another node can take them over. An entry that is older than such a drop
-// describes the previous node.
+// isCurrent reports whether a disk marker or an in-sync entry is still valid. It must still be in
+// the log, and must describe the node that now has the id in the entry's name. When a node leaves,
+// its ids are dropped from the log, and another node can take them over. An entry that is older
+// than such a drop describes the previous node.
 func (p *placement) isCurrent(e format.ListEntry) bool {
 	id, _ := entryID(e.Name, []string{markerPrefix, inSyncPrefix + idPrefix, initialSyncPrefix + idPrefix})
 	released := p.log[idEntry(id)]
@@ -117,10 +118,11 @@ func (p *placement) missingMarkers(ctx context.Context, ref elliptics.BackendRef
 	return slices.DeleteFunc(listed, present), nil
 }
 
-// missingHistory detects the wipe of a node that has no disk marker, which is the case if an older
-// release marked the node as in sync. When the node was marked, it already had a copy of the
-// topology log. So unless the node was wiped, its copy contains some entry that is older than the
-// in-sync entry. missingHistory returns each entry of inSync for which the node has no older entry.
+// missingHistory detects the wipe of a node that has no disk marker because an older release marked
+// it as in sync. At that time, the node already had a copy of the topology log. So unless the node
+// was wiped, its copy contains some entry that is older than the in-sync entry. missingHistory
+// returns the entries of inSync for which the node has no such older entry; each of them proves a
+// wipe.
 func (p *placement) missingHistory(ctx context.Context, ref elliptics.BackendRef, inSync []format.ListEntry) ([]format.ListEntry, error) {
 	hasHistory := func(mark format.ListEntry) bool {
 		for _, e := range p.nodeLogs[ref] {
@@ -134,9 +136,9 @@ func (p *placement) missingHistory(ctx context.Context, ref elliptics.BackendRef
 	if len(inSync) == 0 {
 		return nil, nil
 	}
-	// Read this node's copy of the log again before reporting a wipe. All copies were read
-	// concurrently, so another process may have written its entries after this node's copy was
-	// read, but before the copy with the in-sync entry was read.
+	// Read this node's copy of the log again before reporting a wipe, because the cached copy may
+	// be outdated. Another process may have appended to all copies after this node's copy was read,
+	// but before the in-sync entry was read from another node.
 	delete(p.nodeLogs, ref)
 	if err := p.readLogs(ctx, p.logSession, []elliptics.BackendRef{ref}); err != nil {
 		return nil, err

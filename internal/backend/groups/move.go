@@ -80,8 +80,8 @@ func (s *KV) Sweep(ctx context.Context, group uint32) (n int, err error) {
 			if err != nil {
 				return n, err
 			}
-			// Keep a record if this node has become the owner of its key again, because the record
-			// may then be written at any time.
+			// Remove only the empty records that Move has left. Keep even such a record if this
+			// node owns its key again, because the key may then be written at any time.
 			if owner, ok := v.routes.Owner(e.Key); !ok || owner == ref || !isMoved(&e) {
 				continue
 			}
@@ -221,7 +221,7 @@ func copyRecord(ctx context.Context, id wire.ID, rec *elliptics.Record, to *elli
 			return fmt.Errorf("%w: the copied record is missing on the new owner", kv.ErrMoving)
 		}
 		w := elliptics.Write{Data: [][]byte{rec.Data}, Timestamp: rec.Timestamp, UserFlags: rec.UserFlags, Flags: wire.IOCASTimestamp}
-		if over { // replace a damaged record regardless of its timestamp
+		if over { // the owner's version is damaged, or is outdated despite its later timestamp
 			w.Flags = 0
 		}
 		if _, err := to.Write(ctx, id, w); err != nil && !errors.Is(err, wire.ErrConflict) {
@@ -260,8 +260,8 @@ func compareWith(ctx context.Context, id wire.ID, rec *elliptics.Record, to *ell
 		return true, false, nil
 	}
 	c := compare(own, rec)
-	// A record with Paxos state (format.Ballot) is ordered by its ballot numbers, so rec can be the
-	// newer version and still have the older timestamp. In that case the owner's version must be
-	// overwritten regardless of timestamps.
+	// Versions of a record with Paxos state (format.Ballot) are ordered by ballot number, not by
+	// timestamp. So rec can be newer than the owner's version, and still have an older timestamp.
+	// In that case the owner's version must be overwritten regardless of timestamps.
 	return c > 0, c < 0 && own.Timestamp.Compare(rec.Timestamp) > 0, nil
 }

@@ -26,17 +26,17 @@ import (
 type placement struct {
 	client       *elliptics.Client
 	session      *elliptics.Session // addresses only this group
-	logSession   *elliptics.Session // like placement.session, but with logTimeout
+	logSession   *elliptics.Session // like placement.session, but with logTimeout as its request timeout
 	group        uint32
 	logKey       elliptics.Key // key of the namespace's topology log
-	sharedLogKey elliptics.Key // key of the log that all namespaces share
+	sharedLogKey elliptics.Key // key of the log of leaving nodes, which all namespaces share
 	replicated   bool          // whether the store has other groups to backfill this group from
 	now          func() time.Time
 
 	// propagationWindow is how long other registries may take to learn of a ring change.
 	propagationWindow time.Duration
-	// disconnectTimeout equals the package constant disconnectTimeout, unless a test has changed
-	// it.
+	// disconnectTimeout bounds the wait until a stopping node has disconnected. It is a field so
+	// that tests can override the package constant of the same name.
 	disconnectTimeout time.Duration
 
 	current atomic.Pointer[view]
@@ -53,13 +53,13 @@ type placement struct {
 
 	ids              []wire.ID        // the ids of the most recent ring that was not empty
 	ringChangedAt    time.Time        // when placement.ids last changed
-	lastChange       format.Timestamp // timestamp of the newest entryChanged
+	lastChange       format.Timestamp // timestamp of the newest ring change in the log (entryChanged)
 	lastChangeSeenAt time.Time        // when this process first read the newest entryChanged
 
-	started        bool      // whether the initial wait for known nodes is over
+	started        bool      // whether the startup wait for connections (see startTimeout) is over
 	refreshedAt    time.Time // when the last read of all logs began
-	logsReadAt     time.Time // no log in nodeLogs was read before this time
-	moveLoggedAt   time.Time // when this process last wrote entryMoved
+	logsReadAt     time.Time // when the oldest of the cached logs in nodeLogs was read, or earlier
+	moveLoggedAt   time.Time // when this process last logged that it is moving records (entryMoved)
 	appendFailedAt time.Time // when appending view.pending to the log last failed
 	appendErr      error     // why appending view.pending to the log last failed
 	copyFailedAt   time.Time // when copying the log to a node last failed
@@ -159,13 +159,14 @@ func (p *placement) viewForWrite(ctx context.Context) (*view, error) {
 	return v, err
 }
 
-// recordPending logs the entries that must precede a write, and returns the resulting view. Called
-// with p.lock held.
+// recordPending appends view.pending to the topology log, and returns the resulting view. These
+// entries announce new nodes and ring changes, which must be logged before a write. Called with
+// p.lock held.
 func (p *placement) recordPending(ctx context.Context) (*view, error) {
 	// Read the logs again before logging the ring change. What looks like a ring change may be a
-	// node with a new disk, which p.update records with an entryLost entry instead. No ring change
-	// must be logged in that case: its entryChanged entry would be newer than the entryLost entry,
-	// so the loss would not void it.
+	// node with a new disk. In that case p.update logs a loss (entryLost), and no ring change must
+	// be logged. A loss voids only older entries, so a ring change that is logged after it would
+	// stay in effect.
 	v := p.update(ctx, true)
 	readErr := v.readErr
 	if p.isUnconfirmed(v, readErr) {
@@ -288,7 +289,7 @@ func (p *placement) evaluate(v *view, places []elliptics.Place) {
 	for i, pl := range places {
 		e, known := p.log[idEntry(pl.ID)]
 		if known && e.Dropped() && len(places) > 1 && isNext(pl.ID, places[(i+1)%len(places)].ID) {
-			continue // the node has left, and owns a single id until it stops
+			continue // the node has left, and keeps only an id that covers a single key until it stops
 		}
 		present = append(present, pl.ID)
 		if !known || e.Dropped() {
@@ -338,7 +339,7 @@ func (p *placement) evaluate(v *view, places []elliptics.Place) {
 		return
 	}
 	// Compute the age of the ring change from the timestamp of its log entry, which works even in a
-	// process that has just started. However, the writer's clock may have been ahead. So the age is
+	// process that has just started. If the writer's clock was ahead, that age is too low, so use
 	// at least the time since this process first saw the entry.
 	if changed.Timestamp != p.lastChange {
 		p.lastChange, p.lastChangeSeenAt = changed.Timestamp, p.now()
@@ -368,7 +369,7 @@ func (p *placement) previousRing(v *view, places []elliptics.Place, balancedAt f
 		if i := slices.IndexFunc(places, func(pl elliptics.Place) bool { return pl.ID == id }); i >= 0 {
 			ring = append(ring, places[i])
 		} else if i := slices.IndexFunc(v.backends, func(ref elliptics.BackendRef) bool { return ref.Remote == string(e.Value) }); i >= 0 {
-			ring = append(ring, elliptics.Place{ID: id, Backend: v.backends[i]}) // the node is leaving
+			ring = append(ring, elliptics.Place{ID: id, Backend: v.backends[i]}) // a leaving node has given up this id, so it was found by its address
 		}
 	}
 	slices.SortFunc(ring, func(a, b elliptics.Place) int { return a.ID.Compare(b.ID) })

@@ -22,12 +22,14 @@ type member struct {
 }
 
 const (
-	// maxJoined and maxMembers limit the number of candidate rings that ringHistory tries. If a
-	// group exceeds these limits, more keys than necessary are unreadable while a node is missing.
+	// maxJoined and maxMembers keep ringHistory from trying too many candidate rings. maxJoined
+	// limits the disks that have joined since the group was last balanced, and maxMembers limits
+	// all disks of the group. Above either limit, ringHistory may give up. Reads then fail for more
+	// keys than necessary while a node is missing.
 	maxJoined  = 8
 	maxMembers = 32
-	// creationWindow is how long the first process may take to log the nodes of a new group. Nodes
-	// that were logged within this time count as having joined together.
+	// creationWindow is how long a process may take to add all nodes of a new group to the topology
+	// log. Nodes that were added within this time count as having joined together.
 	creationWindow = time.Second
 )
 
@@ -50,7 +52,7 @@ func (p *placement) ringHistory(v *view, present []wire.ID) (rings [][]wire.ID, 
 	}
 	known := map[string][]wire.ID{fingerprint(v.ring): v.ring, fingerprint(present): present}
 	rings = [][]wire.ID{v.ring}
-	before := 0 // the number of members that had joined when the group was last balanced
+	before := 0 // the number of disks that had joined when the group was last balanced
 	for before < len(members) && members[before].joined <= balanced {
 		before++
 	}
@@ -142,5 +144,5 @@ func fingerprint(ids []wire.ID) string {
 	return hex.EncodeToString(h.Sum(nil)[:16])
 }
 
-// isNext reports whether b directly follows a.
+// isNext reports whether the id b equals a+1.
 func isNext(a, b wire.ID) bool { return idspace.Next(a) == b }

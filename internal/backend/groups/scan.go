@@ -75,7 +75,8 @@ func (s *KV) ReadID(ctx context.Context, group uint32, id wire.ID, offset, size 
 	return value(v.owner(s.sessions[group], id).Read(ctx, id, offset, size))
 }
 
-// ForgetID implements kv.Store. It writes an empty record, because a removal is unconditional.
+// ForgetID implements kv.Store. It overwrites the record with an empty one, because a write can be
+// conditional on the timestamp and a removal cannot.
 func (s *KV) ForgetID(ctx context.Context, group uint32, id wire.ID, ts format.Timestamp) error {
 	v, err := s.placements[group].viewForWrite(ctx)
 	if err == nil {

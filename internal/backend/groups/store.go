@@ -24,7 +24,7 @@ type KV struct {
 
 	embedded   bool // see Options.Embedded
 	localNodes localNodes
-	tracer     kv.Tracer // nil if there is none
+	tracer     kv.Tracer // traces the requests; nil without tracing
 }
 
 var (
@@ -107,8 +107,8 @@ func (s *KV) Read(ctx context.Context, group uint32, key string, offset, size ui
 }
 
 // Salvage is like Read, but for damaged records: it skips the node's checksums, and returns the
-// damaged bytes as they are, or as zeros. The exception is an unbalanced group, in which a value
-// has to be read from several nodes, and its checksums are still verified.
+// damaged bytes as they are, or as zeros. However, if the group is unbalanced, so that the record
+// may be on several nodes, the checksums are still verified.
 func (s *KV) Salvage(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error) {
 	return s.read(ctx, s.raw[group], group, key, offset, size)
 }
@@ -133,8 +133,8 @@ func (s *KV) read(ctx context.Context, sess *elliptics.Session, group uint32, ke
 	return value(v.owner(sess, id).Read(ctx, id, offset, size))
 }
 
-// value converts the result of a read. An empty record counts as missing, because Move leaves empty
-// records.
+// value converts the result of an Elliptics read to a kv.Value. It reports an empty record as not
+// found, because Move leaves an empty record in place of each record that it has moved.
 func value(rec *elliptics.Record, err error) (kv.Value, error) {
 	if err != nil {
 		return kv.Value{}, err

@@ -44,7 +44,8 @@ func (v *view) knownSyncState(group uint32, err error) (state kv.SyncState, _ er
 		err = &elliptics.Error{Op: "read", Group: group, Err: elliptics.ErrNoRoute}
 	}
 	if err == nil && !v.syncState.InSync {
-		// The state is unknown, because the unreadable node may have an in-sync entry.
+		// If a node could not be read, the state is unknown, because that node may have an in-sync
+		// entry.
 		err = v.readErr
 	}
 	if err != nil {
@@ -61,15 +62,17 @@ func (s *KV) MarkInSync(ctx context.Context, group uint32, lostAt format.Timesta
 // MarkBootstrap implements kv.SyncTracker.
 func (s *KV) MarkBootstrap(ctx context.Context, group uint32, lostAt format.Timestamp, count int) error {
 	err := s.placements[group].mark(ctx, lostAt, bootstrapMark, count)
-	s.Wrote(ctx, group, nil, err) // record a refusal for lack of space, because no other write follows that would reveal it
+	s.Wrote(ctx, group, nil, err) // record whether the disk is full, because no later write would reveal that
 	return err
 }
 
 // syncMark holds the name prefixes of the topology log entries that set one flag of kv.SyncState,
-// either InSync or Bootstrap. Setting the flag is called marking a group. A new store marks its
-// groups in two phases. It first marks every group with a count of 0, using initialPrefix, and then
-// marks each again with the number of marked groups, using prefix. Because the prefixes differ, a
-// slow process that is still in the first phase cannot overwrite the count.
+// either InSync or Bootstrap. Setting the flag is called marking a group.
+//
+// A new store marks its groups in two phases. The first phase only sets the flag on each group,
+// using initialPrefix. The second phase marks each group again, using prefix, and stores the number
+// of marked groups in the entry. Because the prefixes differ, a slow process that is still in the
+// first phase cannot overwrite that number.
 type syncMark struct{ initialPrefix, prefix string }
 
 var (
@@ -77,9 +80,10 @@ var (
 	bootstrapMark = syncMark{initialBootstrapPrefix, bootstrapPrefix}
 )
 
-// mark sets the flag m (in sync or bootstrap) on the connected nodes, and stores count with it.
-// lostAt is the kv.SyncState.LostAt that the caller has seen. If the group has lost records since
-// then, mark fails with kv.ErrStale.
+// mark sets the flag m (in sync or bootstrap) on the connected nodes. count is the number of marked
+// groups, or 0 while a new store is still marking them (see syncMark). lostAt is the time of the
+// last loss of records that the caller knows of (kv.SyncState.LostAt). If the group has lost
+// records since then, mark fails with kv.ErrStale.
 func (p *placement) mark(ctx context.Context, lostAt format.Timestamp, m syncMark, count int) error {
 	if _, err := p.viewForWrite(ctx); err != nil {
 		return err
@@ -102,8 +106,9 @@ func (p *placement) mark(ctx context.Context, lostAt format.Timestamp, m syncMar
 }
 
 // syncState derives the group's sync state from the logs of the connected nodes. If a node cannot
-// be read, it returns the previous state, but only if the connections have not changed. A node that
-// has reconnected may have been wiped. Called with p.lock held.
+// be read, syncState returns the previous state. If the connections have changed as well, it
+// returns the zero state instead, because a node that has reconnected may have been wiped. Called
+// with p.lock held.
 func (p *placement) syncState(v *view) (state kv.SyncState) {
 	if v.readErr != nil {
 		if last := p.current.Load(); last != nil && last.routes.Is(v.routes) {
@@ -123,7 +128,8 @@ func (p *placement) syncState(v *view) (state kv.SyncState) {
 }
 
 // readMark reports whether the flag m (in sync or bootstrap) was set on a connected node after
-// lostAt. It also returns the count that was last stored with the flag. Called with p.lock held.
+// lostAt. count is the number of marked groups that was last stored with the flag, or 0 if none was
+// stored (see syncMark). Called with p.lock held.
 func (p *placement) readMark(v *view, m syncMark, lostAt format.Timestamp) (marked bool, count int) {
 	newest := lostAt
 	for _, pl := range v.routes.Places() {
@@ -138,7 +144,8 @@ func (p *placement) readMark(v *view, m syncMark, lostAt format.Timestamp) (mark
 }
 
 // markEntries returns the topology log entries that set the flag m (in sync or bootstrap) on the
-// connected nodes, and store count with it. Called with p.lock held.
+// connected nodes. Their value is count: the number of marked groups, or 0 while a new store is
+// still marking them (see syncMark). Called with p.lock held.
 func (p *placement) markEntries(v *view, m syncMark, count int) (entries []format.ListEntry) {
 	prefix := m.prefix
 	if count == 0 {

@@ -24,7 +24,8 @@ import (
 // are leaving or have left (departures.go).
 const (
 	topologyKey = "routes:"
-	// departuresKey is the key of the shared log. It is in no namespace.
+	// departuresKey is the key of the log of leaving nodes. The key has no namespace, because all
+	// namespaces share this log.
 	departuresKey = "elliptics-registry:departures"
 )
 
@@ -34,7 +35,8 @@ const (
 	// address. The entry is dropped when the node has left.
 	idPrefix = "id:"
 	// leavePrefix starts the name of an entry for an id of a leaving node. The entry's value is the
-	// node's address. The id does not count as missing while the leaving disk is connected.
+	// node's address. The id does not count as missing as long as that node stays connected with
+	// the disk that holds its records.
 	leavePrefix = "leave:"
 	// leftPrefix starts the name of an entry for a node that has left permanently. The node's
 	// address follows the prefix.
@@ -45,9 +47,9 @@ const (
 	// entryChanged names the entry that records a ring change. The entry's value is the fingerprint
 	// of the new ring. A process logs this entry before it writes with that ring.
 	entryChanged = "changed"
-	// ringPrefix starts the name of an entry for a ring with which a process has written. The
-	// ring's fingerprint follows the prefix, so unlike entryChanged, these entries do not replace
-	// each other.
+	// ringPrefix starts the name of an entry for a ring with which a process has written records.
+	// The ring's fingerprint follows the prefix. The log therefore keeps one such entry for each
+	// ring, whereas it keeps only the newest entryChanged.
 	ringPrefix = "ring:"
 	// entryMoved names the entry that records when records were last moved. A move leaves empty
 	// records behind, which must be removed later.
@@ -55,19 +57,23 @@ const (
 	// entryLost records that the group has lost records. It voids all older entries.
 	entryLost = "lost"
 	// inSyncPrefix starts the name of an entry that marks a node as in sync. The prefix is followed
-	// by idPrefix and one of the node's ids. The entry's value is kv.SyncState.GroupCount.
+	// by idPrefix and one of the node's ids. The entry's value is the number of groups that the
+	// store had at that time (kv.SyncState.GroupCount).
 	inSyncPrefix = "whole:"
-	// initialSyncPrefix is used instead of inSyncPrefix while kv.SyncState.GroupCount is 0.
+	// initialSyncPrefix replaces inSyncPrefix while a new store is marking its groups as in sync
+	// for the first time. The number of groups is recorded only once all of them are marked.
 	initialSyncPrefix = "first:"
-	// bootstrapPrefix starts the name of an entry that sets kv.SyncState.Bootstrap for a node. The
-	// entry's value is kv.SyncState.BootstrapCount. While that count is 0, initialBootstrapPrefix
-	// is used instead. Both prefixes begin with initialSyncPrefix, so that older releases, which do
+	// bootstrapPrefix starts the name of an entry that sets kv.SyncState.Bootstrap, which means
+	// that a node's group was reachable at the first write to the store. The entry's value is the
+	// number of such groups. Until all of these groups have the flag, initialBootstrapPrefix is
+	// used instead. Both prefixes begin with initialSyncPrefix, so that older releases, which do
 	// not know them, also discard these entries after a wipe.
 	bootstrapPrefix        = initialSyncPrefix + "bootstrap:"
 	initialBootstrapPrefix = initialSyncPrefix + "prepare:"
-	// entryGroupCount names the entry that preserves kv.SyncState.GroupCount across a wipe. Without
-	// this entry, a store in which every group has a wiped node would look like a new store, and
-	// all groups of a new store are trusted.
+	// entryGroupCount names the entry that preserves the number of groups (kv.SyncState.GroupCount)
+	// across a wipe. Without this entry, a store in which every group has a wiped node would look
+	// like a new store. Its groups would then count toward a quorum although they have lost
+	// records.
 	entryGroupCount = "groups"
 )
 
@@ -125,7 +131,7 @@ func (p *placement) entryAt(at time.Time, name, note string) format.ListEntry {
 // held.
 func (p *placement) record(ctx context.Context, v *view, entries ...format.ListEntry) (*view, error) {
 	if len(v.backends) == 0 {
-		return v, nil // no node is connected, so the write will fail too
+		return v, nil // no node is connected, so the write that these entries precede will fail too
 	}
 	errs := p.append(ctx, v.backends, p.logKey, topologyKey, entries)
 	if !slices.Contains(errs, nil) {
@@ -158,8 +164,8 @@ func (p *placement) replicateLog(ctx context.Context, backends []elliptics.Backe
 	}
 }
 
-// append appends entries to a journal on some nodes, and returns the result for each node. Called
-// with p.lock held.
+// append appends entries to the journal with the given key on each of the given nodes, and returns
+// one error for each node. Called with p.lock held.
 func (p *placement) append(ctx context.Context, backends []elliptics.BackendRef, key elliptics.Key, name string, entries []format.ListEntry) []error {
 	errs := make([]error, len(backends))
 	var all sync.WaitGroup

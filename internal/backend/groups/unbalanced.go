@@ -20,7 +20,8 @@ import (
 // While a group is unbalanced, a record may be on any of its nodes, with older versions on other
 // nodes, and the entries of a journal may be spread over several nodes.
 
-// ownerOnly reports whether all data of a key is on its owner.
+// ownerOnly reports whether requests need to go only to the owner of a key, because no other node
+// of the group can have data for that key.
 func (v *view) ownerOnly() bool {
 	return v.balanced || len(v.backends) == 0 || len(v.backends) == 1 && len(v.missingIDs) == 0
 }
@@ -74,8 +75,9 @@ func writeBoth(ctx context.Context, sess *elliptics.Session, nodes []elliptics.B
 	return err
 }
 
-// errHalfWritten means that only one of the two nodes has accepted a write. It is not a
-// wire.ErrConflict, because readers may find the new version.
+// errHalfWritten means that the previous owner of a key has accepted a write, but the current owner
+// has refused it (see writeBoth). It is not a wire.ErrConflict, which would imply that nothing was
+// written: readers may find the new version.
 var errHalfWritten = errors.New("the record is being moved between two nodes, and only one accepted the write because of a concurrent write")
 
 // ownerIn returns the backend that owns a key on a ring.
@@ -281,7 +283,7 @@ func (p *placement) readNewest(ctx context.Context, v *view, id wire.ID, offset,
 	flags := rec.UserFlags
 	rec.Release()
 	var copies [][]byte
-	// Read from the owner last, as readAll does.
+	// Read from the owner last, so that entries that are being moved to the owner are not missed.
 	for _, h := range slices.Backward(list) {
 		log, _, err := readJournal(ctx, p.session.WithBackend(h.ref), id)
 		if err != nil {
@@ -318,9 +320,10 @@ func readJournal(ctx context.Context, at *elliptics.Session, id wire.ID) (log []
 }
 
 // copyNewestTo copies the newest version of a record to a node before a conditional write to that
-// node. bySum is true if the condition is a checksum. If the record is a journal that is spread
-// over several nodes, copyNewestTo fails with wire.ErrConflict, because no caller can have read
-// such a journal as a single record.
+// node. bySum is true if that write is conditional on the record's checksum. If the record is a
+// journal that is spread over several nodes, copyNewestTo fails with wire.ErrConflict. The write's
+// condition cannot hold then, because the caller has read the union of the copies, not any single
+// node's copy.
 func (p *placement) copyNewestTo(ctx context.Context, v *view, id wire.ID, to elliptics.BackendRef, bySum bool) error {
 	if err := p.checkReachable(v, id); bySum && err != nil {
 		return err

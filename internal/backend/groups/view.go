@@ -23,7 +23,7 @@ type view struct {
 
 	missing        []string           // addresses of the missing nodes: known nodes whose ids are not on any connected node
 	missingIDs     map[wire.ID]string // the ids of the missing nodes, with their addresses
-	ringHistory    [][]wire.ID        // the rings with which records may have been written; set only if nodes are missing
+	ringHistory    [][]wire.ID        // rings used for writes since the last rebalancing; set only if nodes are missing
 	historyUnknown bool               // ringHistory could not be determined, so a missing node may have any key
 
 	balanced     bool              // every record is on its owner
@@ -33,7 +33,7 @@ type view struct {
 
 	syncState kv.SyncState
 	readErr   error              // why the log or the markers of a node could not be read
-	pending   []format.ListEntry // entries that must be in the log before the next write
+	pending   []format.ListEntry // topology log entries, such as a ring change, to append before the next write
 	expires   time.Time          // when to refresh the view even if the routes are unchanged
 }
 
@@ -91,7 +91,7 @@ func (p *placement) checkReachable(v *view, id wire.ID) error {
 	return nil
 }
 
-// errOwnerMissing means that a missing node may have a key, or a newer version of it.
+// errOwnerMissing means that a missing node may have the only or the newest version of a record.
 var errOwnerMissing = fmt.Errorf("%w: the node that may have the record is unreachable, or its disk was replaced", elliptics.ErrNoRoute)
 
 // missingOwner returns the address of a missing node that has owned the given key at some time

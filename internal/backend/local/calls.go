@@ -17,7 +17,7 @@ import (
 type calls struct {
 	ended, unanswered, refused, nanos atomic.Uint64
 	running                           atomic.Int64
-	buckets                           [16]atomic.Uint64 // latency histogram; the last bucket is for values above all bounds
+	buckets                           [16]atomic.Uint64 // latency histogram for elliptics.LatencyBuckets; the last element counts slower calls
 }
 
 var bounds = elliptics.LatencyBuckets()

@@ -33,7 +33,7 @@ type KV struct {
 // Options configure a KV.
 type Options struct {
 	Namespace string // the Elliptics namespace of all keys
-	// Timeout bounds each call. Default 5 s.
+	// Timeout is the time limit for each call to the node. The default is 5 s.
 	Timeout time.Duration
 	// NoChecksum disables the checksums of the node.
 	NoChecksum bool

@@ -7,9 +7,9 @@ import (
 	"runtime/metrics"
 )
 
-// TuneCollector adjusts Go's garbage collector after each of its cycles, for the rest of the
-// process's life. The variables GOGC and GOMEMLIMIT each take precedence over the value that it
-// would choose. A program calls it once.
+// TuneCollector adjusts the GOGC and GOMEMLIMIT settings of Go's garbage collector after each
+// collection cycle, for the rest of the process's life. It leaves a setting alone if the
+// environment variable of that name is set. A program calls TuneCollector once.
 //
 // No fixed setting suits this program. Its live heap ranges from a few MiB to hundreds, so a high
 // GOGC wastes memory and a low one wastes CPU time. A fixed memory limit makes the collector run
@@ -25,11 +25,11 @@ func TuneCollector() {
 
 // tuner applies the collector's settings. Only one call of adjust runs at a time.
 type tuner struct {
-	container              int64 // bytes
+	container              int64 // the container's memory limit in bytes, or unlimited
 	setsPercent, setsLimit bool
 
-	// These are the values that were last applied. Applying a value stops all goroutines briefly, so
-	// an unchanged value is not applied again.
+	// percent and limit are the values of GOGC and GOMEMLIMIT that were last applied. Applying a
+	// value stops all goroutines briefly, so an unchanged value is not applied again.
 	percent int
 	limit   int64
 }
@@ -46,8 +46,9 @@ func (t *tuner) adjust() {
 		debug.SetMemoryLimit(limit)
 		t.limit = limit
 	}
-	// The next cycle frees this unreferenced object. It holds a pointer, because the runtime packs
-	// tiny objects without pointers together, and would free it only with its neighbors.
+	// Allocate an unreferenced object, so that the next collection cycle frees it and thereby calls
+	// adjust again. The object holds a pointer, because the runtime packs tiny objects without
+	// pointers together, and frees them only all at once.
 	runtime.AddCleanup(new(*tuner), (*tuner).adjust, t)
 }
 
@@ -81,29 +82,32 @@ func sum(names ...string) (total int64) {
 }
 
 const (
-	// usualGarbage is the garbage that may accumulate between two cycles, unless the heap is tiny or
-	// large. With less, the fixed cost of each cycle slows down small requests.
+	// usualGarbage is how many bytes of garbage may normally accumulate between two collection
+	// cycles. garbagePercent allows less for a tiny heap, and more for a large one. A lower value
+	// would cause more cycles, whose fixed cost slows down small requests.
 	usualGarbage = 24 << 20
-	// minGarbage is the garbage that may accumulate even in a nearly full container.
+	// minGarbage is how many bytes of garbage may accumulate between two collection cycles even in
+	// a nearly full container.
 	minGarbage = 8 << 20
 
 	minPercent = 25
 	maxPercent = 300
 )
 
-// garbagePercent returns the value of GOGC. Most of a large heap consists of buffers and cached
-// blocks, which have no pointers and cost a cycle almost nothing. The garbage therefore grows with
-// the scanned memory rather than with the live heap, which keeps the collector's share of the CPU
-// time constant.
+// garbagePercent returns the GOGC value to use for this heap. It lets the garbage between two
+// collection cycles grow in proportion to the scanned memory rather than to the live heap, which
+// keeps the collector's share of the CPU time constant. The two sizes differ because most of a
+// large heap consists of buffers and cached blocks, which have no pointers to scan.
 func (h heap) garbagePercent() int {
 	garbage := max(usualGarbage, h.scanned)
 	percent := 100 * garbage / max(h.live, 1)
 	return int(min(max(percent, minPercent), maxPercent))
 }
 
-// softLimit returns the value of GOMEMLIMIT for a container of the given size. It leaves a quarter
-// of the container to the program's code, the sockets, and the page cache. If the live heap does not
-// fit, the limit rises with it, because a collector that ran continuously would free nothing.
+// softLimit returns the GOMEMLIMIT value to use in a container of the given size. That is normally
+// three quarters of the container, which leaves the rest to the program's code, the sockets, and
+// the page cache. If the live heap needs more, softLimit returns a higher value. Otherwise, the
+// collector would run continuously without freeing anything.
 func (h heap) softLimit(container int64) int64 {
 	if container == unlimited {
 		return unlimited

@@ -10,7 +10,7 @@ import (
 	"github.com/KimMachineGun/automemlimit/memlimit"
 )
 
-// unlimited is the limit of a process that has none.
+// unlimited is the value that stands for "no memory limit".
 const unlimited = math.MaxInt64
 
 // containerLimit returns the memory limit of the process's cgroup in bytes, as it was at the first
@@ -31,9 +31,9 @@ const (
 	minSize = 256 << 20
 )
 
-// Scale returns the share of a default limit that fits into the process's container. The limit is a
-// number of bytes or of buffers. It stays unchanged unless the container has less than 1 GiB, and it
-// shrinks to a quarter at most. The result is rounded up.
+// Scale reduces a default limit, given in bytes or in buffers, to suit a small container. If the
+// process's container has at least 1 GiB of memory, Scale returns limit unchanged. Otherwise, it
+// reduces limit in proportion to that memory, but never below a quarter, and rounds the result up.
 func Scale(limit int64) int64 { return scale(limit, containerLimit()) }
 
 func scale(limit, container int64) int64 {

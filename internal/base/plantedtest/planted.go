@@ -22,7 +22,7 @@ import (
 // text, and the placeholder BUG stands for a condition that is true while the bug is enabled.
 type Edit struct{ File, Old, New string }
 
-// Sources holds the changed source files, by their paths.
+// Sources maps the path of each source file with planted bugs to the file's modified text.
 type Sources map[string]string
 
 // Plant adds a bug with the given name by applying the edits to s. It fails the test unless the old

@@ -22,8 +22,8 @@ type Source struct {
 	Shared bool
 }
 
-// checkTimeout limits one call of Source.Check. The call runs in the background, and continues even
-// if the Monitor's caller stops waiting for it.
+// checkTimeout is the timeout for one call of Source.Check. The call runs in the background, and
+// continues even if the Monitor's caller stops waiting for it.
 const checkTimeout = 5 * time.Minute
 
 // Incomplete is the kind of problem that a Monitor reports if the check of a Source has failed or
@@ -46,7 +46,7 @@ type check struct {
 	Source
 	problems []Problem // the result of the last successful run
 	err      error
-	ended    time.Time     // zero before the first run has ended
+	ended    time.Time     // when the last run ended; zero if no run has ended yet
 	running  chan struct{} // closed when the current run ends; nil if there is none
 }
 
@@ -79,8 +79,9 @@ func (m *Monitor) Check(ctx context.Context) []Problem {
 	return m.results(ctx.Err() != nil)
 }
 
-// Recent is a cheap alternative to Check for pages and metrics. It runs only the sources whose
-// results are older than their intervals. If ctx ends first, it returns their previous results.
+// Recent returns the problems like Check, but is cheap enough for web pages and metrics. It reuses
+// a source's last result until that result is older than Source.Interval. If ctx ends while a
+// source is still running, Recent uses that source's previous result.
 func (m *Monitor) Recent(ctx context.Context) []Problem {
 	m.refresh(ctx, func(c *check) bool { return !c.isRecent() || c.err != nil && time.Since(c.ended) > retryInterval })
 	return m.results(false)

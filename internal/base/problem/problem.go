@@ -79,7 +79,7 @@ type Problem struct {
 
 // Machine identifies one of the registry processes whose problems a Status includes.
 type Machine struct {
-	Name    string `json:"name,omitempty"`    // empty unless the machine is a member of a cluster
+	Name    string `json:"name,omitempty"`    // the cluster member's name; empty outside a cluster
 	Version string `json:"version,omitempty"` // empty if the machine has not reported its version
 }
 

@@ -19,7 +19,8 @@ const (
 	logInterval = time.Minute
 	// reminderInterval is how often the warning about an unchanged error is repeated.
 	reminderInterval = 10 * time.Minute
-	// maxErrorLength limits Status.Error, in bytes, because an error can quote another server.
+	// maxErrorLength limits the length of Status.Error, in bytes. An error message can be very long
+	// if it quotes the response of another server.
 	maxErrorLength = 500
 )
 

@@ -22,8 +22,8 @@ type Duty struct {
 // dutySlice is how long the computation runs between pauses, and the length of a pause.
 const dutySlice = 50 * time.Millisecond
 
-// Wait pauses if the computation has used up its time slice. Concurrent callers share one pause. It
-// fails only if ctx ends.
+// Wait pauses the caller for dutySlice if the computation has run for at least that long since its
+// last pause. Concurrent callers share one pause. Wait fails only if ctx ends.
 func (d *Duty) Wait(ctx context.Context) error {
 	d.mu.Lock()
 	now := time.Now()

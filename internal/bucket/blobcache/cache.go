@@ -34,8 +34,8 @@ type Source interface {
 
 const (
 	blockSize = 256 << 10
-	// minRangeSize and maxRangeSize bound the size of a ranged request. A smaller request would
-	// spend most of its time on latency.
+	// minRangeSize and maxRangeSize bound the size of a ranged request, in bytes. A request below
+	// the minimum would spend most of its time on latency.
 	minRangeSize = 1 << 20
 	maxRangeSize = 16 << 20
 	// parallelRanges limits the concurrent ranged requests for one blob. maxRanges limits the
@@ -64,7 +64,7 @@ type Cache struct {
 	// idleBytes is the total size of the entries in the list idle.
 	idleBytes int64
 	// promised is the total size of the entries whose download has started, but whose first block
-	// has not arrived. They are not counted in bytes yet; see admit.
+	// has not arrived. These entries are added to the field bytes only later, by admit.
 	promised int64
 	removed  []*os.File // the files of removed entries, which the method unlock deletes
 }
@@ -91,9 +91,9 @@ func None() *Cache {
 	return &Cache{streams: semaphore.NewWeighted(memory.Scale(maxStreams)), partSize: defaultPartSize, maxFiles: defaultMaxFiles}
 }
 
-// Open returns a reader for length bytes from offset, which must lie within the blob's size. The
-// caller must close the reader. A partial read is verified against the digest only if the whole
-// blob is in the cache.
+// Open returns a reader for length bytes of a blob, starting at offset. The range must lie within
+// the blob's size. The caller must close the reader. A partial read is verified against the digest
+// only if the whole blob is in the cache.
 func (c *Cache) Open(ctx context.Context, d digest.Digest, size int64, source Source, offset, length int64) *Reader {
 	return &Reader{
 		ctx: ctx, cache: c, digest: d, size: size, source: source, whole: length == size, offset: offset, end: offset + length,
@@ -167,7 +167,7 @@ func (c *Cache) removeOldest() {
 	c.remove(e)
 }
 
-// release ends the use of an entry by a reader or by its fetch.
+// release is called when a reader, or the entry's own download, has finished using the entry.
 func (c *Cache) release(e *entry) {
 	c.mu.Lock()
 	defer c.unlock()

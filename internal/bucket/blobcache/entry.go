@@ -171,7 +171,7 @@ func (e *entry) hash(ctx context.Context) error {
 	return nil
 }
 
-// readBlock reads and checks a block that has arrived.
+// readBlock reads the downloaded block i from the cache file into buffer, and verifies its CRC.
 func (e *entry) readBlock(i int, buffer *[blockSize]byte) ([]byte, error) {
 	offset := int64(i) * blockSize
 	block := buffer[:min(blockSize, e.size-offset)]

@@ -97,10 +97,11 @@ func (r *Reader) readEntry() ([]byte, error) {
 	return block[:min(int64(len(block)), r.end-r.offset)], nil
 }
 
-// readBody reads the next block directly from the bucket. If the reader has switched to the bucket
-// after its cache file failed, served holds the CRCs of the blocks that it had already returned. In
-// a read of the whole blob, readBody downloads those blocks again, because verifying the digest
-// needs all bytes, and checks that they match the CRCs.
+// readBody reads the next block directly from the bucket.
+//
+// A reader can switch to the bucket midway, if its cache file fails. served then holds the CRCs of
+// the blocks that the reader has already returned. Verifying the digest of a whole blob needs all
+// bytes, so in that case readBody downloads those blocks again, and checks them against the CRCs.
 func (r *Reader) readBody(served []uint32) (_ []byte, err error) {
 	if r.body == nil {
 		if r.whole {

@@ -5,8 +5,9 @@ import (
 	"io"
 )
 
-// A stream reads a blob that bypasses the cache. It buffers parallelRanges ranges of
-// defaultPartSize bytes, so maxStreams streams need at most 96 MiB.
+// A stream reads a blob without caching it. Each stream buffers parallelRanges ranges of
+// defaultPartSize bytes in memory. At most maxStreams streams run at once, so together they need at
+// most 96 MiB.
 const (
 	defaultPartSize = 4 << 20
 	maxStreams      = 3

@@ -21,8 +21,9 @@ const (
 	// evictBatch is how many blobs are evicted together. The keys that are marked for deletion are
 	// read from the bucket once for each batch.
 	evictBatch = 64
-	// recentlyUsed is how long after a push or pull the evictor expects that a blob will soon be
-	// backed up. During that time, it waits for the backup instead of evicting another blob.
+	// recentlyUsed is the time after a blob's push or pull during which the evictor expects the
+	// blob to be backed up soon. During that time, the evictor waits until it can evict this blob,
+	// instead of evicting a more recently used blob in its place.
 	recentlyUsed = time.Minute
 	// The pause between the evictor's requests for a backup round doubles from minRoundPause to
 	// maxRoundPause.
@@ -30,7 +31,7 @@ const (
 	maxRoundPause = 30 * time.Second
 )
 
-// Options configure an Evictor. All functions are required.
+// Options configure an Evictor. None of the function fields may be nil.
 type Options struct {
 	// Local limits the total size, in bytes, of the blobs on the disk that are larger than
 	// MaxResident. If it is 0, nothing is evicted, and evicted blobs are copied back to the disk.
@@ -82,7 +83,7 @@ type Evictor struct {
 	surveyed  time.Time // the start of this process's last successful survey
 	tooLarge  bool      // the last survey found that the evicted blobs do not fit on the disk
 	sweeps    layout.Sweeps
-	condemned map[string]bool // the keys that the listed sweeps have marked for deletion
+	condemned map[string]bool // the keys that the field sweeps marks for deletion
 }
 
 // New returns an Evictor. It does no I/O.
@@ -102,8 +103,8 @@ func (e *Evictor) WantsRound() bool {
 	}
 }
 
-// Pass does the evictor's periodic work once. If a survey is due, it compares the evicted blobs
-// with the bucket. It then evicts as many blobs as necessary.
+// Pass does the evictor's periodic work once. If a survey is due, Pass first checks that each
+// evicted blob still has an object in the bucket. It then evicts as many blobs as necessary.
 func (e *Evictor) Pass(ctx context.Context) error {
 	s, err := state.Load(ctx, e.store)
 	if err == nil && !s.Value.Evicts && e.opt.Local > 0 {
@@ -188,8 +189,9 @@ func (e *Evictor) evictExcess(ctx context.Context, shortage int64) error {
 			excess -= size
 		case e.opt.Now().Sub(entry.Timestamp.Time()).Abs() < recentlyUsed:
 			// The blob was pushed or pulled a moment ago, so the next backup round will probably
-			// upload it. Waiting for an older blob would be pointless: if it is still not backed
-			// up, no manifest in the backup refers to it.
+			// upload it. Wait for that upload. There is no point in waiting for a blob that was
+			// used longer ago: if that blob is still not backed up, no manifest in the backup
+			// refers to it.
 			excess -= size
 			needsRound = true
 		}

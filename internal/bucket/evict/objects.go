@@ -23,8 +23,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// MaxResident is the size in bytes up to which a blob is never evicted, so that signatures and
-// configurations do not depend on the bucket.
+// MaxResident is the size in bytes up to which a blob is never evicted. Small blobs, such as
+// signatures and image configurations, thus stay readable while the bucket is unreachable.
 const MaxResident = 1 << 20
 
 // checkTimeout limits how long Objects.Check, and therefore a push, waits for the listing of the
@@ -41,8 +41,8 @@ type Objects struct {
 	loss    sync.Mutex   // serializes the handling of lost objects, which many readers can find at once
 }
 
-// Attach makes a store read its evicted blobs from a bucket. If cache is nil, nothing is cached. It
-// does no I/O.
+// Attach makes a store read its evicted blobs from a bucket. If cache is nil, nothing is cached.
+// Attach does no I/O.
 func Attach(store *images.Store, b *layout.Bucket, cache *blobcache.Cache) *Objects {
 	if cache == nil {
 		cache = blobcache.None()

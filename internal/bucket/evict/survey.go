@@ -20,8 +20,9 @@ const surveyRecord state.Key[survey] = "bucket:survey"
 // survey is the stored result of comparing the records of all evicted blobs with the objects in the
 // bucket.
 type survey struct {
-	// Branch is the registry's branch at the time of the survey. The survey found an object for
-	// each evicted blob, or quarantined the blob. The result is not valid on any other branch.
+	// Branch is the branch of snapshots that the registry was writing at the time of the survey. A
+	// survey's guarantee, that each evicted blob has an object or is quarantined, holds only while
+	// the registry stays on this branch.
 	Branch string `json:"branch"`
 	Counts
 	// Lost counts the evicted blobs that are quarantined.

@@ -15,7 +15,8 @@ func blobPrefix(d digest.Digest) string {
 	return blobsPrefix + string(d.Algorithm()) + "/" + d.Encoded() + "/"
 }
 
-// BlobKey returns the key of the object with the given random ID. The digest must be valid.
+// BlobKey returns the key of the object that stores the blob d under the given random ID. The
+// digest must be valid.
 func BlobKey(d digest.Digest, id string) string { return blobPrefix(d) + id }
 
 // NewBlobKey returns an unused key for a blob.

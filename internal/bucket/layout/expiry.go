@@ -8,10 +8,10 @@ import (
 const (
 	// recentSnapshots is how many of the open branch's newest snapshots never expire.
 	recentSnapshots = 20
-	// recentOfOthers is how many snapshots of superseded branches are protected from expiry for a
-	// day. The newest ones are chosen, across all such branches. Each restore that takes over the
-	// bucket starts a new branch. The number is high, so that an operator who tries several
-	// restores in a row does not lose the snapshot that is to be tried next.
+	// recentOfOthers is how many snapshots of superseded branches are protected from expiry until
+	// they are a day old. The newest snapshots across all such branches are protected. The number
+	// is high for the sake of an operator who tries several restores in a row. Each restore that
+	// takes over the bucket supersedes a branch, whose snapshots the operator may want to try next.
 	recentOfOthers = 3 * recentSnapshots
 
 	day = 24 * time.Hour
@@ -32,9 +32,9 @@ const (
 // The remaining snapshots of each other branch are thinned out in the same way, except that the
 // branch's last complete snapshot and all of its later snapshots are kept.
 //
-// synced names the last snapshot whose blobs have all been uploaded. complete names the last such
-// snapshot from which the registry also had to omit nothing as unreadable. These two snapshots
-// never expire. If complete is zero, no snapshot of another branch expires.
+// synced names the last snapshot whose blobs have all been uploaded. complete names the last
+// snapshot that is fully uploaded and also omits no unreadable data. These two snapshots never
+// expire. If complete is zero, no snapshot of another branch expires.
 func (h *History) Expired(branch string, keep time.Duration, synced, complete Name) (expired []Name) {
 	own := h.Of(branch)
 	if len(own) == 0 {

@@ -42,8 +42,9 @@ func (b *Bucket) History(ctx context.Context) (*History, error) {
 		}
 		switch found, err := b.head(ctx, e.Name); {
 		case errors.Is(err, ErrDamaged), errors.Is(err, ErrExpired):
-			// This snapshot is damaged or gone, which must not prevent a restore. Store a
-			// placeholder, which a readable earlier snapshot of the branch replaces.
+			// This snapshot is damaged or deleted, which must not prevent a restore. Store an empty
+			// head for the branch. A later iteration replaces that head if it can read an earlier
+			// snapshot of the branch.
 			h.heads[e.Branch] = &head{}
 		case err != nil:
 			return nil, err
@@ -55,11 +56,13 @@ func (b *Bucket) History(ctx context.Context) (*History, error) {
 	return h, nil
 }
 
-// inheritedHead returns the head of the branch whose newest snapshot is name, without reading that
-// snapshot from the bucket. It searches later, the heads of newer branches, for a branch that both
-// continues from this branch and supersedes it, because such a branch lists this branch's ancestors
-// too. It returns nil if there is none. The result's Supersedes list is empty, because the newer
-// branch's list already includes all of its entries.
+// inheritedHead derives the head of a branch from the head of a newer branch, which saves reading a
+// snapshot from the bucket. name is the newest snapshot of the old branch, and later holds the
+// heads of the newer branches.
+//
+// A newer branch qualifies if it both continues from the old branch and supersedes it, because it
+// then lists the old branch's ancestors too. inheritedHead returns nil if no branch qualifies. The
+// result's Supersedes list is empty, because the newer branch already lists the same entries.
 func inheritedHead(later []*head, name Name) *head {
 	for _, l := range later {
 		i := slices.IndexFunc(l.Ancestors, name.leadsTo)
@@ -156,9 +159,10 @@ func (h *History) Abandoned(branch string) []Entry {
 	return slices.DeleteFunc(slices.Clone(h.Entries), func(e Entry) bool { return e.Branch == branch || chain.inherits(e.Name) })
 }
 
-// maxVanished limits how many branches without any snapshot in the bucket a new branch lists as
-// superseded. Such branches must be listed because their registries may still write: a registry may
-// be stopped only temporarily, or its first snapshot may still be in flight.
+// maxVanished limits how many vanished branches a new branch lists as superseded. A vanished branch
+// is one without any snapshot in the bucket. It must still be listed, because its registry may yet
+// write: that registry may be stopped only temporarily, or its first snapshot may still be in
+// flight.
 const maxVanished = 100
 
 // ToSupersede returns the branches that a registry must list as superseded when it takes over the

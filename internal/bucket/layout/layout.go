@@ -47,8 +47,8 @@ const (
 // Bucket accesses the objects of one registry. It is safe for concurrent use.
 type Bucket struct {
 	s3.Client
-	// Parallel limits the concurrent requests of one operation. With 1, all requests are sent in a
-	// fixed order from the caller's goroutine.
+	// Parallel limits the concurrent requests of one operation. If it is 1, all requests are sent
+	// in a fixed order from the caller's goroutine.
 	Parallel int
 	// NewID returns a random ID of 32 hexadecimal digits.
 	NewID func() string
@@ -151,7 +151,7 @@ func (b *Bucket) ID(ctx context.Context) (string, error) {
 	return id.ID, err
 }
 
-// SetID writes registry.json.
+// SetID writes registry.json with the given backup ID.
 func (b *Bucket) SetID(ctx context.Context, id string) error {
 	return b.writeJSON(ctx, identityKey, identity{Version, id})
 }

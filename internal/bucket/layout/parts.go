@@ -15,7 +15,8 @@ type Part struct {
 	// Kind is the type of data in the part, such as "tokens" or "pulls", as named by package kinds.
 	// It is "" for a part with manifests and tags.
 	Kind string `json:"kind,omitempty"`
-	// Fingerprint lets the writer recognize an unchanged part. It means nothing to readers.
+	// Fingerprint identifies the part's content, so that the backup can reuse an unchanged part in
+	// its next snapshot. Readers of the backup ignore it.
 	Fingerprint string `json:"fingerprint"`
 }
 
@@ -27,7 +28,8 @@ type (
 	Manifest = statefile.Manifest
 )
 
-// WritePart stores encoded lines under a new key.
+// WritePart stores lines of JSON as a new part, under a new random key, and returns the part's
+// description.
 func (b *Bucket) WritePart(ctx context.Context, kind, fingerprint string, lines []byte) (p Part, err error) {
 	p = Part{Key: partsPrefix + b.NewID() + linesSuffix, Kind: kind, Fingerprint: fingerprint}
 	p.Size, err = b.writeLines(ctx, p.Key, lines)

@@ -18,7 +18,8 @@ import (
 type Name struct {
 	// Branch identifies the copy of the registry that wrote the snapshot.
 	Branch string
-	// Sequence orders the snapshots of a branch, and also counts hours; see PerHour.
+	// Sequence orders the snapshots of a branch. It also encodes how many hours the registry had
+	// been running when it wrote the snapshot; see PerHour.
 	Sequence uint64
 	ID       string
 }
@@ -65,7 +66,8 @@ func (n *Name) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// parseSequence parses SEQUENCE-RANDOM-ID.
+// parseSequence splits a name of the form SEQUENCE-RANDOM-ID into its sequence number and random
+// ID.
 func parseSequence(s string) (sequence uint64, id string, ok bool) {
 	number, id, _ := strings.Cut(s, "-")
 	sequence, err := strconv.ParseUint(number, 10, 64)
@@ -85,8 +87,9 @@ type Lineage struct {
 	Opened time.Time `json:"opened,omitzero"`
 }
 
-// inherits reports whether a snapshot of another branch is part of this branch's history, which
-// means that it is one of the Ancestors, or precedes one on the same branch.
+// inherits reports whether the named snapshot of another branch is part of this branch's history.
+// That is the case if the snapshot is listed in Ancestors, or is an earlier snapshot on the branch
+// of a listed one.
 func (l Lineage) inherits(name Name) bool {
 	return slices.ContainsFunc(l.Ancestors, func(fork Name) bool { return name.leadsTo(fork) })
 }
@@ -142,7 +145,7 @@ type Entry struct {
 	Uploaded time.Time // according to the bucket's clock
 }
 
-// Entries lists the snapshots of all branches by their sequence numbers.
+// Entries lists the snapshots of all branches, ordered by sequence number.
 func (b *Bucket) Entries(ctx context.Context) (entries []Entry, err error) {
 	err = b.List(ctx, snapshotsPrefix, func(o s3.Object) error {
 		var name Name

@@ -14,7 +14,8 @@ import (
 
 // Choice selects a snapshot. The zero value selects the newest snapshot of the only open branch.
 type Choice struct {
-	// Snapshot is the name of a snapshot, or the name of a branch to select its newest snapshot.
+	// Snapshot is the name of a snapshot or of a branch. A branch name selects that branch's newest
+	// snapshot.
 	Snapshot string
 	// At, unless it is zero, excludes the snapshots that were taken after that time. If Snapshot is
 	// empty, At also selects the branch that was open at that time.
@@ -68,7 +69,8 @@ func (c Choice) branch(ctx context.Context, b *layout.Bucket, h *layout.History)
 	return open[0], nil
 }
 
-// openAt returns the branches that had been opened at a time, and were not yet superseded.
+// openAt returns the branches that were open at the given time: they had been started, and had not
+// been superseded yet.
 func openAt(ctx context.Context, b *layout.Bucket, h *layout.History, at time.Time) (open []string, err error) {
 	examined := make(map[string]bool)
 	superseded := make(map[string]bool)

@@ -17,16 +17,17 @@ import (
 // than manifests and tags, such as tokens and pull times; package kinds defines them.
 type factReader struct {
 	*Source
-	// newest is the snapshot that provides the security-related facts (kinds.Kind.FromNewest), even
-	// if an older snapshot is being restored.
+	// newest is the snapshot from which security-related data, such as tokens and blocked images,
+	// is read even if an older snapshot is being restored. See kinds.Kind.FromNewest.
 	newest layout.Name
 	// report is called for each damaged part. Calls may be concurrent.
 	report    func(images.Problem)
-	snapshots map[layout.Name]*layout.Snapshot // the snapshots that were read; nil if unreadable
+	snapshots map[layout.Name]*layout.Snapshot // caches the snapshots; an unreadable one maps to nil
 }
 
-// holder is the snapshot from which one kind of facts, such as the tokens, is read, together with
-// its name. It can differ from the snapshot whose images are restored; see factReader.find.
+// holder pairs a snapshot with its name. It identifies the snapshot from which one kind of facts,
+// such as the tokens, is read. That can differ from the snapshot whose images are restored; see
+// factReader.find.
 type holder struct {
 	layout.Name
 	*layout.Snapshot

@@ -22,9 +22,9 @@ import (
 
 // loadOptions configure a loader.
 type loadOptions struct {
-	// Jobs limits the concurrent transfers, and Rate limits the bytes per second. Tokens restores
-	// one token; if it is nil, tokens are skipped. Evicted selects the blobs that stay in the
-	// bucket.
+	// Jobs limits the number of concurrent transfers, and Rate limits the bytes per second. Tokens
+	// is called to restore each access token in the backup. If it is nil, tokens are skipped.
+	// Evicted selects the blobs that stay in the bucket instead of being copied.
 	Jobs    int
 	Rate    int64
 	Tokens  func(ctx context.Context, stored []byte) (restored bool, err error)
@@ -81,8 +81,8 @@ func (l *loader) Progress() transfer.Progress {
 	return p
 }
 
-// run loads the snapshot. It fails if the store or the bucket is unavailable, and another run then
-// completes the load. The report lists the data that was left out.
+// run loads the snapshot, and returns a report that lists the data that was left out. It fails if
+// the store or the bucket is unavailable. A later run can then complete the load.
 func (l *loader) run(ctx context.Context) (_ *importer.Report, err error) {
 	defer func() {
 		l.report.Complete = err == nil
@@ -213,7 +213,7 @@ func (r *repositoryLoad) loadManifests(ctx context.Context) error {
 	return nil
 }
 
-// examine loads or refuses a manifest, and records the outcome.
+// examine tries to load a manifest, and records in r.outcomes whether it was loaded or refused.
 func (r *repositoryLoad) examine(ctx context.Context, m *manifest) error {
 	loaded, err := r.loadManifest(ctx, m)
 	if err != nil && !importer.IsProblem(ctx, err) && !errors.Is(err, errNotLoaded) {

@@ -19,9 +19,9 @@ import (
 // are in use.
 const maxPullsAge = 24 * time.Hour
 
-// newest returns the newest snapshot of the bucket's current branch, which is the branch that no
-// other branch supersedes. Unless there is exactly one such branch, it returns the newest snapshot
-// of the branch that is being restored.
+// newest returns the newest snapshot of the bucket's open branch, which is the branch that no other
+// branch supersedes. If the bucket has no open branch, or several, newest returns the newest
+// snapshot of the branch that is being restored.
 func (s *Source) newest() layout.Name {
 	return cmp.Or(s.history.Newest(), s.newestOf(s.Snapshot.Branch))
 }

@@ -22,10 +22,10 @@ import (
 //
 //   - It always loads the newest snapshot, and first erases anything that an earlier attempt has
 //     loaded.
-//   - It fails if any data is lost, except for images whose upload to the bucket had not finished,
-//     which a crash can cause.
-//   - With Options.Claim, it leaves the blobs in the bucket, from which the running registry
-//     fetches them. The registry already owns the bucket when Recover returns.
+//   - It fails if any data is lost, except for images whose upload to the bucket had not finished.
+//     Such images are normal after a crash of the previous registry.
+//   - If Options.Claim is set, it copies no blobs, because the running registry fetches them from
+//     the bucket. In that case, the registry already owns the bucket when Recover returns.
 //
 // If it fails with bucket.ErrOvertaken or s3.ErrUnavailable, another attempt can succeed. That
 // attempt must use a newly opened images.Store, which has cached nothing from the failed attempt.

@@ -44,14 +44,15 @@ type Options struct {
 	// CopyUpTo is the size in bytes above which a blob stays in the bucket, as if it had been
 	// evicted. If it is 0, all blobs are copied.
 	CopyUpTo int64
-	// Room returns how many bytes of blobs the disk can hold. It is used only if CopyUpTo is 0.
-	// Default: any number.
+	// Room returns how many bytes of blobs the disk can hold. A restore that copies all blobs
+	// (CopyUpTo is 0) fails with ErrNoRoom if they do not fit. If Room is nil, the space counts as
+	// unlimited.
 	Room func() int64
 	// Erase removes all records of the store, other than the record named except. It is needed if
 	// the store holds an unfinished restore that cannot be continued.
 	Erase func(ctx context.Context, except string) error
-	// Jobs limits the concurrent transfers, and Rate limits the bytes per second. Tokens restores
-	// one token; if it is nil, tokens are skipped.
+	// Jobs limits the number of concurrent transfers, and Rate limits the bytes per second. Tokens
+	// is called to restore each access token in the backup. If it is nil, tokens are skipped.
 	Jobs   int
 	Rate   int64
 	Tokens func(ctx context.Context, stored []byte) (restored bool, err error)
@@ -103,9 +104,9 @@ func (r *Restore) Progress() (_ transfer.Progress, bytes int64) {
 	return transfer.Progress{}, 0
 }
 
-// Run restores the chosen snapshot, or continues an interrupted restore. Until it succeeds, the
-// store cannot be served. The report is nil if nothing was copied. Run can fail with
-// bucket.ErrNotEmpty, ErrNoBackup, ErrChoice, or ErrNoRoom.
+// Run restores the chosen snapshot, or continues an interrupted restore. The store cannot be served
+// until Run has succeeded. The report is nil if Run fails before it begins to copy. Run can fail
+// with bucket.ErrNotEmpty, ErrNoBackup, ErrChoice, or ErrNoRoom.
 func (r *Restore) Run(ctx context.Context) (_ *Report, err error) {
 	begun, err := r.backup.Restoring(ctx)
 	if err != nil {
@@ -173,7 +174,7 @@ func (r *Restore) load(ctx context.Context, source *Source, mark state.Restore, 
 }
 
 // complete finishes the report of a restore that has ended with err: it sets the counts of evicted
-// blobs, and records whether the restore succeeded. The report may be nil if err is not.
+// blobs, and records whether the restore succeeded. After a failed restore, report may be nil.
 func (r *Restore) complete(ctx context.Context, report *Report, err error) (*Report, error) {
 	if report == nil {
 		return nil, err
@@ -188,8 +189,8 @@ func (r *Restore) complete(ctx context.Context, report *Report, err error) (*Rep
 }
 
 // open opens the snapshot that the options select. If mark describes an interrupted restore that
-// can be continued, open fails unless the snapshot is the one that this restore began with. Mixing
-// two snapshots would bring deleted tags back.
+// can be continued, the options must select the snapshot with which that restore began. Otherwise,
+// open fails, because mixing two snapshots would bring deleted tags back.
 func (r *Restore) open(ctx context.Context, mark *state.Restore) (*Source, error) {
 	opt := SourceOptions{Choice: r.opt.Choice, TempDir: r.opt.TempDir}
 	if mark == nil || mark.MustErase {

@@ -54,7 +54,9 @@ type Source struct {
 	// in the same parts as manifests and tags. It is indexed by the part's key.
 	mixed map[string][]*layout.Line
 	*catalog
-	state section // where the temporary file holds the _registry.jsonl that PrepareImport builds
+	// state is the section of the temporary file that holds the _registry.jsonl file, which
+	// PrepareImport builds.
+	state section
 }
 
 type object struct {
@@ -67,7 +69,8 @@ type object struct {
 // SourceOptions configure Open.
 type SourceOptions struct {
 	Choice
-	// Repositories selects repositories, including those nested below them. Default: all.
+	// Repositories limits the Source to the named repositories and to those nested below them. If
+	// it is empty, the Source offers all repositories.
 	Repositories []string
 	// TempDir is the directory for a file that holds the manifests. Default: os.TempDir.
 	TempDir string
@@ -78,7 +81,7 @@ func (opt *SourceOptions) selects(repository string) bool {
 	return len(opt.Repositories) == 0 || slices.ContainsFunc(opt.Repositories, isBelow)
 }
 
-// ErrNoBackup means that the prefix has no snapshots.
+// ErrNoBackup means that the bucket has no snapshots under the given prefix.
 var ErrNoBackup = errors.New("holds no backup of a registry")
 
 // Open reads the catalog of a snapshot, and lists the blobs. The caller must close the Source.
@@ -130,7 +133,8 @@ func Open(ctx context.Context, b *layout.Bucket, opt SourceOptions) (_ *Source, 
 	return nil, err
 }
 
-// findAbsent sets s.absent. It must be called before the incomplete images are removed.
+// findAbsent fills s.absent with the blobs that the snapshot needs but the bucket lacks. It must be
+// called before resolve removes the incomplete images from the catalog.
 func (s *Source) findAbsent() {
 	s.absent = make(map[digest.Digest]bool)
 	for _, r := range s.repositories {
@@ -154,7 +158,7 @@ func (s *Source) listObjects(ctx context.Context) error {
 	})
 }
 
-// Close removes the temporary file.
+// Close removes the temporary file in which the Source keeps the snapshot's manifests and tags.
 func (s *Source) Close() error { return s.spool.Close() }
 
 // Repositories implements importer.Source.
@@ -205,8 +209,8 @@ func (s *Source) evicted(d digest.Digest, statedSize, limit int64) *format.Evict
 	return nil
 }
 
-// File returns the tag histories, blocks, and tokens in the form of an export's _registry.jsonl
-// file. PrepareImport must be called first.
+// File returns the tag histories, the list of blocked images, and the tokens, in the form of an
+// export's _registry.jsonl file. PrepareImport must be called first.
 func (s *Source) File(name string) (io.ReadCloser, int64, error) {
 	if name != statefile.Name {
 		return nil, 0, fs.ErrNotExist

@@ -23,7 +23,8 @@ type Record[T any] struct {
 	version images.ToolState
 }
 
-// Load reads the record. A missing record has the zero value. The result is never nil.
+// Load reads the record. If the record does not exist, its Value is the zero value of T. The
+// returned pointer is never nil, even after an error.
 func (k Key[T]) Load(ctx context.Context, store *images.Store) (*Record[T], error) {
 	version, err := store.ReadToolState(ctx, string(k))
 	r := &Record[T]{store: store, version: version}

@@ -57,9 +57,9 @@ type State struct {
 	// layout.PerHour sequence numbers.
 	HourBegan time.Time `json:"hour_began,omitzero"`
 
-	// Synced describes the last snapshot whose blobs have all been uploaded. Complete is the last
-	// such snapshot from which the registry also had to omit nothing as unreadable. These two
-	// snapshots never expire.
+	// Synced describes the last snapshot whose blobs have all been uploaded. Complete names the
+	// last snapshot that is fully uploaded and also has no Problems, which means that no unreadable
+	// data was left out of it. These two snapshots never expire.
 	Synced   Checkpoint  `json:"synced,omitzero"`
 	Complete layout.Name `json:"complete,omitzero"`
 
@@ -68,7 +68,7 @@ type State struct {
 
 	// Drill marks a restored copy that must never write to the bucket.
 	Drill bool `json:"drill,omitempty"`
-	// Restore is set until a restore into this store has finished.
+	// Restore is set while a restore into this store is running or has been interrupted.
 	Restore *Restore `json:"restore,omitempty"`
 	// Recovery is set if an automatic recovery has filled this store.
 	Recovery *Recovery `json:"recovery,omitempty"`
@@ -77,7 +77,8 @@ type State struct {
 // Restore marks a store that a restore has begun to fill.
 type Restore struct {
 	Snapshot layout.Name `json:"snapshot"`
-	// MustErase means that the restore cannot be continued, but only started again.
+	// MustErase means that the restore cannot be resumed. The store must be erased before the
+	// restore starts again.
 	MustErase bool `json:"must_erase,omitempty"`
 }
 
@@ -85,7 +86,7 @@ type Restore struct {
 type Recovery struct {
 	Time     time.Time   `json:"time"` // when the recovery finished
 	Snapshot layout.Name `json:"snapshot"`
-	// Taken is the time of the snapshot. Later changes are lost.
+	// Taken is when the restored snapshot was taken. The changes after that time were lost.
 	Taken time.Time `json:"taken"`
 	// Problems lists the first few images that were left out, and the tags that were reset to
 	// earlier images as a result. ProblemCount is the total number of such problems.
@@ -93,7 +94,7 @@ type Recovery struct {
 	ProblemCount int              `json:"problem_count"`
 }
 
-// Checkpoint says that a snapshot contains every change that was acknowledged before a time.
+// Checkpoint states that Snapshot contains every change that was acknowledged before Time.
 type Checkpoint struct {
 	Snapshot layout.Name `json:"snapshot"`
 	Time     time.Time   `json:"time"`
@@ -109,7 +110,7 @@ type Checkpoint struct {
 	ProblemCount int              `json:"problem_count,omitempty"`
 }
 
-// maxReserved limits State.Reserved.
+// maxReserved is the maximum number of snapshot names in State.Reserved.
 const maxReserved = 32
 
 // StartBranch switches the state to a new branch, whose sequence numbers are higher than those of
@@ -150,14 +151,15 @@ func (s *State) forks(h *layout.History) []layout.Name {
 	return forks
 }
 
-// Successor returns the branch of another registry that has claimed the bucket, or "".
+// Successor returns the branch of the registry that has taken the bucket over from this registry,
+// or "" if there has been no takeover.
 func (s *State) Successor(h *layout.History) string {
 	if by := h.SupersededBy(s.Branch); by != "" {
 		return by
 	}
 	// No branch lists this branch as superseded. However, a Supersedes list has a limited length,
-	// so it may omit this branch after very many takeovers. Assume so if this branch's snapshots
-	// have all disappeared, and the open branch's list is full.
+	// so this branch may have dropped off the list after very many takeovers. Assume that this has
+	// happened if all snapshots of this branch have disappeared, and an open branch's list is full.
 	if !s.Synced.Snapshot.IsZero() && len(h.Of(s.Branch)) == 0 {
 		return h.WithTruncatedList()
 	}

@@ -25,7 +25,8 @@ import (
 // storageName is the value of the key "storage" for the Elliptics driver.
 const storageName = "elliptics"
 
-// flavorVariable is the environment variable that selects the flavor. The default is defaultFlavor.
+// flavorVariable is the environment variable that selects the flavor (named variant) of the
+// configuration. If the variable is not set, defaultFlavor is selected.
 const (
 	flavorVariable = "SETTINGS_FLAVOR"
 	defaultFlavor  = "dev"
@@ -34,9 +35,9 @@ const (
 
 // Converted is the result of converting a configuration of docker-registry.
 type Converted struct {
-	Text    []byte   // a configuration file of this registry
+	Text    []byte   // the converted configuration file, in the current format
 	Flavor  string   // the selected flavor; "" for a file without flavors
-	Ignored []string // keys without an effect here, with the reason
+	Ignored []string // the old keys that have no effect in this registry, each with the reason
 	// Options is a YAML mapping with the options of docker-registry's Elliptics driver, under the
 	// names that the old file uses.
 	Options *yaml.Node
@@ -96,7 +97,7 @@ type oldFile struct {
 	flavor    string
 	settings  map[string]any
 	env       func(string) (string, bool)
-	variables map[string]string // the variable that each key with an _env: value refers to
+	variables map[string]string // maps each key whose value is _env:VARIABLE to that VARIABLE
 	includes  int               // number of flavors included so far
 }
 

@@ -70,11 +70,12 @@ type Access struct {
 // A wildcard never matches the colon or the prefix before it, so "*" matches only local users.
 type AccessRule struct {
 	Name string
-	// Repositories may contain {user} as a component, which stands for the user's name.
+	// Repositories are patterns for the repositories that the rule applies to. The path component
+	// {user} in a pattern stands for the user's name.
 	Repositories       Patterns
 	Pull, Push, Delete []string
 	Scan, Report       []string
-	Admin              []string // applies to the entire registry, regardless of Repositories
+	Admin              []string // admins of the entire registry, regardless of Repositories
 }
 
 const (

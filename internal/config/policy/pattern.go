@@ -314,7 +314,7 @@ func braces(pattern string) (alternatives []string, size int) {
 func anyMatches(class, characters string) bool {
 	return strings.ContainsFunc(characters, func(c rune) bool {
 		ok, err := doublestar.Match(class, string(c))
-		return ok || err != nil // checkPattern reports errors
+		return ok || err != nil // Accept a malformed class here, because checkPattern reports it.
 	})
 }
 

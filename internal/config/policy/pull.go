@@ -86,7 +86,8 @@ func (r *Rules) PullRules(repository string) (rules []*PullRule) {
 	return rules
 }
 
-// MaxScanAge returns the strictest PullRule.MaxScanAge for a repository, or zero if there is none.
+// MaxScanAge returns the shortest PullRule.MaxScanAge among the rules for a repository. It returns
+// zero if no rule limits the age of scan results.
 func (r *Rules) MaxScanAge(repository string) (age time.Duration) {
 	for _, rule := range r.PullRules(repository) {
 		if rule.MaxScanAge != 0 && (age == 0 || rule.MaxScanAge < age) {

@@ -12,7 +12,7 @@ import (
 type Tag struct {
 	Name   string
 	Image  string    // identifies the manifest that the tag points to
-	Pushed time.Time // the last push, even if it did not change the tag
+	Pushed time.Time // the time of the last push, even if that push did not change the tag
 }
 
 // Expired is a tag that the retention rules have selected for deletion. A recent pull may still
@@ -51,7 +51,7 @@ func Expire(rules []*Retention, tags []Tag, now time.Time) (expired []Expired) {
 			seen[i]++
 			imageRank := cmp.Or(imageRanks[i][t.Image], len(imageRanks[i])+1)
 			imageRanks[i][t.Image] = imageRank
-			period := max(r.Pushed, r.Pulled) // A push also counts as a use for the Pulled limit.
+			period := max(r.Pushed, r.Pulled) // Pulled also keeps recently pushed tags.
 			kept = kept || seen[i] <= r.Newest || imageRank <= r.NewestImages || period > 0 && now.Sub(t.Pushed) < period
 			pulled = max(pulled, r.Pulled)
 			names, why = append(names, r.Name), append(why, r.reason(seen[i], imageRank, now.Sub(t.Pushed)))

@@ -22,31 +22,31 @@ type Immutable struct {
 	Name         string
 	Repositories Patterns
 	Tags         Patterns
-	Except       Patterns // tags that may change
+	Except       Patterns // tags that may change although they match Tags
 }
 
 // Quota limits the contents of repositories.
 type Quota struct {
 	Name string
-	// The quota applies either to each repository that matches Repositories separately, or to the
-	// total of all repositories at or below Prefix. For example, the prefix "team" includes team
-	// and team/app.
+	// A quota has one of two scopes. With Repositories, it limits each matching repository
+	// separately. With Prefix, it limits the total of all repositories at or below that prefix. For
+	// example, the prefix "team" includes team and team/app.
 	Repositories Patterns
 	Prefix       string
-	Bytes        int64 // total size of distinct blobs and manifests; 0 means no limit
+	Bytes        int64 // limit on the total size of distinct blobs and manifests; 0 means no limit
 	Tags         int64 // 0 means no limit
 }
 
-// Retention is a retention rule. A tag is kept if any rule that applies to it keeps it, or if no
-// rule applies to it.
+// Retention is a retention rule. A tag is deleted only if at least one rule applies to it, and none
+// of the applicable rules keeps it.
 type Retention struct {
 	Name         string
 	Repositories Patterns
 	Tags         Patterns
 	Except       Patterns
-	// Newest is the number of newest matching tags to keep in each repository. Pushed keeps the
-	// tags that were pushed less than that long ago. Pulled keeps the tags that were pushed or
-	// pulled less than that long ago. A field that is zero keeps no tags.
+	// Newest is the number of newest matching tags to keep in each repository. Pushed is how long
+	// to keep a tag after its last push. Pulled is how long to keep a tag after its last push or
+	// pull. A field that is zero keeps no tags.
 	Newest         int
 	Pushed, Pulled time.Duration
 	// NewestImages is the number of newest images to keep in each repository, counting only images

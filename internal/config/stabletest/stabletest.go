@@ -108,7 +108,7 @@ func fields(list []string, t reflect.Type, path string) []string {
 		if t.Elem().Kind() != reflect.Uint8 {
 			return fields(list, t.Elem(), path+"[]")
 		}
-		return append(list, path+" string") // base64
+		return append(list, path+" string") // encoding/json writes a []byte as a base64 string
 	case reflect.Map:
 		return fields(list, t.Elem(), path+".*")
 	case reflect.String:

@@ -30,9 +30,10 @@ func Nearest(name string, known []string) (string, bool) {
 	}
 	best := slices.MinFunc(known, func(a, b string) int { return distance(name, a) - distance(name, b) })
 	d := distance(name, best)
-	// Two names are similar only if at most half of the letters differ, so that short names such as
-	// ls and rm are not. A matching first letter counts as one more letter of the name. That makes
-	// "led" similar to "leads", while "foo" is still not similar to "log".
+	// Two names are similar only if at most half of the letters differ. Otherwise any two short
+	// names, such as ls and rm, would be similar. If the first letters match, the name counts as
+	// one letter longer. That makes "led" similar to "leads", while "foo" is still not similar to
+	// "log".
 	letters := len(name)
 	if name != "" && strings.EqualFold(name[:1], best[:1]) {
 		letters++

@@ -121,7 +121,7 @@ const Invisible = "\u00a0\u2007\u202f\u200b\u2060\ufeff\u3000"
 // resolver copies a YAML document, and expands its aliases and merge keys.
 type resolver struct {
 	nodes  int
-	within map[*yaml.Node]bool // the anchors that are being copied
+	within map[*yaml.Node]bool // the anchors that are being copied, to detect cycles
 }
 
 func (r *resolver) resolve(n *yaml.Node) (*yaml.Node, error) {

@@ -51,7 +51,7 @@ func explain(text []byte, err error) error {
 				break
 			}
 		}
-		why = "* refers to an unknown anchor" // The anchor's name may be the rest of a password.
+		why = "* refers to an unknown anchor" // Omit the name, which may be part of a password.
 	}
 	for _, quotes := range []string{"cannot start any token", "expected node content", "anchor", "alias", "tag", "expected whitespace", "alphabetic", "mapping values are not allowed"} {
 		if strings.Contains(why, quotes) {

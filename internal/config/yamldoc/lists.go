@@ -24,7 +24,9 @@ const (
 	Pattern                    // may contain separators in braces, as in {a,b}/*
 	FreeText                   // may contain separators anywhere: paths, regular expressions
 	Client                     // a user or group; like FreeText, because an OIDC issuer's groups can have any name
-	Claim                      // the value of an OIDC claim; a single string is split only if it is a list of numbers
+	// Claim is the value of an OIDC claim. A single string is split only if it is a YAML sequence,
+	// such as [a, b], or consists only of numbers.
+	Claim
 )
 
 // Words reads a list of words.

@@ -66,7 +66,8 @@ func (s *Reader) path(p string) string { return filepath.Join(s.root, filepath.F
 // Close does nothing.
 func (s *Reader) Close() error { return nil }
 
-// Repositories lists the repositories that may have manifests, in order.
+// Repositories returns the sorted names of the repositories that have a _manifests directory. That
+// directory may be empty.
 func (s *Reader) Repositories(ctx context.Context) (names []string, err error) {
 	top := s.path(distpath.Repositories)
 	err = filepath.WalkDir(top, func(p string, d fs.DirEntry, err error) error {

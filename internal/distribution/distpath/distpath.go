@@ -22,7 +22,7 @@ const (
 	Manifests = "_manifests" // a repository's subdirectory with its manifests and tags
 	Uploads   = "_uploads"   // a repository's subdirectory with its uploads in progress
 	Link      = "link"       // the file that holds a digest
-	Data      = "data"       // the file that holds content
+	Data      = "data"       // the file that holds the content of a blob or an upload
 
 	revisions = "revisions"
 	tags      = "tags"
@@ -73,7 +73,7 @@ func Revisions(repository string) string {
 // Tags returns the directory of a repository's tags.
 func Tags(repository string) string { return path.Join(Repositories, repository, Manifests, tags) }
 
-// Kind is the kind of a path.
+// Kind says what a path belongs to, such as a blob, a tag, or an upload.
 type Kind int
 
 const (
@@ -88,9 +88,9 @@ const (
 // Path is a parsed path.
 type Path struct {
 	Kind       Kind
-	Repository string // set for all kinds except Blob
-	Digest     Digest // set for Blob, Layer, and Manifest
-	Tag        string // set for Tag
+	Repository string // set unless Kind is Blob or Other
+	Digest     Digest // set if Kind is Blob, Layer, or Manifest
+	Tag        string // the tag's name; set if Kind is Tag
 	// File is true if the path names the object's main file. That is the data file of a Blob, the
 	// link file of a Layer or a Manifest, or the file current/link of a Tag. If File is false, the
 	// path is the directory of that file or, for a Tag, any other path in the tag's directory.

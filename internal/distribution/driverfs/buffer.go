@@ -27,10 +27,11 @@ func (b *buffer) seal(id, content format.ContentID, number int, path string) []b
 }
 
 // bufferPool reuses buffers, because writing to memory that was returned to the operating system is
-// several times slower. Small uploads use small buffers.
+// several times slower than writing to a reused buffer. The pool has buffers of several sizes, so
+// that small uploads need little memory.
 type bufferPool struct {
 	header int
-	sizes  []int // data sizes, ascending; the last one is the chunk size
+	sizes  []int // the data capacities of the buffers, ascending; the last is the chunk size
 
 	mu   sync.Mutex
 	free [][]*buffer
@@ -47,8 +48,8 @@ func newBufferPool(chunkSize int) *bufferPool {
 	return p
 }
 
-// get returns an empty buffer with room for at least n bytes of data, but for no more than one
-// chunk.
+// get returns an empty buffer with room for at least n bytes of data. If n exceeds the chunk size,
+// the buffer has room for exactly one chunk.
 func (p *bufferPool) get(n int) *buffer {
 	class := 0
 	for class < len(p.sizes)-1 && p.sizes[class] < n {

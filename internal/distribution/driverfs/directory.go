@@ -158,8 +158,9 @@ func (fs *FS) link(ctx context.Context, p string, kind format.Kind, size int64, 
 	return wrongKind(p, kind)
 }
 
-// relist appends a directory entry that matches rec. The new entry supersedes an existing entry
-// with the given timestamp, which an interrupted overwrite may have left behind.
+// relist appends an entry for rec to the journal of its directory. The argument "entry" is the
+// timestamp of an existing entry that the new entry must supersede, or 0 if there is none. An
+// interrupted overwrite may have left such an entry behind.
 func (fs *FS) relist(ctx context.Context, rec *format.Record, entry format.Timestamp) error {
 	ts := max(rec.Timestamp, entry+1) // add 1, because the existing entry may be an UNLINK, which would win a tie
 	return fs.appendLog(ctx, path.Dir(rec.Name), ts, format.LogEntry{Type: format.EntryLink, Timestamp: ts, Kind: rec.Kind(), Size: uint64(rec.Size()), Name: path.Base(rec.Name)})

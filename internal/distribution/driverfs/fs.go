@@ -44,8 +44,9 @@ type Info struct {
 	// see ErrQuarantined.
 	Quarantined bool
 	Size        int64
-	Mtime       format.Timestamp // set for files only
-	// Written is the time of the last write or Renew.
+	Mtime       format.Timestamp // the modification time of a file; zero for a directory
+	// Written is the time of the last write or Renew. Unlike Mtime, it is never older than the
+	// timestamp of the file's record.
 	Written format.Timestamp
 }
 

@@ -57,7 +57,8 @@ func (fs *FS) Move(ctx context.Context, from, to string) error {
 }
 
 // writeTombstone replaces a record with a tombstone at ts, and removes the name from its directory.
-// The unreferenced content is moved to the trash first.
+// The caller passes the content that the deletion leaves unreferenced, and writeTombstone first
+// moves that content to the trash.
 func (fs *FS) writeTombstone(ctx context.Context, rec *format.Record, ts format.Timestamp, unreferenced format.Content) error {
 	e := format.TrashEntry{Content: unreferenced, Paths: []string{rec.Name}}
 	if len(rec.Attrs) > 0 {
@@ -199,11 +200,11 @@ func (fs *FS) deleteDir(ctx context.Context, p string, ts format.Timestamp) (rem
 	return remaining, newest, fs.appendLog(ctx, p, ts, done...)
 }
 
-// deleteChild deletes a file in a directory that is being deleted. If the file was added to the
-// directory after the deletion began, only its earlier version is deleted, its name stays, and
-// deleteChild returns false. If the file's record is newer than the deletion but its directory
-// entry is not, deleteChild returns kv.ErrStale, so that the deletion starts over with a newer
-// timestamp.
+// deleteChild deletes a file in a directory whose deletion began at the time ts. If the file's
+// directory entry e is newer than ts, the file was written again in the meantime. deleteChild then
+// deletes only the earlier version, and returns false so that the name stays listed. If only the
+// file's record is newer than ts, deleteChild returns kv.ErrStale, so that the deletion starts over
+// with a newer timestamp.
 func (fs *FS) deleteChild(ctx context.Context, p string, e Entry, ts format.Timestamp) (dead bool, err error) {
 	stays := e.Mtime > ts
 	if stays || e.Kind == format.KindOpen || e.Size > format.InlineLimit {

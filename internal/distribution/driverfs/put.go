@@ -68,9 +68,9 @@ func (fs *FS) writeListed(ctx context.Context, rec *format.Record) error {
 	}
 	// Check whether a concurrent writer is overwriting the file. Such a writer first adds its
 	// directory entry, and then reads the file's record to find the content that it must move to
-	// the trash. If that read happened before the write above, the other writer does not know about
-	// this content, which would leak. In that case the other writer's newer directory entry is
-	// visible by now, so move the content to the trash here.
+	// the trash. If it read the record before the write above, it has missed rec.Content, which
+	// would then leak. In that case its newer directory entry is visible by now, so move
+	// rec.Content to the trash here.
 	d := fs.dir(path.Dir(rec.Name))
 	if err := d.Refresh(ctx); err != nil {
 		return err
@@ -81,9 +81,9 @@ func (fs *FS) writeListed(ctx context.Context, rec *format.Record) error {
 	return nil
 }
 
-// precede returns kv.ErrStale unless ts is newer than the timestamp in the first parameter, which
-// the caller has found in a record or journal. When precede fails, it also advances the clock, so
-// that a retry gets a newer timestamp.
+// precede returns kv.ErrStale unless ts is newer than the timestamp "read", which the caller has
+// found in a record or journal. When precede fails, it also advances the clock, so that a retry
+// gets a newer timestamp.
 func (fs *FS) precede(read, ts format.Timestamp, what string) error {
 	if read < ts {
 		return nil

@@ -10,8 +10,9 @@ import (
 
 // Renew updates the modification time of a finished file, so that DeleteOlder keeps the file.
 //
-// It uses the timestamp that directly follows the current version, so it never overrides a
-// concurrent write. It does override a concurrent DeleteOlder, and thereby restores the file.
+// The renewed record gets the timestamp that directly follows that of the current version, so Renew
+// never overrides a concurrent write. It does override a concurrent DeleteOlder, and thereby
+// restores the file.
 func (fs *FS) Renew(ctx context.Context, p string) error {
 	ctx, cancel := fs.store.Detach(ctx)
 	defer cancel()

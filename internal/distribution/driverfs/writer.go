@@ -25,10 +25,10 @@ type Writer struct {
 	mu      sync.Mutex
 	started time.Time
 	base    *format.Record // the record that this writer continues; nil if there is none yet
-	data    format.Content // the chunks of the record in the field base
+	data    format.Content // the chunks that the file already had when the writer was opened
 	sent    format.Extent  // the chunks that this writer has sent
 	buf     *buffer
-	tail    int64 // the number of bytes that buf held when it was released
+	tail    int64 // the number of bytes that were in buf when it was released; Size needs it
 	attrs   map[string][]byte
 	dirty   bool // the writer has changes that are not in the stored record yet
 	state   writerState
@@ -36,7 +36,7 @@ type Writer struct {
 	pending sync.WaitGroup // chunks in flight
 	errOnce sync.Once
 	failed  chan struct{}
-	err     error // set before failed is closed
+	err     error // the error of the first failed chunk; set before "failed" is closed
 }
 
 type writerState uint8
@@ -172,7 +172,9 @@ func (w *Writer) Write(p []byte) (int, error) {
 	return n, nil
 }
 
-// growOrSend makes space in the buffer. This method and the ones below require w.mu to be held.
+// growOrSend makes space for more data in the buffer. It switches to a larger buffer or, if the
+// buffer already holds a whole chunk, sends that chunk. This method and the unexported methods
+// below require w.mu to be held.
 func (w *Writer) growOrSend(n int) error {
 	switch {
 	case w.buf == nil:
@@ -240,7 +242,8 @@ func (w *Writer) flush() (inline []byte, err error) {
 	return inline, nil
 }
 
-// store writes the file's record, unless another writer has continued the file in the meantime.
+// store writes the file's record. It fails with quorum.ErrConcurrent if another writer has
+// continued the file in the meantime.
 func (w *Writer) store(ctx context.Context, op string, state format.State) error {
 	inline, err := w.flush()
 	if err != nil {

@@ -28,8 +28,8 @@ var ErrNeeded = errors.New("the storage holds images in the layout of CNCF Distr
 const (
 	// top is the root directory of Distribution's data.
 	top = "docker"
-	// mirrorState is the file that Distribution's pull-through cache keeps next to that root
-	// directory.
+	// mirrorState is the name of the state file that Distribution's pull-through cache keeps next
+	// to the directory "docker".
 	mirrorState = "scheduler-state.json"
 )
 
@@ -272,7 +272,7 @@ func (c *Converter) adopt(ctx context.Context, r *repository) error {
 	return each(ctx, r.uploads, func(ctx context.Context, upload *format.Record) error {
 		return c.convertItem(ctx, r, images.Problem{}, &r.done.Uploads, func() error {
 			if upload.Size() == 0 {
-				return errSkipped // the client restarts an empty upload
+				return errSkipped // an empty upload is dropped, because its client can start again
 			}
 			if c.opt.DryRun {
 				return nil
@@ -306,8 +306,8 @@ func (c *Converter) tags(ctx context.Context, r *repository) error {
 }
 
 var (
-	errSkipped = errors.New("nothing to convert")     // skipped silently
-	errLost    = errors.New("its content is missing") // reported as a problem
+	errSkipped = errors.New("nothing to convert")     // the item is skipped silently
+	errLost    = errors.New("its content is missing") // the item goes into Report.Problems
 )
 
 // refusals are the errors that are caused by the content being converted, rather than by a failure

@@ -111,8 +111,9 @@ func (t *tree) read(ctx context.Context, name string) (*repository, error) {
 	})
 }
 
-// found adds rec to the hash that detects changes of the repository (r.sum). It then calls register
-// while holding r.mu.
+// found is called for each record that was read from the repository. It adds rec to r.sum, the hash
+// that detects changes of the repository. It then calls register while holding r.mu, so that the
+// caller can add the item to r.
 func (r *repository) found(rec *format.Record, register func()) {
 	var h maphash.Hash
 	h.SetSeed(seed)

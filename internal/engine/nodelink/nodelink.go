@@ -62,8 +62,8 @@ type Records interface {
 	// appended to the record. Put returns as soon as the change is ordered before all later
 	// changes. The returned function blocks until the change is durable.
 	Put(ctx context.Context, id wire.ID, c engine.Change, appendData bool) (wait func(context.Context) error, err error)
-	// Erase removes a record without leaving a tombstone. The removal becomes durable with the next
-	// synced change.
+	// Erase removes a record entirely, without leaving the kind of tombstone that Record.Exists
+	// describes. The removal becomes durable with the next synced change.
 	Erase(ctx context.Context, id wire.ID) error
 	// HasRoom reports whether the given number of bytes can be written without using the reserved
 	// disk space.

@@ -63,7 +63,8 @@ func checkChain(file string, pair tls.Certificate) error {
 	return nil
 }
 
-// maxChain limits how many certificates of a file are compared with the key.
+// maxChain limits how many certificates of a file LoadKeyPair tries when it looks for the
+// certificate that matches the private key.
 const maxChain = 20
 
 // isEncrypted reports whether a key needs a password.

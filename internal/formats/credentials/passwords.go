@@ -85,5 +85,6 @@ const maxProblems = 20
 // hash, such as ":comment", is ignored.
 var bcryptHash = regexp.MustCompile(`^\$2[a-z]?\$[0-9]{2}\$[./A-Za-z0-9]{53}`)
 
-// anotherHash matches the colon and the start of a hash in any of htpasswd's formats.
+// anotherHash matches a colon followed by the start of a hash in any of htpasswd's formats. It
+// detects a second user on the same line.
 var anotherHash = regexp.MustCompile(`:(\$+[0-9a-z]+\$|\{SHA\})`)

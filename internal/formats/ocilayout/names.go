@@ -13,7 +13,8 @@ import (
 // gets a trailing underscore, which no valid repository name has.
 var reserved = []string{indexFile, layoutFile, blobsDir}
 
-// Dir returns the directory of a repository's layout, with slashes.
+// Dir returns the directory of a repository's layout, as a slash-separated path relative to the
+// root.
 func Dir(repository string) string {
 	parts := strings.Split(repository, "/")
 	for i, p := range parts {
@@ -49,8 +50,9 @@ func repositoryIn(name string) string {
 	return reference.Path(named)
 }
 
-// tagOf returns the tag in the annotation org.opencontainers.image.ref.name, or "". Some programs
-// write the image's full name into that annotation, instead of only the tag.
+// tagOf returns the tag in the value of the annotation org.opencontainers.image.ref.name. Some
+// programs write the image's full name into that annotation, instead of only the tag. For a full
+// name without a tag, the result is "" if the name has a digest, and "latest" otherwise.
 func tagOf(name string) string {
 	image, _, pinned := strings.Cut(name, "@")
 	last := image[strings.LastIndexByte(image, '/')+1:]

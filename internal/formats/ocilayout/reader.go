@@ -110,7 +110,7 @@ func (r *Reader) split(ctx context.Context) {
 	}
 }
 
-// Close closes the tar.
+// Close closes the tar archive. For a directory, it does nothing.
 func (r *Reader) Close() error { return r.files.Close() }
 
 // Repositories lists the names of the layouts, in order.
@@ -123,7 +123,8 @@ func (r *Reader) Repositories(context.Context) ([]string, error) {
 	return names, nil
 }
 
-// File opens a file in the root, next to the layouts.
+// File opens a file that is directly in the root directory, next to the layouts. It also returns
+// the file's size.
 func (r *Reader) File(name string) (io.ReadCloser, int64, error) { return r.files.open(name) }
 
 // entry holds the fields of a descriptor in index.json that this package uses.

@@ -21,10 +21,9 @@ type tarFile struct {
 	entries map[string]tarEntry
 }
 
-// tarEntry locates a file in the archive. If the field sparse is 0, the file's data begins at
-// offset. Otherwise the file is a sparse file and must be read with a tar.Reader that starts at
-// offset. The field sparse is then the number of Next calls that this reader needs to reach the
-// file.
+// tarEntry locates a file in the archive. For an ordinary file, the field "sparse" is 0, and the
+// data begins at offset. A sparse file must instead be read with a tar.Reader that starts at
+// offset, and "sparse" is the number of Next calls that take the reader to the file.
 type tarEntry struct {
 	offset, size int64
 	sparse       int

@@ -25,7 +25,8 @@ type TarWriter struct {
 	now   time.Time
 }
 
-// NewTarWriter returns a writer for a regular file, which Close does not close.
+// NewTarWriter returns a writer that writes an archive to file, which must be a regular file.
+// TarWriter.Close does not close the file.
 func NewTarWriter(file *os.File, now time.Time) *TarWriter {
 	return &TarWriter{file: file, tar: tar.NewWriter(file), blobs: make(map[digest.Digest]string), now: now}
 }
@@ -45,7 +46,8 @@ func (t *TarWriter) Layouts(w *Writer) error {
 			return err
 		case e.IsDir() && name == poolDir:
 			return fs.SkipDir
-		// Skip the files in the root too, because the caller adds them last, with File.
+		// Skip the files that are directly in the root directory, because the caller adds them
+		// last, with TarWriter.File.
 		case e.IsDir() || filepath.Dir(name) == ".":
 			return nil
 		}

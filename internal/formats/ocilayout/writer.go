@@ -28,8 +28,8 @@ type Writer struct {
 	earlier []string
 }
 
-// NewWriter returns a writer for dir, and creates dir if necessary. Link reuses the blobs in the
-// directories of previous exports.
+// NewWriter returns a writer for dir, and creates dir if necessary. previousExports are the
+// directories of earlier exports, whose blobs Writer.Link can reuse.
 func NewWriter(dir string, previousExports ...string) (*Writer, error) {
 	if err := os.MkdirAll(filepath.Join(dir, poolDir), 0o755); err != nil {
 		return nil, err

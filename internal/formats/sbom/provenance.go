@@ -36,7 +36,8 @@ var provenanceFields = map[string]func(*Provenance) *string{
 	buildKit1 + "revision":                                  func(p *Provenance) *string { return &p.commit },
 }
 
-// parentPaths are the paths of the objects and arrays that contain a wanted value.
+// parentPaths are the JSON paths of the objects and arrays that the decoder must enter, because
+// they contain a provenance field or a list of packages.
 var parentPaths = func() map[string]bool {
 	all := map[string]bool{"metadata/component": true}
 	for path := range provenanceFields {

@@ -22,7 +22,8 @@ type Document struct {
 	Format string
 	// Packages are sorted by name and version, without duplicates.
 	Packages []Package
-	// Incomplete is the reason why Packages lacks some of the SBOM's data, or "".
+	// Incomplete is the reason why Packages lacks some of the SBOM's data. It is "" if nothing is
+	// missing.
 	Incomplete string
 	Provenance
 }
@@ -32,7 +33,8 @@ const (
 	MaxBytes = 32 << 20
 	// MaxPackages bounds Document.Packages.
 	MaxPackages = 50_000
-	// maxText bounds each text in bytes. A longer text is truncated and ends in an ellipsis.
+	// maxText limits the length, in bytes, of each string that is copied from a document. A longer
+	// string is truncated and ends in an ellipsis.
 	maxText = 500
 	// maxWrappers bounds the nesting of statements, envelopes, and other wrappers.
 	maxWrappers = 8
@@ -50,12 +52,13 @@ var (
 	ErrUnsupported = errors.New("its format is not supported")
 )
 
-// builder collects a Document across nested decoders.
+// builder collects the Document while it is being read. The decoders of a file and of the documents
+// embedded in it share one builder.
 type builder struct {
 	doc           Document
 	graph         spdxGraph
-	wrappers      int // the current nesting of wrappers
-	depth         int // the current nesting of packages
+	wrappers      int // how many wrappers, such as envelopes, enclose the current value
+	depth         int // how many packages enclose the current value
 	embeddedBytes int
 }
 
@@ -187,7 +190,7 @@ func (d *decoder) embedded(isBase64 bool) error {
 	}
 	if isBase64 {
 		encoding := base64.RawStdEncoding
-		if bytes.ContainsAny(content, "-_") { // DSSE allows both alphabets.
+		if bytes.ContainsAny(content, "-_") { // DSSE allows both standard and URL-safe base64.
 			encoding = base64.RawURLEncoding
 		}
 		if content, err = encoding.AppendDecode(nil, bytes.TrimRight(content, "=\r\n")); err != nil {

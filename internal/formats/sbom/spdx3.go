@@ -5,7 +5,8 @@ import (
 	"strings"
 )
 
-// maxLicenseLinks bounds the license expressions and license relationships of a graph.
+// maxLicenseLinks limits the total number of license expressions and license relationships that are
+// read from an SPDX 3 graph.
 const maxLicenseLinks = 4 * MaxPackages
 
 // spdxGraph holds the parts of an SPDX 3 graph that connect packages to licenses. Packages,
@@ -21,7 +22,8 @@ type licenseLink struct {
 	concluded bool
 }
 
-// spdxContext reads the JSON-LD context. If it is the context of SPDX 3, spdxContext sets *format.
+// spdxContext reads the JSON-LD context. If it is the context of SPDX 3, spdxContext stores the
+// name and version of that format in *format.
 func (d *decoder) spdxContext(format *string) error {
 	return d.each(func() error {
 		var context string

@@ -52,10 +52,11 @@ const (
 	MaxBytes    = 32 << 20
 	MaxPackages = 50_000
 	MaxFindings = 50_000
-	// maxAliases is generous, because one advisory for a kernel can cover hundreds of CVEs.
+	// maxAliases limits the number of aliases of one finding. It is generous, because one advisory
+	// for a kernel can cover hundreds of CVEs.
 	maxAliases = 1000
-	maxName    = 100 // bytes in the name of a vulnerability
-	maxText    = 500 // bytes in any other text
+	maxName    = 100 // the maximum length of a vulnerability's name, in bytes
+	maxText    = 500 // the maximum length of any other text in a report, in bytes
 )
 
 // ErrInvalid is wrapped by the errors for a report that is incomplete or exceeds a limit.
@@ -110,8 +111,9 @@ func (f *Finding) normalize() error {
 	return nil
 }
 
-// mergeFindings merges the findings for the same vulnerability in the same package, which scanners
-// report once for each file and each advisory. A merged finding has the highest severity.
+// mergeFindings merges the findings for the same vulnerability in the same package. Such duplicates
+// exist because scanners report one finding for each file and each advisory. A merged finding gets
+// the highest severity among its duplicates.
 func mergeFindings(findings []Finding) []Finding {
 	byIdentity := func(a, b Finding) int {
 		return cmp.Or(strings.Compare(a.ID, b.ID), strings.Compare(a.Package, b.Package), strings.Compare(a.Version, b.Version))

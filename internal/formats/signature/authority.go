@@ -23,13 +23,15 @@ import (
 type Source struct {
 	// Name identifies the entry for TrustStore.Only. It may be empty.
 	Name string
-	// File contains public keys or CA certificates in PEM, or a Sigstore trusted root.
+	// File is the path of a file that contains public keys or CA certificates in PEM, or a Sigstore
+	// trusted root.
 	File string
 	// Timestamps is an optional PEM file with the certificates of timestamp authorities.
 	Timestamps string
-	// Issuer is the required OIDC issuer of signing certificates, and Identities are glob patterns
-	// for their subjects. Empty values allow any. If File is a Sigstore trusted root, both fields
-	// are required, because anyone can get a certificate from Sigstore.
+	// Issuer is the OIDC issuer that a signing certificate must name. Identities are glob patterns,
+	// one of which must match the certificate's subject. An empty field imposes no restriction. If
+	// File is a Sigstore trusted root, both fields are required, because anyone can get a
+	// certificate from Sigstore.
 	Issuer     string
 	Identities []string
 }
@@ -37,7 +39,7 @@ type Source struct {
 // authority holds the keys, certificates, and transparency logs that were loaded from one Source.
 type authority struct {
 	Source
-	fileName string          // the base name of the file
+	fileName string          // the base name of Source.File
 	contents []digest.Digest // the digests of the files that were read
 	keys     []crypto.PublicKey
 	cas      []*certificateAuthority
@@ -76,7 +78,8 @@ func New(sources []Source) (*TrustStore, error) {
 	return s, nil
 }
 
-// Mistakes returns the parts of the sources that New accepted but that have no effect.
+// Mistakes describes the settings in the store's sources that have no effect. New does not fail
+// because of such settings.
 func (s *TrustStore) Mistakes() (all []Mistake) {
 	for _, a := range s.authorities {
 		all = append(all, a.mistakes...)
@@ -138,8 +141,9 @@ func load(source Source) (*authority, error) {
 
 var indentation = regexp.MustCompile(`(?m)^[ \t]+`)
 
-// decodePEM returns the blocks of a file. Unlike pem.Decode it accepts indented blocks, as pasted
-// from YAML, and reports the blocks that it cannot decode.
+// decodePEM returns the PEM blocks in the content of a file. Unlike pem.Decode, it accepts indented
+// blocks, as pasted from YAML. If it cannot decode some blocks, it records a Mistake for the given
+// field.
 func (a *authority) decodePEM(field string, content []byte) (blocks []*pem.Block) {
 	content = indentation.ReplaceAll(content, nil)
 	for block, rest := pem.Decode(content); block != nil; block, rest = pem.Decode(rest) {

@@ -79,7 +79,9 @@ func (s *TrustStore) Cosign(now time.Time, payload []byte, annotations map[strin
 	return s.verify(now, e, result)
 }
 
-// sigstoreEvidence checks a signature against its certificate, for both of cosign's formats.
+// sigstoreEvidence checks that the key of the certificate c made the signature, and returns the
+// evidence that is needed to verify c. It is used for both Sigstore bundles and cosign's legacy
+// format.
 func sigstoreEvidence(c *x509.Certificate, intermediates []*x509.Certificate, message, signature []byte, hashes ...crypto.Hash) (*evidence, error) {
 	switch {
 	case !verifySignature(c.PublicKey, message, signature, hashes...):

@@ -51,8 +51,8 @@ func newPool(lists ...[]*x509.Certificate) *x509.CertPool {
 	return pool
 }
 
-// hashesFor returns the hashes that Sigstore bundles and logs use with a key: SHA-256, and the hash
-// that matches the curve.
+// hashesFor returns the hash functions that Sigstore bundles and logs may use with a key. These are
+// SHA-256 for every key, and also SHA-384 for a P-384 key or SHA-512 for a P-521 key.
 func hashesFor(key crypto.PublicKey) []crypto.Hash {
 	if k, ok := key.(*ecdsa.PublicKey); ok {
 		switch k.Curve {
@@ -97,7 +97,9 @@ var (
 	legacyIssuerOID = asn1.ObjectIdentifier{1, 3, 6, 1, 4, 1, 57264, 1, 1} // raw text, not DER
 )
 
-// identityOf returns the subject of a certificate and its OIDC issuer, if it has one.
+// identityOf returns the identity that a certificate names: its first URI, or else its first email
+// address, or else its subject. It also returns the OIDC issuer, or "" if the certificate names
+// none.
 func identityOf(c *x509.Certificate) (identity, issuer string) {
 	switch {
 	case len(c.URIs) > 0:

@@ -23,8 +23,8 @@ type logEntry struct {
 	logID          string // in hexadecimal
 	index          int64
 	integratedTime int64           // in Unix seconds
-	promise        []byte          // the signed entry timestamp
-	proof          *inclusionProof // optional
+	promise        []byte          // the log's signature of the entry ("signed entry timestamp")
+	proof          *inclusionProof // proves that the log contains the entry; may be nil
 }
 
 // timeSource returns a timeSource for the time at which the log recorded the signature of a
@@ -102,7 +102,8 @@ func (p *inclusionProof) verify(logKey crypto.PublicKey, body []byte) bool {
 	return p.leadsToRoot(body) && p.rootIsSigned(logKey)
 }
 
-// leadsToRoot implements RFC 9162, section 2.1.3.2.
+// leadsToRoot reports whether the proof's hashes lead from the given leaf to the root hash of the
+// Merkle tree. It implements RFC 9162, section 2.1.3.2.
 func (p *inclusionProof) leadsToRoot(leaf []byte) bool {
 	if p.Index < 0 || p.Index >= p.TreeSize {
 		return false

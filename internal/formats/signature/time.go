@@ -11,10 +11,12 @@ import (
 	"github.com/notaryproject/tspclient-go"
 )
 
-// period is a closed interval. A zero start or end means that it is unbounded.
+// period is a closed interval of time. If start or end is zero, the period is unbounded on that
+// side.
 type period struct{ start, end time.Time }
 
-// parsePeriod parses the field validFor of a trusted root. The field may be absent.
+// parsePeriod parses the field validFor of a Sigstore trusted root. If the field is absent, the
+// period is unbounded.
 func parsePeriod(raw json.RawMessage) (p period, err error) {
 	var times struct{ Start, End time.Time }
 	if raw != nil {
@@ -27,7 +29,7 @@ func (p period) contains(t time.Time) bool {
 	return !t.Before(p.start) && (p.end.IsZero() || !t.After(p.end))
 }
 
-// intersect returns the overlap of p and the bounded period q.
+// intersect returns the overlap of two periods. The period q must have an end.
 func (p period) intersect(q period) period {
 	if q.start.After(p.start) {
 		p.start = q.start

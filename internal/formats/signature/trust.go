@@ -29,8 +29,8 @@ type Signature struct {
 	Format Format
 	// Images are the digests of the signed manifests.
 	Images []digest.Digest
-	// MediaType and Size describe the signed manifest. Only FormatNotation sets them, and it
-	// requires that they match the manifest.
+	// MediaType and Size describe the signed manifest, and are set only for FormatNotation. For
+	// that format, the caller must check that they match the actual manifest.
 	MediaType string
 	Size      int64
 	// Identity is the subject of the signing certificate, and Issuer is its OIDC issuer. Both are
@@ -38,12 +38,14 @@ type Signature struct {
 	Identity, Issuer string
 	// Statement is the predicate type of an attestation, or "" for a plain signature.
 	Statement string
-	// Verified is the name of the file whose key or CA verified the signature, or "".
+	// Verified is the name of the file whose key or CA verified the signature. It is "" if the
+	// signature is not verified.
 	Verified string
 	// Signer is the Source.Name of the trust store entry that verified the signature. It has no
 	// meaning unless Verified is set.
 	Signer string
-	// Expires is the time after which the signature is no longer valid, or zero.
+	// Expires is the time after which the signature is no longer valid. It is zero if the signature
+	// does not expire.
 	Expires time.Time
 	// Problem is the reason why the signature is not verified. If the signature is verified but
 	// expires, Problem is the reason that will apply after Expires.
@@ -120,17 +122,20 @@ type evidence struct {
 	// certificate is the signing certificate, and has been checked against the signature. It is nil
 	// for a signature with a bare key.
 	certificate *x509.Certificate
-	// signedBy reports whether a key made the signature. It is used if there is no certificate.
+	// signedBy reports whether the given public key verifies the signature. It is used only for a
+	// signature without a certificate.
 	signedBy func(crypto.PublicKey) bool
 	// chainTo returns the chain from the signing certificate to a CA, or nil if there is none. The
 	// chain need not be valid at the given time; the time is used only to choose among several
 	// chains.
 	chainTo func(ca *certificateAuthority, at time.Time) []*x509.Certificate
-	// times are the timestamps and transparency log entries.
+	// times are the signature's timestamps and transparency log entries, which can prove when the
+	// signature was made.
 	times []timeSource
 }
 
-// verify finds the first authority that accepts the evidence, and stores its verdict in result.
+// verify tries each authority in turn until one accepts the evidence. It stores the verdict in
+// result, and returns result.
 func (s *TrustStore) verify(now time.Time, e *evidence, result *Signature) *Signature {
 	if s.IsEmpty() {
 		return result.reject(errors.New("no keys are configured"))
@@ -153,8 +158,8 @@ func (s *TrustStore) verify(now time.Time, e *evidence, result *Signature) *Sign
 	return result.reject(reason)
 }
 
-// verify returns an error unless the authority accepts a signature. The returned time is
-// Signature.Expires.
+// verify returns an error unless the authority accepts a signature. It also returns the time at
+// which the signature expires, or the zero time if it does not expire.
 func (a *authority) verify(now time.Time, e *evidence) (time.Time, error) {
 	if e.certificate == nil {
 		if !slices.ContainsFunc(a.keys, e.signedBy) {

@@ -13,19 +13,21 @@ import (
 // itself has a lower limit for an object.
 const maxValue = 8 << 20
 
-// parser finds containers at any depth of an object, so it needs no knowledge of the kinds of
-// workloads, and also understands custom resources that have a pod template.
+// parser extracts the container images from Kubernetes objects in JSON. It finds containers at any
+// depth of an object, so it needs no knowledge of the kinds of workloads, and also understands
+// custom resources that have a pod template.
 type parser struct {
 	*collector
-	in      *io.LimitedReader // limits the decoder's buffer
+	in      *io.LimitedReader // the decoder's input, limited to maxValue bytes per object to bound memory
 	decoder *jsontext.Decoder
 
-	// specified and resolved map the names of the current object's containers to the images in its
-	// specification and in its status.
+	// specified and resolved hold the images of the current Kubernetes object, by container name.
+	// specified has the images from the object's spec, and resolved has those from its status.
 	specified, resolved map[string]Reference
 }
 
-// readJSON reads a sequence of objects, lists, or arrays of objects.
+// readJSON collects the images from a stream of JSON values. Each value is a Kubernetes object, a
+// Kubernetes list (an object with "items"), or a JSON array of objects.
 func (c *collector) readJSON(in io.Reader) error {
 	p := &parser{collector: c, in: &io.LimitedReader{R: in, N: maxValue}, specified: make(map[string]Reference), resolved: make(map[string]Reference)}
 	p.decoder = jsontext.NewDecoder(p.in, jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
@@ -94,9 +96,9 @@ func (p *parser) member(name string) error {
 	return p.object(p.member)
 }
 
-// container reads a JSON object that describes a container, and collects the image in its member
-// named key. If byName is not nil, container also stores the image there, under the container's
-// name.
+// container reads a JSON object that describes a container, and collects the container's image. key
+// names the JSON member that holds the image, such as "image" or "imageID". If byName is not nil,
+// the image is also stored in that map, under the container's name.
 func (p *parser) container(key string, byName map[string]Reference) error {
 	var container, image string
 	err := p.object(func(name string) (err error) {
@@ -125,7 +127,8 @@ func (p *parser) container(key string, byName map[string]Reference) error {
 	return p.count()
 }
 
-// object calls member for each member of an object. It skips a value of another type.
+// object reads a JSON object, and calls the function member for each of its members. If the next
+// JSON value is not an object, that value is skipped.
 func (p *parser) object(member func(name string) error) error {
 	return p.composite('{', '}', func() error {
 		name, err := p.text()
@@ -136,7 +139,8 @@ func (p *parser) object(member func(name string) error) error {
 	})
 }
 
-// array calls element for each element of an array. It skips a value of another type.
+// array reads a JSON array, and calls the function element for each of its elements. If the next
+// JSON value is not an array, that value is skipped.
 func (p *parser) array(element func() error) error { return p.composite('[', ']', element) }
 
 func (p *parser) composite(begin, end jsontext.Kind, next func() error) error {

@@ -17,15 +17,16 @@ import (
 	"golang.org/x/text/transform"
 )
 
-// These are the limits of the input.
+// These constants limit the input that Read accepts.
 const (
-	// MaxReferences limits the number of different references.
+	// MaxReferences limits the number of distinct image references in the input.
 	MaxReferences = 20_000
-	// maxOccurrences limits the lines or containers, including repeated ones.
+	// maxOccurrences limits the number of lines in the input or, for JSON, the number of Kubernetes
+	// objects and containers. Duplicates count too.
 	maxOccurrences = 2_000_000
-	// maxText limits a line or a reference, in bytes.
+	// maxText is the maximum length of a line or of an image reference, in bytes.
 	maxText = 1024
-	// maxInput limits the whole input, in bytes.
+	// maxInput is the maximum size of the whole input, in bytes.
 	maxInput = 4 << 30
 )
 
@@ -37,7 +38,8 @@ type Reference struct {
 	Version string
 }
 
-// ParseReference parses a reference as a container runtime does.
+// ParseReference parses an image reference, and fills in the same defaults as a container runtime.
+// For example, "alpine" becomes docker.io/library/alpine:latest.
 func ParseReference(text string) (Reference, error) {
 	if len(text) > maxText {
 		return Reference{}, fmt.Errorf("%.80q is longer than %d bytes", text, maxText)
@@ -65,7 +67,8 @@ func (r Reference) String() string {
 	return r.Host + "/" + r.Path + ":" + r.Version
 }
 
-// List holds the different images of an input. Each field is sorted.
+// List holds the images that Read has found in its input. Each field is sorted, and has no
+// duplicates.
 type List struct {
 	References []string // formatted by Reference.String
 	// IDs are local image IDs, which name neither a repository nor a manifest.
@@ -76,9 +79,10 @@ type List struct {
 	Invalid []string
 }
 
-// Read reads Kubernetes objects in JSON, or one reference on each line. The input may be in UTF-16
-// with a byte order mark. Read fails if the input is malformed, exceeds a limit, or has no valid
-// reference. Its memory use does not depend on the length of the input.
+// Read returns the images that the input names. The input is either Kubernetes objects in JSON, or
+// text with one image reference on each line. It may be in UTF-16 with a byte order mark. Read
+// fails if the input is malformed, is too large, names too many images, or has no valid reference.
+// Its memory use does not depend on the length of the input.
 func Read(r io.Reader) (*List, error) {
 	limited := &io.LimitedReader{R: r, N: maxInput + 1}
 	in := bufio.NewReaderSize(limited, 64<<10)
@@ -109,9 +113,11 @@ func Read(r io.Reader) (*List, error) {
 	return list, nil
 }
 
-// collector collects the images of an input.
+// collector accumulates the images that Read finds while it parses the input.
 type collector struct {
-	parsed       map[string]Reference // by text; the zero Reference for an ID or an invalid text
+	// parsed caches the result of parsing each image name. The value is the zero Reference if the
+	// name is a local image ID or is invalid.
+	parsed       map[string]Reference
 	references   map[Reference]bool
 	ids, invalid map[string]bool
 	occurrences  int
@@ -120,7 +126,8 @@ type collector struct {
 // imageID matches a local image ID. "docker ps" abbreviates it to 12 digits.
 var imageID = regexp.MustCompile(`^(sha256:)?([0-9a-f]{12}|[0-9a-f]{64})$`)
 
-// add adds an image. It returns the zero Reference if the text is not a reference.
+// add records text as an image reference, a local image ID, or an invalid name. It returns the
+// parsed reference in the first case, and the zero Reference otherwise.
 func (c *collector) add(text string) Reference {
 	text = text[:min(len(text), maxText+1)]
 	r, known := c.parsed[text]
@@ -139,7 +146,8 @@ func (c *collector) add(text string) Reference {
 	return r
 }
 
-// count counts a line or a container, and checks the limits.
+// count counts one more line, container, or Kubernetes object. It fails if the input now exceeds
+// maxOccurrences or MaxReferences.
 func (c *collector) count() error {
 	c.occurrences++
 	switch {

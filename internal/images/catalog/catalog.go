@@ -35,9 +35,11 @@ type Options struct {
 	// manifest, with the size in bytes that the manifest states. If it fails with ErrLost, the scan
 	// reports a problem and continues.
 	Need func(ctx context.Context, d digest.Digest, size int64) error
-	// Tokens calls f with the stored form of each token. If it is nil, tokens are left out.
+	// Tokens lists the access tokens to back up, by calling f with the stored form of each token.
+	// If Tokens is nil, the backup contains no tokens.
 	Tokens func(ctx context.Context, f func(stored []byte) error) error
-	// PartSize is the approximate number of entries in a part. Default: 200.
+	// PartSize is the approximate number of entries, such as manifests and tags, that the backup
+	// stores in one object (a Part). Default: 200.
 	PartSize int
 }
 
@@ -62,13 +64,13 @@ type Catalog struct {
 // item is the in-memory form of one line of the backup. It describes a manifest, a tag, or a piece
 // of other data, such as a token.
 type item struct {
-	name string // the name in the repository's list of manifests or tags
+	name string // the name of the item's entry in the repository's list of manifests or tags
 	// stamp is a hash of the item's entry in the repository's list of manifests or tags. If that
 	// entry has not changed, the item's record has not changed either, so a scan need not read it.
 	// A stamp of 0 makes the next scan read the record again.
 	stamp uint64
-	// line is the encoded line. It is nil for a manifest, whose content is immutable and is read
-	// again when its part is written.
+	// line is the item's line in the backup, encoded as JSON. It is nil for a manifest, whose
+	// content is immutable and is therefore read again when the line is written to the bucket.
 	line []byte
 	size int32 // the length of the line, or 0 if the item is left out of the catalog
 	// place is a salted hash of the item's name, which is used to divide the catalog into parts

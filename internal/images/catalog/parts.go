@@ -22,7 +22,8 @@ type Part struct {
 	// Kind names the type of data in the part, such as "tokens". It is "" for a part with manifests
 	// and tags.
 	Kind string
-	// Fingerprint is the same for two parts only if they have the same lines.
+	// Fingerprint is a hash of the part's lines. Parts with the same fingerprint have the same
+	// content.
 	Fingerprint string
 	entries     []entry
 }
@@ -91,9 +92,9 @@ func newPart(kind string, entries []entry) Part {
 	return Part{Kind: kind, Fingerprint: hex.EncodeToString(hash.Sum(nil)[:16]), entries: entries}
 }
 
-// divide distributes entries over parts by linear hashing. The argument weight is the total size of
-// the entries in the unit of Options.PartSize, and determines the number of parts. With linear
-// hashing, a changed entry changes only its own part, and growth splits only one part at a time.
+// divide distributes entries over parts by linear hashing, so that a changed entry changes only its
+// own part, and growth splits only one part at a time. weight is the total size of the entries, in
+// units of bytesPerEntry. The number of parts is weight divided by Options.PartSize, rounded up.
 func (c *Catalog) divide(kind string, weight int, entries iter.Seq[entry]) []Part {
 	parts := make([]Part, (weight+c.opt.PartSize-1)/c.opt.PartSize)
 	mask := uint32(1)<<bits.Len(uint(len(parts))) - 1

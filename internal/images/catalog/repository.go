@@ -37,9 +37,9 @@ func find(items []*item, name string) *item {
 var stampSeed = maphash.MakeSeed()
 
 // stamp returns a hash of the list entry e. If the next scan finds the same hash, it skips reading
-// the entry's record. rec is that record. A push writes the list entry first, so rec may still be
-// nil or older than e. In that case, stamp returns 0, which makes the next scan read the record
-// again.
+// the record that e names. rec is that record, as this scan has read it. A push writes the list
+// entry first, so rec may still be nil or older than e. In that case, stamp returns 0, which makes
+// the next scan read the record again.
 func stamp(e *format.ListEntry, rec *format.Record) uint64 {
 	if db.Pending(e, rec) {
 		return 0
@@ -180,7 +180,7 @@ func (s *repositoryScan) addManifest(ctx context.Context, e *format.ListEntry) e
 	}
 	d, err := db.UnpackDigest(e.Name)
 	if err != nil {
-		return nil // A later version of the format wrote the entry.
+		return nil // Skip an entry that only a newer release can decode.
 	}
 	it, err := s.readManifest(ctx, d, e)
 	s.next.manifests = append(s.next.manifests, it)

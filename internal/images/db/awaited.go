@@ -28,7 +28,8 @@ func (a *AwaitedBlobs) Add(size int64, until time.Time) {
 	}
 }
 
-// ListReader is store.Records.List or store.Records.ListEverywhere.
+// ListReader reads a list. Callers pass store.Records.List to read from a majority of the groups,
+// or store.Records.ListEverywhere to read from all groups.
 type ListReader func(ctx context.Context, name string) (*store.List, error)
 
 // AwaitedUntil returns the time until which a recently pushed blob is kept because the manifest

@@ -12,10 +12,12 @@ import (
 
 // Uses is the result of searching the back-references of a blob or manifest.
 type Uses struct {
-	// Current is a manifest or repository that refers to the object now, or "".
+	// Current names a manifest or repository that refers to the object now. It is "" if the search
+	// has found none.
 	Current string
-	// Pending is a manifest or repository that may be about to refer to the object: its
-	// back-reference was added recently and has not been removed since.
+	// Pending names a manifest or repository that may be about to refer to the object, because its
+	// back-reference was added recently and has not been removed since. It is "" if the search has
+	// found none.
 	Pending string
 }
 
@@ -45,7 +47,7 @@ func (db *DB) ManifestUses(ctx context.Context, repository string, d digest.Dige
 	return u, err
 }
 
-// ManifestUsesExcept is like ManifestUses, but ignores some manifests.
+// ManifestUsesExcept is like ManifestUses, but does not count the manifests in the set ignored.
 func (db *DB) ManifestUsesExcept(ctx context.Context, repository string, d digest.Digest, ignored map[digest.Digest]bool) (Uses, error) {
 	u, _, err := db.backrefsExcept(ctx, repository, d, ignored)
 	return u, err

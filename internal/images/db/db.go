@@ -36,7 +36,8 @@ type Options struct {
 	// Renewal is how old a manifest's record must be before a repeated push rewrites the record to
 	// reset its age. Default and maximum: a twentieth of Grace.
 	Renewal time.Duration
-	// ReadOnly disables garbage collection in the background.
+	// ReadOnly disables the writes that a registry makes on its own, such as garbage collection in
+	// the background and the recording of pull times.
 	ReadOnly bool
 	// MaxManifest is the maximum size of a manifest in bytes. Default: 4 MiB.
 	MaxManifest int64
@@ -46,8 +47,8 @@ type Options struct {
 	Validation Validation
 	// Rules are the operator's policies. SetRules replaces them.
 	Rules *policy.Rules
-	// Timeout limits operations that must complete even if their caller has disconnected. Default:
-	// 1 minute.
+	// Timeout is the time limit for a write operation that keeps running even if its caller
+	// disconnects (see DB.Detach). Default: 1 minute.
 	Timeout time.Duration
 	// Logger receives log messages. If it is nil, they are discarded.
 	Logger *slog.Logger
@@ -58,15 +59,15 @@ type Options struct {
 // Validation configures which references of a pushed manifest may be missing. By default, only
 // foreign layers may be.
 type Validation struct {
-	// Disabled accepts every manifest that can be parsed.
+	// Disabled turns validation off, so that every manifest that can be parsed is accepted.
 	Disabled bool
 	// AllowURLs and DenyURLs apply to foreign (non-distributable) layers. Such a layer may be
 	// missing only if each of its URLs is allowed. An allowed URL uses http or https, and matches
 	// none of DenyURLs. If AllowURLs is not empty, the URL must also match one of its patterns.
 	AllowURLs, DenyURLs []*regexp.Regexp
-	// Platforms selects the children of an index that must exist: all ("" or "all"), none ("none"),
-	// or those for a platform in List ("list"). A child without a platform must exist unless
-	// Platforms is "none".
+	// Platforms selects which children of a pushed index must exist. With "all" or "", every child
+	// must exist. With "none", no child has to. With "list", the children whose platform is in List
+	// must exist, and so must those without a platform.
 	Platforms string
 	List      []Platform
 }
@@ -172,11 +173,13 @@ func Concurrently(steps ...func() error) error {
 // request has made progress.
 const maxAttempts = 30
 
-// ErrConflict means that another request has changed a record. The operation is retried.
+// ErrConflict means that another request has changed a record concurrently. DB.Retry repeats an
+// operation that fails with this error.
 var ErrConflict = errors.New("changed by another request at the same time")
 
-// Retry calls f with a new timestamp and repeats the call, each time with a new timestamp, as long
-// as f returns ErrConflict or kv.ErrStale.
+// Retry calls f until it returns something other than ErrConflict or kv.ErrStale, but at most
+// maxAttempts times. Each call gets a new timestamp. what describes the operation in error
+// messages.
 func (db *DB) Retry(ctx context.Context, what string, f func(ts format.Timestamp) error) error {
 	return db.RetryFrom(ctx, db.records.Now(), what, f)
 }

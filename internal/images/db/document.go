@@ -62,7 +62,7 @@ type Document struct {
 	ArtifactType string
 	Subject      digest.Digest
 	Annotations  map[string]string
-	References   []Reference // each digest once
+	References   []Reference // the blobs and manifests that the document refers to, without duplicates
 	// Config, Layers, and Manifests are the descriptors in their original order. Layers includes
 	// the blobs of an artifact manifest, which has no Config. Config is nil in an index.
 	Config    *v1.Descriptor
@@ -100,13 +100,15 @@ func (d *Document) MakeReferencesOptional() {
 	}
 }
 
-// ParseManifest parses a stored manifest. contentType may be "".
+// ParseManifest parses a manifest that is already stored, with the lenient rules of Parse.
+// contentType is the manifest's expected media type, or "" if that is unknown.
 func (db *DB) ParseManifest(content []byte, contentType string) (*Document, error) {
 	return db.Parse(content, contentType, false)
 }
 
-// Parse parses a manifest. Pushes are parsed strictly. Imports are not, because their manifests may
-// come from more lenient registries.
+// Parse parses a manifest. If strict is true, it also rejects flaws such as duplicate JSON keys or
+// a missing config. Pushes are parsed strictly. Imports are not, because their manifests may come
+// from more lenient registries.
 func (db *DB) Parse(content []byte, contentType string, strict bool) (*Document, error) {
 	return parse(content, contentType, strict, &db.opt.Validation)
 }
@@ -147,7 +149,7 @@ func parse(content []byte, contentType string, strict bool, validation *Validati
 			return invalid("%v", err)
 		}
 		p = parsed{}
-		if lenient := stdjson.Unmarshal(content, &p); lenient != nil { // other registries and clients parse this leniently
+		if lenient := stdjson.Unmarshal(content, &p); lenient != nil { // retry with encoding/json, as other registries and clients parse it
 			return invalid("%v", err)
 		}
 	}

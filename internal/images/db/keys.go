@@ -81,7 +81,7 @@ func PackDigest(d digest.Digest) string {
 	if code, ok := algorithms[d.Algorithm()]; ok && err == nil {
 		return string([]byte{code}) + string(hash)
 	}
-	return "\x00" + string(d) // an algorithm that another package registered
+	return "\x00" + string(d) // an algorithm without a one-byte code, so keep the digest as text
 }
 
 // UnpackDigest converts the compact binary form in which lists store a digest (see PackDigest) back
@@ -105,9 +105,9 @@ func UnpackDigest(s string) (digest.Digest, error) {
 	return "", fmt.Errorf("invalid digest in a list: %d bytes", len(s))
 }
 
-// A back-reference of a blob or manifest names a manifest or tag of the same repository that refers
-// to the blob or manifest. The name of each entry in a BackrefList begins with one of these
-// prefixes.
+// These prefixes begin the names of the entries in a BackrefList. Each entry is a back-reference:
+// it names a manifest or a tag in the same repository that uses the list's object. The prefix tells
+// which of the two it names.
 const (
 	manifestBackrefPrefix = "m"
 	TagBackrefPrefix      = "t"
@@ -116,8 +116,8 @@ const (
 func ManifestBackref(d digest.Digest) string { return manifestBackrefPrefix + PackDigest(d) }
 func TagBackref(tag string) string           { return TagBackrefPrefix + tag }
 
-// ParseBackref returns the manifest or the tag that the name of a back-reference denotes. The other
-// result is "".
+// ParseBackref decodes the name of a back-reference, which denotes either a manifest or a tag. On
+// success, one of the results manifest and tag is set, and the other is "".
 func ParseBackref(name string) (manifest digest.Digest, tag string, err error) {
 	if tag, ok := strings.CutPrefix(name, TagBackrefPrefix); ok {
 		return "", tag, nil
@@ -214,5 +214,6 @@ const FollowProbeKey = "follow-probe"
 func FollowDifferencesList(source string) string { return "differences:" + source }
 
 // FollowChangesList returns the key of the list of tags that a source registry has moved or
-// deleted.
+// deleted. The follower records in that list whether each change is allowed, or must wait for an
+// operator's confirmation.
 func FollowChangesList(source string) string { return "changes:" + source }

@@ -259,7 +259,8 @@ func (c *Claim) checkQuota(ctx context.Context, scope *policy.Scope) (*refusal, 
 		mine[CountKey(t.Entry())] = true
 	}
 	before := Count(list, func(name, _ string) bool { return !mine[CountKey(name)] })
-	// exceeded ignores a limit on bytes or tags if this claim does not increase that total.
+	// exceeded returns the quota that the given usage exceeds, or nil. It ignores the limit on
+	// bytes if this claim adds no bytes, and the limit on tags if this claim adds no tags.
 	exceeded := func(now Tally) *policy.Quota {
 		if now.Bytes <= before.Bytes {
 			now.Bytes = 0

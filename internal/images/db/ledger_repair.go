@@ -100,7 +100,7 @@ func (db *DB) addToLedger(ctx context.Context, scope *policy.Scope, repository s
 }
 
 // eachQuotaItem calls f for the tags, manifests, and referenced blobs of a repository, with the
-// timestamps of their records. Blobs may repeat.
+// timestamps of their records. f may be called more than once for the same blob.
 func (db *DB) eachQuotaItem(ctx context.Context, repository string, f func(QuotaItem, format.Timestamp) error) error {
 	add := func(t QuotaItem, ts format.Timestamp) error {
 		t.Repository = repository

@@ -23,7 +23,7 @@ func (db *DB) EachManifest(ctx context.Context, repository string, f func(d dige
 	for e := range list.All() {
 		d, err := UnpackDigest(e.Name)
 		if err != nil {
-			continue // skip an entry written by a later version of the format
+			continue // skip an entry that only a newer release can decode
 		}
 		rec, err := db.records.Read(ctx, ManifestKey(repository, d))
 		if err != nil {
@@ -96,7 +96,8 @@ type Manifest struct {
 	Absent []digest.Digest
 }
 
-// ManifestAttr is stored in the record of a manifest, next to its content.
+// ManifestAttr is the metadata of a manifest. It is stored as JSON in the manifest's record, in the
+// attribute AttrManifest.
 type ManifestAttr struct {
 	MediaType    string            `json:"m"`
 	ArtifactType string            `json:"a,omitempty"`

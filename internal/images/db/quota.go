@@ -16,7 +16,7 @@ type refusal struct {
 	scope        *policy.Scope
 	quota        *policy.Quota
 	used, wanted Tally // the usage of the scope without and with the claim
-	definitive   bool  // the claim exceeds the quota even without competing claims
+	definitive   bool  // the claim would exceed the quota even if no other push had reserved any
 }
 
 func (r *refusal) Error() string { return "quota exceeded" }
@@ -50,7 +50,8 @@ func (db *DB) spaceRemedy(ctx context.Context, r *refusal) string {
 	}
 	sooner := remove
 	if awaited.Bytes+needed > r.quota.Bytes {
-		// Even after deleting all images, the unfinished pushes would leave too little room.
+		// The blobs of unfinished pushes and this push together exceed the quota, so deleting
+		// images would not help.
 		sooner = raise
 	}
 	return fmt.Sprintf("%s belong to unfinished pushes: to remove them, wait until %s and %s; to make room sooner, %s",

@@ -46,7 +46,7 @@ const (
 	reviewTag      ReviewKind = 't'
 	ReviewUpload   ReviewKind = 'u'
 	ReviewBlob     ReviewKind = 'B' // a blob that may no longer belong to any repository
-	ReviewRemoval  ReviewKind = 'r' // the removal of a repository
+	ReviewRemoval  ReviewKind = 'r' // the stored record of a repository's removal (see Removal)
 )
 
 // ReviewShards is the number of lists into which the scheduled garbage collection checks (reviews)

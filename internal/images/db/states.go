@@ -32,11 +32,11 @@ func (db *DB) RestorableUntil(rec *format.Record) time.Time {
 const (
 	// Offset 1 is reserved for package store, which uses it to quarantine a damaged version.
 	StepDeleting  = 2
-	StepUntagged  = 2 // a tag was deleted by itself, rather than together with its manifest
+	StepUntagged  = 2 // the deletion of a tag on its own, rather than together with its manifest
 	StepCondemned = 3
 	StepDeleted   = 4
 	StepRemoved   = 5
-	StepPurged    = 6 // a purge has marked the tombstone of a record that was already removed
+	StepPurged    = 6 // marks an existing tombstone as purged
 )
 
 // Superseded reports whether a back-reference with the timestamp ts is permanently obsolete. r is
@@ -196,7 +196,8 @@ func (db *DB) SetState(ctx context.Context, old *format.Record, state format.Sta
 }
 
 // WithState returns a copy of the record old with the given state, without writing it. The copy's
-// timestamp is the version's timestamp plus offset, and its Mtime is the current time.
+// Mtime is the current time. Its timestamp is old.Timestamp.Step(offset), where offset is a
+// constant such as StepDeleted.
 func (db *DB) WithState(old *format.Record, state format.State, offset format.Timestamp) *format.Record {
 	next := *old
 	next.State = state

@@ -34,7 +34,7 @@ type Tag struct {
 	History []TagChange
 
 	Record *format.Record
-	rule   int // the value of tagValue.Rule in the tag's record
+	rule   int // which timestamp scheme the tag's writer used; see tagValue.Rule
 }
 
 // TagChange is one entry in a tag's history: the tag was set to Digest, or was deleted if Digest is
@@ -43,12 +43,12 @@ type TagChange struct {
 	Digest digest.Digest `json:"d,omitempty"`
 	Set    time.Time     `json:"t"`
 	By     string        `json:"b,omitempty"` // who set or deleted it; "" if unknown
-	With   digest.Digest `json:"w,omitempty"` // the manifest whose deletion deleted the tag
+	With   digest.Digest `json:"w,omitempty"` // set if the tag was deleted as part of the deletion of this manifest
 	// Undeleted is true if an undelete set the tag. Earlier releases did not have this field, and
 	// marked an undelete by setting By to ByUndelete.
 	Undeleted bool `json:"u,omitempty"`
-	// Version is set if the tag was deleted together with the manifest With. It is the timestamp of
-	// the version of that manifest that was deleted.
+	// Version is set if the tag was deleted together with a manifest (see With). It is the
+	// timestamp that identifies the deleted version of that manifest.
 	Version format.Timestamp `json:"v,omitempty"`
 }
 
@@ -85,8 +85,8 @@ func (t *Tag) Pusher() string {
 	return lastSet(append([]TagChange{t.TagChange}, t.History...), t.Digest).By
 }
 
-// lastSet returns the newest state in which the tag points to d. It skips the states that an
-// undelete wrote to restore the deleted tag.
+// lastSet returns the newest of the states in which the tag points to d, or the zero TagChange if
+// there is none. It skips the states that an undelete wrote to restore the deleted tag.
 func lastSet(states []TagChange, d digest.Digest) TagChange {
 	for i, c := range states {
 		restored := c.undeleted() && i+1 < len(states) && states[i+1].Digest == ""
@@ -166,7 +166,8 @@ func (db *DB) ReadTag(ctx context.Context, repository, tag string) (*Tag, error)
 	return ParseTag(repository, tag, rec)
 }
 
-// ParseTag parses the record of a tag, which may be nil.
+// ParseTag parses the record of a tag. If rec is nil, the tag has never existed, and the result has
+// only a name.
 func ParseTag(repository, tag string, rec *format.Record) (*Tag, error) {
 	t := &Tag{Name: tag, Record: rec}
 	if rec == nil || len(rec.Inline) == 0 {
@@ -251,9 +252,9 @@ func (db *DB) RemoveTagName(ctx context.Context, repository string, e format.Lis
 	return db.records.Append(ctx, TagsList(repository), format.Drop(e.Name, ts))
 }
 
-// DeletedWith reports whether the tag was deleted as part of the deletion of manifest d. It also
-// returns the digest that the tag pointed to before. rec is the record of the deleted version of
-// the manifest.
+// DeletedWith reports whether the tag was deleted as part of the deletion of manifest d. If so, it
+// also returns the digest that the tag pointed to before. rec is the manifest's record after that
+// deletion.
 func (t *Tag) DeletedWith(d digest.Digest, rec *format.Record) (before digest.Digest, ok bool) {
 	version := DeletedVersion(rec)
 	if t.Digest != "" || t.With != d || len(t.History) == 0 {
@@ -265,8 +266,9 @@ func (t *Tag) DeletedWith(d digest.Digest, rec *format.Record) (before digest.Di
 	return t.History[0].Digest, t.History[0].Digest != ""
 }
 
-// RecordWithHistory returns the record of the tag t, with the given states merged into its history.
-// states[0] is the tag's current state.
+// RecordWithHistory returns a new record for the tag t, with the timestamp ts. states[0] becomes
+// the tag's current state. The remaining states are merged with t's own state and history to form
+// the new history.
 func (t *Tag) RecordWithHistory(repository string, states []TagChange, ts format.Timestamp) (*format.Record, error) {
 	value := tagValue{TagChange: states[0], History: slices.Clone(states[1:]), Rule: rule}
 	if !t.Set.IsZero() {

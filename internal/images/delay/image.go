@@ -12,7 +12,7 @@ type Image struct {
 	Repository string        `json:"repository"`
 	Tag        string        `json:"tag"`
 	Digest     digest.Digest `json:"digest"`
-	Served     digest.Digest `json:"served"` // the image that clients get meanwhile
+	Served     digest.Digest `json:"served"` // the image that clients get for the tag until the delay ends
 	Since      time.Time     `json:"since"`
 	// Until is when the delay ends. The image waits longer if upstream is unavailable at that time.
 	Until time.Time `json:"until"`

@@ -44,9 +44,9 @@ func NewStore(records *store.Records) *Store { return &Store{records: records} }
 type Stored struct {
 	Tag
 	Repository, Name string
-	Moved            time.Time // when Current last changed
-	// Damaged means that the list is corrupted, so an empty state does not prove that the tag is
-	// new.
+	Moved            time.Time // when the served digest (Tag.Current) last changed
+	// Damaged is true if the stored list of delayed tags is corrupted. An empty Tag then does not
+	// prove that the tag is new, because its entries may have been lost.
 	Damaged bool
 
 	read format.Timestamp
@@ -75,7 +75,8 @@ func (s *Store) Waiting(ctx context.Context, prefix string) ([]Stored, error) {
 	return slices.DeleteFunc(decode(list, prefix), func(t Stored) bool { return len(t.Waiting) == 0 }), nil
 }
 
-// Damaged reports whether the list is corrupted, in which case it may have lost entries.
+// Damaged reports whether the stored list of delayed tags is corrupted, in which case it may have
+// lost entries.
 func (s *Store) Damaged(ctx context.Context) (bool, error) {
 	list, err := s.list(ctx)
 	return list.Damaged(), err

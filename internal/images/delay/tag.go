@@ -54,7 +54,8 @@ const (
 // tag.
 type Observation struct {
 	Time time.Time
-	// Digest is the tag's value upstream. It is empty if the tag is deleted or upstream has failed.
+	// Digest is the manifest that the tag points to upstream. It is empty if upstream has deleted
+	// the tag, or if the request to upstream has failed.
 	Digest     digest.Digest
 	TagDeleted bool
 	// IsBlocked reports whether an operator has blocked a digest.
@@ -72,7 +73,10 @@ func (t Tag) Current() digest.Digest {
 	return t.Served[len(t.Served)-1]
 }
 
-// Next returns the state after an observation.
+// Next returns the tag's new state, given what the mirror has just observed upstream. The tag
+// switches to the newest digest that has waited for the delay and that upstream still has. If the
+// tag serves no digest yet, or a blocked one, it switches without waiting. If o has no digest, the
+// tag never switches.
 func (t Tag) Next(o Observation, delay time.Duration) Tag {
 	t = t.observe(o)
 	t.Waiting = slices.DeleteFunc(slices.Clone(t.Waiting), func(c Candidate) bool { return o.IsBlocked(c.Digest) })

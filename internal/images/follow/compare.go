@@ -35,13 +35,14 @@ const (
 	// a broken source cannot fill the memory. Further failed images get no backoff, and are retried
 	// in every pass.
 	maxFailures = 32
-	// maxItemFailures limits the tags and referrers of a repository that are reported individually.
+	// maxItemFailures limits how many failed tags and referrers of one repository are reported
+	// individually.
 	maxItemFailures = 1000
 )
 
 // result is the outcome of the last comparison of a repository.
 type result struct {
-	replaced bool // the source has a new registry ID, and local tags do not match it yet
+	replaced bool // the source has a new registry ID, and the local tags do not match the new source yet
 	tags     int  // the number of selected tags that exist locally
 	// arrived holds the times at which local tags first appeared, for the tags that appeared within
 	// the last guardWindow. Follower.newTags counts them.
@@ -61,7 +62,7 @@ type result struct {
 	anExpired string                    // the alphabetically first tag that a retention rule has deleted
 	deleted   []string                  // the source's tags that were deleted locally other than by retention, as by a purge
 	failures  map[string]error          // errors of single tags and referrers, keyed by a label such as "tag v1"
-	behind    error                     // names the first tag or referrer whose image is still being copied
+	behind    error                     // set while downloads are still running; names the first unfinished tag or referrer
 	err       error                     // why the repository as a whole could not be compared
 }
 
@@ -99,7 +100,7 @@ type comparison struct {
 	owner  images.Owner
 	copies *transfer.Repository
 	start  time.Time
-	search bool                       // look for new referrers of all images
+	search bool                       // whether this comparison checks every image for new referrers
 	listed map[string]images.TagState // the source's tags
 	// pushed maps the name of each local tag to the time at which its current image was originally
 	// pushed. For a copied tag, that is the time of the push to the source.
@@ -222,9 +223,9 @@ func (f *Follower) compare(ctx context.Context, r *repository) error {
 	return f.claim(ctx, r, &owner, r.offered.Via, start)
 }
 
-// examples returns a few of the source's tags, which prove that the repository has selected tags
-// and show which tag patterns match. They are the first selected tag in the inventory, and the
-// first match of each tag pattern.
+// examples returns a sample of the source's tags: the first selected tag in the inventory, and the
+// first match of each tag pattern. The sample is enough to tell later whether the repository has
+// any selected tags, and which tag patterns match.
 func (f *Follower) examples(inventory images.Inventory) (tags []string) {
 	coverage := f.selection.Coverage()
 	for _, t := range inventory.Tags {
@@ -497,7 +498,8 @@ func (c *comparison) syncReferrer(ctx context.Context, referrer, subject digest.
 	return c.copy(ctx, referrer)
 }
 
-// copy stores an image with its children and referrers.
+// copy copies an image from the source, with its children and referrers. If the source has recently
+// failed to deliver the image, copy returns that earlier error until a retry is due.
 func (c *comparison) copy(ctx context.Context, d digest.Digest) error {
 	now := c.now()
 	last, failed := c.r.failed[d]

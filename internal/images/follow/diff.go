@@ -23,7 +23,7 @@ type Diff struct {
 	Missing   int `json:"missing"`    // tags that only the source has
 	Different int `json:"different"`  // tags with different digests, or with incomplete images
 	LocalOnly int `json:"local_only"` // tags that only this registry has
-	// Tags lists the tags that are not equal, up to 100,000.
+	// Tags lists the tags that differ between the two registries. It has at most 100,000 entries.
 	Tags []TagDiff `json:"tags"`
 	// Problems lists the repositories, tags, and patterns that could not be compared, up to
 	// 100,000.

@@ -18,10 +18,10 @@ import (
 // acknowledged by an operator.
 type difference struct {
 	kind    kind
-	name    string // a local repository, or a pattern of the configuration
+	name    string // the local repository, or the configured pattern, that the difference concerns
 	item    string // the part of the repository that differs, such as a tag; may be ""
 	message string
-	tags    int // the number of missing tags
+	tags    int // how many of the source's tags this registry lacks because of the difference
 }
 
 // kind classifies the differences between this registry and the source. When an operator
@@ -30,13 +30,13 @@ type difference struct {
 type kind string
 
 const (
-	kindUnmatched  kind = "unmatched"    // a pattern selects nothing
+	kindUnmatched  kind = "unmatched"    // a configured repository or tag pattern matches nothing
 	kindUnfollowed kind = "not followed" // a repository cannot be compared
 	kindVanished   kind = "vanished"     // the source no longer offers a repository
 	kindFailed     kind = "failed"       // a tag or referrer cannot be copied
 	kindPaused     kind = "paused"       // a tag was changed locally
 	kindPurged     kind = "purged"       // a tag was deleted locally
-	kindRevoked    kind = "revoked"      // the source has deleted a signature, but deletions are not followed
+	kindRevoked    kind = "revoked"      // the source has deleted a signature, which stays here because Options.Deletions is off
 	// kindExpired means that a local retention rule has deleted tags that the source still serves.
 	// It is reported once per repository rather than per tag, because retention keeps deleting
 	// further tags, and an operator would have to acknowledge each of them.
@@ -65,7 +65,8 @@ const (
 // acknowledged by an operator.
 const maxStoredDifferences = 10_000
 
-// differences returns the differences of a repository.
+// differences returns the ways in which a local repository differs from the source, according to
+// its last comparison.
 func (f *Follower) differences(r *repository) (list []difference) {
 	add := func(k kind, item, message string, tags int) {
 		list = append(list, difference{k, r.name, item, message, tags})
@@ -100,7 +101,8 @@ func (f *Follower) differences(r *repository) (list []difference) {
 	return list
 }
 
-// unmatched returns a difference for each pattern that has selected nothing.
+// unmatched returns a difference for each configured pattern that has matched nothing at the
+// source.
 func unmatched(coverage *transfer.Coverage) (list []difference) {
 	repositories, tags := coverage.Unmatched()
 	for _, pattern := range repositories {

@@ -26,11 +26,12 @@ var errCopying = errors.New("the image is still being copied")
 
 // download is a background job that copies an image. It can outlast the pass that started it.
 type download struct {
-	deadline time.Time            // no pass waits for the download beyond this time
-	copies   *transfer.Repository // performs the copy; belongs to the comparison that started it
-	cancel   context.CancelFunc
-	done     chan struct{}
-	err      error // valid once done is closed
+	deadline time.Time // no pass waits for the download beyond this time
+	// copies performs the copy. It belongs to the comparison that started this download.
+	copies *transfer.Repository
+	cancel context.CancelFunc
+	done   chan struct{}
+	err    error // valid once done is closed
 }
 
 func (d *download) stop() { d.cancel(); <-d.done }
@@ -62,8 +63,8 @@ func (c *comparison) download(ctx context.Context, image digest.Digest) error {
 	}
 }
 
-// catchUp lets a tag make progress if the source moves it faster than its images can be copied. A
-// follower that always switched to the newest image would never finish a copy.
+// catchUp lets a tag make progress if the source moves the tag faster than the follower can copy
+// its images. A follower that always switched to the newest image would never finish a copy.
 //
 // newest is the tag's latest change, whose image is still being copied. catchUp keeps copying the
 // image of the tag's oldest unapplied change as well. Once that image is complete, it returns the

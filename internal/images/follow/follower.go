@@ -28,14 +28,14 @@ import (
 
 // Options describe a source and how to follow it. The fields that are functions may be nil.
 type Options struct {
-	Name   string // identifies the source in stored data
+	Name   string // the source's name, which is part of the keys of the follower's records
 	Client remote.ClientOptions
 	// Repositories and Tags select what is followed, by the names at the source. By default,
 	// everything is selected.
 	Repositories, Tags policy.Patterns
-	Into               string        // the prefix of the local names
+	Into               string        // the path prefix that turns a source's repository name into the local name
 	Interval           time.Duration // the time between the starts of two passes
-	Rate               int64         // bytes per second; 0 means no limit
+	Rate               int64         // the maximum download rate in bytes per second; 0 means no limit
 	Deletions          bool          // delete the tags and signatures that the source has deleted
 	// MaxChanged is the percentage of tags that the follower may move or delete within a day before
 	// an operator must confirm the changes.
@@ -46,7 +46,8 @@ type Options struct {
 
 	// Room, if not nil, delays the copy of each image until the disk has enough free space for it.
 	Room *transfer.Room
-	// Mirrored reports whether a local name belongs to the pull-through cache.
+	// Mirrored reports whether a local repository name is reserved for the pull-through cache. Such
+	// a repository cannot follow a source.
 	Mirrored func(repository string) bool
 	// Public reports whether a repository needs a login at the source, but can be pulled from this
 	// registry without a login.
@@ -175,7 +176,8 @@ func (f *Follower) Run(ctx context.Context) {
 	}
 }
 
-// startPasses runs passes in the background, and signals the end of each pass.
+// startPasses runs passes in the background until stop is called. After each pass, it sends on the
+// channel passed, without blocking.
 func (f *Follower) startPasses(ctx context.Context, passed chan<- struct{}) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	clear(f.repositories) // another process may have followed the source in the meantime

@@ -14,21 +14,20 @@ import (
 
 // The guard holds back unusual moves and deletions of tags until an operator confirms them. It
 // stores its decisions in db.FollowChangesList, so that they survive a restart. The list has an
-// entry for each moved or deleted tag, whose name is REPOSITORY:TAG and whose value is the new
+// entry for each moved or deleted tag. The entry's name is REPOSITORY:TAG, and its value is the new
 // digest. A revoked signature counts as a deleted tag, and is named REPOSITORY@DIGEST. The entry's
-// Size field holds one of the following states. In them, "the limit" is the number of changes that
-// Options.MaxChanged allows without confirmation.
+// Size field holds one of the following states.
 const (
-	admitted         = iota // the change was allowed, and counts towards the limit until guardWindow has passed
-	heldByLimit             // the change exceeded the limit, so all other changes are held back too
+	admitted         = iota // the change was allowed, and counts towards Options.MaxChanged for guardWindow
+	heldByLimit             // the change exceeded Options.MaxChanged, so all other changes are held back too
 	heldAsSuspicious        // only this change is held back, for the reason in change.suspicion
 	confirmed
 )
 
 const (
 	guardWindow = 24 * time.Hour
-	// minLimit is the lowest possible limit on the tags that may be moved or deleted without
-	// confirmation. It applies if Options.MaxChanged percent of the tags would be fewer.
+	// minLimit is a lower bound for Options.MaxChanged, as a number of tags. Up to this many moves
+	// and deletions never exceed that limit, however few tags there are.
 	minLimit = 5
 )
 

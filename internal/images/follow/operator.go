@@ -16,7 +16,7 @@ import (
 // Selection selects the local repositories for an operator's command. The commands return the
 // repositories that they have changed, and can be repeated after an interruption.
 type Selection struct {
-	Repositories policy.Patterns // default: all
+	Repositories policy.Patterns // patterns for local repository names; empty selects all
 	DryRun       bool
 }
 

@@ -46,13 +46,13 @@ type repository struct {
 	// recheck is the timestamp that the repository's entry in db.FollowedList had when the follower
 	// last read the owner record. A new timestamp means that the record must be read again.
 	recheck  format.Timestamp
-	changed  time.Time // when the fingerprint last changed
+	changed  time.Time // when the source's fingerprint of the repository last changed
 	compared time.Time // when the last comparison began; zero forces a comparison
 	searched time.Time // when all images were last checked for new referrers
 	local    string    // the local repository's fingerprint in the last pass; see noteLocalChanges
 	sourceID string    // the source's registry ID when noteSourceID last ran for this repository
-	// examples holds a few of the source's tags, which show that the configured tag patterns match
-	// (see Follower.examples).
+	// examples holds a sample of the source's tags in this repository. The follower uses it to find
+	// out which of the configured tag patterns match (see Follower.examples).
 	examples []string
 	// polled is set to Follower.pollStart when the repository has been compared, so that a pass
 	// that resumes after a rate limit can skip the repository.
@@ -61,9 +61,9 @@ type repository struct {
 	// again. The local fingerprint alone is not enough to trigger that comparison: if the new tag
 	// is purged before the next pass, the fingerprint returns to its old value.
 	tagged atomic.Bool
-	// verified maps the tags that have already been checked to their digests at the source. If a
-	// rate limit interrupts the comparison of the repository, the next pass skips these tags. The
-	// map is cleared once the comparison has finished.
+	// verified holds the source's digest for each tag that the current comparison has already
+	// checked. If a rate limit interrupts the comparison, the next pass skips these tags. The map
+	// is cleared once the comparison has finished.
 	verified map[string]digest.Digest
 	// searchedImages holds the images that the current search for new referrers has already
 	// checked. With a slow source, the search takes several passes, and would otherwise start over
@@ -87,9 +87,9 @@ func (r *repository) noteOwner(owner *images.Owner, source string) {
 	r.promoted = owner.Promoted && owner.Source == source
 }
 
-// isDue reports whether a repository must be compared. After the fingerprint has changed, the
-// repository is compared again at doubling intervals. The last of these comparisons is at the end
-// of recheckWindow.
+// isDue reports whether a repository must be compared with the source. After the source's
+// fingerprint of the repository has changed, comparisons are due at doubling intervals, until
+// recheckWindow has passed. The last one is due at the end of that window.
 func (r *repository) isDue(now time.Time) bool {
 	if r.compared.IsZero() || r.offered.Fingerprint == "" || r.isUnsettled() || len(r.failures) > 0 || r.replaced {
 		return true
@@ -213,7 +213,8 @@ func (f *Follower) pass(ctx context.Context, concurrency int) (Report, error) {
 // TokensPath is the path at which an elliptics-registry lists its robots' tokens for followers.
 const TokensPath = "/v2/_elliptics/follow/tokens"
 
-// copyTokens passes the source's tokens to Options.Tokens. It returns a difference if that fails.
+// copyTokens fetches the source's robot tokens, and passes them to Options.Tokens. If that fails,
+// it returns the failure as a difference, so that the status reports it.
 func (f *Follower) copyTokens(ctx context.Context) []difference {
 	if f.opt.Tokens == nil || f.failedOver {
 		return nil

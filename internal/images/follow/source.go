@@ -16,16 +16,18 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/remote"
 )
 
-// These constants limit the responses of a source.
+// These constants limit how much data the follower accepts from a source.
 const (
 	maxRepositories = 200_000
-	maxResponse     = 32 << 20 // bytes, enough for 200,000 tags in one repository
+	maxResponse     = 32 << 20 // the maximum size of a response in bytes, enough for a list of 200,000 tags
 	// smallResponse is the size limit, in bytes, for responses that are read concurrently.
 	// Repositories with longer tag lists are compared one at a time.
 	smallResponse = 1 << 20
-	bytesPerValue = 32 // a response may have one JSON value per 32 bytes of its size limit, to bound memory
+	// bytesPerValue bounds the memory for decoding a response. The maximum number of JSON values in
+	// a response is its size limit in bytes, divided by bytesPerValue.
+	bytesPerValue = 32
 	maxVia        = 16 // the maximum number of registries in a chain of followers
-	maxID         = 64 // bytes of a registry's ID or of a fingerprint
+	maxID         = 64 // the maximum length of a registry ID or of a fingerprint, in bytes
 )
 
 // source reads a registry. It uses the extension endpoints if the registry has them: these are the
@@ -137,10 +139,10 @@ func (s *source) summary(ctx context.Context, follower string) (list []images.Re
 	}
 }
 
-// inventory lists the tags of a repository, or fails with images.ErrNameUnknown. If the source
-// lacks the extension endpoints, it returns only the names of the tags, in the order of
-// remote.SortByPush. A list that exceeds the limit in bytes fails with remote.ErrTooLong or
-// jsonlimit.ErrTooManyValues.
+// inventory lists the tags of a repository, or fails with images.ErrNameUnknown. If the source is
+// not an elliptics-registry, the result has only the names of the tags, sorted as version numbers
+// (see remote.SortByPush). limit is the maximum size of the list in bytes. For a larger list,
+// inventory fails with remote.ErrTooLong or jsonlimit.ErrTooManyValues.
 func (s *source) inventory(ctx context.Context, repository string, limit int) (inventory images.Inventory, err error) {
 	if s.extended {
 		err := s.get(ctx, repository, "inventory", nil, limit, &inventory)
@@ -155,8 +157,8 @@ func (s *source) inventory(ctx context.Context, repository string, limit int) (i
 	if err == nil && len(names) == 0 { // some registries list no tags instead of responding with 404
 		err = images.ErrNameUnknown
 	} else if maxTags := limit / bytesPerValue / 4; len(names) > maxTags {
-		// Apply the same limit as for the tag list of an elliptics-registry, in which each tag
-		// takes four JSON values.
+		// Accept only as many tags as an elliptics-registry could send. Its response may contain
+		// limit/bytesPerValue JSON values, and each tag takes four of them.
 		return inventory, fmt.Errorf("%w: the source lists more than %d tags", jsonlimit.ErrTooManyValues, maxTags)
 	}
 	tags := make([]remote.Tag, len(names))
@@ -197,7 +199,8 @@ func (s *source) isDeleted(ctx context.Context, repository, reference string) (b
 	return false, err
 }
 
-// get decodes the response of an extension endpoint. For the summary endpoint, which covers all
+// get requests one of the endpoints below _elliptics/follow, and decodes the JSON into response.
+// limit is the maximum size of the body in bytes. For the summary endpoint, which covers all
 // repositories, pass "" as the repository.
 func (s *source) get(ctx context.Context, repository, endpoint string, query url.Values, limit int, response any) error {
 	body, _, err := s.Get(ctx, repository, path.Join("v2", repository, "_elliptics/follow", endpoint), query, nil, int64(limit))

@@ -19,7 +19,7 @@ import (
 // State summarizes a Status.
 type State string
 
-// These are the values of State, in order of precedence.
+// These are the values of State. If several of them apply, a Status has the one that comes first.
 const (
 	StateStopped   State = "not running"
 	StateFailing   State = "failing"
@@ -46,7 +46,7 @@ type Status struct {
 	Synced time.Time `json:"synced,omitzero"`
 	// FirstCopied is the end of the first pass that copied tags and left no download running.
 	FirstCopied time.Time `json:"first_copied,omitzero"`
-	Bytes       int64     `json:"received_bytes"`  // received since the process with the lease started
+	Bytes       int64     `json:"received_bytes"`  // bytes downloaded since the process that holds the lease started
 	Error       string    `json:"error,omitempty"` // why the last pass failed as a whole
 	Report
 
@@ -57,10 +57,10 @@ type Status struct {
 type Report struct {
 	Repositories int `json:"repositories"`
 	Tags         int `json:"tags"`
-	Kept         int `json:"kept"`     // tags that the source no longer has, or that are not selected
-	Paused       int `json:"paused"`   // tags that were changed locally
+	Kept         int `json:"kept"`     // local tags that remain although the source lacks them, or they are not selected
+	Paused       int `json:"paused"`   // tags that the follower leaves alone because they were changed locally
 	Held         int `json:"held"`     // changes that wait for confirmation
-	Problems     int `json:"problems"` // incompletely followed repositories, and patterns that match nothing
+	Problems     int `json:"problems"` // repositories with errors, plus configured patterns that match nothing
 	// Public counts the repositories that require a login at the source, but that anyone can pull
 	// from this registry.
 	Public   int `json:"public"`
@@ -90,7 +90,7 @@ type Detail struct {
 // These limits keep a status small enough to fit into one record.
 const (
 	maxDetails = 10
-	maxMessage = 400 // bytes
+	maxMessage = 400 // the length in bytes after which a message is truncated
 )
 
 // add increments a counter of the report. The first few occurrences for each counter are also kept
@@ -135,7 +135,8 @@ func (s Status) at(now time.Time) Status {
 	return s
 }
 
-// LagText returns the lag in whole seconds, such as 1m5s.
+// LagText returns s.Lag as a duration that is truncated to whole seconds, such as "1m5s". It
+// returns "unknown" if following has not started.
 func (s Status) LagText() string {
 	if s.Started.IsZero() {
 		return "unknown"

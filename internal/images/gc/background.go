@@ -116,7 +116,8 @@ func (c *Collector) Start() (stop func()) {
 			}
 			c.readLastRun(ctx)
 			if c.opt.Now().Before(images.ClockFloor) {
-				continue // the clock is not set yet
+				// The system clock shows an impossibly early time, so it has not been set yet.
+				continue
 			}
 			if full && !c.opt.ReadOnly {
 				c.removeIdleUploads(ctx)
@@ -167,8 +168,9 @@ const (
 	minRunInterval = timescale.Hour / 12
 )
 
-// waitForNextRun waits for the given duration, or until a write is refused for lack of space. The
-// result full is true if a write was refused after handledUntil.
+// waitForNextRun waits for the given pause, or until a write is refused for lack of space. The
+// caller has already reacted to all refusals up to the time handledUntil. The result full is true
+// if there was a later refusal.
 func (c *Collector) waitForNextRun(ctx context.Context, pause time.Duration, handledUntil time.Time) (full bool) {
 	if c.background.Refused == nil {
 		_ = sleep.For(ctx, pause) // the caller checks ctx
@@ -236,7 +238,8 @@ func (c *Collector) storePullsPeriodically(ctx context.Context) {
 		case <-ticker.C:
 		}
 		if c.opt.Now().Before(images.ClockFloor) {
-			continue // the clock is not set yet
+			// The system clock shows an impossibly early time, so it has not been set yet.
+			continue
 		}
 		attempt, cancel := context.WithTimeout(ctx, c.opt.Timeout)
 		c.records.Tasks().Task("pull-times").Report(ctx, c.images.StorePulls(attempt))

@@ -13,8 +13,9 @@ import (
 type Options struct {
 	// Rate is the maximum number of reviews (checks of one object) per second. Default: unlimited.
 	Rate int
-	// Window returns how much longer garbage may be collected, or 0 outside of a collection window.
-	// An unfinished run continues in the next window. Default: always.
+	// Window restricts garbage collection to certain times. It returns the time left in the current
+	// collection window, or 0 outside of a window. An unfinished run continues in the next window.
+	// If Window is nil, garbage may be collected at any time.
 	Window func(now time.Time) time.Duration
 	// Refused returns the time at which a write last failed for lack of space, or the zero time if
 	// none has failed. After such a failure, the collector runs early and removes idle uploads. If
@@ -22,8 +23,9 @@ type Options struct {
 	Refused func() time.Time
 	// Expired is called for everything that a retention rule deletes in the background.
 	Expired func(Expired)
-	// AwaitPulls delays retention by two seconds, so that other processes can store their latest
-	// pulls. Set it unless this process is the only one that uses the storage.
+	// AwaitPulls delays the retention rules by two seconds, so that other processes can first store
+	// the times of their latest pulls. Set it unless this process is the only one that uses the
+	// storage.
 	AwaitPulls bool
 }
 

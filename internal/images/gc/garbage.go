@@ -40,7 +40,8 @@ type Weight func(db.Review) int
 
 func countOnce(db.Review) int { return 1 }
 
-// WeightedGarbage is like Garbage, but multiplies each blob by its weight.
+// WeightedGarbage is like Garbage, but counts each blob, and its size, as many times as the
+// function weight says.
 func (c *Collector) WeightedGarbage(ctx context.Context, weight Weight) (Garbage, error) {
 	return c.garbage(ctx, weight, db.MaxShortHashes, true)
 }
@@ -84,8 +85,8 @@ func (c *Collector) garbage(ctx context.Context, weight Weight, partitionReviews
 	return w.found, err
 }
 
-// garbageSum adds up garbage. To bound its memory, it partitions the digests by their hash and
-// handles one part at a time.
+// garbageSum holds the state of one measurement of the garbage's size. To bound its memory, it
+// partitions the digests by their hash, and handles one partition at a time.
 type garbageSum struct {
 	*collection
 	weight Weight
@@ -232,7 +233,9 @@ func (w *garbageSum) examineNextLinks(ctx context.Context, suspects []*suspect) 
 	if err != nil {
 		return err
 	}
-	var wanted []*suspect // these blobs are needed, unless they were removed from the repository
+	// wanted collects the blobs that the examined repository uses. Each of them is needed, unless
+	// its link to that repository has been removed, which is checked below.
+	var wanted []*suspect
 	keys = keys[:0]
 	for i, c := range suspects {
 		link := c.links[0]
@@ -275,7 +278,8 @@ const (
 	maxMeasured = 20_000
 )
 
-// measureGarbage measures the garbage for the metrics, if a new measurement is due.
+// measureGarbage measures the garbage for the metrics, unless the last measurement is less than
+// measureInterval old.
 func (c *Collector) measureGarbage(ctx context.Context) {
 	now := c.opt.Now()
 	if last := c.Stats().Measured; now.Sub(last).Abs() < measureInterval {

@@ -18,8 +18,8 @@ import (
 const (
 	// reviewBatch is the number of reviews (checks for garbage) whose records are read together.
 	reviewBatch = 128
-	// maxBackrefsRead limits how many back-references of one object the fast path follows. It
-	// follows the newest back-references first.
+	// maxBackrefsRead limits how many back-references areNeeded examines to confirm that an object
+	// is still in use. It examines the newest back-references first.
 	maxBackrefsRead = 4
 )
 
@@ -32,8 +32,8 @@ type subject struct {
 	digest       digest.Digest
 	// backrefs holds the keys of the manifests and tags that may refer to this object.
 	backrefs []string
-	// tags is parallel to backrefs. It holds the tag's name if the back-reference comes from a tag,
-	// and "" if it comes from a manifest.
+	// tags[i] is the name of the tag that backrefs[i] comes from, or "" if backrefs[i] comes from a
+	// manifest.
 	tags []string
 }
 
@@ -90,8 +90,8 @@ func (r *collection) areNeeded(ctx context.Context, reviews []db.Review) []bool 
 	}
 	found, err := r.records.ReadSame(ctx, records, lists)
 	if err != nil {
-		// Skip no review. The caller then executes each review individually, which reports the
-		// error.
+		// After a failed read, report no object as needed. The caller then executes each review
+		// individually, and so encounters and reports the error.
 		return needed
 	}
 	records = records[:0]

@@ -28,13 +28,15 @@ type Purge struct {
 type Purged struct {
 	Manifest bool
 	Tags     []string // tags that were deleted with the manifest
-	// Children lists the manifests of a purged index. They are not purged with it.
+	// Children lists the manifests that the purged index refers to. They are not purged with it.
 	Children []digest.Digest
 	// Blobs lists the blobs removed from the repository: the requested blob, or the blobs that only
 	// the manifest used.
 	Blobs []digest.Digest
-	Gone  []digest.Digest // the subset of Blobs whose content was removed, because no other repository has them
-	Bytes int64           // the total size of Gone
+	// Gone is the subset of Blobs that no other repository has, and whose content was therefore
+	// removed too.
+	Gone  []digest.Digest
+	Bytes int64 // the total size of the blobs in Gone
 	// Evicted lists the blobs in Gone whose content was only in the bucket. The purge does not
 	// delete their objects from the bucket.
 	Evicted []digest.Digest
@@ -46,7 +48,7 @@ type Purged struct {
 // repository still needs its content.
 type SharedBlob struct {
 	Digest digest.Digest
-	User   string // the digest of a manifest, or a repository, that refers to the blob
+	User   string // what still refers to the blob: a manifest's digest, or a repository's name
 }
 
 // Purge removes a blob, or a manifest with the blobs that only it needs, from every group. There is
@@ -124,8 +126,9 @@ func (p *purge) absentManifest(ctx context.Context) error {
 type Eviction struct {
 	Repository string
 	Digest     digest.Digest
-	By         string // the user name that tag histories record
-	// SkipTrash removes content immediately, so that reads in progress fail.
+	By         string // the user name that tag histories record for the eviction
+	// SkipTrash removes content immediately instead of moving it to the trash. Reads of that
+	// content that are in progress then fail.
 	SkipTrash bool
 	// MirroredAt returns the time at which a blob of the repository was mirrored.
 	MirroredAt func(blob digest.Digest) format.Timestamp
@@ -296,7 +299,8 @@ func (p *purge) scheduleReferrers(ctx context.Context) error {
 	return p.db.ScheduleReviews(ctx, p.records.Now(), reviews...)
 }
 
-// ErrPushed means that a client has pushed a manifest that was mirrored.
+// ErrPushed means that a mirrored manifest cannot be evicted, because a client has since pushed the
+// same manifest.
 var ErrPushed = errors.New("a client has pushed the mirrored manifest")
 
 // checkEvictable fails with ErrPushed if the purge is an eviction and the manifest was pushed
@@ -377,8 +381,8 @@ func (p *purge) markPurged(ctx context.Context, key string) error {
 
 // removeBlob removes a blob from the repository, and removes the blob's content if no other
 // repository has it. If the blob is still needed, it stays, and the result user names what needs
-// it. Unlike purge.blob, removeBlob does not ask garbage collection to finish an interrupted
-// removal.
+// it. Unlike the method blob, removeBlob schedules no review, which would make garbage collection
+// finish an interrupted removal.
 func (p *purge) removeBlob(ctx context.Context, d digest.Digest) (user string, err error) {
 	repository := p.request.Repository
 	user, err = p.condemnAndErase(ctx, db.LinkKey(repository, d), func() (db.Uses, error) {
@@ -388,7 +392,7 @@ func (p *purge) removeBlob(ctx context.Context, d digest.Digest) (user string, e
 		return p.currentUses(ctx, db.BackrefList(repository, d), func(name string) (*format.Record, bool, error) {
 			user, tag, err := db.ParseBackref(name)
 			if err != nil || tag != "" {
-				return nil, err != nil, nil //nolint:nilerr // a back-reference in a later format may still need the blob
+				return nil, err != nil, nil //nolint:nilerr // a back-reference that a newer release wrote may still need the blob
 			}
 			rec, err := p.records.ReadEverywhere(ctx, db.ManifestKey(repository, user))
 			if err != nil {
@@ -460,7 +464,8 @@ func (p *purge) mayReturn(link *format.Record) bool {
 	return (p.evicts || p.only != nil) && link.Attrs[db.AttrPurged] == nil && p.db.RestorableUntil(link).After(p.now)
 }
 
-// userName formats a back-reference for messages.
+// userName returns the name of a back-reference for use in messages: the digest if it comes from a
+// manifest, and otherwise the unchanged name.
 func userName(user string) string {
 	if d, tag, err := db.ParseBackref(user); err == nil && tag == "" {
 		return string(d)
@@ -468,10 +473,10 @@ func userName(user string) string {
 	return user
 }
 
-// currentUses reads a back-reference list from all groups, and returns the first entry that still
-// needs the object in u.Current. The callback needs looks up the record that an entry names, and
-// reports whether that record needs the object. A recent entry whose record may not have been
-// written yet is returned in u.Pending. An old entry without a record is ignored.
+// currentUses reads an object's back-reference list from all groups, and sets u.Current to the
+// first entry that still needs the object. The callback needs looks up the record that an entry
+// names, and reports whether that record needs the object. u.Pending is set to a recent entry whose
+// record may not have been written yet. An old entry without a record is ignored.
 func (p *purge) currentUses(ctx context.Context, list string, needs func(user string) (*format.Record, bool, error)) (u db.Uses, err error) {
 	l, err := p.records.ListEverywhere(ctx, list)
 	if err != nil {

@@ -218,7 +218,8 @@ func (r *retainer) expiredTags(ctx context.Context) (expired []Expired, err erro
 	}
 	for _, e := range policy.Expire(r.rules, tags, r.now) {
 		c := r.tags[e.Name]
-		// Keep a tag that was recently undeleted, or that has changed since the tag list was read.
+		// Keep a tag that was set less than a grace period ago, and later than its last known push.
+		// Such a tag was undeleted, or has changed since the tag list was read.
 		if c.Set.After(c.pushed) && r.now.Sub(c.Set) < r.opt.Grace {
 			continue
 		}
@@ -272,9 +273,9 @@ func (r *retainer) renewed(ctx context.Context, tag string) (bool, error) {
 	return at.After(c.pushed), err
 }
 
-// expire deletes expired tags together with their manifest d. If another tag, an index, or a
-// subject keeps the manifest, it deletes only the tags. It reports each tag that it has deleted. It
-// deletes nothing if a deployment, such as a Kubernetes cluster, reports the image as running.
+// expire deletes expired tags together with their manifest d, and reports each deleted tag. If
+// another tag, an index, or a subject keeps the manifest, expire deletes only the tags. It deletes
+// nothing if a deployment, such as a Kubernetes cluster, reports the image as running.
 func (r *retainer) expire(ctx context.Context, d digest.Digest, tags []Expired) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -325,7 +326,8 @@ func (r *retainer) expire(ctx context.Context, d digest.Digest, tags []Expired) 
 	return nil
 }
 
-// untag deletes an expired tag but not its manifest, unless the tag was pushed again.
+// untag deletes an expired tag, and leaves the tag's manifest in place. It keeps the tag if a
+// client has pushed it again.
 //
 // A concurrent push of the tag is safe. The push renews the tag's entry in the manifest's
 // back-references, and then reads the tag. untag does the reverse: it deletes the tag, and then
@@ -357,8 +359,9 @@ func (r *retainer) untag(ctx context.Context, e Expired) (deleted bool, err erro
 	return false, err
 }
 
-// deleteUnlessUsed deletes a version of a manifest, unless a concurrent push has added an index or
-// a tag that refers to it, or has renewed one of the expiring tags.
+// deleteUnlessUsed deletes the manifest d, whose record was read as rec. It keeps the manifest if a
+// concurrent push has added an index or a tag that refers to it, or has pushed one of the tags in
+// expiring again.
 func (r *retainer) deleteUnlessUsed(
 	ctx context.Context, d digest.Digest, rec *format.Record, actor string, expiring map[string]bool,
 ) (deleted bool, err error) {
@@ -380,13 +383,15 @@ func (r *retainer) deleteUnlessUsed(
 	})
 	var used *images.InUseError
 	var held *db.PolicyError
-	if errors.As(err, &used) || errors.As(err, &held) || errors.Is(err, db.ErrConflict) { // needed, protected, or pushed again
+	// It is not an error if the manifest is in use, is protected, or was pushed again.
+	if errors.As(err, &used) || errors.As(err, &held) || errors.Is(err, db.ErrConflict) {
 		return false, nil
 	}
 	return err == nil, err
 }
 
-// deleteUntagged deletes manifests that have been untagged for too long.
+// deleteUntagged deletes the manifests that have been untagged and unused for longer than the
+// retention rule for untagged manifests allows. Without such a rule, it does nothing.
 func (r *retainer) deleteUntagged(ctx context.Context) error {
 	rule := policy.Untagged(r.rules)
 	if rule == nil {
@@ -455,8 +460,9 @@ func (r *retainer) untaggedSince(ctx context.Context, d digest.Digest, rec *form
 	if err != nil || m.Subject != "" {
 		return since, err
 	}
-	// A repeated push does not rewrite a record that is younger than Options.Renewal. The last push
-	// may therefore be up to that much later than the record's Mtime.
+	// A repeated push does not rewrite a manifest's record if the record is younger than
+	// db.Options.Renewal. The last push may therefore have happened up to Renewal after the
+	// record's Mtime.
 	since = latest(m.Pushed, rec.Mtime.Time().Add(r.opt.Renewal))
 	for _, t := range h.OtherTags {
 		since = latest(since, t.Set)

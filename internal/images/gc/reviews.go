@@ -38,11 +38,10 @@ func (r *collection) reviewRemoval(ctx context.Context, review db.Review) error 
 	return r.records.RemoveList(ctx, db.RemovedList(review.Repository, review.Name))
 }
 
-// usesEverywhere reads a back-reference list from all groups, and searches it, newest first, for an
-// entry that still needs the object. The callback lookUp returns the record that an entry names,
-// and reports whether that record needs the object. Such an entry is returned in u.Current. An
-// entry whose record a push in progress may still write, or an undelete may still restore, is
-// returned in u.Pending.
+// usesEverywhere reads an object's back-reference list from all groups, and sets u.Current to the
+// newest entry that still needs the object. The callback lookUp returns the record that an entry
+// names, and reports whether that record needs the object. u.Pending is set to an entry whose
+// record may yet be written by a push in progress, or restored by an undelete.
 func (r *collection) usesEverywhere(ctx context.Context, list string, lookUp func(user string) (*format.Record, bool, error)) (u db.Uses, err error) {
 	l, err := r.records.ListEverywhere(ctx, list)
 	if err != nil {
@@ -76,7 +75,7 @@ func (r *collection) neededByManifest(ctx context.Context, repository string) fu
 	return func(user string) (*format.Record, bool, error) {
 		d, tag, err := db.ParseBackref(user)
 		if err != nil {
-			return nil, true, nil //nolint:nilerr // a back-reference in a later format may still need the object
+			return nil, true, nil //nolint:nilerr // a back-reference that a newer release wrote may still need the object
 		}
 		if tag != "" {
 			return nil, false, nil
@@ -221,8 +220,9 @@ func (r *collection) reviewManifest(ctx context.Context, review db.Review) error
 // Names of real users have no parentheses.
 const collectorActor = "(review)"
 
-// countDeletion adds the outcome of a manifest's deletion to the result. It is not an error if the
-// manifest is in use again or is protected by a rule.
+// countDeletion takes the result err of an attempt to delete a manifest, and counts the deletion if
+// it succeeded. It returns err, except that it returns nil if the manifest was kept because it is
+// in use again or is protected by a rule.
 func (r *collection) countDeletion(review db.Review, err error) error {
 	var used *images.InUseError
 	var held *db.PolicyError

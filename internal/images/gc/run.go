@@ -21,20 +21,22 @@ import (
 
 // Result counts what a run has done or, in a dry run, would do.
 type Result struct {
-	Reviews   int   // reviews that were due
-	Postponed int   // reviews that were rescheduled, because their object may still be needed or is restorable
-	Condemned int   // unused links and blobs that were marked, to be removed a grace period later
+	Reviews   int // reviews that were due
+	Postponed int // reviews that were rescheduled, because their object may still be needed or is restorable
+	// Condemned counts the unused links and blobs that were marked for deletion. They are removed a
+	// grace period later.
+	Condemned int
 	Links     int   // removals of a blob from one repository
 	Blobs     int   // removed blobs
 	Bytes     int64 // total size of the removed blobs
 	Manifests int   // manifests deleted because their index or subject was deleted
-	Erased    int   // deleted manifests that can no longer be restored
+	Erased    int   // deleted manifests whose content was removed, so that they cannot be restored
 	Uploads   int   // abandoned uploads
 	// RemovedManifests counts the distinct manifests that were deleted or erased. It can be less
 	// than Manifests plus Erased, because a run can do both to the same manifest.
 	RemovedManifests int
-	// Awaited describes the blobs that a run with RunOptions.Now kept, because their manifest may
-	// still be pushed.
+	// Awaited describes the recently pushed blobs that a run with RunOptions.Now kept, because a
+	// client may still push a manifest that refers to them.
 	Awaited db.AwaitedBlobs
 }
 
@@ -53,8 +55,8 @@ type RunOptions struct {
 	Rate int
 	// Found, if not nil, is called for each object that is removed, condemned, or kept for now.
 	Found func(Decision)
-	// Progress, if not nil, is called with the numbers of finished and of due reviews. Setting it
-	// makes the run count the due reviews first.
+	// Progress, if not nil, is called with the number of finished reviews and the total number of
+	// due reviews. Setting it makes the run count the due reviews first.
 	Progress func(done, all int)
 }
 
@@ -91,7 +93,7 @@ type collection struct {
 	sparesExpired bool
 	// only, if not nil, is the set of repositories that an immediate run is limited to.
 	only   map[string]bool
-	rate   *rate.Limiter // nil means unlimited
+	rate   *rate.Limiter // limits the reviews per second; nil means unlimited
 	report func(Decision)
 	seen   map[string]bool // reviews that were executed in this run
 	now    time.Time
@@ -103,11 +105,11 @@ type collection struct {
 	// skips collects the errors for unreadable records that the run has skipped. If it is nil, such
 	// an error ends the run.
 	skips *store.Skips
-	// start is when collectNow began, or 0 before that.
+	// start is the time at which the run's final phase, collectNow, began. It is 0 until then.
 	start format.Timestamp
 
-	progress  func(done, all int) // may be nil
-	done, all int                 // processed and total entries of the review lists
+	progress  func(done, all int) // RunOptions.Progress; may be nil
+	done, all int                 // the numbers of finished and of due reviews, for progress
 }
 
 // Run executes the reviews (scheduled checks of objects that may be garbage) that are due, and
@@ -195,8 +197,8 @@ func (c *Collector) run(ctx context.Context, opt RunOptions) (Result, error) {
 // processed once. The field final is the first hour that has not been processed twice.
 type reviewCursor struct {
 	due, final int64
-	// reset is true if the stored cursor has a timestamp in the future, so that an ordinary write
-	// could not replace it.
+	// reset is true if the stored cursor has a timestamp in the future. An ordinary write would
+	// lose to that timestamp, so writeCursor then overwrites the record unconditionally.
 	reset bool
 	// orphansUntil is the time up to which the tag lists have been cleaned of entries whose tags do
 	// not exist.
@@ -225,9 +227,9 @@ func (r *collection) readCursor(ctx context.Context) (c reviewCursor, err error)
 	return reviewCursor{back, back, rec != nil && r.records.FromTheFuture(rec.Timestamp), r.notBeforePending(time.Time{})}, nil
 }
 
-// notBeforePending returns t, but no time earlier than one grace period and one hour ago. That is
-// the earliest time at which a review (a check for garbage) that is still pending can have been
-// scheduled.
+// notBeforePending returns the later of two times: t, and the earliest time at which a review (a
+// check for garbage) that is still pending can have been scheduled. The second time lies one grace
+// period and one hour in the past.
 func (r *collection) notBeforePending(t time.Time) time.Time {
 	if oldest := r.now.Add(-r.opt.Grace - timescale.Hour); t.Before(oldest) {
 		return oldest
@@ -287,7 +289,8 @@ func (r *collection) runHour(ctx context.Context, hour int64, removeLists bool) 
 				return err
 			}
 		}
-		if err := r.reviewAll(ctx, due.reviews); err != nil { // also reports the progress of an empty batch
+		// Execute the last batch even if it is empty, because reviewAll also reports the progress.
+		if err := r.reviewAll(ctx, due.reviews); err != nil {
 			return err
 		}
 		if removeLists && !list.Empty() {
@@ -408,8 +411,8 @@ func (c *Collector) FreeBy(lastReviewDue time.Time) time.Time {
 	return lastReviewDue.Add(3*(c.opt.Grace+timescale.Hour) + 2*timescale.Hour)
 }
 
-// unanimous reports whether every group stores this version of a record. If a group has another
-// version, a repair could bring the record back after its removal.
+// unanimous reports whether every group stores the same version of a record as rec. If a group has
+// another version, a repair could bring the record back after its removal.
 func (r *collection) unanimous(ctx context.Context, rec *format.Record) (bool, error) {
 	return r.records.Unanimous(ctx, rec)
 }
@@ -438,15 +441,15 @@ func (r *collection) condemn(ctx context.Context, review db.Review, rec *format.
 	return err
 }
 
-// runInterval is the average time between runs. The intervals vary by a third, so that several
-// registries do not keep running at the same time.
+// runInterval is the average time between garbage collection runs. Each interval randomly differs
+// from it by up to a third, so that several registries do not keep running at the same time.
 const runInterval = timescale.Hour / 3
 
 func nextPause() time.Duration { return runInterval*2/3 + rand.N(runInterval*2/3) }
 
-// firstPause returns the delay of the first run after startup. The time since any registry
-// completed a run is subtracted from the delay, so that a registry that restarts frequently still
-// collects garbage.
+// firstPause returns how long to wait after startup before the first run. It shortens the normal
+// pause by sinceLastRun, the time since any registry last completed a run, so that a registry that
+// restarts frequently still collects garbage.
 func firstPause(sinceLastRun time.Duration) time.Duration {
 	return max(runInterval/20, nextPause()-max(sinceLastRun, 0))
 }

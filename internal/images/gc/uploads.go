@@ -67,7 +67,8 @@ const (
 	minFreedBytes = 256 << 20
 )
 
-// isIdle reports whether an upload may be removed for lack of space.
+// isIdle reports whether an upload has received no data for minUploadIdle, and may therefore be
+// removed when the disk is full.
 func (c *Collector) isIdle(rec *format.Record) bool {
 	return rec.Mtime.Time().Add(minUploadIdle).Before(c.opt.Now())
 }
@@ -100,7 +101,7 @@ func (c *Collector) freeSpace(ctx context.Context) (uploads int, bytes int64, er
 			continue
 		}
 		if errors.Is(err, kv.ErrStale) {
-			continue // the client has resumed it
+			continue // the client has resumed the upload
 		}
 		if err != nil {
 			return uploads, bytes, err

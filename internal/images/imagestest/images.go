@@ -131,7 +131,7 @@ func PutIndex(t testing.TB, s *images.Store, repository, tag string, children ..
 	return m
 }
 
-// Attach pushes a referrer with a blob of its own.
+// Attach pushes a referrer of the manifest subject, together with a new blob for the referrer.
 func Attach(t testing.TB, s *images.Store, repository string, subject *db.Manifest, what string) *db.Manifest {
 	t.Helper()
 	layer := PutBlob(t, s, repository, []byte(what+" of "+string(subject.Digest)))

@@ -36,7 +36,8 @@ func (s *MemStore) Values() map[string][]byte {
 	return all
 }
 
-// MemStore simulates groups in memory. Each key is atomic within a group, and a group may be down.
+// MemStore simulates replica groups in memory. An operation on one key in one group is atomic, and
+// a test can mark a group as down.
 type MemStore struct {
 	kv.KeysOnly
 	Mu      sync.Mutex
@@ -200,7 +201,8 @@ func (s *MemStore) Scan(ctx context.Context, group uint32, r kv.Range, _ kv.Miss
 	return err
 }
 
-// idOf is like ID, but remembers the key for ReadID. The caller must hold s.Mu.
+// idOf returns the ID of a key, as the method ID does. It also remembers which key the ID stands
+// for, so that ReadID can look the key up. The caller must hold s.Mu.
 func (s *MemStore) idOf(key string) wire.ID {
 	id, known := s.ids[key]
 	if !known {

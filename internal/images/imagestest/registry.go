@@ -27,8 +27,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
-// Contents returns a function for integrity.Options.Each. The function iterates over the records
-// and lists that values returns, as a scan of the storage servers would.
+// Contents returns a function for integrity.Options.Each. That function calls values to get the
+// stored records and lists, and iterates over them as a scan of the storage servers would.
 func Contents(values func() map[string][]byte) func(context.Context, func(string, *format.Record) error) error {
 	return func(_ context.Context, f func(string, *format.Record) error) error {
 		all := values()
@@ -77,6 +77,7 @@ func (a *Registry) Attach(repository string, subject digest.Digest, seed uint64)
 }
 
 // EveryKind creates every kind of object in every state: pushed, deleted, and in progress.
+// Different values of round give different content.
 func (a *Registry) EveryKind(round int) {
 	t, seed := a.T, uint64(round)*100
 	ctx := t.Context()
@@ -124,7 +125,7 @@ func (a *Registry) EveryKind(round int) {
 
 func Quota(q policy.Quota) *policy.Rules { return &policy.Rules{Quotas: []policy.Quota{q}} }
 
-// Part starts an upload, and leaves it unfinished.
+// Part starts an upload of size random bytes, leaves it unfinished, and returns its ID.
 func (a *Registry) Part(seed uint64, size int) string {
 	id := images.NewUploadID()
 	_, err := a.Append(a.T.Context(), "r", id, 0, "", bytes.NewReader(Random(size, seed)))
@@ -235,7 +236,7 @@ func (a *Registry) Pass(hours int) (total gc.Result) {
 	return total
 }
 
-// Keys counts the keys with a prefix in all groups.
+// Keys counts the keys that begin with prefix. A key counts once for each group that stores it.
 func (a *Registry) Keys(prefix string) (n int) {
 	a.Groups.Mu.Lock()
 	defer a.Groups.Mu.Unlock()
@@ -249,7 +250,8 @@ func (a *Registry) Keys(prefix string) (n int) {
 	return n
 }
 
-// Existing returns the names of the existing records with a prefix in the first group.
+// Existing yields the keys in the first group that begin with prefix, with that prefix removed. It
+// skips the keys whose records are tombstones.
 func (a *Registry) Existing(prefix string) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		a.Groups.Mu.Lock()

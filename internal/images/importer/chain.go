@@ -56,9 +56,9 @@ func (c *chain) add(l statefile.Line) {
 	}
 }
 
-// wasImported reports whether the target has received all blobs of the image d before. That is the
-// case if this export omits each of them in favor of an earlier export, and that earlier export is
-// no newer than the last export imported into this repository.
+// wasImported reports whether earlier imports have already copied all blobs of the image d to the
+// target. That is the case if the current export omits every blob, and refers for each to an
+// earlier export that is no newer than the last one imported into this repository.
 func (r *repositoryImport) wasImported(ctx context.Context, d digest.Digest, mediaType string) bool {
 	imported, visited := r.chain.imported[r.name], map[digest.Digest]bool{d: true}
 	source, isFiles := r.source.(Source)

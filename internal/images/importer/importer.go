@@ -35,15 +35,18 @@ type Options struct {
 	// empty, all repositories are imported.
 	Repositories []string
 	// As is the name of the target repository if the source has no repository names. Such a source
-	// reports the placeholder Unnamed, or names below it, and As takes the placeholder's place.
+	// lists its images under the placeholder name Unnamed, or in repositories nested below Unnamed.
+	// The import replaces that placeholder with As.
 	As string
-	// Overwrite also replaces tags that were not set by an import.
+	// Overwrite lets the import replace any existing tag in the target. Otherwise, it replaces only
+	// tags that an import has set.
 	Overwrite bool
 	// IncludePurged also imports manifests and blobs that were purged from the target repository.
 	IncludePurged bool
 	// NoTags imports the images without setting any tags.
 	NoTags bool
-	// DryRun reads manifests, and changes nothing.
+	// DryRun makes the import only report what it would do. It reads the source's manifests, but
+	// changes nothing in the target.
 	DryRun bool
 	// Verify checks the digest of every blob in the source, even if the target already has the
 	// blob.
@@ -81,8 +84,9 @@ type Importer struct {
 	// atOnce limits how many repositories, manifests, and tags are imported concurrently. It grows
 	// with opt.Jobs, because with small images, a low limit would leave transfer jobs idle.
 	// Concurrent writes are also cheaper, because they share an fsync.
-	atOnce    int
-	manifests *semaphore.Weighted // limits the manifests of all repositories together
+	atOnce int
+	// manifests limits the number of manifests that are imported at once, across all repositories.
+	manifests *semaphore.Weighted
 	// selection determines which repositories and tags are imported. It combines opt.Repositories
 	// with the Filter that was passed to NewForRegistry, if any.
 	selection transfer.Selection
@@ -94,8 +98,10 @@ type Importer struct {
 	fromFiles bool
 	// origins maps the mirrored manifests of a backup, as REPOSITORY@DIGEST, to their upstream
 	// registries.
-	origins  map[string]string
-	omitted  map[digest.Digest]statefile.Export // blobs that an incremental export leaves out
+	origins map[string]string
+	// omitted maps each blob that an incremental export leaves out to the earlier export that
+	// contains the blob.
+	omitted  map[digest.Digest]statefile.Export
 	chain    chain
 	badState bool // corruption of the state file was already reported
 

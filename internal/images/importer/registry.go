@@ -131,8 +131,9 @@ func (c *registryCatalog) sort(ctx context.Context, repository string, tags []re
 	remote.SortByPush(tags)
 }
 
-// cover records which of the configured patterns match the source's repository and its tags, so
-// that these patterns are not reported as matching nothing.
+// cover records in im.coverage that the source has the given repository and tags, ignoring the tags
+// that the import does not select. The patterns that match these names are then not reported as
+// matching nothing.
 func (im *Importer) cover(repository string, tags []string) {
 	im.mu.Lock()
 	defer im.mu.Unlock()

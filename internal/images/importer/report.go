@@ -46,7 +46,8 @@ type Problem = images.Problem
 // maxListed is the maximum number of entries in each list of a report.
 const maxListed = 10_000
 
-// AddRepository adds the counts of a repository.
+// AddRepository adds the counts of one imported repository to r.Total. It also appends them to
+// r.Repositories, unless that list already has maxListed entries.
 func (r *Report) AddRepository(done RepositoryReport) {
 	t := &r.Total
 	t.Manifests += done.Manifests
@@ -79,7 +80,7 @@ func (r *Report) AddNote(text string) {
 	}
 }
 
-// Sort sorts all lists.
+// Sort sorts the report's lists: Repositories, Problems, Kept, and Notes.
 func (r *Report) Sort() {
 	slices.SortFunc(r.Repositories, func(a, b RepositoryReport) int { return cmp.Compare(a.Repository, b.Repository) })
 	slices.SortFunc(r.Problems, Problem.Compare)
@@ -109,7 +110,8 @@ func (im *Importer) hasFailed(repository, tag string) bool {
 	return im.failedAttachments[repository+":"+tag]
 }
 
-// reportUnmatched adds a problem for each name or pattern that has selected nothing.
+// reportUnmatched adds a problem for each requested repository name or tag pattern that has matched
+// nothing in the source.
 func (im *Importer) reportUnmatched() {
 	repositories, tags := im.coverage.Unmatched()
 	if im.report.ProblemCount > 0 {
@@ -136,7 +138,7 @@ func (im *Importer) reportUnmatched() {
 	}
 }
 
-// shorten limits the length of a text that may come from the source.
+// shorten truncates a text for the report, because a text from the source can have any length.
 func shorten(text string) string {
 	const limit = 2000
 	if len(text) <= limit {

@@ -42,7 +42,7 @@ type repositoryImport struct {
 type tag struct {
 	name   string
 	digest digest.Digest
-	pushed time.Time // the push time to record; default: when the tag is set
+	pushed time.Time // the push time to record; if zero, the time at which the tag is set
 }
 
 func (im *Importer) repository(ctx context.Context, from string) error {
@@ -137,7 +137,7 @@ func (r *repositoryImport) copyImages(ctx context.Context, from string) error {
 }
 
 // add records a manifest that the source has listed, together with its tag. t.name is "" for an
-// untagged manifest. add reports whether the source has listed the manifest for the first time.
+// untagged manifest. add returns true the first time that it is called with a given digest.
 func (r *repositoryImport) add(t tag) (first bool) {
 	switch err := images.CheckTag(t.name); {
 	case t.name == "":
@@ -226,7 +226,7 @@ func (r *repositoryImport) manifest(ctx context.Context, d digest.Digest, mediaT
 	return cmp.Or(context.Cause(ctx), err)
 }
 
-// problem reports a problem of this repository.
+// problem adds p to the import's report, and marks the import of this repository as failed.
 func (r *repositoryImport) problem(p Problem) {
 	r.failed.Store(true)
 	r.Importer.problem(p)

@@ -67,7 +67,8 @@ func (im *Importer) readState(ctx context.Context, presentRepositories []string)
 	return nil
 }
 
-// recordMove records the previous state of a moved tag so that noteRollbacks can examine it later.
+// recordMove is called when the import moves a tag to another image. It records the tag's previous
+// state, so that noteRollbacks can later warn if the tag was moved back to an older image.
 func (im *Importer) recordMove(repository string, old images.Tag) {
 	im.mu.Lock()
 	defer im.mu.Unlock()

@@ -151,8 +151,8 @@ func (a *analysis) isManifest(ctx context.Context, repository string, d digest.D
 	return db.Visible(rec) || db.Revivable(rec) || db.Unreadable(rec), err
 }
 
-// reportMissingReference reports that the manifest named by the parameter user requires the blob or
-// child manifest d, which the repository lacks. If d is a blob that is stored but not linked to
+// reportMissingReference reports that the repository lacks the blob or child manifest d, although
+// the manifest with the digest user requires it. If d is a blob that is stored but not linked to
 // this repository, the repair restores the link.
 func (a *analysis) reportMissingReference(ctx context.Context, repository string, user, d digest.Digest) error {
 	var r *db.Reference
@@ -193,7 +193,7 @@ func (a *analysis) reportMissingReference(ctx context.Context, repository string
 
 const remedyPushAgain = "push or import the image again, or delete this manifest"
 
-// remedy returns the advice for lost content in a repository, which is normally the text in
+// remedy returns the advice for lost content in a repository. That is normally the argument
 // ordinary. A repository that follows another registry refuses pushes, imports, and deletions, so
 // for such a repository, remedy returns the advice to fetch the content from that registry again.
 func (a *analysis) remedy(ctx context.Context, repository, ordinary string) string {
@@ -203,8 +203,8 @@ func (a *analysis) remedy(ctx context.Context, repository, ordinary string) stri
 	return ordinary
 }
 
-// reference returns the reference to d in a manifest. It returns nil if that manifest does not
-// require d.
+// reference returns the reference to d in the given manifest, whose record is rec. It returns nil
+// if that manifest does not require d.
 func (a *analysis) reference(ctx context.Context, manifest digest.Digest, rec *format.Record, d digest.Digest) (*db.Reference, error) {
 	doc, err := a.Document(ctx, manifest, rec)
 	if err != nil {
@@ -217,7 +217,7 @@ func (a *analysis) reference(ctx context.Context, manifest digest.Digest, rec *f
 	return &doc.References[at], nil
 }
 
-// restoreLink links a blob to a repository, with the same steps as a mount.
+// restoreLink links a blob to a repository again, in the same way as a cross-repository blob mount.
 func (a *analysis) restoreLink(ctx context.Context, repository string, d digest.Digest, old, blob *format.Record) error {
 	if err := a.Announce(ctx, a.records.Now(), repository, d, format.ContentID{}, ""); err != nil {
 		return err
@@ -236,7 +236,9 @@ func (a *analysis) restoreLink(ctx context.Context, repository string, d digest.
 	return a.appendToLedgers(ctx, db.QuotaItem{Kind: db.ItemBlob, Repository: repository, Digest: d, Size: blob.Size()}, linked.Timestamp)
 }
 
-// checkLinks checks the back-references from a blob to its repositories.
+// checkLinks checks that the blob d has a back-reference to each repository in wantRepositories,
+// which are the repositories that link to it. It also reports a blob that is linked but lost, and
+// notes an unlinked blob as possible garbage.
 func (a *analysis) checkLinks(ctx context.Context, d digest.Digest, blobExists bool, wantRepositories [][]byte) error {
 	if len(wantRepositories) == 0 {
 		a.mu.Lock()

@@ -60,7 +60,8 @@ func (a *analysis) checkAllLists(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// checkTogether checks a batch of lists of the same kind, and prefetches the back-reference lists.
+// checkTogether checks a batch of lists of the same kind. If they are back-reference lists, it
+// first prefetches the beginning of all of them together.
 func (a *analysis) checkTogether(ctx context.Context, batch []listFacts) error {
 	var lists []string
 	for _, p := range batch {

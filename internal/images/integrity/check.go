@@ -35,23 +35,23 @@ type Options struct {
 	Each func(ctx context.Context, f func(name string, rec *format.Record) error) error
 	// Found is called with each finding, one at a time.
 	Found func(check.Finding)
-	// Throttle, if not nil, is called after n bytes were read, and may block to limit the rate. It
-	// must be safe for concurrent use.
+	// Throttle, if not nil, is called after each read with the number of bytes read, and may block
+	// to limit the rate. It must be safe for concurrent use.
 	Throttle func(ctx context.Context, n int) error
 	// Progress, if not nil, is called after the scan with the number of facts (expectations about
 	// lists) that have been checked, and their total number.
 	Progress func(done, all int)
-	// Parallel is the number of concurrent checks; default 4.
+	// Parallel is the number of goroutines that check lists concurrently. The default is 4.
 	Parallel int
-	// Memory limits the memory for facts, the expectations about lists that the check derives from
-	// the records, in bytes. The default is 24 MiB. Further facts spill to a temporary file. If
-	// InPasses is set or the file cannot be written, the check instead scans the records several
-	// times, and gathers a different range of facts in each pass.
+	// Memory is the number of bytes available for holding facts, the expectations about lists that
+	// the check derives from the records. The default is 24 MiB. Further facts spill to a temporary
+	// file. If InPasses is set or the file cannot be written, the check instead scans the records
+	// several times, and gathers a different range of facts in each pass.
 	Memory   int
 	InPasses bool
-	// Checkpoint, if not nil, is called with the position of the check whenever a pass has finished
-	// and another follows. To resume an interrupted check, set ResumeFrom to the last such
-	// position. Otherwise, leave it "".
+	// ResumeFrom is "" for a new check. To resume an interrupted check, set it to the last position
+	// that Checkpoint received. Checkpoint, if not nil, is called with the position of the check
+	// whenever a pass has finished and another follows.
 	ResumeFrom string
 	Checkpoint func(position string) error
 }
@@ -94,14 +94,17 @@ const (
 	keyLedger    = 'g' // the ledger of a quota
 )
 
-// These are the kinds of facts. A fact is a statement about a list that the scan of all records has
-// derived. It is encoded as its kind followed by a name.
+// These are the kinds of facts. A fact is a statement about a list, derived from the scan of all
+// records. It is encoded as one of these bytes, followed by a name.
 const (
-	// factExists states that an object exists. The fact's name says which object: the blob ('b') or
-	// manifest ('m') whose back-references the list holds, or the list itself ('l').
-	factExists   = '0'
-	factListed   = '1' // the list must contain the fact's name
-	factReferrer = '2' // the named manifest is a referrer of the list's manifest
+	// factExists states that an object exists. A letter after this byte says which object: 'b' for
+	// the blob and 'm' for the manifest whose back-references the list holds, or 'l' for the list
+	// itself.
+	factExists = '0'
+	factListed = '1' // the list must contain the name that follows this byte
+	// factReferrer states that the manifest named after this byte is a referrer. Its subject is the
+	// manifest whose back-references the list holds.
+	factReferrer = '2'
 )
 
 const (
@@ -172,7 +175,8 @@ func (checker *Checker) Run(ctx context.Context, opt Options) error {
 // remaining lists.
 const maxDamaged = 10_000
 
-// recordDamage notes that a list is damaged and may lack entries.
+// recordDamage notes that a list is damaged and may lack entries. It does nothing if the argument
+// damaged is false, or if maxDamaged lists have already been noted.
 func (a *analysis) recordDamage(list string, damaged bool) {
 	if !damaged {
 		return
@@ -386,7 +390,8 @@ func (a *analysis) stable(ts format.Timestamp) bool {
 	return !ts.Time().Add(a.Grace).After(a.opt.Now())
 }
 
-// listEntry is the newest entry of a name in a list. The zero value means that there is none.
+// listEntry holds the newest entry that a list has for one name. The zero value means that the list
+// has no entry for the name.
 type listEntry struct {
 	ts      format.Timestamp
 	size    uint64

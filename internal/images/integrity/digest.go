@@ -22,9 +22,9 @@ const WrongDigest = "wrong digest"
 // repositories and repositories that follow another registry, because one blob can belong to both.
 const remedyRestore = `push or import the image again, or run "follow resume" if its repository follows another registry`
 
-// CheckDigest reads a blob or manifest and compares it with its digest. It returns nil if they
-// match, if the blob is evicted, or if the record is of another kind. The function throttle is
-// called after n bytes were read, and may block.
+// CheckDigest reads a blob or manifest, and returns a finding if the content does not match its
+// digest. It returns nil for an evicted blob, and for a record that is neither a blob nor a
+// manifest. After each read, it calls throttle with the number of bytes read; throttle may block.
 func (checker *Checker) CheckDigest(ctx context.Context, name string, rec *format.Record, throttle func(ctx context.Context, n int) error) (*check.Finding, error) {
 	kind, rest, _ := strings.Cut(name, ":")
 	switch {

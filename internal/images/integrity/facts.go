@@ -25,13 +25,13 @@ func (f fact) compare(o fact) int {
 // read back in parts. Without a file, each pass over the records gathers only one range of facts,
 // and the next pass gathers the following range.
 type facts struct {
-	size     int  // maximum size in bytes
-	inPasses bool // do not use a temporary file
+	size     int  // the maximum length of data, in bytes
+	inPasses bool // gather the facts in several passes, without a temporary file
 	file     *factFile
 
 	mu      sync.Mutex
 	all     int  // the number of facts added
-	from    fact // the first fact of this pass
+	from    fact // the lower bound of the facts that this pass handles
 	to      fact // the first fact of the next pass; its listKey is empty in the last pass
 	data    []byte
 	offsets []uint32 // where facts begin in data
@@ -41,7 +41,9 @@ type facts struct {
 }
 
 const (
-	factHeader  = 4 // the header holds the lengths of fact.listKey and fact.entry, two bytes each
+	// factHeader is the size in bytes of the header of an encoded fact. The header holds the
+	// lengths of fact.listKey and fact.entry, two bytes each.
+	factHeader  = 4
 	minFactSize = 40
 )
 
@@ -80,7 +82,7 @@ func (f *facts) put(x fact) {
 }
 
 // restartWithoutFile reports whether writing the temporary file failed. If so, it discards all
-// facts and switches to multiple passes.
+// facts, and switches to gathering them in several passes over the records, without a file.
 func (f *facts) restartWithoutFile() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -158,8 +160,8 @@ func (f *facts) cut() bool {
 		if half == len(f.offsets) {
 			return false
 		}
-		// If possible, end this pass before the first fact about the list at the midpoint, so that
-		// the facts about one list are not split across passes.
+		// The midpoint may fall among the facts about one list. If possible, end this pass before
+		// the first of these facts, so that they are not split across passes.
 		begin := half
 		for begin > 0 && bytes.Equal(f.get(f.offsets[begin]).listKey, f.get(f.offsets[begin-1]).listKey) {
 			begin--

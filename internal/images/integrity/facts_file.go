@@ -21,8 +21,8 @@ type factFile struct {
 	// existing holds the facts of kind factExists about the list that is being read. If the facts
 	// about that list are loaded in several batches, each batch repeats them.
 	existing [][]byte
-	// tail is the offset in facts.data of the facts that were already read from the file, but
-	// belong to the next batch.
+	// tail is the offset in facts.data at which the current batch ends. The facts after it were
+	// already read from the file, but belong to the next batch.
 	tail int
 }
 
@@ -149,9 +149,9 @@ func (f *facts) gathered() error {
 	return f.load()
 }
 
-// load reads the facts of as many lists as fit into memory. It splits the facts of one list only if
-// they do not fit even on their own. In that case, it repeats the list's facts of kind factExists
-// in each of the batches.
+// load reads the next batch of facts from the temporary file: the facts about as many lists as fit
+// into memory. It splits the facts about one list across batches only if they alone exceed the
+// memory limit. Each of these batches then repeats the list's facts of kind factExists.
 func (f *facts) load() error {
 	file := f.file
 	f.data = append(f.data[:0], f.data[file.tail:]...)

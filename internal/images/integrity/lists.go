@@ -13,8 +13,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// maxUnmatched limits the memory for the entries of one list for which the scan has found no
-// record. It is a number of entries.
+// maxUnmatched limits memory use. For each list, the check remembers at most this many entries that
+// have no matching record.
 const maxUnmatched = 50_000
 
 // unmatched collects the entries of a list for which the current pass over the records has found no
@@ -23,7 +23,7 @@ type unmatched struct {
 	*analysis
 	listKey []byte
 	names   map[string]listEntry
-	full    bool // some entries were dropped because of maxUnmatched
+	full    bool // some entries were not collected, because names had reached maxUnmatched
 }
 
 func (a *analysis) unmatched(listKey []byte) *unmatched {
@@ -247,7 +247,8 @@ func (a *analysis) isAbandoned(ctx context.Context, repository string) (empty bo
 	for i, list := range []*store.List{manifests, tags} {
 		k := listKindAt([]byte(listKeyOf([]byte{keyManifests, keyTags}[i], repository, "")))
 		for e := range list.ByAge() {
-			if !e.Dropped() && !a.stable(db.Announced(&e)) { // its record may not be written yet
+			// The record of a recent entry may not have been written yet.
+			if !e.Dropped() && !a.stable(db.Announced(&e)) {
 				return false, nil, nil
 			}
 			if gone, err := a.removed(ctx, k.key(e.Name), e.Timestamp); err != nil || !gone {

@@ -142,11 +142,12 @@ var findingCodec = Codec{
 	},
 }
 
-// maxFindingsText limits the text of a scan's findings, in bytes. Even if JSON escapes every
-// character, the scan's line in the backup then stays below the 32 MiB that a restore accepts.
+// maxFindingsText limits the total size in bytes of the text in one scan's findings. Even if JSON
+// escapes every character, the scan's line in the backup then stays below the 32 MiB that a restore
+// accepts.
 const maxFindingsText = 4 << 20
 
-// limitFindings drops the least severe findings of an extremely large report.
+// limitFindings drops the least severe findings of a scan if its text exceeds maxFindingsText.
 func limitFindings(saved *scans.Saved) {
 	size := 0
 	for i, f := range saved.Findings {

@@ -81,7 +81,7 @@ type Source struct {
 // Target is the registry into which facts are loaded. It already has its images.
 type Target struct {
 	*images.Loader
-	// Token stores a token.
+	// Token stores an access token from the backup, given in the form that Source.Tokens provided.
 	Token func(ctx context.Context, stored []byte) error
 }
 

@@ -45,20 +45,22 @@ var table = []*Kind{
 	{Keys: []string{db.FixesList}, Treatment: AsFacts, Name: "fix-dates", Codec: copyLists(once), Hourly: true},
 	{Keys: []string{"scan:", "scans:"}, Treatment: AsFacts, Name: "findings", Codec: findingCodec, Hourly: true},
 
-	// Lists for looking up records, quota ledgers, and the schedule of garbage collection.
+	// The lists that index the records, the ledgers of quotas, and the schedule of garbage
+	// collection.
 	{Keys: []string{db.CatalogList, "manifests:", "tags:", "referrers:", "users:", "ledger:", "review:", "reaping:"}, Treatment: Derived},
-	// The progress and the leases of background tasks, and cached documents of OpenID providers.
+	// The progress and the leases of background tasks, as well as documents that are cached from
+	// OpenID providers.
 	{Keys: []string{"bucket:", "resident:", "follower:", db.FollowProbeKey, "issuer:"}, Treatment: Derived},
 	// The state of the storage itself.
 	{Keys: []string{"cluster:", "clock:", "disk:", "routes:", "lastrun:", "elliptics-registry:"}, Treatment: Derived},
 
-	// Mirrored content.
+	// The bookkeeping of the pull-through cache: its list of content, and the name of its upstream.
 	{Keys: []string{db.MirroredList, db.OriginKey}, Treatment: Omitted},
 	// Unfinished uploads, and the saved progress of tools such as the import from docker-registry
 	// 0.9.
 	{Keys: []string{"upload:", "memory:"}, Treatment: Omitted},
-	// Sessions.
+	// The state of users' sign-in sessions, and the secret that all registries share.
 	{Keys: []string{db.SharedSecretKey, "signin:", "signout:"}, Treatment: Omitted},
-	// Deleted repositories.
+	// The records of repository deletions, and the lists of what each deletion removed.
 	{Keys: []string{"removal:", "removed:"}, Treatment: Omitted},
 }

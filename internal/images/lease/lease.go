@@ -15,7 +15,7 @@ import (
 // Term is the stored state of a lease. The zero value is a free lease.
 type Term struct {
 	Holder  string
-	Renewed time.Time // according to the holder's clock
+	Renewed time.Time // when the holder last renewed the lease, by the holder's clock
 }
 
 // Options configure a Lease.
@@ -31,11 +31,11 @@ type Options struct {
 	Now func() time.Time
 }
 
-// Lease is one process's view of a lease. It is not safe for concurrent use, except for Holder.
+// Lease is one process's view of a lease. Only its method Holder is safe for concurrent use.
 type Lease struct {
 	opt   Options
 	seen  Term      // the last term that was seen with another process as its holder
-	since time.Time // when this process first read that term, by its own clock
+	since time.Time // when this process first read the term in seen, by its own clock
 }
 
 // New returns a Lease.
@@ -49,7 +49,7 @@ func New(opt Options) *Lease {
 	return &Lease{opt: opt}
 }
 
-// Holder returns the name of this process in a Term.
+// Holder returns the name that this process stores in Term.Holder when it takes the lease.
 func (l *Lease) Holder() string { return l.opt.Holder }
 
 // Available reports whether this process may take the lease, given the term that is stored now.

@@ -11,8 +11,9 @@ import (
 )
 
 const (
-	// maxPendingAttachments limits the queue of images whose attachments are fetched in the
-	// background. Attachments of further images are fetched on demand.
+	// maxPendingAttachments limits the number of images that wait for their attachments to be
+	// fetched in the background. The attachments of further images are fetched only when a client
+	// asks for them.
 	maxPendingAttachments = 1000
 	// maxReferrers limits the number of referrers that are fetched for an image. maxAttachment
 	// limits the size of each blob of these referrers, in bytes.

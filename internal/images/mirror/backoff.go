@@ -12,7 +12,8 @@ import (
 // requests about cached content.
 const minPause = 10 * time.Second
 
-// allKeys is the backoff key that applies to all cached content.
+// allKeys is a special key in upstream.backoffs. A backoff under this key suppresses upstream
+// requests about all cached content.
 const allKeys = ""
 
 // upstream is the client for the upstream registry, together with the backoffs that suppress

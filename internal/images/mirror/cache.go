@@ -30,7 +30,8 @@ func (s cache) name(repository string) string {
 	return s.origin + "/" + repository
 }
 
-// upstreamName is the inverse of name.
+// upstreamName converts a repository's name in the storage, such as docker.io/library/alpine, to
+// its name upstream, such as library/alpine.
 func (s cache) upstreamName(name string) string { return strings.TrimPrefix(name, s.origin+"/") }
 
 // isPushed reports whether a manifest was pushed to this registry, rather than fetched from

@@ -26,8 +26,8 @@ func keyOf(p *v1.Platform) platformKey {
 		return ""
 	}
 	name := p.OS + "/" + p.Architecture
-	// Omit the default variant from the key, because some builders state that variant and others do
-	// not.
+	// Omit v8, the default variant of arm64, from the key, because some builders state that variant
+	// and others do not.
 	if p.Variant != "" && (p.Architecture != "arm64" || p.Variant != "v8") {
 		name += "/" + p.Variant
 	}
@@ -196,7 +196,7 @@ func (m *Mirror) manifestsFor(ctx context.Context, repository string, image *ima
 				visited[e.digest] = true
 				child, err := m.Manifest(ctx, repository, e.digest)
 				if errors.Is(err, images.ErrDenied) {
-					continue // Blocking one platform does not block the others.
+					continue // Skip a blocked platform, and still fetch the other platforms.
 				}
 				if err != nil {
 					return nil, err

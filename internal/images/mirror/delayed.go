@@ -14,8 +14,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/remote"
 )
 
-// maxClockSkew is how far in the future the last move of a delayed tag may lie before this
-// registry's clock counts as wrong.
+// maxClockSkew is the tolerance for clocks that differ between registries. If a delayed tag's last
+// move is recorded as further in the future than this, the local clock counts as wrong.
 const maxClockSkew = time.Minute
 
 // isDelayed reports whether Options.Delay applies to a tag. Tags that hold another image's
@@ -63,10 +63,10 @@ func (m *Mirror) delayedManifest(ctx context.Context, repository, tag string, ca
 	return manifest, err
 }
 
-// checkServed checks whether a delayed tag may be served with the digest now.Current(), which can
-// be older than the tag's digest upstream. It returns an error if the tag has no digest to serve,
-// if upstream refuses the image with that digest, or if the tag could not be resolved upstream. It
-// is not an error if upstream refuses only the tag's newer image.
+// checkServed checks whether a delayed tag may serve the image now.Current(), which can be older
+// than the tag's image upstream. It returns an error if the tag has no image to serve, if upstream
+// refuses the image to be served, or if the tag could not be resolved upstream. It is not an error
+// if upstream refuses only the tag's newer image.
 func (m *Mirror) checkServed(ctx context.Context, repository, tag string, now advanced) error {
 	served := now.Current()
 	var failed *remote.Error
@@ -96,10 +96,10 @@ func (m *Mirror) checkServed(ctx context.Context, repository, tag string, now ad
 // advanced is the state of a delayed tag after a comparison with upstream.
 type advanced struct {
 	delay.Tag
-	upstream    digest.Digest // the tag's value upstream
+	upstream    digest.Digest // the digest that the tag points to upstream
 	upstreamErr error         // why the tag could not be resolved upstream
-	// checkErr is the reason why upstream could not confirm that it still has an image whose delay
-	// has ended.
+	// When the delay of an image ends, upstream is asked whether it still has that image. checkErr
+	// is the error if that request gave no answer.
 	checkErr error
 }
 

@@ -22,9 +22,9 @@ const (
 	// it in parts like a large blob.
 	smallBlob = 1 << 20
 	// A download is stored in parts, and clients can read a part only after it has ended. A part
-	// ends after partSize bytes, or after a time limit between minPartTime and maxPartTime. The
-	// time limit grows with the duration of the download, because each part needs its own record in
-	// the storage.
+	// ends after partSize bytes, or after a time limit between minPartTime and maxPartTime. Each
+	// part needs its own record in the storage, so the time limit grows as the download goes on,
+	// which keeps the number of parts small.
 	partSize    = 32 << 20
 	minPartTime = 200 * time.Millisecond
 	maxPartTime = 5 * time.Second
@@ -60,7 +60,7 @@ type download struct {
 	blob    *images.Blob  // the complete, verified blob
 	err     error         // why the download failed
 	ended   bool
-	first   int64     // the size of the first part in bytes
+	first   int64     // the size of the first part in bytes, for estimating the speed
 	firstAt time.Time // when the first part was stored
 }
 
@@ -235,7 +235,8 @@ func (u *upload) finish(ctx context.Context, rest io.Reader) (*images.Blob, erro
 	return b, err
 }
 
-// store stores the data of a reader in parts.
+// store reads r to its end, and appends the data to the upload one part at a time, so that clients
+// can read each finished part.
 func (u *upload) store(ctx context.Context, r io.Reader) error {
 	for {
 		p := &part{r: r, left: partSize, until: time.Now().Add(min(max(time.Since(u.started)/16, minPartTime), maxPartTime))}
@@ -260,7 +261,7 @@ type part struct {
 	left     int64
 	until    time.Time
 	nonEmpty bool
-	full     bool // the part ended at its limit, so more data may follow
+	full     bool // the part ended at its size limit or deadline, so more data may follow
 }
 
 func (p *part) Read(b []byte) (int, error) {
@@ -279,7 +280,7 @@ func (p *part) Read(b []byte) (int, error) {
 type exactReader struct {
 	from io.Reader
 	m    *Mirror
-	left int64 // negative if unknown
+	left int64 // the number of bytes still expected; negative if unknown
 }
 
 func (e *exactReader) Read(p []byte) (int, error) {
@@ -311,8 +312,8 @@ var errTooFarAhead = errors.New("the range is too far ahead of the download")
 
 // afterIfNear waits until the download has passed the given offset, and returns the data received
 // so far. It returns errTooFarAhead instead if the offset is more than maxWaitAhead bytes ahead of
-// the download. If whole is true, the client needs the entire blob, so it waits even then, unless
-// the download's speed suggests a wait of more than maxPartWait.
+// the download. If whole is true, the client needs the entire blob. afterIfNear then waits for such
+// a distant offset too, unless the download's speed suggests a wait of more than maxPartWait.
 func (d *download) afterIfNear(ctx context.Context, offset int64, whole bool) (*images.Blob, error) {
 	return d.await(ctx, offset, func(have int64) bool {
 		ahead, since := offset-have, have-d.first

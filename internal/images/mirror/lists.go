@@ -16,7 +16,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/remote"
 )
 
-// listTTL is how long a list is cached, so that a client can page through it.
+// listTTL is how long a list of tags or referrers from upstream is cached, so that a client can
+// page through it.
 const listTTL = 10 * time.Second
 
 // cachedList holds the list that was requested most recently. Upstream registries differ in how
@@ -28,8 +29,8 @@ type cachedList struct {
 	list any
 }
 
-// fetchList returns the cached list for a key. If that list is not cached, it calls read, and
-// caches the result.
+// fetchList returns the list of tags or referrers that key identifies. If that list is not cached,
+// fetchList calls read, waits up to the duration limit for it, and caches the result.
 func fetchList[T any](ctx context.Context, m *Mirror, limit time.Duration, key string, read func(context.Context) ([]T, error)) ([]T, error) {
 	r := &m.lastList
 	r.mu.Lock()

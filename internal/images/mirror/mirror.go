@@ -28,8 +28,9 @@ import (
 
 // Options configure a Mirror. URL is required.
 type Options struct {
-	// Name is the first component of repository names in the storage, such as docker.io. It is
-	// empty if the storage holds images of this upstream registry only.
+	// Name is the prefix under which upstream's repositories are stored, such as docker.io in
+	// docker.io/library/alpine. It is empty if the storage holds images of this upstream registry
+	// only.
 	Name string
 	// Private reports whether a repository may be served even though upstream refuses it to
 	// anonymous clients. If it is nil, all repositories may be served.
@@ -52,7 +53,7 @@ type Options struct {
 	// If it is 0, every request compares the tag.
 	CheckInterval time.Duration
 	// Delay is how long a cached tag keeps its old digest after the tag has moved upstream. The
-	// default is 0. A delay works only if Name is set.
+	// default, 0, means no delay. A delay works only if Name is set.
 	Delay time.Duration
 	// FollowDeletions deletes a tag when upstream no longer has it. Otherwise the tag stays until
 	// it is evicted.
@@ -72,8 +73,8 @@ const (
 	// knownTagTimeout applies instead if a cached value can be served.
 	newTagTimeout   = 60 * time.Second
 	knownTagTimeout = 5 * time.Second
-	// maxConcurrentReads limits the manifests and lists that are read concurrently, and thereby
-	// their memory.
+	// maxConcurrentReads limits the number of manifests and lists that are read from upstream
+	// concurrently, and thereby the memory that they use.
 	maxConcurrentReads = 32
 	// maxDownloads limits the concurrent blob downloads from one upstream registry, and thereby
 	// their memory. Even a stalled download holds 64 KiB.
@@ -83,10 +84,12 @@ const (
 // Mirror is a Store that caches one upstream registry. It is safe for concurrent use.
 type Mirror struct {
 	*images.Store
-	opt       Options
-	cache     cache
-	up        *upstream
-	anonymous *remote.Endpoint // a client of the same upstream without credentials; nil unless Options.Private applies
+	opt   Options
+	cache cache
+	up    *upstream
+	// anonymous is a client of the same upstream without credentials, for finding out whether a
+	// repository is public. It is nil unless both Options.Private and Options.Credentials are set.
+	anonymous *remote.Endpoint
 	counters  counters
 	delayed   *delay.Store // the stored state of delayed tags; nil without Options.Delay
 	started   time.Time    // when the Mirror was created; zero without Options.Delay
@@ -113,8 +116,8 @@ type Mirror struct {
 	mu        sync.Mutex
 	closed    bool
 	wg        sync.WaitGroup
-	downloads map[string]*download // by repository and digest
-	updates   map[string]*update   // by repository and tag
+	downloads map[string]*download // running blob downloads, by repository and digest
+	updates   map[string]*update   // running updates of moved tags, by repository and tag
 }
 
 // New returns a Mirror that caches content in store.
@@ -149,7 +152,7 @@ func New(store *images.Store, opt Options) (*Mirror, error) {
 			return nil, err
 		}
 	}
-	if opt.Delay > 0 && store != nil { // Without a store, a Mirror only resolves names.
+	if opt.Delay > 0 && store != nil { // A Mirror that is used only to resolve names has no store.
 		m.delayed = delay.NewStore(store.DB().Records())
 		m.started = store.DB().Records().Now().Time()
 	}
@@ -183,7 +186,7 @@ func (m *Mirror) background(f func(context.Context)) bool {
 	return !m.closed
 }
 
-// Pulled records that an image was pulled today.
+// Pulled records a pull of an image, for retention rules and for the order of eviction.
 func (m *Mirror) Pulled(repository string, d digest.Digest) {
 	m.cache.pulled(m.up.Name(repository), d)
 }
@@ -348,8 +351,8 @@ func (m *Mirror) Blob(ctx context.Context, repository string, d digest.Digest) (
 	case m.opt.ReadOnly && size >= 0:
 		return m.proxiedBlob(repository, d, size), nil
 	}
-	// Upstream has just confirmed that this repository has the blob, so a cached copy in another
-	// repository may be shared.
+	// Upstream has just confirmed that this repository has the blob. It is therefore safe to reuse
+	// a copy of the blob that is cached in another repository.
 	if have := m.mounted(ctx, repository, d); have != nil {
 		m.counters.hits.Add(1)
 		return have, nil
@@ -386,8 +389,8 @@ func (m *Mirror) mounted(ctx context.Context, repository string, d digest.Digest
 
 // Stats holds counters that cover the time since the mirror started.
 type Stats struct {
-	Hits   uint64 // manifests and blobs from the cache
-	Misses uint64 // manifests and blobs from upstream
+	Hits   uint64 // manifests and blobs served from the cache
+	Misses uint64 // manifests and blobs fetched from upstream
 	Stale  uint64 // cached tags served because upstream failed
 	Bytes  uint64 // bytes received from upstream
 	Limits []remote.Limit

@@ -88,8 +88,8 @@ func (m *mirrored) adoptCachedTags(ctx context.Context) error {
 	return nil
 }
 
-// pollWaiting compares each tag whose new image is waiting for the delay to pass with upstream. It
-// returns the last error.
+// pollWaiting goes through the tags that have a new image waiting for its delay to pass, and
+// compares each of them with upstream. It returns the last error that occurred.
 func (m *mirrored) pollWaiting(ctx context.Context) error {
 	tags, failure := m.delayed.Waiting(ctx, m.opt.Name+"/")
 	for _, t := range tags {

@@ -66,7 +66,8 @@ func (m *Mirror) prefetch(ctx context.Context, list []Pull) {
 			delete(reasons, name)
 			p.last = done.Digest
 			for _, d := range slices.Concat([]digest.Digest{done.Digest}, done.Manifests) {
-				// Record a pull, so that the image is not evicted and then downloaded again.
+				// Record a pull, so that the prefetched image is not evicted as unused, only to be
+				// downloaded again by the next prefetch.
 				m.cache.pulled(p.Repository, d)
 			}
 		}

@@ -90,13 +90,15 @@ var _, _ Cache = (*Mirror)(nil), (*Registries)(nil)
 
 // Pull describes an image to fetch in advance.
 type Pull struct {
-	Image                   // if it has no tag, the tag is "latest"
-	Platforms []v1.Platform // selects entries of an index; empty selects all
+	Image                   // the image to fetch; without a tag or digest, the tag is "latest"
+	Platforms []v1.Platform // the platforms to fetch if the image is an index; empty means all
 	// Progress, if not nil, is called with the number of bytes of the image's blobs that are cached
 	// so far, and with their total size.
 	Progress func(cached, all int64)
 
-	last digest.Digest // the digest at the previous prefetch; its signatures and SBOMs are already cached
+	// last is the digest that the previous prefetch of this image fetched. If the image still has
+	// that digest, its signatures and SBOMs are not fetched again.
+	last digest.Digest
 }
 
 // Pulled is the result of the method Pull.
@@ -250,7 +252,7 @@ func (m *Mirror) withChildren(ctx context.Context, repository string, top *image
 	for _, d := range children {
 		child, err := m.Manifest(ctx, repository, d.Digest)
 		if errors.Is(err, images.ErrDenied) {
-			continue // Blocking one platform does not block the others.
+			continue // Skip a blocked platform, and still fetch the other platforms.
 		}
 		if err != nil {
 			return nil, err

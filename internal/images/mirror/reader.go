@@ -13,9 +13,10 @@ import (
 )
 
 const (
-	// maxWaitAhead is the largest distance, in bytes, between the progress of a download and the
-	// start of a requested range at which the client still waits for the download. Ranges further
-	// ahead are proxied, because lazy-pulling clients start reading at the end of an archive.
+	// maxWaitAhead decides whether a client that requests a range of a blob waits for the download
+	// to reach that range. The client waits if the range starts at most this many bytes ahead of
+	// the download. Ranges further ahead are proxied, because lazy-pulling clients start reading at
+	// the end of an archive.
 	maxWaitAhead = 8 << 20
 	// maxPiece is the largest range, in bytes, that a lazy-pulling client is expected to request. A
 	// larger range suggests that the client is downloading the whole blob in parallel ranges. Such
@@ -31,7 +32,9 @@ type reader struct {
 	from   *download
 	offset int64
 	left   int64
-	now    images.BlobReader // reads the data that was available at the last call of next; nil if next must be called
+	// now reads the part of the blob that was available when the method next was last called. If
+	// now is nil, next must be called before reading further.
+	now images.BlobReader
 }
 
 // next waits for data at the current offset, and opens a reader for that data.
@@ -133,7 +136,7 @@ type proxyReader struct {
 	open     func() (io.ReadCloser, error)
 	m        *Mirror
 	left     int64
-	verifier digest.Verifier // nil for a range of the blob
+	verifier digest.Verifier // checks the blob's digest; nil if only a range is read
 	from     io.ReadCloser
 }
 

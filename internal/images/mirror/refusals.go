@@ -103,7 +103,8 @@ func (m *Mirror) checkDigest(ctx context.Context, repository string, cached *ima
 	return nil
 }
 
-// dropImage deletes a cached manifest with its tags, and the children that no other index lists.
+// dropImage deletes a cached manifest and its tags. If the manifest is an index, dropImage also
+// deletes those of its children that no other index lists, down to the given depth.
 func (m *Mirror) dropImage(ctx context.Context, repository string, image *images.Manifest, depth int) error {
 	if m.cache.isPushed(image) {
 		return nil

@@ -18,7 +18,7 @@ import (
 
 // Registry configures one of several upstream registries.
 type Registry struct {
-	Options // Name is required
+	Options // Options.Name is required
 	// Has reports whether a repository is mirrored. If Has is nil, all repositories are mirrored.
 	Has func(repository string) bool
 }
@@ -44,7 +44,8 @@ func (m *mirrored) has(repository string) bool {
 	return m.listed(name) || m.up.IsHub && m.listed(strings.TrimPrefix(name, "library/"))
 }
 
-// NewRegistries returns a Store that caches the listed registries.
+// NewRegistries returns a Store that caches the listed registries. ownHosts are the host names of
+// this registry itself.
 func NewRegistries(store *images.Store, list []Registry, ownHosts ...string) (*Registries, error) {
 	r := &Registries{Store: store}
 	shared := &blocks{store: store, log: slog.New(slog.DiscardHandler)}
@@ -106,7 +107,8 @@ func (r *Registries) FullName(ctx context.Context, repository string) string {
 func (r *Registries) find(ctx context.Context, repository string) (*mirrored, string) {
 	m, _ := ctx.Value(requestedRegistry{}).(*mirrored)
 	if m != nil {
-		// Some clients name the registry in the path as well.
+		// The client has named the upstream registry in the ns query parameter. Some clients also
+		// put that name at the start of the repository, so remove it.
 		return m, strings.TrimPrefix(repository, m.opt.Name+"/")
 	}
 	host, rest, ok := strings.Cut(repository, "/")
@@ -236,7 +238,8 @@ func (r *Registries) refuseMirrored(ctx context.Context, repository string) erro
 	return nil
 }
 
-// PutManifest stores a manifest, unless the repository has a mirrored name.
+// PutManifest stores a manifest, unless the repository's name begins with the name of a mirrored
+// registry.
 func (r *Registries) PutManifest(ctx context.Context, repository string, put images.PutManifest) (*images.Manifest, error) {
 	if err := r.refuseMirrored(ctx, repository); err != nil {
 		return nil, err
@@ -244,7 +247,7 @@ func (r *Registries) PutManifest(ctx context.Context, repository string, put ima
 	return r.Store.PutManifest(ctx, repository, put)
 }
 
-// PutBlob stores a blob, unless the repository has a mirrored name.
+// PutBlob stores a blob, unless the repository's name begins with the name of a mirrored registry.
 func (r *Registries) PutBlob(ctx context.Context, repository string, from io.Reader, d digest.Digest, by string) (*images.Blob, error) {
 	if err := r.refuseMirrored(ctx, repository); err != nil {
 		return nil, err
@@ -252,7 +255,8 @@ func (r *Registries) PutBlob(ctx context.Context, repository string, from io.Rea
 	return r.Store.PutBlob(ctx, repository, from, d, by)
 }
 
-// StartUpload starts an upload, unless the repository has a mirrored name.
+// StartUpload starts an upload, unless the repository's name begins with the name of a mirrored
+// registry.
 func (r *Registries) StartUpload(ctx context.Context, repository string) (id string, err error) {
 	if err := r.refuseMirrored(ctx, repository); err != nil {
 		return "", err
@@ -260,7 +264,8 @@ func (r *Registries) StartUpload(ctx context.Context, repository string) (id str
 	return r.Store.StartUpload(ctx, repository)
 }
 
-// Append adds data to an upload, unless the repository has a mirrored name.
+// Append adds data to an upload, unless the repository's name begins with the name of a mirrored
+// registry.
 func (r *Registries) Append(ctx context.Context, repository, id string, offset int64, algorithm digest.Algorithm, from io.Reader) (images.Upload, error) {
 	if err := r.refuseMirrored(ctx, repository); err != nil {
 		return images.Upload{}, err
@@ -268,7 +273,8 @@ func (r *Registries) Append(ctx context.Context, repository, id string, offset i
 	return r.Store.Append(ctx, repository, id, offset, algorithm, from)
 }
 
-// Finish completes an upload, unless the repository has a mirrored name.
+// Finish completes an upload, unless the repository's name begins with the name of a mirrored
+// registry.
 func (r *Registries) Finish(ctx context.Context, repository, id string, offset int64, from io.Reader, d digest.Digest, by string) (*images.Blob, error) {
 	if err := r.refuseMirrored(ctx, repository); err != nil {
 		return nil, err
@@ -276,8 +282,8 @@ func (r *Registries) Finish(ctx context.Context, repository, id string, offset i
 	return r.Store.Finish(ctx, repository, id, offset, from, d, by)
 }
 
-// Mount links a blob from another repository. The target must not have a mirrored name, and the
-// blob must not be blocked in the source.
+// Mount links a blob from the repository from into repository. The name of repository must not
+// begin with the name of a mirrored registry, and the blob must not be blocked in from.
 func (r *Registries) Mount(ctx context.Context, repository, from string, d digest.Digest, by string) (*images.Blob, error) {
 	if err := r.refuseMirrored(ctx, repository); err != nil {
 		return nil, err

@@ -75,10 +75,10 @@ func (m *Mirror) tagged(ctx context.Context, repository, tag string) (*images.Ma
 	return nil, err
 }
 
-// choose selects the manifest to serve for a tag. If the tag has moved upstream, and its new image
-// is still being downloaded, choose returns the new manifest only if upstream appears able to
-// deliver the layers. Otherwise it returns the cached manifest. If no download is running or no
-// manifest is cached, it always returns the manifest in now.
+// choose selects the manifest to serve for a tag. Normally, that is now.manifest, which the tag was
+// just resolved to. However, if the tag has moved, its new image is still being downloaded, and
+// upstream appears unable to deliver the layers, choose returns the cached manifest instead,
+// provided that cached is not nil.
 func (m *Mirror) choose(ctx context.Context, cached *images.Manifest, now resolved) *images.Manifest {
 	if now.update == nil || cached == nil || m.isServable(ctx, now.update) {
 		return now.manifest
@@ -113,8 +113,8 @@ func (m *Mirror) reuse(last comparison, cached *images.Manifest) resolved {
 	return resolved{manifest: m.countCached(cached, last.failed)}
 }
 
-// countCached counts a cached manifest in the statistics, and returns the manifest. It counts as a
-// hit, or as stale if upstream has failed.
+// countCached records in the statistics that the cached manifest have is being served, and returns
+// that manifest. It counts a hit or, if failed says that upstream has failed, a stale response.
 func (m *Mirror) countCached(have *images.Manifest, failed bool) *images.Manifest {
 	if failed {
 		m.counters.stale.Add(1)

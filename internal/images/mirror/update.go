@@ -43,7 +43,7 @@ type update struct {
 // resolved is the result of resolving a tag.
 type resolved struct {
 	manifest *images.Manifest
-	update   *update // nil unless the manifest's image was still being downloaded
+	update   *update // the background download of the manifest's image; nil if none was running
 }
 
 // moveTag moves a stored tag from the manifest have to the manifest next, and schedules the tag's
@@ -114,7 +114,7 @@ func (m *Mirror) runUpdate(ctx context.Context, repository, tag string, have, ne
 		}
 		err = m.fetchPlatforms(ctx, repository, next, fetched)
 		if errors.Is(err, images.ErrManifestUnknown) || errors.Is(err, images.ErrBlobUnknown) || errors.Is(err, remote.ErrNotFound) {
-			return &remote.Error{Upstream: m.up.URL.Host, Status: http.StatusNotFound, Err: fmt.Errorf("the new image of the tag is incomplete: %v", err)} //nolint:errorlint // The tag itself exists.
+			return &remote.Error{Upstream: m.up.URL.Host, Status: http.StatusNotFound, Err: fmt.Errorf("the new image of the tag is incomplete: %v", err)} //nolint:errorlint // err must not be wrapped: its "not found" would suggest that the tag is missing.
 		}
 		if err != nil {
 			return err
@@ -153,8 +153,9 @@ func (m *Mirror) fetchPlatforms(ctx context.Context, repository string, image *i
 	return m.checkStored(ctx, repository, list)
 }
 
-// endUpdate removes a finished update, and adjusts the tag's backoff. If upstream has failed,
-// clients get the previous image until the backoff ends.
+// endUpdate removes the finished update u from m.updates. If u failed because of upstream, it
+// starts a backoff for the tag, during which clients get the previous image. If u failed for
+// another reason, it clears the tag's backoff.
 func (m *Mirror) endUpdate(repository, tag string, u *update) {
 	key := repository + ":" + tag
 	m.mu.Lock()

@@ -117,7 +117,8 @@ func (m *Mirror) release(ctx context.Context, repository, tag string, d digest.D
 	return d, m.writeDelayed(ctx, stored, stored.Serve(d))
 }
 
-// catchUp moves a cached tag to the digest that it should serve, and waits for the download.
+// catchUp moves a cached tag to the image that its delay state says it should now serve, and waits
+// until that image is downloaded.
 func (m *Mirror) catchUp(ctx context.Context, repository, tag string) error {
 	m.up.backoffs.Remove(repository + ":" + tag)
 	now, err := m.newest(ctx, repository, Image{Tag: tag})

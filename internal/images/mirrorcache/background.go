@@ -16,7 +16,7 @@ import (
 const (
 	// pullDelay is how long pull times are buffered, so that they can be stored in one batch.
 	pullDelay = time.Second
-	// enforceInterval is how often a cache enforces its limits.
+	// enforceInterval is how often a cache enforces its limits on space and age.
 	enforceInterval = timescale.Hour / 6
 	// diskInterval is how often a cache checks the free disk space.
 	diskInterval = 5 * time.Second
@@ -37,7 +37,7 @@ func (c *Cache) Start() (stop func()) {
 		c.run(ctx)
 		ctx, cancel := context.WithTimeout(context.Background(), lastPullsTimeout)
 		defer cancel()
-		_ = c.storePulls(ctx) // a failure only loses the LRU order of the last pulls
+		_ = c.storePulls(ctx) // on failure, eviction merely does not know about the latest pulls
 	}()
 	return func() {
 		cancel()
@@ -97,7 +97,8 @@ func (c *Cache) free(ctx context.Context, bytes int64) error {
 // images as needed to meet the space limit.
 func (c *Cache) enforce(ctx context.Context) error {
 	if c.opt.Now().Before(images.ClockFloor) {
-		return nil // the clock has not been set
+		// The system clock shows an impossibly early time, so it has not been set yet.
+		return nil
 	}
 	if err := c.compare(ctx); err != nil {
 		return err

@@ -27,11 +27,12 @@ type Options struct {
 	// Keep returns how long an image of a repository stays after its last pull. If the function is
 	// nil or returns 0, images stay as long as there is space.
 	Keep func(repository string) time.Duration
-	// Has reports whether a repository is mirrored. If it is nil, all repositories are. Images of
-	// other repositories are never evicted, because they could not be fetched again.
+	// Has reports whether a repository is mirrored. If Has is nil, all repositories are mirrored.
+	// Images in a repository that is not mirrored are never evicted, because they could not be
+	// fetched again.
 	Has func(repository string) bool
-	// Lacks returns how many bytes should be freed on the disk to leave space for pushes. It may be
-	// nil.
+	// Lacks returns how many bytes should be freed on the disk to leave space for pushes. If it is
+	// nil, the cache ignores the free disk space.
 	Lacks func() int64
 }
 
@@ -55,9 +56,11 @@ type Cache struct {
 	evicting  ctxlock.Mutex // held during an eviction
 	storing   ctxlock.Mutex // held during storePulls
 
-	mu     sync.Mutex
-	pulls  map[string]format.Timestamp // pull times that are not stored yet, by list entry
-	pulled chan struct{}               // wakes the goroutine that stores the pulls
+	mu sync.Mutex
+	// pulls buffers the pull times that are not stored yet. Its keys are the manifests' entry names
+	// in db.MirroredList.
+	pulls  map[string]format.Timestamp
+	pulled chan struct{} // wakes the goroutine that stores the pulls
 
 	used, removed atomic.Int64 // the values of Stats.Bytes and Stats.Removed
 	lacking       atomic.Int64 // bytes to free on the disk, as Options.Lacks last reported
@@ -213,7 +216,8 @@ func (c *Cache) mirrored(ctx context.Context, selected func(repository string) b
 
 func (c *Cache) has(repository string) bool { return c.limits.Has == nil || c.limits.Has(repository) }
 
-// size returns the bytes that count towards the limit, and saves the value for Stats.
+// size returns the total bytes of the mirrored repositories, which is what Options.Space limits. It
+// also saves the value for Stats.
 func (c *Cache) size(ctx context.Context) (int64, error) {
 	bytes, err := c.mirrored(ctx, c.has)
 	if err == nil {
@@ -225,7 +229,7 @@ func (c *Cache) size(ctx context.Context) (int64, error) {
 // Stats describes how full a cache is.
 type Stats struct {
 	Bytes   int64 // the size of the cache, as last measured by this process
-	Space   int64 // 0 means no limit
+	Space   int64 // the limit on Bytes (Options.Space); 0 means no limit
 	Removed int64 // images that this process has removed
 }
 

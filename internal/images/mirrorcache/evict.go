@@ -25,8 +25,8 @@ import (
 // registry is down.
 const beingPulled = timescale.Hour / 6
 
-// shrink evicts the least recently pulled images until the cache is within its limit. It fails with
-// ErrNoSpace if it cannot evict enough.
+// shrink evicts the least recently pulled images until the cache's size is within Options.Space. It
+// fails with ErrNoSpace if it cannot evict enough.
 func (c *Cache) shrink(ctx context.Context) error {
 	used, err := c.size(ctx)
 	if err != nil || used <= c.limits.Space {
@@ -62,8 +62,10 @@ func (c *Cache) withLock(ctx context.Context, f func() error) error {
 // eviction holds the settings and the state of one call of Cache.evict, which goes through the
 // mirrored images and removes the least recently pulled images first.
 type eviction struct {
-	bytes   int64                                              // the eviction ends when this many bytes are freed
-	expired func(repository string, unused time.Duration) bool // selects images by the time since their last pull; nil selects all
+	bytes int64 // the eviction ends when this many bytes are freed
+	// expired reports whether an image may be evicted, given its repository and the time since its
+	// last pull. If expired is nil, any image may be evicted.
+	expired func(repository string, unused time.Duration) bool
 	// cut makes the eviction erase content at once instead of moving it to the trash. That frees
 	// disk space immediately, but makes running downloads of the content fail.
 	cut bool
@@ -72,7 +74,7 @@ type eviction struct {
 	*Cache
 	list *store.List
 	now  time.Time
-	gone map[string]bool // entries that were dropped from the list
+	gone map[string]bool // the entries that this eviction has removed from db.MirroredList
 	// later collects the list entries of images that this eviction has skipped, because they were
 	// pulled recently or cannot be evicted. At the end of the eviction, these entries get a newer
 	// time of last use, so that the next eviction does not begin with them.
@@ -83,9 +85,9 @@ type eviction struct {
 	running running.Guard
 }
 
-// evict runs an eviction and returns the bytes that it dropped from the list of cached content.
-// c.evicting must be held. The eviction fails unless every replica group of the storage is
-// reachable.
+// evict runs an eviction, and returns the total size in bytes of the entries that it removed from
+// the list of cached content. c.evicting must be held. The eviction fails unless every replica
+// group of the storage is reachable.
 func (c *Cache) evict(ctx context.Context, e eviction) (freed int64, err error) {
 	ctx = kv.Reclaim(ctx)
 	if err := c.records.VerifyBalanced(ctx); err != nil {

@@ -51,7 +51,8 @@ func (c *Cache) Pulled(repository string, d digest.Digest) {
 	}
 }
 
-// maxCachePulls limits the number of manifests whose pulls wait to be stored.
+// maxCachePulls limits the number of manifests whose pull times are buffered in memory until they
+// are stored.
 const maxCachePulls = 50_000
 
 // storePulls writes the pull times that Pulled has buffered to the list of cached content

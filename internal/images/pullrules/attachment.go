@@ -190,8 +190,9 @@ func (w *attachmentWalk) isText(ctx context.Context, layer v1.Descriptor) (bool,
 	return w.texts[layer.Digest], nil
 }
 
-// These constants limit the configuration blob of a signature, an attestation, or an SBOM. Such a
-// configuration has only a few JSON values for each layer.
+// These constants limit the size in bytes, and the number of JSON values, of the configuration blob
+// of a signature, an attestation, or an SBOM. Such a configuration has only a few JSON values for
+// each layer.
 const (
 	maxConfigBytes  = 256 << 10
 	maxConfigValues = 20_000

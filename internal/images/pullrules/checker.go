@@ -22,12 +22,13 @@ const (
 	// Notice is how far in advance the web pages and the metrics warn that an image will be
 	// refused.
 	Notice = 14 * 24 * time.Hour
-	// timeout limits the check of one manifest.
+	// timeout limits the duration of checking one manifest against the rules.
 	timeout = 15 * time.Second
 	// maxReads limits how many manifests and blobs are read in one traversal of a manifest's
 	// children, or of the indexes that list it.
 	maxReads = 1000
-	// maxDepth limits the nesting of indexes, because a walk keeps each level in memory.
+	// maxDepth limits how deeply indexes may be nested, because the traversal of an index keeps
+	// each level in memory.
 	maxDepth = 8
 )
 
@@ -49,11 +50,12 @@ type Checker struct {
 	verifier *signatures.Verifier
 	config   atomic.Pointer[configuration]
 
-	// signedIndexes remembers, for each image, the index that listed it and had a trusted signature
-	// at the last check.
+	// signedIndexes speeds up the search for a signature. It maps an image to the signed parent
+	// index that the image's last check found, so that the next check can try that index first.
 	signedIndexes memo.Cache[manifestKey, digest.Digest]
-	entries       memo.Cache[indexEntry, bool] // whether an index lists a manifest
-	fixable       memo.Cache[scanKey, []vulnerability]
+	// entries caches whether a given index lists a given manifest.
+	entries memo.Cache[indexEntry, bool]
+	fixable memo.Cache[scanKey, []vulnerability]
 	// scanned lets Checker.Unscanned skip repositories. It holds the repositories in which no image
 	// is accepted without a scan, each with the fingerprint (a hash of its contents) that it had
 	// when that was determined. An entry is valid while the fingerprint stays the same.
@@ -133,7 +135,8 @@ type Violation struct {
 	Status Status `json:"status"`
 	// From is the future time at which the violation begins, or zero if it has begun.
 	From time.Time `json:"from,omitzero"`
-	// Reason is a clause about the image, such as "it is not signed by release".
+	// Reason explains the violation to users, in a clause such as "it is not signed by release",
+	// where "it" is the image and "release" is a signer.
 	Reason string `json:"reason"`
 	// Vulnerabilities lists the vulnerability IDs that Reason names. Platforms lists the platforms
 	// of an index that have these vulnerabilities. Tables show these fields as a short form of
@@ -207,9 +210,10 @@ func (c *Checker) Check(ctx context.Context, p Pull) (list []Violation) {
 // check holds the state for applying one rule to one pull.
 type check struct {
 	*Checker
-	repository   string
-	rule         *policy.PullRule
-	now, horizon time.Time // failures that begin after horizon are ignored
+	repository string
+	rule       *policy.PullRule
+	// now is the time of the check. Failures that will begin after horizon are ignored.
+	now, horizon time.Time
 }
 
 // failure is a requirement of a rule that an image does not meet.
@@ -219,7 +223,9 @@ type failure struct {
 	reason string
 	err    error // the error that prevented checking the requirement, or nil
 
-	platforms       []string // the platforms of an index that have the vulnerabilities
+	// If the failure is due to vulnerabilities, these fields list the affected platforms of an
+	// index, and the IDs of the vulnerabilities.
+	platforms       []string
 	vulnerabilities []string
 }
 

@@ -17,15 +17,16 @@ import (
 const (
 	// Recently is how long after its last pull an image is included in a Forecast.
 	Recently = 30 * 24 * time.Hour
-	// maxForecast limits Forecast.Images.
+	// maxForecast limits the number of entries in Forecast.Images.
 	maxForecast = 10_000
 )
 
 // Forecast lists the recently pulled images that violate a rule now, or will within Notice.
 type Forecast struct {
-	// Images is sorted by the most severe violation, and then by repository.
+	// Images is sorted by each image's most severe violation, and then by repository.
 	Images []Image
-	// Truncated is true if Images is incomplete because there are too many.
+	// Truncated is true if Images is incomplete, because more than maxForecast images violate a
+	// rule.
 	Truncated bool
 	// Counts holds the number of violating images by rule name and status. It includes the images
 	// that were left out of Images.
@@ -37,8 +38,8 @@ type Image struct {
 	Repository string        `json:"repository"`
 	Digest     digest.Digest `json:"digest"`
 	Tags       []string      `json:"tags,omitempty"`
-	// Pulled is the recorded time of the last pull, whether or not that pull was refused. The
-	// actual pull may have been up to a day later.
+	// Pulled is the recorded time of the last pull, whether or not that pull was refused. Pull
+	// times are recorded coarsely, so the image may actually have been pulled up to a day later.
 	Pulled     time.Time   `json:"pulled"`
 	Violations []Violation `json:"violations"`
 }
@@ -124,8 +125,9 @@ func (c *Checker) forecastRepository(ctx context.Context, repository string) (li
 			}
 		}
 	}
-	// A client pulls an index and one of its platforms, but users think of the two as one image.
-	// Omit an untagged platform image if its index is listed with the same status.
+	// A client pulls an index and then the image for its platform, but users think of the two as
+	// one image. So omit an untagged image if its parent index is in the list with the same
+	// violation status.
 	list = slices.DeleteFunc(list, func(image Image) bool {
 		return len(image.Tags) == 0 && slices.Contains(parentStatus[image.Digest], image.Violations[0].Status)
 	})

@@ -17,7 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 )
 
-// maxNamed limits the vulnerabilities that a reason names.
+// maxNamed limits the number of vulnerability IDs that the text of Violation.Reason lists.
 const maxNamed = 3
 
 // vulnerability is a finding of a scan for which a fixed version of the package exists.
@@ -30,7 +30,7 @@ type vulnerability struct {
 // scanKey identifies a scan report, which never changes.
 type scanKey struct {
 	manifestKey
-	scanned int64 // in Unix nanoseconds
+	scanned int64 // the time of the scan, in Unix nanoseconds
 }
 
 // severity checks the images of a manifest against the rule's limit on severity. An image fails if
@@ -130,7 +130,8 @@ func (c *Checker) platforms(ctx context.Context, repository string, m *images.Ma
 			if err == nil {
 				err = visit(child, entryName(entry), depth+1)
 			}
-			if err != nil && !errors.Is(err, images.ErrManifestUnknown) { // A missing image cannot be pulled.
+			// A missing child cannot be pulled, so it needs no scan.
+			if err != nil && !errors.Is(err, images.ErrManifestUnknown) {
 				return err
 			}
 		}
@@ -182,7 +183,8 @@ func (k *check) checkFindings(ctx context.Context, p platform, result scans.Resu
 	if err != nil {
 		return failure{err: err}, true
 	}
-	// Name the vulnerabilities that are overdue, or else those that become overdue first.
+	// A vulnerability is overdue once its grace period and any exception have ended. Collect the
+	// IDs of the overdue vulnerabilities or, if there are none, of those that become overdue first.
 	var ids []string
 	for _, v := range list {
 		if v.severity < k.rule.Severity {
@@ -207,9 +209,10 @@ func (k *check) checkFindings(ctx context.Context, p platform, result scans.Resu
 	return f, len(ids) > 0
 }
 
-// predatesScans reports whether an image was pushed before the registry's first scan, whose time is
-// began. A zero began means that nothing has been scanned yet. Such an image is accepted without a
-// scan result, because turning scans on must not block existing images.
+// predatesScans reports whether an image was pushed before began, the time of the registry's first
+// scan. It also returns true if began is zero, which means that nothing has been scanned yet. An
+// image that predates scans is accepted without a scan result, because turning scans on must not
+// block existing images.
 func predatesScans(pushed, began time.Time) bool { return began.IsZero() || pushed.Before(began) }
 
 // vulnerabilities returns the fixable findings of a scan, the most severe first.

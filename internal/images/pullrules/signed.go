@@ -104,8 +104,8 @@ func (c *Checker) lineage(ctx context.Context, repository string, d digest.Diges
 	}
 }
 
-// eachAncestor does a breadth-first search through the indexes that list d, until visit returns
-// false.
+// eachAncestor calls visit for each index that lists the manifest d, directly or through other
+// indexes, in breadth-first order. It stops when visit returns false.
 func (c *Checker) eachAncestor(ctx context.Context, repository string, d digest.Digest, visit func(index digest.Digest) bool) error {
 	seen, reads := make(map[digest.Digest]bool), 0
 	for queue := []digest.Digest{d}; len(queue) > 0; queue = queue[1:] {

@@ -147,7 +147,8 @@ func (c *Checker) acceptedUnscanned(ctx context.Context, repository string, dige
 	return list, complete, nil
 }
 
-// isExcepted reports whether a rule is known to have a current exception for an image.
+// isExcepted reports whether a rule has a current exception for the image d. If an error prevents
+// finding such an exception, it returns false.
 func (c *Checker) isExcepted(ctx context.Context, rule *policy.PullRule, repository string, d digest.Digest) bool {
 	now := c.opt.Now()
 	k := &check{Checker: c, repository: repository, rule: rule, now: now, horizon: now}

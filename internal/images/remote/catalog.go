@@ -15,10 +15,10 @@ import (
 )
 
 const (
-	// maxNameLength limits the names that are kept from a list, in bytes. It exceeds the length of
-	// any valid name, so that a truncated name is still invalid.
+	// maxNameLength is the length in bytes to which listed repository names are truncated. It
+	// exceeds the length of any valid name, so that a truncated name is still invalid.
 	maxNameLength = 300
-	// maxNested limits the repositories that are found without a catalog.
+	// maxNested limits the number of repositories that Client.descendants lists below one parent.
 	maxNested = 200_000
 )
 
@@ -84,7 +84,8 @@ func (c *Client) catalog(ctx context.Context) ([]string, error) {
 	return names, err
 }
 
-// errNoChildren means that a tag list does not name the repositories below its own repository.
+// errNoChildren means that a repository's tag list lacks the field "child", in which Google's
+// registries name the nested repositories.
 var errNoChildren = errors.New("the tag list has no list of children")
 
 // descendants lists a repository and all repositories below it. Google's registries name the

@@ -83,7 +83,7 @@ type ClientOptions struct {
 type Client struct {
 	up       *Endpoint
 	attempts int
-	hint     string // ClientOptions.LoginHint
+	hint     string // tells the user how to supply a password (ClientOptions.LoginHint)
 	// harbor says whether the registry is Harbor. hasInventory says whether it serves the inventory
 	// endpoint, at which an elliptics-registry lists a repository's tags with their push times.
 	// Each is nil until a response has revealed the answer.
@@ -302,7 +302,7 @@ func (c *Client) unexplained(err error) error {
 	switch {
 	case errors.Is(err, ErrNotFound):
 		return &Error{Upstream: c.up.URL.Host, Status: http.StatusNotFound, Err: fmt.Errorf("status 404: %w", err)}
-	case errors.Is(err, fs.ErrNotExist): // The password file is missing.
+	case errors.Is(err, fs.ErrNotExist): // A local file, such as the password file, is missing.
 		return errors.New(err.Error())
 	}
 	return err

@@ -49,8 +49,8 @@ var ManifestTypes = []string{
 // EndpointOptions configure an Endpoint. URL is required.
 type EndpointOptions struct {
 	URL string // such as https://registry-1.docker.io
-	// Name is the name under which users know the registry. If it is docker.io, the registry is
-	// treated as a mirror of Docker Hub.
+	// Name is the name under which users know the registry. If it is docker.io, the registry at URL
+	// is treated as Docker Hub or a mirror of Docker Hub.
 	Name string
 	// Aliases are other host names of the registry, with optional ports.
 	Aliases []string
@@ -243,8 +243,9 @@ func (u *Endpoint) isRedirected(r *http.Request) bool {
 	return r.Response != nil && (HostName(r.URL.Host, r.URL.Scheme) != u.Names[0] || !strings.HasPrefix(r.URL.Path, api))
 }
 
-// retryAfterTransport records Retry-After headers, which the errors of package auth omit, and marks
-// failures that occur after a redirect.
+// retryAfterTransport records Retry-After headers, because the errors of package auth omit them. It
+// also wraps errRedirectTarget around a transport error that occurs after a redirect has led out of
+// upstream's API.
 type retryAfterTransport struct {
 	*splitTransport
 	up *Endpoint
@@ -267,7 +268,7 @@ func (p *retryAfterTransport) RoundTrip(r *http.Request) (*http.Response, error)
 	return resp, nil
 }
 
-// maxErrorBody limits how much of an error response is read.
+// maxErrorBody limits how many bytes of an error response are read.
 const maxErrorBody = 16 << 10
 
 // errorMessage returns the code and the message of the first error in a response. The last result
@@ -283,8 +284,8 @@ func errorMessage(resp *http.Response) (code, message string, known bool) {
 	return body.Errors[0].Code, body.Errors[0].Message, true
 }
 
-// NoResponse returns the error for a request that timed out. Upstream counts as unreachable if no
-// other request has received a response since this request was sent.
+// NoResponse returns the error for a request that was sent at the time since and has timed out. The
+// error marks upstream as unreachable if no request has received a response after that time.
 func (u *Endpoint) NoResponse(since time.Time) *Error {
 	e := u.Failed(context.DeadlineExceeded)
 	e.unreachable = u.lastResponse.Load() < since.UnixNano()

@@ -24,8 +24,8 @@ var ErrNotFound = errors.New("not found")
 // errManifestUnknown is a 404 with the code MANIFEST_UNKNOWN, or with Quay's code TAG_EXPIRED.
 var errManifestUnknown = fmt.Errorf("%w", ErrNotFound)
 
-// errHarborNotFound is a 404 with the code NOT_FOUND, which Harbor sends for anything that it
-// lacks.
+// errHarborNotFound is a 404 with the code NOT_FOUND. Harbor sends this code whatever is missing,
+// be it a manifest or a whole repository.
 var errHarborNotFound = fmt.Errorf("%w", ErrNotFound)
 
 // ErrProxyNotFound is a 404 whose body is not in a registry's error format. Reverse proxies send
@@ -46,8 +46,8 @@ type Error struct {
 	// Sent describes an unusable response with status 200. It completes the sentence "the upstream
 	// registry sent ...", and is empty for other failures.
 	Sent string
-	// Refusal is the reason that the registry itself gives for denying a request, with status 403
-	// or with the status 412 of Harbor's policies. It is empty for other failures.
+	// Refusal is the explanation that the registry gave when it denied a request with status 403,
+	// or with status 412, which Harbor sends for policy violations. It is empty for other failures.
 	Refusal      string
 	unreachable  bool // upstream does not respond to any request
 	unchallenged bool // the status is 401, but the response does not say how to log in
@@ -79,7 +79,8 @@ func (e *Error) Failure() (status int, message, retryAfter string) {
 	return http.StatusBadGateway, mirrored + " " + e.fault(), ""
 }
 
-// fault explains why there was no usable response.
+// fault explains why there was no usable response. The result completes a sentence that begins with
+// the registry's name, as "cannot be reached" does.
 func (e *Error) fault() string {
 	var untrusted *tls.CertificateVerificationError
 	var broken *net.OpError
@@ -94,8 +95,8 @@ func (e *Error) fault() string {
 	return "cannot be reached"
 }
 
-// describeContent describes, for an error message, content from upstream that is not of the
-// expected kind.
+// describeContent returns a phrase for an error message about unexpected content, such as "a web
+// page instead of a manifest". The argument instead names what was expected.
 func describeContent(content []byte, instead string) string {
 	if text := bytes.TrimSpace(content); len(text) > 0 && text[0] == '<' { // such as a login or maintenance page
 		return "a web page instead of " + instead
@@ -108,7 +109,8 @@ func (e *Error) IsLimit() bool {
 	return e.Status == http.StatusTooManyRequests && !errors.Is(e.Err, errRedirectTarget)
 }
 
-// IsUnavailable reports whether requests for other content would also fail.
+// IsUnavailable reports whether the registry is unreachable or is rate-limiting requests, so that
+// requests for other content would fail too.
 func (e *Error) IsUnavailable() bool { return e.unreachable || e.IsLimit() }
 
 // IsTransient reports whether a retry may succeed.
@@ -162,7 +164,7 @@ func (u *Endpoint) Failed(err error) *Error {
 }
 
 // redactedError wraps an error whose message may quote a response, and so may contain credentials.
-// It has the same message with the credentials removed.
+// Its Error method returns that message with the credentials removed.
 type redactedError struct {
 	error
 	text string

@@ -29,7 +29,8 @@ func (g *dialGuard) connect(ctx context.Context, network, address string) (net.C
 		return g.dial(ctx, network, address)
 	}
 	if proxy, err := http.ProxyFromEnvironment(&http.Request{URL: g.up.URL}); err != nil || proxy != nil {
-		return g.dial(ctx, network, address) // The address is that of the HTTP proxy.
+		// This connects to the HTTP proxy, not to a host that upstream chose.
+		return g.dial(ctx, network, address)
 	}
 	addresses, err := g.addresses(ctx, host)
 	if err != nil {
@@ -44,7 +45,8 @@ func (g *dialGuard) connect(ctx context.Context, network, address string) (net.C
 			return nil, fmt.Errorf("%w: %s", errPrivate, host)
 		}
 	}
-	// Connect to the verified addresses, without another DNS lookup.
+	// Connect to the IP addresses that were just checked, so that a second DNS lookup cannot
+	// replace them with private addresses.
 	var errs []error
 	for _, a := range addresses {
 		conn, err := g.dial(ctx, network, net.JoinHostPort(a.String(), port))

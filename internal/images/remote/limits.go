@@ -14,9 +14,10 @@ const (
 	// pulls. Upstream reports the length of the limit's window, but not its start, so pulls may be
 	// allowed again at any time. The backoff is therefore much shorter than a whole window.
 	exhaustedPause = 5 * time.Minute
-	// maxRetryAfter caps the Retry-After header.
+	// maxRetryAfter is the longest pause that a Retry-After header can impose. Longer pauses are
+	// shortened to this duration.
 	maxRetryAfter = time.Hour
-	// maxConnections limits the connections to one registry.
+	// maxConnections limits the number of concurrent connections to one registry.
 	maxConnections = 600
 )
 
@@ -59,11 +60,14 @@ type limits struct {
 	// HEAD requests, which Docker Hub does not count as pulls.
 	ignoreQuota bool
 
-	mu             sync.Mutex
-	until          [requestKinds]time.Time // no request of a kind is sent before this time
-	reported       Limit
-	reportedUntil  time.Time // when the rate limit that the registry last reported becomes outdated
-	exhaustedUntil time.Time // the end of the pause after the registry has reported that no pulls remain
+	mu sync.Mutex
+	// until holds, for each kind of request, the time before which no such request is sent.
+	until         [requestKinds]time.Time
+	reported      Limit
+	reportedUntil time.Time // when the rate limit that the registry last reported becomes outdated
+	// exhaustedUntil is the time until which Endpoint.IsExhausted returns true. It is set when the
+	// registry reports that its rate limit allows no more pulls.
+	exhaustedUntil time.Time
 }
 
 // wait returns how long to wait before a request of this kind.
@@ -73,7 +77,9 @@ func (l *limits) wait(kind requestKind) time.Duration {
 	return time.Until(l.until[kind])
 }
 
-// refused records the Retry-After of a refused request.
+// refused is called when a rate limit has refused a request of the given kind. It pauses such
+// requests for as long as the Retry-After value says. A refused manifest or list request pauses all
+// requests except those for blobs.
 func (l *limits) refused(kind requestKind, retryAfter string) {
 	pause, ok := ParseRetryAfter(retryAfter)
 	if !ok {

@@ -14,12 +14,12 @@ import (
 	"oras.land/oras-go/v2/registry/remote/auth"
 )
 
-// IdentityToken is the user name with which credential helpers and "docker login" mark an identity
-// token.
+// IdentityToken is a special user name. Credential helpers and "docker login" use it to say that
+// the password is an identity token (an OAuth 2 refresh token).
 const IdentityToken = "<token>"
 
-// authorized returns an authenticating client. It discards cached tokens when the credentials
-// change.
+// authorized returns an HTTP client that logs in with the current credentials. If the credentials
+// have changed, it creates a new client, which discards the cached bearer tokens.
 func (u *Endpoint) authorized(ctx context.Context, credentialsRefused bool) (*auth.Client, error) {
 	login := auth.EmptyCredential
 	if u.credentials != nil {

@@ -6,13 +6,14 @@ import (
 	"strings"
 )
 
-// dockerHub is the host with the images of docker.io.
+// dockerHub is the host that actually serves the images of docker.io.
 const dockerHub = "registry-1.docker.io"
 
 // hubNames are names for Docker Hub in references, configurations and clients.
 var hubNames = []string{"docker.io", "index.docker.io", "registry.hub.docker.com", "hub.docker.com", dockerHub}
 
-// HostName returns the canonical form of a registry's host name, for the given URL scheme.
+// HostName returns the canonical form of a registry's host name: in lower case, and without the
+// default port of the given URL scheme. All names of Docker Hub become registry-1.docker.io.
 func HostName(host, scheme string) string {
 	host = strings.ToLower(host)
 	switch scheme {

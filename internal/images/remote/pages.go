@@ -45,10 +45,11 @@ func (u *Endpoint) pages(ctx context.Context, repository, path string, add func(
 type cursor struct {
 	query string // the URL query that requests the next page
 	pages int    // the number of pages read
-	bytes int64  // their total size
+	bytes int64  // the total size of the pages read
 }
 
-// errLastPage ends the reading of a list without an error.
+// errLastPage is returned by the callback of Endpoint.pages to skip the remaining pages. The
+// reading of the list then ends successfully.
 var errLastPage = errors.New("no further pages are needed")
 
 // resumePages is like pages, but starts at a cursor, and advances that cursor after each page.
@@ -177,7 +178,8 @@ func parseTagList(content []byte) (tags []string, err error) {
 		return nil, err
 	case page.Tags != nil:
 		err = jsonlimit.Unmarshal(page.Tags, &tags, maxNames)
-		// Nexus can list null, and Artifactory lists the digests of untagged manifests.
+		// Remove the entries that are not tags: Nexus can list a JSON null, which decodes to "",
+		// and Artifactory lists the digests of untagged manifests.
 		return slices.DeleteFunc(tags, func(t string) bool { return t == "" || digest.Digest(t).Validate() == nil }), err
 	case page.Name == nil:
 		return nil, errors.New("the response is not a list of tags")

@@ -16,7 +16,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/jsonlimit"
 )
 
-// Referrers reads all referrers of a digest, ordered by digest, from the API or the referrers tag.
+// Referrers returns all referrers of the manifest d, sorted by their digests. It uses the referrers
+// API or, if the registry lacks that API, the fallback tag (see referrersTag).
 func (u *Endpoint) Referrers(ctx context.Context, repository string, d digest.Digest) ([]v1.Descriptor, error) {
 	all, err := u.referrersFromAPI(ctx, repository, d)
 	// A 404 that is not in a registry's error format has two possible causes: the registry lacks
@@ -94,7 +95,7 @@ func isIndex(content []byte) bool {
 		(index.MediaType == "" || index.MediaType == v1.MediaTypeImageIndex)
 }
 
-// addReferrers appends the entries of an index to a list.
+// addReferrers parses content as an image index, and appends the index's entries to *all.
 func addReferrers(all *[]v1.Descriptor, content []byte) error {
 	var page v1.Index
 	err := jsonlimit.Unmarshal(content, &page, maxValues)

@@ -52,7 +52,9 @@ func (u *Endpoint) AcceptsLogin(ctx context.Context, repository string) bool {
 	return err == nil || errors.Is(err, ErrNotFound)
 }
 
-// Manifest reads a manifest by its tag or its digest, and verifies it.
+// Manifest reads a manifest of at most limit bytes by its tag or its digest. It verifies the
+// content against the requested digest or, for a tag, against the digest that upstream states, if
+// any.
 func (u *Endpoint) Manifest(ctx context.Context, repository, reference string, limit int64) (*images.Manifest, error) {
 	resp, err := u.do(ctx, http.MethodGet, repository, "manifests/"+reference, nil, http.Header{"Accept": ManifestTypes})
 	if err != nil {
@@ -181,7 +183,7 @@ type body struct {
 	ctx   context.Context
 	from  io.ReadCloser
 	stop  context.CancelCauseFunc
-	timer *time.Timer // runs only during Read
+	timer *time.Timer // cancels the request if a Read stalls; stopped between Reads
 	up    *Endpoint
 	// The fields waited and received measure the time spent waiting for data and the number of
 	// bytes that have arrived. Both are reset whenever Endpoint.minProgress bytes have arrived.

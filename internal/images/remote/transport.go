@@ -14,7 +14,7 @@ import (
 // this process would buffer that much for each client that reads slowly.
 type splitTransport struct {
 	*http.Transport
-	blobs func() *http.Transport // created on first use
+	blobs func() *http.Transport // returns the HTTP/1.1 transport for blobs, created on first use
 }
 
 func newSplitTransport(base *http.Transport) *splitTransport {
@@ -23,7 +23,8 @@ func newSplitTransport(base *http.Transport) *splitTransport {
 		t.Protocols = new(http.Protocols)
 		t.Protocols.SetHTTP1(true)
 		if t.TLSClientConfig != nil {
-			t.TLSClientConfig.NextProtos = nil // remove h2, which the base transport has added
+			// Stop offering HTTP/2, which the base transport has enabled.
+			t.TLSClientConfig.NextProtos = nil
 		}
 		return t
 	})}

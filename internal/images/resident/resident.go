@@ -33,16 +33,18 @@ const (
 type Recorder struct {
 	store     *images.Store
 	timestamp func() format.Timestamp
-	// Only blobs larger than maxResident bytes are recorded, because smaller blobs are never
-	// evicted. The function background starts a write to the store, normally in another goroutine.
+	// maxResident is the size, in bytes, of the largest blob that is never evicted. Only larger
+	// blobs are recorded. background starts a write to the store, normally in another goroutine.
 	// For simulation tests, RecordUseNow replaces both fields.
 	maxResident int64
 	background  func(f func(context.Context))
 
 	mu      sync.Mutex
 	enabled bool
-	since   time.Time              // when the map recent was last cleared
-	recent  map[digest.Digest]bool // the blobs whose use has been queued
+	since   time.Time // when the map recent was last cleared
+	// recent holds the blobs whose use was queued recently. Further pulls of these blobs are not
+	// recorded until the map is cleared.
+	recent  map[digest.Digest]bool
 	queue   []format.ListEntry
 	writing bool
 }

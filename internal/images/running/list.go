@@ -49,7 +49,8 @@ func (e entry) name() string {
 	return e.repository + separator + e.reference + separator + e.environment
 }
 
-// in encodes e, with its state changed to s, as an entry of the stored list with the timestamp ts.
+// in encodes e as an entry of the stored list. The result has the state s instead of e's own state,
+// and the timestamp ts.
 func (e entry) in(s state, ts format.Timestamp) format.ListEntry {
 	added := format.Add(e.name(), ts)
 	added.Size = uint64(s)

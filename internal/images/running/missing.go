@@ -30,9 +30,9 @@ type Missing struct {
 	Until time.Time `json:"until,omitzero"`
 }
 
-// FindMissing returns those of the given images that this registry lacks, in the given order. If
-// both a tag and the digest of its last manifest are missing, it returns only the tag, because
-// restoring the tag also restores the manifest.
+// FindMissing returns those of the given images that this registry lacks, in the given order. An
+// image may be listed twice, by a deleted tag and by the digest to which that tag last pointed.
+// FindMissing then returns only the tag, because restoring the tag also restores the manifest.
 func FindMissing(ctx context.Context, s *images.Store, list []Image) (missing []Missing, err error) {
 	results, manifests := make([]*Missing, len(list)), make([]digest.Digest, len(list))
 	err = concurrently(ctx, len(list), func(ctx context.Context, i int) (err error) {

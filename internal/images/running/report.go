@@ -18,7 +18,8 @@ import (
 )
 
 const (
-	// maxEntries limits the entries of all environments together, because readers cache them.
+	// maxEntries is the maximum number of image entries in all environments together. It bounds the
+	// memory of readers, which cache the entire list.
 	maxEntries = 200_000
 	// maxEntriesPerReporter keeps one reporter from using up maxEntries, which would leave the new
 	// images of all other reporters unprotected.
@@ -26,11 +27,13 @@ const (
 )
 
 var (
-	// ErrInvalid means that a report is empty, or has an invalid name.
+	// ErrInvalid means that a report has no images, or that the name of its environment or of one
+	// of its images is invalid.
 	ErrInvalid = errors.New("the report is invalid")
 	// ErrOtherReporter means that an environment belongs to another reporter.
 	ErrOtherReporter = errors.New(`another user reports this environment; choose another name, or ask an administrator to run "running rm"`)
-	// ErrFull means that a report would exceed the limit for its reporter, or for all reporters.
+	// ErrFull means that a report would exceed the maximum number of entries, either for its
+	// reporter (maxEntriesPerReporter) or for all reporters together (maxEntries).
 	ErrFull = errors.New(`remove unused environments with "running rm"`)
 	// ErrUnknown means that an environment does not exist.
 	ErrUnknown = errors.New("no such environment")
@@ -40,7 +43,7 @@ var (
 // contexts. It admits no character that a shell interprets, because operators copy names from the
 // status into commands.
 //
-// The length is checked separately, because a counted repetition of \pL takes megabytes.
+// The length is checked separately, because a pattern such as \pL{1,100} takes megabytes of memory.
 var namePattern = regexp.MustCompile(`^[\pL\pN][\pL\pN._:@/-]*$`)
 
 // CheckName returns an error unless name is a valid name of an environment.
@@ -189,9 +192,10 @@ func hasShrunk(old []entry, reported map[Image]bool) bool {
 	return 2*len(after) <= len(before) || 2*len(reported) < references
 }
 
-// Confirm records an operator's confirmation that the images which a distrusted report has omitted
-// (see Environment.Unconfirmed) no longer run, and returns their number. They stay protected for
-// RollbackPeriod. Confirm fails with ErrUnknown if the environment does not exist.
+// Confirm records an operator's confirmation that an environment's unconfirmed images no longer
+// run, and returns the number of these images. An image is unconfirmed if a distrusted report has
+// omitted it (see Environment.Unconfirmed). The images stay protected for RollbackPeriod. Confirm
+// fails with ErrUnknown if the environment does not exist.
 func Confirm(ctx context.Context, s *images.Store, environment string) (int, error) {
 	l, err := readExisting(ctx, s, environment)
 	if err != nil {
@@ -207,8 +211,8 @@ func Confirm(ctx context.Context, s *images.Store, environment string) (int, err
 	return len(changes), l.write(ctx, changes)
 }
 
-// Remove removes an environment, which ends the protection of its images immediately, and returns
-// their number. It can fail with ErrUnknown.
+// Remove removes an environment, which immediately ends the protection of its images. It returns
+// the number of these images, and fails with ErrUnknown if the environment does not exist.
 func Remove(ctx context.Context, s *images.Store, environment string) (int, error) {
 	l, err := readExisting(ctx, s, environment)
 	if err != nil {
@@ -219,7 +223,7 @@ func Remove(ctx context.Context, s *images.Store, environment string) (int, erro
 		changes = append(changes, format.Drop(e.name(), e.since))
 	}
 	removed := len(changes)
-	// Drop the header, the entry that names the environment's reporter, last. If the removal is
+	// Drop the environment's header entry last, because it names the reporter. If the removal is
 	// interrupted, the remaining entries then still belong to that reporter.
 	if header, ok := l.list.Get(separator + environment); ok {
 		changes = append(changes, format.Drop(header.Name, header.Timestamp))

@@ -104,7 +104,8 @@ func lastDigest(t *db.Tag) digest.Digest {
 // manifest, or the manifests that it lists.
 type relation func(ctx context.Context, repository string, d digest.Digest) ([]digest.Digest, error)
 
-// closure returns a manifest and all manifests that a relation reaches from it.
+// closure returns the manifest start, and all manifests that can be reached from start by applying
+// next repeatedly.
 func closure(ctx context.Context, repository string, start digest.Digest, next relation) ([]digest.Digest, error) {
 	seen := map[digest.Digest]bool{start: true}
 	for queue := []digest.Digest{start}; len(queue) > 0; queue = queue[1:] {
@@ -161,8 +162,10 @@ func (l *List) platforms(ctx context.Context, repository string, d digest.Digest
 // its results until the list of running images changes, so use a new Guard for each run of the job.
 // The zero value is ready to use. A Guard is not safe for concurrent use.
 type Guard struct {
-	version   listVersion
-	protected map[string]map[digest.Digest][]string // by repository
+	version listVersion
+	// protected caches, for each repository, the protected manifests and the environments that use
+	// them.
+	protected map[string]map[digest.Digest][]string
 }
 
 // listVersion identifies a version of the list of running images, so that a Guard notices changes.

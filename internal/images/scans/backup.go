@@ -21,7 +21,8 @@ type Saved struct {
 	// "".
 	Attempted format.Timestamp `json:"attempted"`
 	Failure   string           `json:"failure,omitempty"`
-	// The remaining fields describe the last successful scan, if there is one; see Report.
+	// The remaining fields describe the last successful scan, and are empty if no scan has
+	// succeeded. Findings and FixSeen are the fields of the same names in Report.
 	Summary  *Summary             `json:"summary,omitempty"`
 	Findings []scan.Finding       `json:"findings,omitempty"`
 	FixSeen  map[string]time.Time `json:"fixSeen,omitempty"`

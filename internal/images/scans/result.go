@@ -43,7 +43,8 @@ type Failure struct {
 	Reason string    `json:"reason"`
 }
 
-// Report is a stored report.
+// Report is a scanner's report as the registry stores it, together with the times at which fixes
+// became known.
 type Report struct {
 	scan.Report
 	// FixSeen holds, by scan.Finding.ID, the time at which any scan in this registry first reported

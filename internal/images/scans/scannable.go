@@ -9,8 +9,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
-// artifactTypes are substrings of the media types of configurations and layers that are known not
-// to belong to a container image.
+// artifactTypes are substrings of media types. A configuration or layer whose media type contains
+// one of them is known not to belong to a container image.
 var artifactTypes = []string{
 	"cosign", "sigstore", "notary", "in-toto", "dsse", // signatures and attestations
 	"spdx", "cyclonedx", "syft", "sbom",

@@ -74,8 +74,8 @@ func (s *Store) Put(ctx context.Context, repository string, d digest.Digest, rep
 	return newCritical, nil
 }
 
-// Fail records that the scan of a manifest has failed. The previous result stays. It fails with
-// images.ErrManifestUnknown or ErrNotScannable if the caller is at fault.
+// Fail records that the scan of a manifest has failed, and keeps the previous result. If the caller
+// is at fault, the error is images.ErrManifestUnknown or ErrNotScannable.
 func (s *Store) Fail(ctx context.Context, repository string, d digest.Digest, reason string) error {
 	reason = cmp.Or(scan.CleanText(reason), "the scanner gave no reason")
 	return s.attempt(ctx, repository, d, reason, func(context.Context) error { return nil })
@@ -135,7 +135,9 @@ func (s *Store) newCritical(ctx context.Context, report *scan.Report, previous R
 		return nil, nil
 	}
 	before, err := s.Report(ctx, previous)
-	if quorum.LostEverywhere(err) { // A lost report must not block its own replacement.
+	if quorum.LostEverywhere(err) {
+		// The previous report is lost in every replica. Treat all critical findings as new, because
+		// an error here would keep the new report from replacing the lost one.
 		return found, nil
 	}
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 // Backlog describes the work that awaits the scanners.
 type Backlog struct {
 	Due         int       // the number of images that need a scan
-	Overdue     int       // the number of images that have waited for longer than the given delay
+	Overdue     int       // the due images that have waited longer than Index.Backlog's delay
 	LastAttempt time.Time // when the newest result or failure was stored; zero if there is none
 }
 

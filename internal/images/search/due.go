@@ -20,7 +20,7 @@ const (
 	// rescanInterval ago. The retry is early because a pull rule may block the image until it has a
 	// result.
 	retryInterval = time.Hour
-	// activePeriod is how long after its last push or pull an image is rescanned.
+	// activePeriod is how long an image keeps being rescanned daily after its last push or pull.
 	activePeriod = 30 * 24 * time.Hour
 )
 
@@ -136,8 +136,8 @@ func (m *manifest) isDue(now time.Time, maxAge time.Duration, used activity) boo
 	case waited <= rescanInterval:
 		return false
 	}
-	// Pulls of a multi-platform index that lists the image count too, because a client that already
-	// has the image requests only that index.
+	// An image also counts as in use if a multi-platform index that lists it is pulled, because a
+	// client that already has the image requests only that index.
 	isActive := func(m *manifest) bool {
 		last, _ := used.pulled.Get(db.PackDigest(m.digest))
 		return age(max(m.version, last.Timestamp)) < activePeriod || slices.ContainsFunc(m.tags, func(t *tag) bool { return age(t.version) < activePeriod })

@@ -16,9 +16,9 @@ import (
 
 // Options configure an Index. The zero value of each field selects its default.
 type Options struct {
-	// Memory limits the packages and findings in the search index, in bytes. Default: 512 MiB. An
-	// index that has reached the limit omits further package lists, and is rebuilt after an hour to
-	// drop obsolete entries.
+	// Memory is the maximum number of bytes that the search index uses for packages and findings.
+	// Default: 512 MiB. An index that has reached the limit omits further package lists, and is
+	// rebuilt after an hour to drop obsolete entries.
 	Memory int
 	// Wait is how long a query waits for the update of the index. Default: 10 seconds.
 	Wait time.Duration
@@ -26,9 +26,11 @@ type Options struct {
 
 const (
 	rebuildInterval = time.Hour
-	// updateTimeout limits one update. The next update continues with the remaining repositories.
+	// updateTimeout limits the duration of one update of the search index. After a timeout, the
+	// next update continues with the remaining repositories.
 	updateTimeout = time.Hour
-	// listBatch is the number of repositories whose lists are read with one request.
+	// listBatch is the number of repositories whose lists of manifests, tags, and scans are read
+	// with one storage request.
 	listBatch = 32
 )
 
@@ -84,7 +86,7 @@ type view struct {
 	repositories []*repository // sorted by name
 	terms        []term
 	visible      int // the number of repositories, including those that are not indexed yet
-	pending      int // the number of repositories that are missing or may be outdated
+	pending      int // the number of repositories that are not indexed yet or may be outdated
 }
 
 // view updates the search index, and returns the repositories for which visible returns true.

@@ -24,7 +24,8 @@ type manifest struct {
 	content
 	scan scanState
 
-	// These are the relations within the repository, which repository.link sets.
+	// The fields below connect the manifest to its tags, its parent indexes, and its SBOMs in the
+	// same repository. The method repository.link sets them.
 	tags    []*tag
 	parents []*manifest // the image indexes that list the manifest
 	sboms   []*attachedSBOM
@@ -33,7 +34,9 @@ type manifest struct {
 // content holds the indexed data that comes from reading a manifest, as opposed to the data that
 // comes from its tags and scan results.
 type content struct {
-	version format.Timestamp // the timestamp in the repository's manifest list; 0 if the manifest does not exist
+	// version is the timestamp of the manifest's entry in the repository's list of manifests. It is
+	// 0 if the manifest does not exist.
+	version format.Timestamp
 	pushed  format.Timestamp
 	isImage bool // the manifest is a container image, not an index or an artifact
 	// retry is true if the next update of the search index must read the manifest again, because
@@ -48,7 +51,7 @@ type content struct {
 type child struct {
 	digest   digest.Digest
 	platform string
-	subject  digest.Digest // the image that a BuildKit attestation describes
+	subject  digest.Digest // if the child is a BuildKit attestation, the image that it describes
 }
 
 // packageList holds a set of terms of the search index. The terms are either the packages and

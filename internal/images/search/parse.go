@@ -157,8 +157,9 @@ func (q *Query) addIdentifier(word string) (known bool, err error) {
 	return false, nil
 }
 
-// namespacedTypes are the types of package URLs whose namespace is a part of the package's name. In
-// other types, such as deb and rpm, the namespace is a vendor, which SBOMs do not put into names.
+// namespacedTypes are the package URL types, such as npm, in which the namespace is a part of the
+// package's name. In other types, such as deb and rpm, the namespace is a vendor, and SBOMs do not
+// include the vendor in package names.
 var namespacedTypes = []string{"composer", "github", "golang", "npm", "swift"}
 
 // addPackageURL adds to the query the package that a package URL (pkg:KIND/LOCATION) names. The

@@ -12,8 +12,10 @@ import (
 // Query is a parsed search. It finds everything that matches at least one of its criteria. All of
 // its text is in lower case, and an empty field matches nothing.
 type Query struct {
-	repository         string   // a part of a repository's name
-	tagRepository, tag string   // parts of a repository's name and of one of its tags
+	repository string // a part of a repository's name
+	// tagRepository and tag form one criterion. It matches a tag whose name contains tag, in a
+	// repository whose name contains tagRepository.
+	tagRepository, tag string
 	digests            []string // prefixes of the hexadecimal part of a manifest's digest
 	packages           []packageQuery
 	vulnerabilities    []string // complete names, which may contain wildcards
@@ -25,10 +27,11 @@ type Query struct {
 	ifEmpty error
 }
 
-// packageQuery selects versions of packages.
+// packageQuery is the part of a Query that matches packages by name and version.
 type packageQuery struct {
-	name string // a part of the name
-	// artifact is the name of a Maven package without its group, which many SBOMs omit.
+	name string // a substring of the package's name
+	// artifact is the ARTIFACT part of a Maven name GROUP:ARTIFACT, or "". A package with exactly
+	// this name matches too, because many SBOMs omit the group.
 	artifact string
 	versions versionSet
 }
@@ -98,9 +101,9 @@ func (q *Query) matchesDigest(d digest.Digest) bool {
 	return slices.ContainsFunc(q.digests, func(prefix string) bool { return strings.HasPrefix(d.Encoded(), prefix) })
 }
 
-// nameSeparators makes the names of packages comparable. Trivy writes Maven packages as
-// group:artifact, and CycloneDX documents are read as group/artifact. Python treats underscores as
-// hyphens.
+// nameSeparators normalizes the separators in package names, so that different spellings of a name
+// are equal. A Maven package is named group:artifact by Trivy, but group/artifact when it is read
+// from a CycloneDX document. Python treats underscores as hyphens.
 var nameSeparators = strings.NewReplacer(":", "/", "_", "-")
 
 // matchingTerms returns a slice that says, for each of the given terms (packages and findings),

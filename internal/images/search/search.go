@@ -43,7 +43,8 @@ type Hit struct {
 	MoreMatches bool    `json:"more_matches,omitempty"`
 }
 
-// Match is a package, or a vulnerability in a package.
+// Match describes why an image matches a query: it has a matching package, or a matching
+// vulnerability in a package.
 type Match struct {
 	Package       string `json:"package"`
 	Version       string `json:"version,omitempty"`
@@ -54,7 +55,8 @@ type Match struct {
 	Source        string `json:"source"` // SourceScan or SourceSBOM
 }
 
-// These are the sources of a Match.
+// These are the values of Match.Source, which says whether a match was found in a scan result or in
+// an SBOM.
 const (
 	SourceScan = "scan"
 	SourceSBOM = "sbom"
@@ -62,7 +64,7 @@ const (
 
 const (
 	maxRepositories = 100
-	maxPerHit       = 10 // tags or matches
+	maxPerHit       = 10 // the maximum number of tags, and of matches, that one Hit lists
 )
 
 // found is a manifest in the search index, together with its repository. The search index may be
@@ -190,7 +192,8 @@ func (x *Index) verify(ctx context.Context, q *Query, f found) (Hit, error) {
 	return hit, nil
 }
 
-// addMatches sets h.Matches. A package that both a scan and an SBOM list appears once.
+// addMatches fills h.Matches with the matching packages and findings of the image m. A package that
+// is listed by both a scan and an SBOM appears only once.
 func (h *Hit) addMatches(m *manifest, terms []term, set []bool) {
 	var added []int
 	m.eachList(func(list *packageList, source string) {

@@ -115,7 +115,8 @@ func (d *dictionary) encode(terms []term, previous termList) (termList, bool) {
 	return bytes.Clone(list), true
 }
 
-// all returns the terms by number. Later calls of encode do not change the result.
+// all returns all terms, in a slice that is indexed by term number. Later calls of encode do not
+// change the result.
 func (d *dictionary) all() []term {
 	d.mu.Lock()
 	defer d.mu.Unlock()

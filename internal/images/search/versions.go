@@ -11,7 +11,8 @@ import (
 // versionSet is a union of version ranges. The empty set stands for all versions.
 type versionSet []versionRange
 
-// versionRange has either a prefix, or at least one bound.
+// versionRange is a set of versions. It is defined either by a common prefix, such as 2.14, or by a
+// lower bound, an upper bound, or both.
 type versionRange struct {
 	prefix       string // the start of a version; may contain wildcards
 	lower, upper bound
@@ -125,7 +126,8 @@ func compareVersions(a, b string) (order int, known bool) {
 	return order, order != 0 || x[3] == y[3]
 }
 
-// compareNumbers compares two lists of decimal numbers, which dots separate. A missing number is 0.
+// compareNumbers compares two lists of dot-separated decimal numbers, such as 2.14.1. If one list
+// is shorter, its missing numbers count as 0.
 func compareNumbers(a, b string) int {
 	for a != "" || b != "" {
 		var x, y string
@@ -174,7 +176,8 @@ func (s versionSet) String() string {
 	return "with a version " + strings.Join(ranges, ", or ") + caveat
 }
 
-// describe returns the text of the bound, or nothing for an open end.
+// describe returns the bound as text, such as ">= 2.0". It returns nil for the zero bound, which
+// stands for an open end of a range.
 func (b bound) describe(operator string) []string {
 	switch {
 	case b.version == "":

@@ -14,9 +14,9 @@ import (
 
 // Overview lists the vulnerabilities of all images that a caller may see.
 type Overview struct {
-	// List has the vulnerabilities of running images first. Both these and the remaining
-	// vulnerabilities are sorted by severity, then by whether a fix exists, and then by the numbers
-	// of running images and of all images.
+	// List holds the vulnerabilities, beginning with those that affect running images. Further sort
+	// keys are, in this order, the severity, whether a fix exists, the number of affected running
+	// images, and the number of all affected images.
 	List     []*Vulnerability `json:"-"`
 	Coverage Coverage         `json:"coverage"`
 	// Running is the number of platform images that run in some environment, such as a Kubernetes
@@ -26,8 +26,8 @@ type Overview struct {
 	RunningUnscanned int `json:"running_unscanned"`
 }
 
-// Vulnerability summarizes the findings with one ID and one severity. Distributions can rate the
-// same vulnerability differently, so an ID may appear with several severities.
+// Vulnerability summarizes the findings with one ID and one severity. Linux distributions can rate
+// the same vulnerability differently, so an ID may appear with several severities.
 type Vulnerability struct {
 	ID       string        `json:"id"`
 	Aliases  []string      `json:"aliases,omitempty"`
@@ -41,21 +41,23 @@ type Vulnerability struct {
 	// Environments lists, in sorted order, the environments (such as Kubernetes clusters) in which
 	// the affected images run.
 	Environments []string `json:"environments,omitempty"`
-	// Examples are up to 10 of the running images. Platforms with the same tag appear once.
+	// Examples are up to 10 of the affected images that are running. Platform images that share a
+	// repository and a tag appear only once.
 	Examples []Example `json:"examples,omitempty"`
 	// Repositories are the sorted repositories of the affected images.
 	Repositories []string `json:"repositories"`
 
-	last *manifest // the image that was counted last
+	last *manifest // the last image that was counted, so that no image is counted twice
 }
 
-// Fix is an affected package with the versions that fix it.
+// Fix names a package that a vulnerability affects, and the package's versions that fix the
+// vulnerability.
 type Fix struct {
 	Package string `json:"package"`
 	Fix     string `json:"fix,omitempty"` // "" if there is none
 }
 
-// Example names a running image.
+// Example names a running image that a vulnerability affects.
 type Example struct {
 	Repository string        `json:"repository"`
 	Tag        string        `json:"tag,omitempty"` // a tag of the image or of an image index that lists it
@@ -131,8 +133,8 @@ func (d *deployment) locate(list *running.List) {
 // images that the caller may not see.
 type tally struct {
 	terms     []term
-	isFinding []bool           // by term number
-	ofTerm    []*Vulnerability // by term number; nil until the term is decoded
+	isFinding []bool           // isFinding[n] is true if term n is a finding, not a package
+	ofTerm    []*Vulnerability // ofTerm[n] is the vulnerability of term n; nil until decoded
 	byID      map[ratedID]*Vulnerability
 }
 

@@ -21,9 +21,9 @@ import (
 
 // The artifact types of signatures, and the media types of their layers.
 const (
-	TypeCosign         = "application/vnd.dev.cosign.simplesigning.v1+json" // the legacy format
+	TypeCosign         = "application/vnd.dev.cosign.simplesigning.v1+json" // cosign's legacy format
 	TypeCosignReferrer = "application/vnd.dev.cosign.artifact.sig.v1+json"
-	TypeBundle         = "application/vnd.dev.sigstore.bundle" // followed by a version
+	TypeBundle         = "application/vnd.dev.sigstore.bundle" // a prefix; a version follows it
 	TypeNotation       = "application/vnd.cncf.notary.signature"
 	TypeNotationJWS    = "application/jose+json"
 	TypeNotationCOSE   = "application/cose"
@@ -35,7 +35,8 @@ const (
 	MaxPerArtifact = 32
 	// maxBytes limits the size of a signature.
 	maxBytes = 4 << 20
-	// maxMemory limits the bytes of all signatures that are being verified.
+	// maxMemory limits the total size of the signatures that are being verified at the same time,
+	// in bytes.
 	maxMemory = 4 * maxBytes
 )
 
@@ -101,7 +102,7 @@ func (a *Artifact) isVerified() bool {
 	return slices.ContainsFunc(a.Signatures, func(s Signature) bool { return s.Verified != "" })
 }
 
-// Weight estimates the memory of the artifact, in units of about a kilobyte.
+// Weight estimates how much memory the Artifact value occupies, in units of about a kilobyte.
 func (a *Artifact) Weight() int {
 	n := 1
 	for _, s := range a.Signatures {
@@ -117,11 +118,12 @@ type Location uint8
 // The places in which cosign and notation look for signatures.
 const (
 	InReferrers    Location = 1 << iota
-	InSignatureTag          // sha256-HEX.sig
+	InSignatureTag          // under cosign's tag sha256-HEX.sig
 )
 
-// LocationOfTag returns InSignatureTag for cosign's signature tag (sha256-HEX.sig). It returns 0
-// for the other tags that attach an artifact to an image by name, such as sha256-HEX.att.
+// LocationOfTag returns InSignatureTag for cosign's signature tag (sha256-HEX.sig). For the other
+// tags that attach an artifact to an image, such as sha256-HEX.att, it returns the empty Location,
+// because no tool looks for signatures under these tags.
 func LocationOfTag(name string) Location {
 	if strings.HasSuffix(name, ".sig") {
 		return InSignatureTag
@@ -261,7 +263,8 @@ func (a *Artifact) Verdicts(now time.Time, subject digest.Digest, where Location
 	return list
 }
 
-// Locate returns the places in which the manifest m is attached to subject.
+// Locate reports how the manifest m is attached to subject: as a referrer, through cosign's
+// signature tag, both, or neither.
 func (v *Verifier) Locate(ctx context.Context, repository string, m *images.Manifest, subject digest.Digest) (where Location, err error) {
 	if m.Subject == subject {
 		where = InReferrers

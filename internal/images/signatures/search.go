@@ -19,9 +19,11 @@ type Query struct {
 	Trust      *signature.TrustStore
 	Repository string
 	Subject    digest.Digest
-	// ValidUntil makes the search look for a signature that is still valid at a future time.
+	// ValidUntil, if not zero, makes the search prefer a signature that is still valid at that
+	// time. The search continues past trusted signatures that expire earlier.
 	ValidUntil time.Time
-	// NoTag saves a read if the caller knows that cosign's signature tag does not exist.
+	// NoTag tells the search that the subject has no cosign signature tag (sha256-HEX.sig), which
+	// saves the read of that tag.
 	NoTag bool
 	// MaxReferrers limits the referrers that are listed, and MaxReads limits the artifacts that are
 	// verified. Cached artifacts do not count towards MaxReads, so repeating a search checks
@@ -44,7 +46,8 @@ type Result struct {
 	Incomplete error
 }
 
-// LimitError is the value of Result.Incomplete if the search has reached one of its limits.
+// LimitError is the value of Result.Incomplete if the search has reached Query.MaxReferrers or
+// Query.MaxReads.
 type LimitError string
 
 func (e LimitError) Error() string { return string(e) }
@@ -89,8 +92,8 @@ func (v *Verifier) Search(ctx context.Context, q Query) (r Result, err error) {
 			continue
 		case errors.As(err, &limit):
 			r.Incomplete = err
-			// No more manifests may be read, but the remaining candidates can still be checked if
-			// their results are cached.
+			// The search has used up Query.MaxReads. Continue anyway, because the remaining
+			// candidates can still be checked if their results are cached.
 			continue
 		case err != nil:
 			return Result{}, err

@@ -82,8 +82,8 @@ type Tag struct {
 	// States holds the tag's current and earlier values, newest first. It is empty if the tag was
 	// deleted.
 	States []images.TagChange `json:"states,omitempty"`
-	// Deleted holds the history of a deleted tag, newest first, if an image that the tag pointed to
-	// still exists. It is set only in a bucket, never in an export.
+	// Deleted holds the history of a deleted tag, newest first. It is set only if the tag once
+	// pointed to an image that still exists, and only in a bucket, never in an export.
 	Deleted []images.TagChange `json:"deleted,omitempty"`
 	images.TagTimes
 	// Immutable is the digest that an immutability rule has pinned the tag to.
@@ -106,7 +106,8 @@ type Manifest struct {
 	Binary []byte `json:"base64,omitempty"`
 }
 
-// SetContent sets Text or Binary.
+// SetContent stores the manifest's content in Text if the content is valid UTF-8, and in Binary
+// otherwise.
 func (m *Manifest) SetContent(content []byte) {
 	if utf8.Valid(content) {
 		m.Text = string(content)
@@ -115,7 +116,7 @@ func (m *Manifest) SetContent(content []byte) {
 	}
 }
 
-// Content returns the bytes that the manifest's digest covers.
+// Content returns the manifest's raw content, from whichever of Binary and Text holds it.
 func (m *Manifest) Content() []byte {
 	if m.Binary != nil {
 		return m.Binary

@@ -16,9 +16,10 @@ import (
 	"time"
 )
 
-// Name is the name of the file that holds the data of an export that OCI layouts cannot represent.
-// It is in JSON Lines format. The first line sets Line.Version, and the last line sets Line.End.
-// Readers ignore unknown fields and lines, so data that must not be ignored needs a new version.
+// Name is the file name of an export's state file, which holds the data that OCI layouts cannot
+// represent. The file is in JSON Lines format. The first line sets Line.Version, and the last line
+// sets Line.End. Readers ignore unknown fields and lines, so adding data that readers must not
+// ignore requires a new format version.
 const Name = "_registry.jsonl"
 
 const version = 1

@@ -22,7 +22,7 @@ const (
 	maxInterruptions = 3
 	minProgress      = 1 << 20
 	// uploadIDs is how many deterministic upload IDs are tried for a blob before a random ID is
-	// used.
+	// used. A deterministic ID lets another process find the upload and resume it.
 	uploadIDs = 8
 )
 
@@ -154,7 +154,9 @@ func (r *Repository) download(ctx context.Context, ref images.Reference) (err er
 			if ref.Size < resumableSize || added >= ref.Size {
 				return err
 			}
-			interruptions++ // Retry, because the damage may be in the part that an earlier attempt stored.
+			// The digest does not match. Retry, because the damage may be in the part that an
+			// earlier attempt stored.
+			interruptions++
 		case !errors.As(err, &broken):
 			return err
 		case added < minProgress:
@@ -239,7 +241,9 @@ func (r *reader) Read(b []byte) (int, error) {
 	if err := r.copier.limit.Wait(r.ctx, n); err != nil {
 		return n, err
 	}
-	if err != nil && err != io.EOF { // A wrapped EOF is a broken connection.
+	// Only a bare io.EOF marks the end of the blob. An error that wraps io.EOF means that the
+	// connection has broken.
+	if err != nil && err != io.EOF {
 		r.err = err
 	}
 	return n, err

@@ -26,7 +26,8 @@ import (
 // valid digests, and fail with fs.ErrNotExist for missing content. The Copier verifies all content,
 // but the Source must limit the duration and the size of its responses.
 type Source interface {
-	// Manifest reads a manifest. Its media type may be empty.
+	// Manifest returns the content and the media type of a manifest. The media type is "" if the
+	// source does not state it.
 	Manifest(ctx context.Context, repository string, d digest.Digest) (content []byte, mediaType string, err error)
 	// Blob opens a blob at an offset.
 	Blob(ctx context.Context, repository string, blob images.Reference, offset int64) (io.ReadCloser, error)
@@ -49,17 +50,18 @@ type Options struct {
 	By string
 	// Jobs is how many blobs are transferred at once; default 4.
 	Jobs int
-	// SlowAfter is the time after which a transfer no longer counts towards Jobs, so that slow
-	// blobs do not block other blobs. At most 12 such transfers run in addition to Jobs. 0 means
-	// that all transfers count.
+	// SlowAfter is the time after which a blob transfer counts as slow. A slow transfer no longer
+	// counts towards Jobs, so that it does not block other blobs. At most 12 slow transfers run in
+	// addition to Jobs. If SlowAfter is 0, no transfer counts as slow.
 	SlowAfter time.Duration
 	// Rate limits reads of blobs, in bytes per second; 0 means no limit.
 	Rate int64
-	// DryRun only counts what would be copied.
+	// DryRun makes the Copier only count what it would copy, without writing anything.
 	DryRun bool
-	// Verify also reads and verifies the content that the target already has.
+	// Verify makes the Copier also read and verify the content that the target already has.
 	Verify bool
-	// Purged says whether purged content is copied again. By default, it is refused.
+	// Purged says whether the Copier copies content that an operator has purged from the target
+	// repository. By default, such content is refused.
 	Purged PurgedPolicy
 	// Reuse selects the repositories of the target from which existing blobs are mounted, instead
 	// of being copied from the source. If Reuse is nil, all repositories are selected. That
@@ -108,7 +110,7 @@ func (c *Copier) Manifests() int64 { return c.manifests.Load() }
 type Counts struct {
 	Manifests int
 	Blobs     int   // blobs that were transferred, as opposed to mounted
-	Bytes     int64 // total size of these blobs
+	Bytes     int64 // total size of the transferred blobs
 	// Sparse counts the manifests that an added index lists, but that the source does not have.
 	Sparse int
 }
@@ -117,16 +119,17 @@ type Counts struct {
 // or failed to copy and does not try them again, so use a new Repository value each time a
 // repository is copied. It is safe for concurrent use.
 type Repository struct {
-	// Salvage, if not nil, is called for each child of an index that cannot be copied. The index is
-	// then stored without that child. Set this field before the first call of Copy.
+	// Salvage, if not nil, is called whenever a child manifest of an index cannot be copied. The
+	// index is then stored without that child. Set this field before the first call of Copy.
 	Salvage func(child digest.Digest, err error)
 
 	copier   *Copier
 	from, to string
 	storing  ctxlock.Keyed[digest.Digest] // locks the manifests that are being stored
-	blobs    results                      // blobs that need no further attempt
+	blobs    results                      // the outcomes of blob copies, so that no blob is tried twice
 	planned  results                      // manifests that a dry run has counted
-	// hollow holds the indexes whose images are all missing. CheckTag refuses to tag them.
+	// hollow holds the indexes for which the source has none of the listed images. CheckTag refuses
+	// to tag these indexes.
 	hollow results
 	// sparse holds the indexes that list at least one image that the source lacks.
 	sparse results

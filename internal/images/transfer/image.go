@@ -14,7 +14,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// These limits stop the copy of an image if the source keeps adding manifests to it.
+// These limits bound the copy of one image, so that a source cannot prolong it forever by serving
+// more and more child manifests or referrers.
 const (
 	maxDepth     = 8      // maximum nesting depth of indexes
 	maxManifests = 10_000 // maximum number of manifests, including children and referrers
@@ -22,9 +23,9 @@ const (
 
 // Copy stores a manifest with its blobs and its children, and the referrers of all these manifests.
 // It sets no tag. The media type is a hint, and may be "". If the source lacks some children of an
-// index, the index is stored without them. It may then have no image at all, so call CheckTag
+// index, the index is stored without them. Such an index may have no image at all, so call CheckTag
 // before tagging it. If the target already has the manifest, Copy only adds missing blobs, missing
-// children, and new referrers. Use IsRefusal to classify the errors that it returns.
+// children, and new referrers. Use IsRefusal to classify the errors that Copy returns.
 func (r *Repository) Copy(ctx context.Context, d digest.Digest, mediaType string) error {
 	im := &image{Repository: r, visited: make(map[digest.Digest]error)}
 	if err := im.manifest(ctx, d, mediaType, 0); err != nil {
@@ -74,9 +75,10 @@ func (r *Repository) checkDeleted(ctx context.Context, subject digest.Digest, mi
 	return nil
 }
 
-// isMissing reports whether a manifest itself is missing, as opposed to one of its children.
+// isMissing reports whether err means that the source lacks the requested manifest itself, as
+// opposed to one of that manifest's children.
 func isMissing(err error) bool {
-	return err == errMissing //nolint:errorlint // The error of a child is wrapped.
+	return err == errMissing //nolint:errorlint // errors.Is would also match a missing child's error.
 }
 
 // image is the state of one call of Copy.

@@ -13,9 +13,9 @@ type PurgedPolicy int
 const (
 	// SkipPurged refuses purged manifests and blobs.
 	SkipPurged PurgedPolicy = iota
-	// SkipPurgedManifests refuses only purged manifests. It suits copies that run unattended: a
-	// purge removes all layers of an image, and the corrected image usually needs some of them
-	// again.
+	// SkipPurgedManifests refuses purged manifests, but copies purged blobs. It suits copies that
+	// run unattended, because a purge removes all layers of an image, and a corrected version of
+	// that image usually needs some of these layers again.
 	SkipPurgedManifests
 	// CopyPurged copies purged content like any other.
 	CopyPurged

@@ -23,7 +23,7 @@ type Room struct {
 	Backlog func(ctx context.Context) (evicts, uploading bool)
 
 	mu       sync.Mutex
-	admitted int64 // the bytes that running copies may still write
+	admitted int64 // disk space reserved for the copies in progress, in bytes
 	// idle is the time at which a waiting copy first saw that the backup had nothing to upload to
 	// the bucket. It is zero if, at the last check, the disk had room or the backup was uploading.
 	idle time.Time
@@ -34,12 +34,14 @@ const (
 	// maxIdleWait is how long copies keep waiting while the backup has nothing to upload. It gives
 	// the backup time to notice new images, and eviction time to remove them from the disk.
 	maxIdleWait = 2 * time.Minute
-	// maxRoomWait ends the wait of one image even if the bucket makes no progress.
+	// maxRoomWait is the longest time that the copy of one image waits for disk space. It ends the
+	// wait even if the backup's uploads are stuck.
 	maxRoomWait = time.Hour
 )
 
-// admit waits until the disk has room for the given number of bytes, or until waiting is pointless.
-// The copy may then still fail with a full disk. The caller must call release afterwards.
+// admit waits until the disk has room for the given number of bytes, and reserves them. It also
+// stops waiting if eviction is unlikely to free more space, or after maxRoomWait. In these cases,
+// the copy may fail with a full disk. The caller must call release when the copy has ended.
 func (r *Room) admit(ctx context.Context, bytes int64) (release func(), err error) {
 	for deadline := time.Now().Add(maxRoomWait); !r.tryAdmit(ctx, bytes, time.Now().After(deadline)); {
 		if err := sleep.For(ctx, roomInterval); err != nil {
@@ -100,6 +102,6 @@ func (r *Repository) awaitRoom(ctx context.Context, references []images.Referenc
 	return opt.Room.admit(ctx, missing)
 }
 
-// maxStatedSize limits the sizes that a manifest claims, in bytes, so that their sum cannot
-// overflow.
+// maxStatedSize caps each blob size that a manifest claims, in bytes, so that the sum of these
+// sizes cannot overflow.
 const maxStatedSize = 1 << 40

@@ -11,9 +11,9 @@ import (
 // Selection selects images of another registry, by their names in that registry. The zero value
 // selects everything.
 type Selection struct {
-	Repositories policy.Patterns // default: all
+	Repositories policy.Patterns // repositories to select; empty selects all
 	Exclude      policy.Patterns // repositories to skip
-	Tags         policy.Patterns // default: all
+	Tags         policy.Patterns // tags to select; empty selects all
 }
 
 // HasRepository reports whether a repository is selected.
@@ -24,8 +24,9 @@ func (s Selection) HasRepository(name string) bool {
 // HasTag reports whether a tag's name matches s.Tags. If s.Tags is empty, every name matches.
 func (s Selection) HasTag(name string) bool { return len(s.Tags) == 0 || s.Tags.Match(name) }
 
-// MayNeed reports whether a tag is selected, or may be attached to a selected image, as a cosign
-// signature is.
+// MayNeed reports whether a copy may need a tag. That is the case if the tag is selected, or if its
+// name attaches an artifact to an image, as cosign's sha256-HEX.sig does, because that image may be
+// selected.
 func (s Selection) MayNeed(tag string) bool { return s.HasTag(tag) || images.AttachedTo(tag) != "" }
 
 // Coverage finds the patterns of a Selection that match nothing. Such a pattern either has a typo,
@@ -86,9 +87,10 @@ func (c *Coverage) Unmatched() (repositories, tags []string) {
 	return c.repositories, c.tags
 }
 
-// UnusedTags returns the tag patterns that have matched no tag. It returns nil if no tag pattern
-// has matched at all, because Unmatched reports that case. Callers should only warn about the
-// returned patterns, because matching tags may be pushed later.
+// UnusedTags returns the tag patterns that have matched no tag, provided that another tag pattern
+// has matched. If none has matched, it returns nil, because Unmatched reports that case. Callers
+// should treat the returned patterns as a warning rather than an error, because matching tags may
+// be pushed later.
 func (c *Coverage) UnusedTags() []string {
 	if c.hasTag && len(c.tags) > 0 {
 		return c.tags

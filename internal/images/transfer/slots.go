@@ -8,8 +8,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 )
 
-// maxSlowTransfers limits the transfers that have exceeded Options.SlowAfter, because each needs a
-// connection and a buffer.
+// maxSlowTransfers is the maximum number of slow blob transfers that run in addition to
+// Options.Jobs. A transfer is slow once it has taken longer than Options.SlowAfter. The number is
+// limited because each transfer needs a connection and a buffer.
 const maxSlowTransfers = 12
 
 // acquireSlot waits until a transfer may start. After Options.SlowAfter, the transfer exchanges its

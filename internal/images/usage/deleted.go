@@ -27,7 +27,7 @@ type DeletedImage struct {
 	Manifests int // 0 if only a tag was deleted
 	Deleted   time.Time
 	By        string    // the user who deleted it; "" if unknown
-	Until     time.Time // the earliest time at which it stops being restorable
+	Until     time.Time // the deletion can be reversed at least until this time
 }
 
 // maxTagLead lets Deleted combine two deletions. If a user deletes a tag, and deletes the tag's
@@ -37,7 +37,7 @@ const maxTagLead = time.Minute
 // maxConcurrentManifests limits how many manifests Deleted examines at the same time.
 const maxConcurrentManifests = 4
 
-// Deleted returns the deletions within the grace period, newest first, up to limit. It omits the
+// Deleted returns up to limit deletions that can still be reversed, newest first. It omits the
 // images on the mirror's denylist (images.Block), and the children and attachments that are
 // restored together with a deleted image. It reads the record of every manifest that was pushed or
 // deleted recently.
@@ -78,7 +78,9 @@ type deletedFinder struct {
 	// indexes that list it, and its subject. Undeleting a parent also restores the child or
 	// referrer.
 	restoredWith map[string][]string
-	removals     map[string]bool // repositories whose removal is already in the field deleted
+	// removals holds the names of the removed repositories that have already been added to the
+	// result, so that each is listed only once.
+	removals map[string]bool
 }
 
 // result returns the deletions that were found. It omits an untagged child or referrer whose index
@@ -245,7 +247,7 @@ func (f *deletedFinder) related(ctx context.Context, repository string, d digest
 	}
 	doc, err := f.db.ParseManifest(content, m.MediaType)
 	if err != nil {
-		return p, nil //nolint:nilerr // an earlier release accepted this manifest
+		return p, nil //nolint:nilerr // An earlier release accepted this unparsable manifest; list no children.
 	}
 	for _, r := range doc.References {
 		if r.Child {

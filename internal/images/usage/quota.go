@@ -87,8 +87,8 @@ func (c *Reporter) Quotas(ctx context.Context, within string) ([]QuotaUsage, err
 	return list, nil
 }
 
-// isWithin reports whether the first repository equals the second or is nested below it. An empty
-// second name matches every repository.
+// isWithin reports whether a repository has the name within, or is nested below that name, as
+// team/app is below team. If within is empty, every repository matches.
 func isWithin(repository, within string) bool {
 	return within == "" || repository == within || strings.HasPrefix(repository, within+"/")
 }

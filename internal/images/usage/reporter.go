@@ -13,8 +13,8 @@ type Reporter struct {
 	images  *images.Store
 	records *store.Records
 	opt     *db.Options
-	// collector lists the objects that await a check for garbage. This is the only way to find
-	// unreferenced data.
+	// collector lists the objects that garbage collection has scheduled for a review. These reviews
+	// are the only way to find unreferenced data.
 	collector *gc.Collector
 	// sampleSize is the approximate number of unreferenced blobs that are read to estimate their
 	// total size. If it is 0, all of them are read.
@@ -28,9 +28,9 @@ func New(s *images.Store) *Reporter {
 }
 
 // Estimating returns a Reporter that may estimate the total size of unreferenced blobs, because
-// measuring each such blob costs five reads. It reads only a sample if there are at least 40,000 of
-// them. The sizes of repositories stay exact. They are cheap to compute, because a manifest lists
-// the sizes of all its blobs.
+// measuring each such blob costs five reads. If there are at least 40,000 unreferenced blobs, that
+// Reporter reads only a sample of them. The sizes of repositories stay exact. They are cheap to
+// compute, because a manifest lists the sizes of all its blobs.
 func (c *Reporter) Estimating() *Reporter {
 	estimating := *c
 	estimating.sampleSize = 20_000

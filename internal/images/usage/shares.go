@@ -37,17 +37,20 @@ const (
 	tooMany
 )
 
-// maxSets limits the number of sets in memory. Each takes 16 bytes.
+// maxSets is the maximum number of distinct sets of repositories that are kept in memory to record
+// which repositories share each blob. Each set takes 16 bytes.
 const maxSets = 2_000_000
 
 // setTree is a trie that tracks which set of repositories has each blob, while the repositories are
 // read in order.
 type setTree struct {
 	sets []set
-	// limit is the maximum number of sets. A set of a single repository is added even beyond the
-	// limit.
+	// limit is the maximum number of sets in the trie. A set that has only one repository is added
+	// even if the limit has been reached.
 	limit int
-	next  map[int32]int32 // maps a set's index to the index of that set plus the repository being read
+	// next caches the results of adding the repository that is being read to a set. It maps the
+	// index of the original set to the index of the extended set.
+	next map[int32]int32
 }
 
 func newSetTree(limit int) *setTree {
@@ -94,15 +97,20 @@ func newShares(list []Space, total Space, tree *setTree) *Shares {
 
 // Size is the space that a group of repositories uses.
 type Size struct {
-	Bytes  int64 // blobs shared within the group count once
+	// Bytes is the total size of the group. A blob that several of its repositories have counts
+	// once.
+	Bytes  int64
 	Unique int64 // the bytes that no other group shares
 }
 
-// By returns the sizes of n groups of repositories, ignoring repositories that are in no group.
-// groupOf[i] is the group of List[i], or -1. The repositories of a group must be adjacent in List.
+// By adds up the sizes of repositories by group, and returns one Size for each of n groups.
+// groupOf[i] is the number of the group that s.List[i] belongs to, or -1 to ignore that repository.
+// The repositories of a group must be adjacent in s.List.
 func (s *Shares) By(groupOf []int, n int) []Size {
 	sizes := make([]Size, n)
-	type groups struct{ first, last int32 } // the first and last group in a set
+	// groups holds the first and the last group that the repositories of one set belong to, or -1
+	// if they belong to no group.
+	type groups struct{ first, last int32 }
 	of := make([]groups, len(s.sets))
 	of[emptySet] = groups{-1, -1}
 	for i := tooMany + 1; i < len(s.sets); i++ {

@@ -30,7 +30,7 @@ type Space struct {
 	// Unique is the part of Bytes that no other repository shares; -1 if not requested.
 	Unique int64 `json:"unique"`
 	// Unused is the part of Bytes that belongs only to deleted images and unfinished pushes. It is
-	// set only in a total.
+	// set only in the total of a measurement, not in the entries for single repositories.
 	Unused int64 `json:"unused,omitempty"`
 	// Estimated is true if Unused, and therefore Bytes, was extrapolated from a sample. It is set
 	// only in a total of several repositories.
@@ -123,9 +123,9 @@ type spaceMeter struct {
 	tree   *setTree
 	blobs  map[uint64]holder
 	reads  int32 // number of repositories read so far
-	listed int32 // number of requested repositories read so far in this partition
-	// weight is the number of unreferenced blobs that each blob of the sample stands for. It is 1
-	// if all of them are read.
+	listed int32 // number of requested repositories read so far for the current partition
+	// weight scales the sample of unreferenced blobs up to an estimate: each sampled blob stands
+	// for weight blobs. It is 1 if all unreferenced blobs are read.
 	weight int
 
 	// These sets only save work in the measurement of garbage. The set manifests has the hashes of
@@ -139,8 +139,9 @@ type spaceMeter struct {
 // holder describes which repositories have a blob.
 type holder struct {
 	set int32 // the set of repositories, as an index into spaceMeter.tree.sets
-	// last identifies the last repository that was found to have the blob, so that the blob counts
-	// only once per repository. It is the value that spaceMeter.reads had for that repository.
+	// last identifies the most recently read repository that has the blob, so that the blob counts
+	// only once per repository. It is the value of the counter spaceMeter.reads when that
+	// repository was read.
 	last     int32
 	counted  bool // the blob is included in the total
 	orphaned bool // the blob belongs to a deleted image of a requested repository
@@ -280,8 +281,8 @@ func (m *spaceMeter) addRepositories(ctx context.Context, repositories []string,
 	return nil
 }
 
-// exists reports whether a record exists for clients, or is only marked for deletion, so that a
-// push can revive it.
+// exists reports whether a record still occupies space. That is the case if the record is visible
+// to clients, or if it is marked for deletion but a push can still revive it.
 func exists(rec *format.Record) bool { return db.Visible(rec) || db.Revivable(rec) }
 
 // addUnused adds the blobs that no manifest refers to, within one partition, to the total. The only
@@ -384,8 +385,8 @@ func (m *spaceMeter) checkFits() error {
 
 var errTooManyBlobs = errors.New("too many blobs")
 
-// add adds the size of a blob or manifest to its repository and to the total, unless it was already
-// counted for them.
+// add adds the size of the blob or manifest p to the size of its repository and to the total. Each
+// of these two sums counts p only once.
 func (m *spaceMeter) add(p images.Part, index, read int32, part int) {
 	if !m.inPart(p.Digest, part) {
 		return

@@ -18,7 +18,8 @@ import (
 
 // Server is an S3 server on loopback that keeps the bucket "images" in memory.
 type Server struct {
-	// Options select the prefix "production", with static credentials in a file.
+	// Options configure an s3.Client for this server. They select the prefix "production" in the
+	// bucket, and a file with static credentials.
 	Options s3.Options
 
 	intercept atomic.Pointer[func(http.ResponseWriter, *http.Request) bool]
@@ -40,7 +41,7 @@ func NewServer(t testing.TB) *Server {
 	return s
 }
 
-// Client returns a client for Options.
+// Client returns an s3.Client for this server, configured with s.Options.
 func (s *Server) Client(t testing.TB) s3.Client {
 	c, err := s3.New(s.Options)
 	require.NoError(t, err)

@@ -34,20 +34,24 @@ const (
 // may contain a secret. That includes a user name that matches no known user, because it may be a
 // password that was typed into the wrong field.
 type Record struct {
-	Time       time.Time     `json:"time"` // default: now
-	Action     string        `json:"action"`
-	Denied     bool          `json:"denied,omitempty"`
-	User       string        `json:"user,omitempty"`   // omitted for anonymous clients
-	Client     string        `json:"client,omitempty"` // IP address; omitted for commands on the server
+	Time   time.Time `json:"time"` // if zero, Audit.Write uses the current time
+	Action string    `json:"action"`
+	Denied bool      `json:"denied,omitempty"`
+	User   string    `json:"user,omitempty"` // omitted for anonymous clients
+	// Client is the client's IP address. It is omitted for commands that run on the server.
+	Client     string        `json:"client,omitempty"`
 	Repository string        `json:"repository,omitempty"`
 	Tags       []string      `json:"tags,omitempty"`
 	Digest     digest.Digest `json:"digest,omitempty"`
 	Credential string        `json:"credential,omitempty"` // ID of the password or token
-	For        string        `json:"for,omitempty"`        // the user who was changed, or a token's owner
-	Source     string        `json:"source,omitempty"`     // the source registry of a "follow" command
-	Rule       string        `json:"rule,omitempty"`       // the name of the rule in policy.access
-	Reason     string        `json:"reason,omitempty"`     // why the action was denied or failed
-	Request    string        `json:"request,omitempty"`    // request ID in the access log
+	// For is the user whose account the action has changed, or the owner of the token that the
+	// action has created or revoked.
+	For    string `json:"for,omitempty"`
+	Source string `json:"source,omitempty"` // the source registry of a "follow" command
+	// Rule is the name of the rule in policy.access that permitted the action.
+	Rule    string `json:"rule,omitempty"`
+	Reason  string `json:"reason,omitempty"`  // why the action was denied or failed
+	Request string `json:"request,omitempty"` // request ID in the access log
 
 	Environment string `json:"environment,omitempty"` // the environment whose list of running images is changed
 }

@@ -92,10 +92,11 @@ func offsetOfTime(f io.ReaderAt, size int64, before time.Time) int64 {
 	return min(high+auditReadBlock, size)
 }
 
-// timeAt returns the time of the first complete line after an offset.
+// timeAt returns the time of the first complete audit record after an offset in the log f. known is
+// false if it finds no such record near the offset.
 func timeAt(f io.ReaderAt, offset int64) (at time.Time, known bool) {
 	block := make([]byte, auditReadBlock/4)
-	n, _ := f.ReadAt(block, offset) // A read error yields no line.
+	n, _ := f.ReadAt(block, offset) // After a read error, the loop sees only the bytes that were read.
 	for i, line := range bytes.Split(block[:n], []byte("\n")) {
 		var r struct{ Time time.Time }
 		if i > 0 && json.Unmarshal(line, &r) == nil {

@@ -76,7 +76,8 @@ type login struct {
 	at time.Time
 }
 
-// loginAuditInterval is the minimum time between two audit records for the same repeated login.
+// loginAuditInterval is how long a successful login is cached. Within this time, a client that
+// sends the same credentials from the same address causes no further audit record.
 const loginAuditInterval = time.Hour
 
 // New returns an Authorizer.
@@ -136,7 +137,7 @@ func (a *Authorizer) Manages(id Identity) []policy.RobotRule {
 // authentication is the result of authenticating a request.
 type authentication struct {
 	Identity
-	header bool    // credentials were sent
+	header bool    // the request's Authorization header held credentials
 	token  bool    // the credentials were a bearer token from ServeHTTP
 	scopes []Scope // the token's scopes
 }
@@ -359,7 +360,8 @@ func isForRepository(access []api.Access) bool {
 }
 
 // permits reports whether an identity has the single permission want, such as pull access to one
-// repository. It also returns the name of the rule that grants the permission, if there is one.
+// repository. rule is the name of the access rule that grants the permission. It is "" if the
+// permission is denied, or is granted without a rule.
 func (a *Authorizer) permits(id Identity, want api.Access) (rule string, ok bool) {
 	if want.Type == "repository" {
 		return a.May(id, cmp.Or(want.FullName, want.Name), policy.Action(want.Action))
@@ -409,7 +411,8 @@ func (a *Authorizer) deny(r *http.Request, s authentication, access []api.Access
 }
 
 var (
-	// errScheme refuses a request without credentials, or with an unsupported scheme.
+	// errScheme refuses a request that has no credentials, or whose Authorization header uses an
+	// unsupported authentication scheme.
 	errScheme = errors.New("authentication is required: log in with an account that has the required permission")
 	errScope  = errors.New("the token was requested for a different scope")
 	// errAnonymous denies access to a client whose bearer token was issued without a login. It has

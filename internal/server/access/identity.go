@@ -43,8 +43,8 @@ func PersonOf(issuer, subject string) string {
 
 // Limits restrict a token to certain repositories and actions.
 type Limits struct {
-	Repositories policy.Patterns // empty: all
-	Actions      []policy.Action // empty: all
+	Repositories policy.Patterns // the permitted repositories; empty permits all
+	Actions      []policy.Action // the permitted actions; empty permits all
 }
 
 // Allow reports whether an action is within the limits. A nil *Limits allows everything.
@@ -60,9 +60,9 @@ var (
 	// ErrUnknown is returned by a Source for a kind of login that the Source does not handle. The
 	// next Source is then tried.
 	ErrUnknown = errors.New("no such login")
-	// ErrRefused is returned for a wrong, expired, or revoked login, wrapped with a reason for the
-	// log. No other Source is tried after this error. If a Source returns an error other than
-	// ErrUnknown and ErrRefused, it cannot check the login at the moment.
+	// ErrRefused is returned by a Source for a wrong, expired, or revoked login, wrapped with a
+	// reason for the log. No other Source is tried after this error. Any error other than
+	// ErrUnknown and ErrRefused means that the Source cannot check the login at the moment.
 	ErrRefused = errors.New("wrong user or password")
 )
 

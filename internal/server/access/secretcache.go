@@ -8,7 +8,7 @@ import (
 	"sync"
 )
 
-// maxCached limits the entries of a secretCache.
+// maxCached is the maximum number of entries in a secretCache.
 const maxCached = 4096
 
 // secretCache maps secrets to values. It does not store the secrets themselves, only their HMACs,

@@ -78,8 +78,8 @@ func (a *Authorizer) SignedIn(ctx context.Context, session string) (Identity, er
 	return id, nil
 }
 
-// SignOut invalidates a session on all registries. It does nothing if the session is already
-// invalid.
+// SignOut invalidates a web session for all registry processes that use the same storage. It does
+// nothing if the session is already invalid.
 func (a *Authorizer) SignOut(ctx context.Context, session string) error {
 	c, err := a.tokens.verify(ctx, sessionAudience, session, time.Now())
 	if errors.Is(err, errToken) {

@@ -29,10 +29,11 @@ var (
 )
 
 const (
-	// proxyFactor applies to an address that names its clients in forwarding headers, but is not a
-	// trusted proxy. Each named client gets the normal limits on wrong passwords. The sender could
-	// invent any number of clients to evade these limits, so all of its clients together are also
-	// limited to proxyFactor times the normal limits.
+	// proxyFactor multiplies the limits on wrong passwords for an untrusted proxy, which is a
+	// sender that names its clients in forwarding headers but is not in http.trustedproxies. Each
+	// named client gets the normal limits. The proxy could invent any number of clients to evade
+	// these limits, so all of its clients together are also limited to proxyFactor times the normal
+	// limits.
 	proxyFactor = 10
 	// refusalDelay is how long the refusal of a login takes. It is longer than a bcrypt comparison,
 	// so that response times do not reveal which users exist.
@@ -58,11 +59,12 @@ type throttle struct {
 	log      *slog.Logger
 	accepted *secretCache[struct{}]
 	users    attempts
-	// unknownUsers tracks login attempts with user names that do not exist. For the limit
-	// perClient, it also counts the wrong passwords of existing users.
+	// unknownUsers tracks login attempts with user names that do not exist. Its counters for
+	// perClient, the limit on all wrong passwords from one client, also include the wrong passwords
+	// of existing users.
 	unknownUsers     attempts
 	checks           chan struct{} // semaphore for bcrypt comparisons
-	lastProxyWarning atomic.Int64  // in Unix seconds
+	lastProxyWarning atomic.Int64  // when warnOfProxy last logged, in Unix seconds
 
 	compare func(hash, password []byte) error // compares a password with its bcrypt hash
 }
@@ -88,7 +90,7 @@ func newThrottle(log *slog.Logger) *throttle {
 type attempt struct {
 	user, password string
 	hash           []byte // the user's password hash; nil if the user does not exist
-	sum            sum    // HMAC of the other fields
+	sum            sum    // cache key: the HMAC of user, password, and hash
 }
 
 // check returns nil for the correct password. If the password is wrong, the error wraps ErrRefused.
@@ -165,7 +167,9 @@ func (g *throttle) verify(from origin, a attempt) error {
 	case wrong && wait == 0:
 		of.wrong.put(a.sum, struct{}{})
 		return ErrRefused
-	case wrong && a.hash != nil: // Wrap ErrRefused too, so that an audit record is written.
+	case wrong && a.hash != nil:
+		// The password is wrong, and the client is throttled. The error wraps ErrRefused too,
+		// because only that error causes an audit record.
 		return fmt.Errorf("%w; %w", ErrRefused, throttledError{wait})
 	}
 	return throttledError{wait}
@@ -258,7 +262,8 @@ type counter struct {
 	at    time.Time // time of the last wrong password
 }
 
-// level returns the current level of a bucket. c.mu must be held.
+// level returns the current fill level of a leaky bucket, measured in wrong passwords. c.mu must be
+// held.
 func (c *counters) level(a bucket) float64 {
 	found, ok := c.recent[a.key]
 	if !ok {

@@ -26,7 +26,8 @@ import (
 // checked on each request.
 const tokenLifetime = 15 * time.Minute
 
-// Scope is a resource with the requested actions.
+// Scope names a resource, such as a repository, and the actions on that resource for which a client
+// has requested a bearer token.
 type Scope struct {
 	Type    string   `json:"type"`
 	Name    string   `json:"name"`
@@ -67,12 +68,13 @@ func covers(scopes []Scope, a api.Access) bool {
 // claims are the content of a token, which is signed but not encrypted.
 type claims struct {
 	jwt.Claims
-	Scopes        []Scope          `json:"access"`
-	Groups        []string         `json:"groups,omitempty"`
-	Delegated     bool             `json:"delegated,omitempty"`
-	Limits        *Limits          `json:"limits,omitempty"`
-	Credential    string           `json:"credential,omitempty"`
-	Ends          *jwt.NumericDate `json:"ends,omitempty"` // Identity.Expires
+	Scopes     []Scope  `json:"access"`
+	Groups     []string `json:"groups,omitempty"`
+	Delegated  bool     `json:"delegated,omitempty"`
+	Limits     *Limits  `json:"limits,omitempty"`
+	Credential string   `json:"credential,omitempty"`
+	// Ends holds Identity.Expires, the expiry of the identity. The token itself may expire earlier.
+	Ends          *jwt.NumericDate `json:"ends,omitempty"`
 	GroupsProblem string           `json:"groups_problem,omitempty"`
 }
 
@@ -84,10 +86,10 @@ type tokens struct {
 	opened *secretCache[claims] // caches verified tokens, because clients reuse a token
 }
 
-// temporaryKey signs tokens if the shared secret does not exist yet and cannot be created, because
-// the storage is full or read-only. This keeps pulls working. Only this process accepts tokens with
-// this key, and only until the shared secret exists. After that, clients have to request new
-// tokens.
+// temporaryKey signs tokens while the secret that all registry processes share does not exist yet
+// and cannot be created, because the storage is full or read-only. This keeps pulls working. Only
+// this process accepts tokens that are signed with temporaryKey, and only until the shared secret
+// exists. After that, clients have to request new tokens.
 var temporaryKey = []byte(rand.Text() + rand.Text())
 
 func (t *tokens) signingKey(ctx context.Context) ([]byte, error) {
@@ -112,7 +114,7 @@ func (t *tokens) signingKey(ctx context.Context) ([]byte, error) {
 // issuerName distinguishes these tokens from any other tokens that are signed with the same key.
 const issuerName = "elliptics-registry"
 
-// issue returns a token for the API and its expiry.
+// issue returns a bearer token for the registry API, and the time at which the token expires.
 func (t *tokens) issue(ctx context.Context, id Identity, scopes []Scope, now time.Time) (token string, expires time.Time, err error) {
 	return t.sign(ctx, nil, id, scopes, now, now.Add(tokenLifetime))
 }

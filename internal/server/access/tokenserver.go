@@ -19,7 +19,7 @@ const TokenPath = "/v2/token"
 // token for this long even if expires_in is shorter.
 const minTokenLifetime = time.Minute
 
-// maxForm limits the body of a token request.
+// maxForm is the maximum size of the body of a token request, in bytes.
 const maxForm = 64 << 10
 
 // tokenResponse is the response to a token request. It has the fields of both Docker's token

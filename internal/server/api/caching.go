@@ -10,7 +10,7 @@ import (
 // needs a login must say "private".
 func (c *call) setCacheControl() {
 	header := c.w.Header()
-	directives := header.Values("Cache-Control") // from Options.Header
+	directives := header.Values("Cache-Control") // Options.Header may have set the header already.
 	switch {
 	case len(directives) > 0:
 	case c.route.kind == kindBlob:

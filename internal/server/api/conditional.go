@@ -11,7 +11,7 @@ import (
 // quotes.
 func etag(d digest.Digest) string { return `"` + d.String() + `"` }
 
-// entityTag is an entity tag in a condition.
+// entityTag is an entity tag (ETag) from a conditional header such as If-Match.
 type entityTag struct {
 	value string // without quotes
 	weak  bool

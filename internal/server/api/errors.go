@@ -227,7 +227,7 @@ func (c *call) refused(err error) error {
 func (c *call) fail(err error) {
 	reading := c.r.Method == http.MethodGet || c.r.Method == http.MethodHead
 	if c.w.err != nil || c.body.cut() || c.r.Context().Err() != nil && (reading || errors.Is(err, context.Canceled)) {
-		switch { // the client has disconnected or stopped reading
+		switch { // The client has disconnected or stopped reading, so no error can be sent.
 		case c.w.status == 0:
 			c.w.WriteHeader(statusClientGone)
 		case c.r.ProtoMajor >= 2:
@@ -245,7 +245,7 @@ func (c *call) fail(err error) {
 
 func (c *call) send(p *Problem) {
 	for _, key := range []string{"ETag", "Cache-Control", "Content-Range", "Accept-Ranges", "Content-Disposition", "Docker-Content-Digest", "Link", "Location"} {
-		c.w.Header().Del(key) // These describe the content that could not be sent.
+		c.w.Header().Del(key) // These headers describe the content that could not be sent.
 	}
 	p.ServeHTTP(c.w, c.r)
 }

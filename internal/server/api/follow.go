@@ -14,7 +14,8 @@ type Followable interface {
 	TagState(ctx context.Context, repository, tag string) (images.TagState, error)
 }
 
-// summaryPageSize is the number of repositories in a page of the summary.
+// summaryPageSize is the number of repositories per page in the list of repository fingerprints
+// that is sent to follower registries.
 const summaryPageSize = 2500
 
 // summary sends a follower a fingerprint (a hash of the contents) of each repository that the user

@@ -10,7 +10,7 @@ import (
 type origin struct {
 	scheme string // "http" or "https"
 	host   string // may include a port
-	port   string // from X-Forwarded-Port, which another proxy may have set
+	port   string // from X-Forwarded-Port, which may come from a different proxy than host does
 }
 
 // forwarded parses Forwarded (RFC 7239) and the X-Forwarded headers. It uses the first value of a
@@ -78,7 +78,9 @@ func parseForwarded(s string) map[string]string {
 	return pairs
 }
 
-// cutValue splits s after a token or quoted string (RFC 9110, 5.6.4).
+// cutValue cuts a header parameter's value from the start of s, and returns the value and the rest
+// of s. The value is either a quoted string (RFC 9110, 5.6.4), or the text up to the first of the
+// delimiters.
 func cutValue(s, delimiters string) (value, rest string) {
 	if !strings.HasPrefix(s, `"`) {
 		i := strings.IndexAny(s, delimiters)
@@ -116,7 +118,8 @@ func scheme(s string) string {
 	return ""
 }
 
-// isHost reports whether s may be a host with an optional port.
+// isHost reports whether s looks like a host with an optional port. It checks only the length and
+// the characters.
 func isHost(s string) bool {
 	if s == "" || len(s) > 255 {
 		return false

@@ -34,11 +34,11 @@ type Handler struct {
 	store          ImageStore
 	opt            Options
 	open           func(b *images.Blob, ctx context.Context, offset, length int64) images.BlobReader
-	secret         atomic.Pointer[[]byte] // cached secret of the store
+	secret         atomic.Pointer[[]byte] // caches the key for signing upload URLs, from store.SharedSecret
 	large          *semaphore.Weighted    // the memory budget for large manifests, in bytes
-	largeLimit     int64                  // the total size of that budget, in bytes
-	reserveTimeout time.Duration          // how long a request waits for memory from that budget
-	openPause      time.Duration          // the pause between the first parts of an open-ended range
+	largeLimit     int64                  // the capacity of the semaphore large, in bytes
+	reserveTimeout time.Duration          // how long a request waits to acquire the semaphore large
+	openPause      time.Duration          // the pause after each of the first MiBs of a response to "bytes=N-"
 }
 
 // New returns a Handler that serves the images in store.
@@ -64,8 +64,8 @@ type call struct {
 	body   *body // nil until the request body is first read
 	query  url.Values
 	route  route
-	digest digest.Digest // from the path, or from the content that was found
-	tag    string        // from the path
+	digest digest.Digest // the digest in the URL path, or of the manifest that was read or stored
+	tag    string        // the tag in the URL path, or ""
 	grant  Grant
 }
 
@@ -230,8 +230,9 @@ func (c *call) authorize() (err error) {
 	}
 	_, both := c.h.opt.Authorize(c.r, append(slices.Clone(access), c.named(Access{Type: "repository", Name: from, Action: "pull"})))
 	if err != nil {
-		// Prefer the error from authorizing both repositories, so that the WWW-Authenticate
-		// challenge asks for access to the source of the mount too.
+		// The request was refused. Prefer the error from the second Authorize call, which covered
+		// both the target and the source of the mount. The WWW-Authenticate challenge then asks for
+		// access to both repositories.
 		return c.refused(cmp.Or(both, err))
 	}
 	if both != nil {
@@ -240,8 +241,9 @@ func (c *call) authorize() (err error) {
 	return nil
 }
 
-// named returns a with FullName set, if the access rules know the repository by a different name
-// than the client uses. For example, the rules may know alpine as docker.io/library/alpine.
+// named returns the permission a, and sets its FullName if the access rules and the client use
+// different names for the repository. For example, the client may say alpine, whereas the rules say
+// docker.io/library/alpine.
 func (c *call) named(a Access) Access {
 	if name := c.fullName(a.Name); a.Type == "repository" && name != a.Name {
 		a.FullName = name

@@ -40,8 +40,9 @@ func (c *call) location(path string, query url.Values) string {
 
 func (c *call) base() string { return PublicPath(c.r, c.h.opt.Host, c.h.opt.Prefix) }
 
-// PublicPath returns the path before "/v2/" in the client's URL, without a trailing slash. A path
-// in httpHost, which may be nil, takes precedence over httpPrefix, as in Distribution.
+// PublicPath returns the path before "/v2/" in the client's URL, without a trailing slash. httpHost
+// and httpPrefix are the settings http.host and http.prefix. If httpHost is not nil and has a path,
+// that path overrides httpPrefix, as in CNCF Distribution.
 func PublicPath(r *http.Request, httpHost *url.URL, httpPrefix string) string {
 	if httpHost != nil && strings.Trim(httpHost.Path, "/") != "" {
 		return strings.TrimRight(httpHost.Path, "/")
@@ -49,8 +50,8 @@ func PublicPath(r *http.Request, httpHost *url.URL, httpPrefix string) string {
 	return cleanPrefix(first(r.Header.Get("X-Forwarded-Prefix"))) + strings.TrimRight(httpPrefix, "/")
 }
 
-// PublicOrigin returns the scheme and the host of the client's URL. If httpHost is nil, it guesses
-// them from the request.
+// PublicOrigin returns the scheme and the host of the client's URL. It takes them from httpHost,
+// the setting http.host. If httpHost is nil, it guesses them from the request.
 func PublicOrigin(r *http.Request, httpHost *url.URL) url.URL {
 	o := forwarded(r.Header)
 	switch {
@@ -95,9 +96,9 @@ func Direct(r *http.Request) string {
 	if r.TLS != nil {
 		return "https"
 	}
-	// The test below takes a Host header that equals the local address as a sign of a direct
-	// connection. But nginx by default sends such a Host header too. Rule out nginx first: it uses
-	// HTTP/1.0 or sends "Connection: close".
+	// The code below assumes a direct connection if the Host header equals the connection's local
+	// address. However, an nginx proxy with default settings sends such a Host header too. So first
+	// exclude requests that may come from nginx, which uses HTTP/1.0 or sends "Connection: close".
 	if !r.ProtoAtLeast(1, 1) || r.Close {
 		return ""
 	}

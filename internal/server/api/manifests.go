@@ -118,8 +118,9 @@ func (c *call) selectManifest() (*images.Manifest, error) {
 	return m, nil
 }
 
-// safeType returns a media type that browsers neither execute nor display. Pushed content must
-// never become a web page or a script on this host.
+// safeType returns mediaType if it is a JSON type that browsers neither execute nor render as a
+// page, and application/octet-stream otherwise. Pushed content must never become a web page or a
+// script on this host.
 func safeType(mediaType string) string {
 	t := strings.ToLower(mediaType)
 	if strings.HasPrefix(t, "application/vnd.") && (strings.HasSuffix(t, "json") || strings.HasSuffix(t, "+prettyjws")) || t == "application/json" {

@@ -16,7 +16,8 @@ import (
 )
 
 // MaxHeaderBytes is the value for http.Server.MaxHeaderBytes in a server that uses a Handler. It
-// leaves room for a thousand ranges, or for a token with a certificate chain.
+// leaves room for a Range header with a thousand ranges, or for a bearer token that contains a
+// certificate chain.
 const MaxHeaderBytes = 128 << 10
 
 // Options configure a Handler. The zero value of each field selects its default.
@@ -35,8 +36,7 @@ type Options struct {
 	// MaxManifest is the maximum size of a manifest in bytes; default 4 MiB.
 	MaxManifest int64
 	// TagsMax is the maximum page size that a client can request for a list of tags; default 10000.
-	// If the client requests no page size, a page has up to 10000 tags, or up to TagsMax if that is
-	// larger.
+	// If the client requests no page size, the page size is max(10000, TagsMax).
 	TagsMax int
 	// CatalogMax is the maximum page size of the catalog; default 10000.
 	CatalogMax int
@@ -64,13 +64,15 @@ type Options struct {
 	// Authorize checks that a request has all the permissions in access. The list is empty for /v2/
 	// itself. Authorize should fail with *Refusal. By default, everything is allowed.
 	Authorize func(r *http.Request, access []Access) (Grant, error)
-	// Public reports whether a client without a login may pull a repository, so that shared caches
-	// may store its content. It must be set if Authorize is. By default, everything is public.
+	// Public reports whether an anonymous client may pull a repository. If so, shared HTTP caches
+	// may store the repository's content. Public must be set if Authorize is set. By default, every
+	// repository is public.
 	Public func(repository string) bool
 	// PullsUnknown is true if the registry cannot tell which repositories a user may pull, because
-	// an external token server decides that. The list of repositories for follower registries may
-	// then include repositories that the user must not pull. To reveal nothing about their
-	// contents, the list omits all fingerprints (hashes of the contents).
+	// an external token server decides that. The repository summary that is sent to a follower
+	// registry may then name repositories that the follower must not pull. The summary therefore
+	// omits all fingerprints (hashes of a repository's contents), to reveal nothing more than the
+	// names.
 	PullsUnknown bool
 	// Followable serves the endpoints that follower registries query to replicate this registry. If
 	// it is nil, these endpoints respond with 404.
@@ -161,7 +163,7 @@ func (o *Options) fill() {
 // Access is a permission that a request needs, in terms of Docker's token authentication.
 type Access struct {
 	Type   string // "repository" or "registry"
-	Name   string // as used by the client and in tokens
+	Name   string // the repository name as the client and bearer tokens spell it
 	Action string // "pull", "push", "delete" or "*"
 	// FullName is the name of the repository in access rules. If it is empty, Name is used.
 	FullName string
@@ -235,5 +237,5 @@ type Event struct {
 	User       string         // "" if unknown
 	Rule       string         // the access rule that permitted the request
 	Follower   bool           // the client is a registry that follows this one
-	Findings   []scan.Finding // the new findings of ActionVulnerability
+	Findings   []scan.Finding // for ActionVulnerability: the new critical vulnerabilities
 }

@@ -10,10 +10,11 @@ import (
 )
 
 const (
-	// defaultListSize is the page size of a tag list if the client sends no query parameter n. It
-	// is large because many programs read only the first page. It is also the default for the
-	// maximum page size. Some programs request n=10000 and read only a few pages, so a lower
-	// maximum would make them miss tags.
+	// defaultListSize is the page size of a tag list if the client sends no query parameter n. The
+	// value is large because many programs read only the first page.
+	//
+	// The same value is the default limit for n. Some programs request n=10000 and read only a few
+	// pages, so a lower limit would make them miss tags.
 	defaultListSize = 10000
 	// defaultCatalogSize is the page size of the catalog if the client sends no query parameter n,
 	// as in Docker's registry.

@@ -21,10 +21,11 @@ const (
 	// manifests share a budget of largeBudget bytes.
 	smallManifest = 64 << 10
 	largeBudget   = 64 << 20
-	// reserveTimeout is how long a request waits for memory.
+	// reserveTimeout is how long a request for a large manifest waits for its share of the memory
+	// budget.
 	reserveTimeout = 10 * time.Second
-	// maxTags limits the number of tags that one PUT can set. The specification requires a limit of
-	// at least 10.
+	// maxTags limits the number of tags that one PUT can set. The OCI specification requires
+	// registries to accept at least 10.
 	maxTags = 256
 	// maxTagHeaders limits the number of OCI-Tag lines in a response. Python's HTTP client, for
 	// example, refuses a response with 100 header lines.
@@ -72,7 +73,8 @@ func (c *call) putManifest() error {
 	}
 	accepted := slices.DeleteFunc(slices.Clone(tags), func(tag string) bool { return !slices.Contains(extra, tag) })
 	if len(accepted) > maxTagHeaders {
-		accepted = []string{strings.Join(accepted, ", ")} // equivalent according to RFC 9110, 5.3
+		// One comma-separated header line is equivalent (RFC 9110, 5.3).
+		accepted = []string{strings.Join(accepted, ", ")}
 	}
 	for _, value := range accepted {
 		h.Add("OCI-Tag", value)

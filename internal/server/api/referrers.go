@@ -16,8 +16,8 @@ const (
 	// read fetches twice as many. The first batch is small because a descriptor's annotations can
 	// be as large as a manifest.
 	firstReferrersBatch = 16
-	// maxReferrersRead limits the descriptors that are read for one page when few of them match the
-	// filter.
+	// maxReferrersRead limits how many descriptors are read to fill one page. The limit matters if
+	// the client filters by artifactType and few descriptors match.
 	maxReferrersRead = 10000
 )
 

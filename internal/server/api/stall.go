@@ -10,12 +10,13 @@ import (
 	"time"
 )
 
-// These constants set how many bytes of a response are passed to one Write. The normal maximum is
-// piece bytes. The write deadline is extended between writes, so a client counts as stalled only if
-// it reads less than about piece bytes per StallTimeout.
+// These constants limit how many bytes of a response are passed to one Write. The write deadline is
+// extended between writes, so small writes keep a slow client from timing out. A write normally has
+// at most 64 KiB (piece). A client therefore counts as stalled only if it reads less than about 64
+// KiB per StallTimeout.
 //
-// A write counts as fast if it completes within StallTimeout/fastShare. After a fast write, the
-// next write may have up to largest bytes, because larger writes are cheaper.
+// Larger writes are cheaper, so the limit rises to 256 KiB (largest) if the previous write was
+// fast, that is, if it completed within StallTimeout/fastShare.
 const (
 	piece     = 64 << 10
 	largest   = 4 * piece
@@ -27,7 +28,7 @@ type response struct {
 	http.ResponseWriter
 	control *http.ResponseController
 	stall   time.Duration
-	set     time.Time // when the deadline was set
+	set     time.Time // when the write deadline was last set
 	fast    bool      // the last write completed almost immediately
 	head    bool      // the request is a HEAD: no body is sent
 	first   int       // the status that the first Write sends; 0 means 200
@@ -112,23 +113,25 @@ type body struct {
 	r       io.Reader
 	control *http.ResponseController
 	stall   time.Duration
-	until   time.Time // the final deadline; zero if there is none
+	until   time.Time // the read deadline is never extended past this time; zero means no such limit
 	set     time.Time // when the read deadline was last set; zero if it was never set
 	left    time.Time // when the last Read returned
-	// paused is how long the registry has kept the client waiting by not reading, and is added to
-	// the read deadline. It grows by the time between two calls of Read, and shrinks by the time
-	// spent in Read.
+	// paused is an extension of the read deadline. It makes up for the time during which the
+	// registry did not read, and so kept the client from sending. It grows by the time between two
+	// calls of Read, and shrinks by the time spent in Read.
 	paused time.Duration
 	size   int64 // the expected length in bytes; negative if any length is allowed
 	n      int64 // bytes read so far
 	err    error // the first error other than io.EOF
 }
 
-// maxPaused limits how much the read deadline of a request body is extended to make up for pauses
-// in the registry's own reading. It equals the longest time that a push waits for memory.
+// maxPaused limits how much the read deadline of a request body is extended to make up for the time
+// during which the registry did not read. It equals the longest time that package store lets a push
+// wait for buffer memory.
 const maxPaused = 30 * time.Second
 
-// read returns the request's body. A negative requiredSize allows any length.
+// read returns the request's body, wrapped so that reading fails if the client stalls or if the
+// body does not have exactly requiredSize bytes. A negative requiredSize allows any length.
 func (c *call) read(requiredSize int64) *body {
 	c.body = &body{r: c.r.Body, control: c.w.control, stall: c.h.opt.StallTimeout, size: requiredSize}
 	if c.r.Body == nil {

@@ -42,7 +42,7 @@ var _ ImageStore = (*images.Store)(nil)
 // Proxy is an ImageStore that serves images of other registries.
 type Proxy interface {
 	ImageStore
-	// Namespace returns the context for a request for an image of the upstream registry ns. The
+	// Namespace returns a context that directs the store's methods to the upstream registry ns. The
 	// value of ns is unvalidated client input. The second result is true if the store serves that
 	// registry.
 	Namespace(ctx context.Context, ns string) (_ context.Context, has bool)
@@ -64,9 +64,11 @@ type Warning interface {
 	Warning() string
 }
 
-// Failure is an error of an upstream server, with a response for clients.
+// Failure is an error from another server that the registry depends on, such as an upstream
+// registry. It determines the HTTP response that the registry's own client gets.
 type Failure interface {
 	error
-	// Failure returns the status, the message, and Retry-After, which may be "".
+	// Failure returns the HTTP status, the message, and the Retry-After header for the response.
+	// retryAfter is "" if the header should be omitted.
 	Failure() (status int, message, retryAfter string)
 }

@@ -25,7 +25,7 @@ const (
 	stateLimit = 256
 )
 
-// key returns the key for signing tokens.
+// key returns the HMAC key that signs the tokens in upload URLs.
 func (h *Handler) key(ctx context.Context) ([]byte, error) {
 	if len(h.opt.Secret) > 0 {
 		return h.opt.Secret, nil
@@ -76,7 +76,8 @@ func openState(key []byte, repository, id, token string) (expiry time.Time, a di
 	return time.Unix(int64(binary.BigEndian.Uint64(state)), 0), digest.Algorithm(state[stateTime:]), true
 }
 
-// uploadLocation returns the location of an upload with a new token.
+// uploadLocation returns the URL at which the client continues an upload. The URL contains a newly
+// signed token, which is valid for Options.UploadExpiry.
 func (c *call) uploadLocation(id string, a digest.Algorithm) (string, error) {
 	key, err := c.h.key(c.r.Context())
 	if err != nil {

@@ -47,7 +47,8 @@ func (a *authority) store(ctx context.Context, file string, cert *tls.Certificat
 	return nil
 }
 
-// accountKey returns the key in the cache, and creates it if there is none.
+// accountKey returns the ACME account key from the cache directory. If the directory has no key,
+// accountKey creates one.
 func (a *authority) accountKey(ctx context.Context) (crypto.Signer, error) {
 	for _, file := range []string{accountKeyFile, legacyAccountKeyFile} {
 		text, err := a.cache.Get(ctx, file)

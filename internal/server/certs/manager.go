@@ -30,7 +30,7 @@ type Options struct {
 	Hosts        []string
 	Cache        string // directory for the account key and the certificates
 	Email        string // optional contact address of the account
-	DirectoryURL string // default: Let's Encrypt
+	DirectoryURL string // the URL of the authority's ACME directory; default: Let's Encrypt
 }
 
 // Protocol is the ALPN protocol with which the authority validates a name. The TLS listener must
@@ -125,7 +125,7 @@ func (m *Manager) Retry() {
 type Status struct {
 	Name    string
 	Leaf    *x509.Certificate // nil if there is no valid certificate
-	Failure *Failure          // nil unless the last attempt failed
+	Failure *Failure          // why the last attempt to obtain the certificate failed; nil if it did not fail
 }
 
 // Statuses describes the certificate for each name.

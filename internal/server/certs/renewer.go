@@ -32,12 +32,14 @@ type renewer struct {
 	name      string
 	rsa       bool
 	log       *slog.Logger
-	jitter    float64       // in [0, 1); keeps machines that share a cache from renewing together
-	wake      chan struct{} // ends the current sleep
-	attempted chan struct{} // closed after the first attempt
+	// jitter is a random number in [0, 1) that slightly delays the renewal, so that machines that
+	// share a cache directory do not renew at the same time.
+	jitter    float64
+	wake      chan struct{} // wakes the renewal loop before its timer fires
+	attempted chan struct{} // closed after the first attempt to obtain the certificate
 
 	mu      sync.Mutex
-	current *tls.Certificate // nil at first; may have expired
+	current *tls.Certificate // the certificate to serve, which may have expired; nil if there is none yet
 	failure *Failure
 }
 

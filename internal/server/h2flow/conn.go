@@ -48,16 +48,17 @@ type budget struct {
 type conn struct {
 	net.Conn
 	budget *budget
-	resume chan struct{} // signals that buffered has shrunk, or that closed is set
+	resume chan struct{} // wakes a paused Read when the field buffered shrinks or the connection closes
 
-	in frameScanner // used by Read
+	in frameScanner // tracks the incoming frames; used only by Read
 
 	writing    sync.Mutex  // guards the fields below, and is held during writes
-	flushTimer *time.Timer // created on first use
+	flushTimer *time.Timer // sends the delayed WINDOW_UPDATE frames; created on first use
 	out        frameScanner
-	// net/http enlarges the window of a new connection to its full size with a WINDOW_UPDATE frame.
-	// Unlike later frames, this one does not mean that buffered bytes were consumed. opening is the
-	// number of bytes of this initial increase that net/http has not sent yet.
+	// opening is the part of net/http's initial window increase, in bytes, that has not been sent
+	// yet. net/http enlarges the window of every new connection to its full size with a
+	// WINDOW_UPDATE frame. Unlike later WINDOW_UPDATE frames, that frame does not mean that
+	// buffered bytes were consumed.
 	opening    int
 	held       []byte // WINDOW_UPDATE frames that have not been sent yet
 	heldCredit int

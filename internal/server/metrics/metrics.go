@@ -46,7 +46,7 @@ type Sources struct {
 	Violations      func() map[string]map[pullrules.Status]int // the number of violating images, by pull rule and status
 	Tasks           func() []task.Status
 	Queued          func() map[string]int // the number of waiting events for each webhook endpoint
-	Lost            func() uint64         // the number of dropped events
+	Lost            func() uint64         // the number of webhook events that were dropped
 }
 
 // Health is the state that /readyz reports.
@@ -58,7 +58,7 @@ type Health struct {
 // Cluster is the status of a cluster, as one member sees it.
 type Cluster struct {
 	Machines, Votes, Up, Complete, Diverged int
-	MayFail                                 int // further failures that the cluster tolerates
+	MayFail                                 int // how many more machines can fail before the cluster stops
 	HasLeader, Split                        bool
 
 	// The remaining fields describe the member itself.
@@ -69,7 +69,7 @@ type Cluster struct {
 	Compared time.Time
 }
 
-// GroupHealth is the state of a group.
+// GroupHealth is the state of an Elliptics group, which is one replica of the data.
 type GroupHealth struct {
 	Group                           uint32
 	Up, Full, ReadOnly, Backfilling bool
@@ -88,9 +88,9 @@ type Check struct {
 type Request struct {
 	Route   string // the kind of path, such as "manifest"; one of a fixed set of names
 	Method  string
-	Status  int // sent to the client
+	Status  int // the HTTP status that was sent to the client
 	Aborted bool
-	In, Out int64 // bytes of the bodies
+	In, Out int64 // the sizes of the request body and the response body, in bytes
 	Took    time.Duration
 }
 
@@ -104,7 +104,7 @@ type Metrics struct {
 	inFlight                prometheus.Gauge
 	repositories            *repositories
 	distribution            *distribution
-	scans                   atomic.Pointer[scanBacklog] // nil until scanning has begun
+	scans                   atomic.Pointer[scanBacklog] // the backlog of vulnerability scans; nil until scanning has begun
 }
 
 // New returns a Metrics that reads its values from s. At most maxRepositories of the most used

@@ -19,8 +19,8 @@ func collectProblems(ch chan<- prometheus.Metric, problems []problem.Problem) {
 	for _, kind := range problem.Kinds() {
 		counts[kind] = 0
 	}
-	// This may add kinds to the map, because a cluster member with another version can report a
-	// problem code that this version does not define.
+	// Count the problems by kind. A kind may not be in the map yet, because a cluster member that
+	// runs another version can report a problem code that this version does not define.
 	for _, p := range problems {
 		counts[problem.Kind{Code: p.Code, Severity: p.Severity}]++
 	}

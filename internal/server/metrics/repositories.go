@@ -32,7 +32,7 @@ type repositories struct {
 
 type use struct {
 	pulls, pushes uint64
-	usage         *images.Usage // nil if unknown
+	usage         *images.Usage // the repository's storage usage; nil if unknown
 }
 
 func newRepositories(shown int) *repositories {

@@ -26,7 +26,7 @@ func collectTasks(ch chan<- prometheus.Metric, tasks []task.Status) {
 }
 
 func (c *collector) notifications(ch chan<- prometheus.Metric) {
-	var lost uint64 // The counter exists even without endpoints.
+	var lost uint64 // The counter of lost events is exported even if no webhook is configured.
 	if c.s.Lost != nil {
 		lost = c.s.Lost()
 	}

@@ -53,8 +53,8 @@ func MirroredRegistries(c *config.Config, space *mirrorcache.Cache, log *slog.Lo
 const (
 	// helperTimeout bounds how long a credential helper may run.
 	helperTimeout = 30 * time.Second
-	// helperRetryInterval is the minimum time between two runs of a credential helper when the
-	// upstream registry rejects the password that the helper returned.
+	// helperRetryInterval is how long the registry waits before it runs a credential helper again
+	// because the upstream registry has rejected the helper's last password.
 	helperRetryInterval = 10 * time.Second
 )
 

@@ -25,8 +25,8 @@ func OpenMirror(s *config.Settings, store *images.Store, log *slog.Logger) (mirr
 	return nil, errors.New("this registry is not a mirror; add an upstream to mirror.registries")
 }
 
-// FullName returns the name under which a repository is stored, such as docker.io/library/alpine
-// for docker.io/alpine, and whether it is mirrored.
+// FullName returns the name under which a repository is stored, and reports whether the repository
+// is mirrored. For example, docker.io/alpine is stored as docker.io/library/alpine.
 func FullName(s *config.Settings, repository string) (name string, mirrored bool) {
 	discard := slog.New(slog.DiscardHandler)
 	switch c := s.Config; {

@@ -21,7 +21,7 @@ type upstreamLogin struct {
 	caFile  string
 }
 
-// proxyLogin returns the login of the section proxy.
+// proxyLogin returns the upstream login that the configuration's "proxy" section defines.
 func proxyLogin(c *config.Config) upstreamLogin {
 	p := c.Proxy
 	return upstreamLogin{p.Login, "proxy", p.RemoteURL, p.CA}
@@ -33,7 +33,8 @@ func mirrorLogin(c *config.Config, i int) upstreamLogin {
 	return upstreamLogin{r.Login, fmt.Sprintf("mirror.registries[%d]", i), r.Address(), r.CA}
 }
 
-// followLogin returns the login of entry i of the section follow.
+// followLogin returns the upstream login that entry i of the configuration's "follow" section
+// defines.
 func followLogin(c *config.Config, i int) upstreamLogin {
 	f := &c.Follow[i]
 	return upstreamLogin{f.Login, fmt.Sprintf("follow[%d]", i), f.URL, f.CA}

@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	maxResponse = 4 << 20     // as the specification recommends
+	maxResponse = 4 << 20     // the maximum size of a response in bytes, as the OTLP specification recommends
 	maxElapsed  = time.Minute // the total time for all attempts to send a batch
 	maxPause    = 30 * time.Second
 )
@@ -96,7 +96,7 @@ func (c *client) UploadTraces(ctx context.Context, spans []*tracepb.ResourceSpan
 	pauses := &backoff.ExponentialBackOff{
 		InitialInterval: c.pause, MaxInterval: maxPause, Multiplier: backoff.DefaultMultiplier, RandomizationFactor: backoff.DefaultRandomizationFactor,
 	}
-	var last error // The last attempt's error says more than the result of backoff.Retry.
+	var last error // The error of the last attempt, which is more informative than backoff.Retry's.
 	_, _ = backoff.Retry(retrying, func() (struct{}, error) {
 		last = export(ctx, body)
 		return struct{}{}, last

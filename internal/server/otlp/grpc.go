@@ -126,7 +126,8 @@ func retryDelay(details string) (delay time.Duration) {
 		if seconds <= uint64(maxElapsed/time.Second) && nanos < uint64(time.Second) {
 			return time.Duration(seconds)*time.Second + time.Duration(nanos)
 		}
-		return 2 * maxElapsed // The delay is too long or negative, so stop retrying.
+		// The requested delay is too long or negative. A result above maxElapsed ends the retries.
+		return 2 * maxElapsed
 	}
 	return 0
 }

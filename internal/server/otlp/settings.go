@@ -21,18 +21,18 @@ import (
 )
 
 const (
-	general   = "OTEL_EXPORTER_OTLP_"        // for all signals
-	forTraces = "OTEL_EXPORTER_OTLP_TRACES_" // takes precedence
+	general   = "OTEL_EXPORTER_OTLP_"        // prefix of the variables for all kinds of telemetry
+	forTraces = "OTEL_EXPORTER_OTLP_TRACES_" // prefix of the variables for traces, which take precedence
 )
 
 // settings holds the exporter configuration from the environment.
 type settings struct {
 	grpc    bool
 	url     url.URL
-	tls     *tls.Config // nil: the default
+	tls     *tls.Config // nil selects Go's default TLS configuration
 	headers map[string]string
 	gzip    bool
-	timeout time.Duration // per attempt; 0 means no timeout
+	timeout time.Duration // the timeout for each attempt to send spans; 0 means no timeout
 }
 
 // readSettings reads the environment. As in the official exporters, an invalid value is reported
@@ -61,7 +61,8 @@ func readSettings() (settings, error) {
 		}
 		return nil
 	})
-	lookup("ENDPOINT", s.setEndpoint) // The endpoint's URL scheme overrides INSECURE.
+	// The endpoint's URL scheme overrides OTEL_EXPORTER_OTLP_INSECURE.
+	lookup("ENDPOINT", s.setEndpoint)
 	lookup("CERTIFICATE", s.setCertificate)
 	lookup("CLIENT_CERTIFICATE", s.setClientCertificate)
 	lookup("HEADERS", s.setHeaders)

@@ -24,9 +24,9 @@ type Access struct {
 	Tokens []Token `json:"tokens"`
 	// Robots are the robots that the viewer manages.
 	Robots []ManagedRobots `json:"robots,omitempty"`
-	// Notices say that some tokens could not be read.
+	// Notices holds a message for the viewer if some tokens could not be read.
 	Notices Notices `json:"notices,omitempty"`
-	Audit   []Event `json:"audit,omitempty"` // newest first
+	Audit   []Event `json:"audit,omitempty"` // the audit log's events, newest first
 	// Search selects the audit events that contain all of its words.
 	Search string `json:"search,omitempty"`
 	// Since and Until limit the audit events by date, such as 2026-12-01. Rows is the maximum
@@ -60,7 +60,7 @@ func (m ManagedRobots) Example() string {
 	return strings.NewReplacer("**", "ci", "*", "ci").Replace(m.Patterns[0])
 }
 
-// MaxLifetime returns MaxSeconds as text.
+// MaxLifetime returns the maximum lifetime of a token as text for display.
 func (m ManagedRobots) MaxLifetime() string {
 	return policy.Days(time.Duration(m.MaxSeconds) * time.Second)
 }
@@ -97,14 +97,14 @@ type Token struct {
 	ID           string    `json:"id"`
 	Name         string    `json:"name,omitempty"` // such as "laptop"
 	For          string    `json:"for"`
-	Repositories []string  `json:"repositories,omitempty"` // empty: no restriction
-	Actions      []string  `json:"actions,omitempty"`      // empty: no restriction
+	Repositories []string  `json:"repositories,omitempty"` // the allowed repositories; empty means no restriction
+	Actions      []string  `json:"actions,omitempty"`      // the allowed actions; empty means no restriction
 	Created      time.Time `json:"created,omitzero"`
 	Expires      time.Time `json:"expires,omitzero"`
 	Used         time.Time `json:"used,omitzero"` // the day of its last use
 	Ended        bool      `json:"ended,omitempty"`
 	By           string    `json:"by,omitempty"`           // the creator
-	ExpiresSoon  bool      `json:"expires_soon,omitempty"` // within 14 days
+	ExpiresSoon  bool      `json:"expires_soon,omitempty"` // the token expires within 14 days
 	// Warnings describe mismatches between the token and the access rules, such as a permission
 	// that no rule gives to the token's owner.
 	Warnings []string `json:"warnings,omitempty"`
@@ -131,8 +131,8 @@ type Event struct {
 	Client string    `json:"client,omitempty"`
 	Action string    `json:"action"`
 	Denied bool      `json:"denied,omitempty"`
-	Failed bool      `json:"failed,omitempty"` // a command that ended with an error
-	What   string    `json:"what,omitempty"`   // the image or the token
+	Failed bool      `json:"failed,omitempty"` // the action was not denied, but ended with an error
+	What   string    `json:"what,omitempty"`   // the affected repository or image, or the owner of the affected token
 	Rule   string    `json:"rule,omitempty"`
 }
 
@@ -157,7 +157,7 @@ const (
 	moreEvents  = 1000
 )
 
-// matches reports whether the event contains all words.
+// matches reports whether the event's text contains all of the given search words.
 func (e *Event) matches(words []string) bool {
 	line := strings.ToLower(strings.Join([]string{cmp.Or(e.User, "anonymous"), e.Client, e.Action, e.What, e.Rule}, " "))
 	if e.Denied {

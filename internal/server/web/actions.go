@@ -21,7 +21,7 @@ import (
 type Deletion struct {
 	Repository string         `json:"repository"`
 	Images     []DeletedEntry `json:"images"`
-	// Until is the end of the restore period.
+	// Until is the time until which the images could be restored if they were deleted now.
 	Until time.Time `json:"until"`
 }
 
@@ -60,7 +60,7 @@ type DeleteResult struct {
 type RestoreResult struct {
 	Repository string          `json:"repository"`
 	Tags       []string        `json:"tags"`
-	Digests    []digest.Digest `json:"digests"` // including children and referrers
+	Digests    []digest.Digest `json:"digests"` // the restored manifests, including the children of indexes and referrers
 	// Skipped are the selected tags that were not restored, because a tag of that name exists.
 	Skipped []string `json:"skipped,omitempty"`
 	// Previous is set if the request has moved a tag back to an earlier image. It is the digest
@@ -180,8 +180,8 @@ func (h *Handler) previewDeletion(r *request, scratch *images.Store, list []remo
 		if entry.Refused != "" {
 			continue
 		}
-		// Decide what keeps the image from the state after all deletions, because a later entry of
-		// the selection may have deleted the image's last tag.
+		// Use the state after all of the deletions to decide whether a tag or an index still keeps
+		// the image. A later entry of the selection may have deleted the image's last tag.
 		entry.Stays = finalUsers[entry.Digest]
 		deleted := entry.Digest
 		if entry.TagOnly || entry.Stays != "" {
@@ -309,8 +309,8 @@ func (h *Handler) undelete(r *request) (*page, error) {
 		request.By = images.Author(r.viewer.Name)
 		got, err := h.opt.Images.Undelete(r.Context(), request)
 		if errors.Is(err, images.ErrNotDeleted) {
-			// There is nothing to restore: an earlier request in this loop has restored the image,
-			// or the image was pushed again.
+			// There is nothing to restore, because an earlier iteration of this loop has already
+			// restored the image, or because the image was pushed again.
 			nothing = err
 			if request.Tag != "" && !slices.Contains(tags, request.Tag) {
 				skipped = append(skipped, request.Tag)

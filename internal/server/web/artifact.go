@@ -74,8 +74,8 @@ func (h *Handler) readManifest(ctx context.Context, repository string, d digest.
 
 func parse(m *images.Manifest) *manifest {
 	parsed := &manifest{isIndex: db.IsIndex(m.MediaType)}
-	// The result of this decoding is discarded. The call only checks that the manifest is within
-	// the limit on JSON values.
+	// Check only that the number of JSON values in the manifest does not exceed maxManifestEntries.
+	// The decoded result is discarded.
 	parsed.problem = decodeJSON(m.Content, new(struct{}), maxManifestEntries)
 	if parsed.problem != nil {
 		return parsed
@@ -85,9 +85,9 @@ func parse(m *images.Manifest) *manifest {
 		parsed.problem = contentError("one of its fields has an invalid value")
 		return parsed
 	}
-	// Clients ignore the layers and the configuration of an index, and the manifest list of an
-	// image. Copy only the fields that clients use, so that the pages show what a client would
-	// pull.
+	// Copy only the fields that clients use, so that the pages show what a client would pull. In an
+	// index, clients ignore the fields "layers" and "config". In an image manifest, they ignore the
+	// field "manifests".
 	parsed.Annotations = doc.Annotations
 	if parsed.isIndex {
 		parsed.Manifests = doc.Manifests
@@ -149,11 +149,11 @@ func (m *manifest) size() (bytes int64) {
 type artifact struct {
 	kind      string
 	platforms []string
-	bytes     int64 // the size of a pull; for an index, the size of its largest image
+	bytes     int64 // the bytes that a pull transfers; for an index, the size of its largest image
 	partial   bool  // platforms and bytes cover only the first maxChildren entries of an index
 	documents []Document
 	scannable scannable
-	notices   Notices // about signatures and documents that were not read
+	notices   Notices // messages about the signatures and documents that could not be read
 
 	signatures.Artifact // empty unless the manifest is a signature or an attestation
 }

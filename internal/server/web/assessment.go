@@ -25,7 +25,7 @@ type Assessment struct {
 	// Unchecked is true if no trusted signature was found, but some signatures were not checked.
 	Unchecked bool `json:"unchecked,omitempty"`
 	// Scan is the combined vulnerability scan status of all platforms of the image. It is nil for
-	// an artifact, and before the registry's first scan.
+	// an artifact. It is also nil if the registry has never scanned any image.
 	Scan *ScanStatus `json:"scan,omitempty"`
 	// Verdict is the result of the pull rules: "accepted", or else the status of the first entry in
 	// Violations. It is "" if the repository has no pull rules.
@@ -51,8 +51,10 @@ type assessor struct {
 	hasScans bool
 	running  *running.List
 
-	mu           sync.Mutex
-	environments map[string]func() (map[digest.Digest][]string, error) // by repository
+	mu sync.Mutex
+	// environments maps a repository to a memoized function that returns the environments in which
+	// each of the repository's manifests runs.
+	environments map[string]func() (map[digest.Digest][]string, error)
 }
 
 // newAssessor returns an assessor for one page. It makes two small storage reads, to learn whether

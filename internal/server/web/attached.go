@@ -25,7 +25,7 @@ type Attached struct {
 	ArtifactType string        `json:"artifact_type,omitempty"`
 	Bytes        int64         `json:"bytes"`
 	Created      string        `json:"created,omitempty"` // the artifact's creation time annotation
-	At           time.Time     `json:"-"`                 // Created, if it is a valid time
+	At           time.Time     `json:"-"`                 // the field Created, parsed; zero if it is not a valid time
 	// Documents are the SBOMs and the provenance that this artifact contains.
 	Documents []Document `json:"documents,omitempty"`
 	// Signatures are the results of verifying this artifact against Subject. They are empty unless

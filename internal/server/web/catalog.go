@@ -26,7 +26,7 @@ type catalog struct {
 type line struct {
 	images.Overview
 	bytes   int64 // -1 if not computed yet
-	partial bool  // bytes is a lower bound
+	partial bool  // bytes is a lower bound, because the repository has too many manifests to read
 	changed bool  // the repository has changed, so the line must be read again
 }
 

@@ -10,11 +10,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/follow"
 )
 
-// Cluster is the state of the storage.
+// Cluster is the view model of the "Cluster" page, which shows the state of the storage.
 type Cluster struct {
 	Status    string    `json:"status"`             // ok, degraded or unavailable
 	Reasons   []string  `json:"reasons,omitempty"`  // why Status is not ok
-	Needed    int       `json:"replicas_needed"`    // the number of replicas that must answer
+	Needed    int       `json:"replicas_needed"`    // the quorum: how many replicas must be reachable
 	Machines  []Machine `json:"machines,omitempty"` // the members of a cluster, each with a replica
 	Advice    string    `json:"advice,omitempty"`   // the cluster's fault tolerance, and what to do next
 	Replicas  []Replica `json:"replicas"`
@@ -24,7 +24,7 @@ type Cluster struct {
 	Collected time.Time `json:"collected,omitzero"` // when this registry last ran garbage collection
 	Upstream  []string  `json:"upstream,omitempty"` // registries that this one mirrors
 
-	Bucket    *bucket.Status  `json:"bucket,omitempty"`    // the continuous backup
+	Bucket    *bucket.Status  `json:"bucket,omitempty"`    // the status of the backup to the bucket
 	Following []follow.Status `json:"following,omitempty"` // registries that this one follows
 	Tasks     []task.Status   `json:"tasks,omitempty"`     // the background tasks of this process
 }
@@ -36,11 +36,11 @@ type Machine struct {
 	Votes    bool      `json:"votes"`
 	Up       bool      `json:"up"`
 	Complete bool      `json:"complete"`            // the member is in sync
-	State    string    `json:"state"`               // a description for people
-	Lag      uint64    `json:"lag"`                 // in log entries; unknown unless Up is true
-	DiskFree int64     `json:"disk_free,omitempty"` // bytes
-	DiskSize int64     `json:"disk_size,omitempty"` // bytes; 0 if it is unknown
-	Compared time.Time `json:"compared,omitzero"`   // when it last compared its data with the other members
+	State    string    `json:"state"`               // a human-readable description of the member's state
+	Lag      uint64    `json:"lag"`                 // Raft log entries behind the most advanced member; valid only if Up
+	DiskFree int64     `json:"disk_free,omitempty"` // the free disk space in bytes
+	DiskSize int64     `json:"disk_size,omitempty"` // the disk's capacity in bytes; 0 if it is unknown
+	Compared time.Time `json:"compared,omitzero"`   // when the member last compared its data with the other members
 }
 
 // Replica is a group of nodes that stores one complete copy of the registry's data.
@@ -61,8 +61,8 @@ type Node struct {
 type Disk struct {
 	Group uint32 `json:"group"`
 	Used  int64  `json:"used"` // bytes that the registry uses
-	Free  int64  `json:"free"` // bytes
-	Size  int64  `json:"size"` // bytes
+	Free  int64  `json:"free"` // the free space in bytes
+	Size  int64  `json:"size"` // the capacity in bytes
 }
 
 // Check is the result of the last run of a command that checks the storage.

@@ -29,8 +29,9 @@ type Comparison struct {
 	SameLayers int          `json:"same_layers"`
 	Layers     []LayerPair  `json:"layers"`
 	Packages   []Difference `json:"packages"`
-	Config     []Difference `json:"config"` // including labels and annotations
-	// Findings is nil for artifacts, and before the registry's first scan.
+	Config     []Difference `json:"config"` // the differences in the configurations, labels, and annotations
+	// Findings holds the differences between the vulnerabilities of the two images. It is nil if
+	// either side is an artifact, or if the registry has never scanned any image.
 	Findings *FindingChanges `json:"findings,omitempty"`
 	// These flags tell whether the layers, the packages, and the configurations were compared. A
 	// flag is false if that data could not be read completely for one of the images. An empty list
@@ -50,7 +51,7 @@ type Compared struct {
 	Bytes      int64         `json:"bytes"`
 	Pushed     time.Time     `json:"pushed"`
 	SBOM       digest.Digest `json:"sbom,omitempty"` // "" if no SBOM was read completely
-	Packages   int           `json:"-"`              // the number of packages in SBOM
+	Packages   int           `json:"-"`              // the number of packages that the image's SBOM lists
 }
 
 // Reference returns the image's name for use in links.
@@ -65,8 +66,8 @@ type LayerPair struct {
 	To   *Layer `json:"to,omitempty"`
 }
 
-// Difference is a name that has different values in the two compared images. A value is "" if that
-// image lacks the name.
+// Difference describes a package or a configuration field whose value differs between the two
+// compared images. From or To is "" if the corresponding image lacks the package or field.
 type Difference struct {
 	Name string `json:"name"`
 	From string `json:"from,omitempty"`
@@ -78,7 +79,9 @@ type side struct {
 	Compared
 	*target
 	layers []Layer
-	// fields and packages map names to values. They are nil if they could not be read.
+	// fields maps the names of the image's configuration fields, labels, and annotations to their
+	// values. packages maps the names of its packages to their versions. Each map is nil if its
+	// data could not be read.
 	fields, packages map[string][]string
 }
 

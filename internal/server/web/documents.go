@@ -79,7 +79,8 @@ func documentsIn(attached []Attached, kind string) []Document {
 // pushed. The information is not verified.
 type Provenance struct {
 	sbom.Provenance
-	// Link and BuilderLink report whether the source and the builder are web URLs.
+	// Link is true if the field Source is a web URL that the page can link to. BuilderLink says the
+	// same about the field Builder.
 	Link, BuilderLink bool `json:"-"`
 }
 
@@ -138,7 +139,7 @@ func (h *Handler) readSBOM(ctx context.Context, repository string, d digest.Dige
 type Packages struct {
 	Repository string        `json:"repository"`
 	Tag        string        `json:"tag,omitempty"`
-	Digest     digest.Digest `json:"digest"`             // the image's digest, even if the tag points to an index
+	Digest     digest.Digest `json:"digest"`             // for an index, the digest of the selected platform's image
 	Platform   string        `json:"platform,omitempty"` // the image's platform
 	Platforms  []Platform    `json:"platforms,omitempty"`
 	// SBOMs are all SBOMs of the image, and Selected is the one that is shown.

@@ -219,11 +219,12 @@ func (h *Handler) addFindings(ctx context.Context, v *Image, t *target) error {
 	return err
 }
 
-// FindingsPage lists the vulnerabilities of one platform image.
+// FindingsPage lists the vulnerabilities of one image. For an index, that is the image of the
+// selected platform.
 type FindingsPage struct {
 	Repository string        `json:"repository"`
 	Tag        string        `json:"tag,omitempty"`
-	Digest     digest.Digest `json:"digest"` // the image's digest, even if the tag points to an index
+	Digest     digest.Digest `json:"digest"` // for an index, the digest of the selected platform's image
 	Platform   string        `json:"platform,omitempty"`
 	Platforms  []Platform    `json:"platforms,omitempty"`
 	Scan       *ScanStatus   `json:"scan,omitempty"` // nil for an artifact, which is not scanned

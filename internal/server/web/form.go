@@ -30,9 +30,9 @@ const (
 
 // fieldType describes the values of a parameter.
 type fieldType struct {
-	description  string // for error messages
+	description  string // the accepted values in words, for error messages
 	list, number bool
-	blankInForm  bool // a browser sends the field even if the user left it empty
+	blankInForm  bool // a form may leave the value empty, because browsers also submit empty inputs
 	formOnly     bool
 	inEveryJSON  bool // a JSON body must have the field
 }
@@ -61,7 +61,7 @@ func (t fieldType) required() fieldType {
 // parameters describes the fields that a POST route accepts in its body, by name.
 type parameters map[string]fieldType
 
-// names returns the sorted names of the fields of a JSON body.
+// names returns the sorted names of the parameters that a JSON body may contain.
 func (p parameters) names() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(p)), func(name string) bool { return p[name].formOnly })
 }
@@ -193,7 +193,8 @@ func (p parameters) decodeJSON(body []byte) (url.Values, error) {
 	return form, nil
 }
 
-// decode reads the next JSON value.
+// decode reads the next JSON value from d, and converts it to form values. It fails if the value is
+// empty or does not have the type t.
 func (t fieldType) decode(d *json.Decoder) (list []string, err error) {
 	var value json.RawMessage
 	switch err = d.Decode(&value); {

@@ -16,7 +16,7 @@ import (
 type Gone struct {
 	Message    string       `json:"error"`
 	Deleted    DeletedImage `json:"deleted"`
-	MayRestore bool         `json:"may_restore"` // the restore period has not ended
+	MayRestore bool         `json:"may_restore"` // the tag or image can still be restored
 }
 
 func gonePage(title string, deleted *DeletedImage, mayRestore bool) *page {

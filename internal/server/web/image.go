@@ -26,13 +26,13 @@ type Image struct {
 	Digest     digest.Digest `json:"digest"` // the digest of the image, or of the index that the tag points to
 	MediaType  string        `json:"media_type"`
 	Kind       string        `json:"kind"` // such as "image", "Helm chart", or "SBOM"
-	// ArtifactType is the type as it was pushed, or "" for an image.
+	// ArtifactType is the artifact type that the manifest declares, or "" for a container image.
 	ArtifactType string        `json:"artifact_type,omitempty"`
 	Subject      digest.Digest `json:"subject,omitempty"` // the manifest that this artifact is attached to
 	Pushed       time.Time     `json:"pushed"`
 	By           string        `json:"by,omitempty"`
-	Pulled       time.Time     `json:"pulled,omitzero"` // the time of the last pull, or zero
-	Command      string        `json:"command"`         // the first of Commands
+	Pulled       time.Time     `json:"pulled,omitzero"` // the time of the last pull; zero if none is recorded
+	Command      string        `json:"command"`         // the most common pull command, which is the first entry of Commands
 	Commands     []PullCommand `json:"commands"`
 	// Platform is the platform of the displayed image, such as "linux/arm64", or "" if it is
 	// unknown.
@@ -46,22 +46,23 @@ type Image struct {
 	Annotations []Field     `json:"annotations,omitempty"`
 	Attached    []Attached  `json:"attached,omitempty"`
 	Provenance  *Provenance `json:"provenance,omitempty"`
-	// Signatures are the results of verifying the signatures that are attached to the manifest
-	// Digest. If that manifest is itself a signature or an attestation, the results instead say
-	// whether it validly signs the manifest Subject.
+	// Signatures are the results of verifying the signatures that are attached to the page's
+	// manifest (the field Digest). If the page's manifest is itself a signature or an attestation,
+	// the results instead say whether it validly signs its subject (the field Subject).
 	Signatures []Signature `json:"signatures,omitempty"`
 	// PlatformSignatures are the results of verifying the signatures on the selected image of an
 	// index. They say nothing about the index or its other images.
 	PlatformSignatures []Signature  `json:"platform_signatures,omitempty"`
 	History            []TagVersion `json:"history,omitempty"`
 	Notices            Notices      `json:"notices,omitempty"`
-	// Scan is the vulnerability scan status of the displayed image, and Findings are its 10 most
-	// severe vulnerabilities. Scan is nil for an artifact, and if the registry has never scanned an
-	// image.
+	// Scan is the vulnerability scan status of the displayed image, and Findings are the image's 10
+	// most severe vulnerabilities. Scan is nil if the page shows an artifact, or if the registry
+	// has never scanned any image.
 	Scan     *ScanStatus `json:"scan,omitempty"`
 	Findings []Finding   `json:"findings,omitempty"`
-	// Assessment describes the manifest Digest, including all of its platforms. It is nil if the
-	// registry has no scans, pull rules, trusted keys, or reports of running images.
+	// Assessment summarizes the signatures, scans, and pull rule violations of the page's manifest.
+	// For an index, it covers all platforms. It is nil if the registry has no scans, pull rules,
+	// trusted keys, or reports of running images.
 	Assessment *Assessment `json:"assessment,omitempty"`
 	// Rules names the pull rules that cover the repository. Exceptions lists the exceptions to
 	// these rules that apply to this image.
@@ -69,11 +70,12 @@ type Image struct {
 	Exceptions []pullrules.Exception `json:"exceptions,omitempty"`
 	// Violations is a copy of Assessment.Violations, for compatibility with existing JSON clients.
 	Violations []pullrules.Violation `json:"violations,omitempty"`
-	// SignsSubject is true if the page shows a signature or an attestation. The field Signatures
-	// then says whether this artifact validly signs the manifest Subject.
+	// SignsSubject is true if the page's manifest is itself a signature or an attestation. The
+	// field Signatures then says whether the manifest validly signs its subject (the field
+	// Subject).
 	SignsSubject bool `json:"-"`
 
-	Immutable  bool `json:"immutable,omitempty"` // a rule protects the tag
+	Immutable  bool `json:"immutable,omitempty"` // a policy rule forbids changing or deleting the tag
 	MayDelete  bool `json:"may_delete"`
 	MayRestore bool `json:"may_restore"`
 }
@@ -83,7 +85,7 @@ func (v *Image) Reference() string {
 	return (&target{repository: v.Repository, tag: v.Tag, digest: v.Digest}).reference()
 }
 
-// Selected returns the selected platform of an index, or "".
+// Selected returns the name of the selected platform if the page shows an index, and "" otherwise.
 func (v *Image) Selected() string { return selectedName(v.Platforms) }
 
 // HasPackages reports whether the image has an SBOM.
@@ -105,15 +107,15 @@ type Layer struct {
 	Digest    digest.Digest `json:"digest"`
 	MediaType string        `json:"media_type,omitempty"`
 	Bytes     int64         `json:"bytes"`
-	Command   string        `json:"command,omitempty"` // the build command, or the file name
+	Command   string        `json:"command,omitempty"` // the layer's build command; in an artifact, the file name
 	// Images is the number of other images in this repository that have the layer. Repositories
 	// lists the other repositories with the layer, limited to those that the viewer may pull.
 	Images       int      `json:"images"`
 	Repositories []string `json:"repositories,omitempty"`
-	// More is true if Images or Repositories was cut off at its limit, so that more images or
-	// repositories may share the layer.
+	// More is true if the count in Images or the list in Repositories was truncated, so that
+	// further images or repositories may share the layer.
 	More   bool  `json:"more,omitempty"`
-	Share  int64 `json:"-"` // the percentage of the image's size
+	Share  int64 `json:"-"` // the layer's size as a percentage of the image's size
 	IsFile bool  `json:"-"` // the layer can be downloaded as a file
 }
 
@@ -129,7 +131,7 @@ type TagVersion struct {
 	Digest     digest.Digest `json:"digest,omitempty"` // empty if the tag was deleted
 	Set        time.Time     `json:"set"`
 	By         string        `json:"by,omitempty"`
-	Until      *time.Time    `json:"until,omitempty"` // the end of the restore period, if it was deleted
+	Until      *time.Time    `json:"until,omitempty"` // if the image was deleted, the end of its restore period
 	Current    bool          `json:"current,omitempty"`
 	Restorable bool          `json:"restorable,omitempty"`
 	There      bool          `json:"-"` // the image still exists, and is not the tag's current image
@@ -398,7 +400,8 @@ func fields(config *v1.Image) (list []Field) {
 		name, value, _ := strings.Cut(e, "=")
 		list = append(list, Field{Name: "$" + name, Value: value})
 	}
-	if config.Created != nil && config.Created.Year() >= 2013 { // Reproducible builds use a placeholder date.
+	// Ignore dates before Docker existed, which are placeholders from reproducible builds.
+	if config.Created != nil && config.Created.Year() >= 2013 {
 		add("Built", config.Created.UTC().Format("2 January 2006, 15:04 UTC"))
 	}
 	return list

@@ -127,7 +127,8 @@ func whyUnreadable(err error) string {
 	switch {
 	case isPermanent(err):
 		return err.Error()
-	case errors.Is(err, images.ErrBlobUnknown): // A mirror has only the blobs that were pulled.
+	// A pull-through cache has only the blobs that clients have pulled.
+	case errors.Is(err, images.ErrBlobUnknown):
 		return "it is not stored in this registry"
 	case errors.Is(err, images.ErrManifestUnknown):
 		return "it refers to another image, which is not stored in this repository"

@@ -23,8 +23,8 @@ func (h *Handler) modelFields(ctx context.Context, repository string, config *v1
 	var doc struct {
 		Config struct {
 			Architecture string `json:"architecture"`
-			Parameters   string `json:"parameters"` // Docker
-			ParamSize    string `json:"paramSize"`  // ModelPack
+			Parameters   string `json:"parameters"` // the model's parameter count, in Docker's format
+			ParamSize    string `json:"paramSize"`  // the model's parameter count, in ModelPack's format
 			Precision    string `json:"precision"`
 			Quantization string `json:"quantization"`
 			Format       string `json:"format"`

@@ -17,7 +17,8 @@ import (
 // afterwards.
 type note struct {
 	Text string
-	// Undo is the form that reverts the change, or nil. It is posted to UndoPath below /ui/.
+	// Undo holds the form values that revert the change, or is nil if no undo is offered. The
+	// "Undo" button posts them to UndoPath, which is relative to /ui/.
 	Undo     url.Values
 	UndoPath string
 }

@@ -13,12 +13,14 @@ import (
 // headers. Unlike a POST with unknown parameters, such a request is not refused, because a GET
 // changes nothing, and links and scripts often carry extra parameters.
 
-// query returns a parameter that accepts any text. If it is repeated, the first value applies.
+// query returns the value of the named query parameter, without validating it. If the parameter is
+// repeated, query returns its first value.
 func (r *request) query(name string) string {
 	return r.queryIf(name, func(string) bool { return true })
 }
 
-// queryIf returns a parameter, or "" if its value is not valid.
+// queryIf returns the value of the named query parameter. It returns "" if the parameter is
+// missing, or if the function valid rejects its value.
 func (r *request) queryIf(name string, valid func(string) bool) string {
 	values := r.URL.Query()[name]
 	if len(values) == 0 || values[0] != "" && !valid(values[0]) {
@@ -30,7 +32,8 @@ func (r *request) queryIf(name string, valid func(string) bool) string {
 	return values[0]
 }
 
-// choice returns a parameter with a fixed set of values. The first value is the default.
+// choice returns the value of the named query parameter if it is one of the given values. Otherwise
+// it returns values[0], which is the default.
 func (r *request) choice(name string, values ...string) string {
 	value := r.queryIf(name, func(s string) bool { return slices.Contains(values, s) })
 	if value == "" {
@@ -39,8 +42,8 @@ func (r *request) choice(name string, values ...string) string {
 	return value
 }
 
-// rows returns the number of rows per page: large if the query parameter "n" has that value, and
-// standard otherwise.
+// rows returns the number of rows per page. The viewer chooses between two sizes, standard and
+// large, with the query parameter "n". Any other value of "n" selects standard.
 func (r *request) rows(standard, large int) int {
 	if r.choice("n", strconv.Itoa(standard), strconv.Itoa(large)) == strconv.Itoa(large) {
 		return large
@@ -60,7 +63,8 @@ func (r *request) pageIndex() int {
 	return max(n-1, 0)
 }
 
-// queryLists returns all values of parameters that may be repeated.
+// queryLists returns all values of each of the named query parameters. It is for parameters that
+// may be repeated.
 func (r *request) queryLists(names ...string) url.Values {
 	query, lists := r.URL.Query(), make(url.Values)
 	for _, name := range names {

@@ -27,7 +27,7 @@ type Quota struct {
 type FreePlan struct {
 	Scope        string           `json:"scope"`
 	Repositories []FreeRepository `json:"repositories"`   // sorted by number of deletions, highest first
-	More         int              `json:"more,omitempty"` // repositories that are not listed
+	More         int              `json:"more,omitempty"` // the number of further repositories that the page omits
 }
 
 // FreeRepository is a row of a FreePlan.

@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// pageSize is the default number of repositories or tags on a page. largePage is the larger number
-// of repositories that the viewer can choose.
+// pageSize is the default number of repositories or tags on a page. In the list of repositories,
+// the viewer can choose a page size of largePage instead.
 const (
 	pageSize  = 50
 	largePage = 500
@@ -21,7 +21,7 @@ const (
 // Repositories is the list of repositories that the viewer may pull.
 type Repositories struct {
 	Search    string `json:"search,omitempty"`
-	Namespace string `json:"namespace,omitempty"` // with a slash at the end
+	Namespace string `json:"namespace,omitempty"` // the name prefix that the list is limited to, such as "team/"; "" for all
 	// Sort is "pushed" (newest first), "name", or "size" (largest first).
 	Sort  string `json:"sort"`
 	Total int    `json:"total"` // the number of matching repositories
@@ -75,14 +75,14 @@ type Repository struct {
 	Name   string `json:"name"`
 	Tags   int    `json:"tags"`
 	Newest string `json:"newest,omitempty"` // the tag that was set last
-	Bytes  *int64 `json:"bytes"`            // null if not computed yet
+	Bytes  *int64 `json:"bytes"`            // the repository's size; nil if it has not been computed yet
 	// Partial means that Bytes is a lower bound, because the repository has too many manifests to
 	// read.
 	Partial bool      `json:"partial,omitempty"`
 	Pushed  time.Time `json:"pushed"`
 	// Pulled is the day of the last pull.
 	Pulled *time.Time `json:"pulled,omitempty"`
-	Share  int64      `json:"-"` // the size as a percentage of the largest on the page
+	Share  int64      `json:"-"` // Bytes as a percentage of the largest repository on the page
 	// Assessment describes the image that the tag Newest points to. It is nil if that image cannot
 	// be read, or if the registry has no scans, pull rules, trusted keys, or reports of running
 	// images.
@@ -209,8 +209,9 @@ func letters(query url.Values, names []string, prefixLength, rows int) (list []L
 	return list
 }
 
-// namespaces returns the namespaces one level below the namespace within, with the number of
-// repositories in each. It omits a namespace that contains all of the given repositories.
+// namespaces groups the repository names by their first path component after the prefix within. It
+// returns each resulting namespace with its number of repositories, but omits a namespace that
+// contains all of the names.
 func namespaces(names []string, within string) (list []Namespace) {
 	counts := make(map[string]int)
 	for _, name := range names {

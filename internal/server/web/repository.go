@@ -19,8 +19,8 @@ import (
 type RepositoryPage struct {
 	Name    string    `json:"name"`
 	Tags    int       `json:"tags"`
-	Bytes   *int64    `json:"bytes"`             // null if not computed yet
-	Partial bool      `json:"partial,omitempty"` // Bytes is a lower bound
+	Bytes   *int64    `json:"bytes"`             // the repository's size; nil if it has not been computed yet
+	Partial bool      `json:"partial,omitempty"` // Bytes is a lower bound, because the repository has too many manifests to read
 	Pushed  time.Time `json:"pushed"`
 	Search  string    `json:"search,omitempty"`
 	Sort    string    `json:"sort"` // "pushed" (newest first) or "version" (highest first)
@@ -31,11 +31,12 @@ type RepositoryPage struct {
 
 	HasScans   bool   `json:"-"` // a listed tag has a scan status
 	HasRunning bool   `json:"-"` // a listed tag runs in an environment
-	Blocked    bool   `json:"-"` // pull rules refuse every listed tag, so Command will fail
+	Blocked    bool   `json:"-"` // pull rules refuse every listed tag, so the pull command in Command will fail
 	Rules      []Rule `json:"-"`
 	MayDelete  bool   `json:"may_delete"`
 	Command    string `json:"command,omitempty"`
-	// Description is the description annotation or label of the image that Command pulls.
+	// Description is the description of the image that the pull command in Command refers to. It
+	// comes from the image's annotations or labels.
 	Description string `json:"description,omitempty"`
 	// Waiting lists the new upstream images of this repository that the pull-through cache does not
 	// serve yet, because the configured delay has not passed. It is left out of the JSON document,
@@ -58,7 +59,7 @@ type TagLine struct {
 	// change when a deleted tag is restored.
 	Pushed   time.Time `json:"pushed"`
 	PushedBy string    `json:"pushed_by,omitempty"`
-	Also     []string  `json:"-"` // other tags on the page for the same image
+	Also     []string  `json:"-"` // the other tags on this page that point to the same image
 
 	Assessment
 }
@@ -124,7 +125,8 @@ func (h *Handler) repository(r *request) (*page, error) {
 		v.Bytes, v.Partial = &lines[0].bytes, lines[0].partial
 	}
 	if len(v.Images) > 0 {
-		// Show the pull command for the first image that no pull rule refuses, if there is one.
+		// Show the pull command for the first image that no pull rule refuses. If the rules refuse
+		// all images on the page, use the first image anyway.
 		newest := &v.Images[max(slices.IndexFunc(v.Images, func(l TagLine) bool { return !l.Blocked() }), 0)]
 		v.Blocked = newest.Blocked()
 		// An error means that the image has just been deleted. The page then shows no pull command.

@@ -26,16 +26,18 @@ type RunningOptions struct {
 	// host/path, or "" if there is none. If host is "", path is a repository name in this registry.
 	// Mirrored is nil if the registry has no pull-through cache.
 	Mirrored func(ctx context.Context, host, path string) string
-	// MixedVersions reports whether the members of a cluster run different versions. It may be nil.
+	// MixedVersions reports whether the members of a cluster run different versions of the program.
+	// If they do, the response to a report of running images includes a warning. The function may
+	// be nil.
 	MixedVersions func(ctx context.Context) bool
 }
 
 const (
 	reportRoute = "POST /ui/running/report"
-	// maxReportBytes limits the request body of a report of running images.
+	// maxReportBytes is the maximum size of the request body in a report of running images.
 	maxReportBytes = 8 << 20
-	// maxHosts limits the field "hosts" in a report of running images. The field lists host names
-	// under which the reporting client knows this registry.
+	// maxHosts limits the number of entries in the field "hosts" of a report of running images.
+	// That field lists the host names under which the reporting client knows this registry.
 	maxHosts = 100
 )
 
@@ -197,9 +199,9 @@ func withoutPort(host string) string {
 }
 
 // release returns the handler for a request in which an administrator declares that images no
-// longer run in an environment. Without such a request, an image that a client has reported as
-// running could stay protected from deletion indefinitely. apply changes the environment's list of
-// running images, and action is the name for the audit log.
+// longer run in an environment. Running images are protected from deletion, so without such a
+// request an outdated report could protect an image indefinitely. The callback apply changes the
+// environment's list of running images. The audit log records the change under the name in action.
 func (h *Handler) release(action string, apply func(context.Context, *images.Store, string) (int, error)) func(*request) (any, error) {
 	return func(r *request) (any, error) {
 		name := r.PostForm.Get("environment")

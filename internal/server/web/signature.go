@@ -21,7 +21,7 @@ type Signature struct {
 	// Verified names the file with the trusted key or CA that has verified the signature. If
 	// Verified is empty, the verification has failed, and Problem has the reason.
 	Verified string `json:"verified,omitempty"`
-	Signer   string `json:"signer,omitempty"` // the name that pull rules use for that file
+	Signer   string `json:"signer,omitempty"` // the name that pull rules use for the verifying key or CA
 	Problem  string `json:"problem,omitempty"`
 }
 

@@ -23,12 +23,12 @@ type snapshot[T any] struct {
 	at       time.Time     // when the value was read; zero if it was never read
 	took     time.Duration // the duration of the last refresh
 	changes  int           // how often the value has been invalidated
-	included int           // the value of changes when the cached value was read
+	included int           // the value of the field changes at the start of the last successful refresh
 	reading  chan struct{} // closed when the running refresh ends; nil if none is running
 	err      error         // the error of the last refresh
 }
 
-// snapshotTimeout bounds one refresh.
+// snapshotTimeout is the timeout for computing a snapshot's value once.
 const snapshotTimeout = 30 * time.Minute
 
 func newSnapshot[T any](now func() time.Time, age time.Duration, read func(context.Context) (T, error)) *snapshot[T] {
@@ -61,9 +61,9 @@ func (s *snapshot[T]) get(ctx context.Context, timeout time.Duration) reading[T]
 	// value was invalidated, and a second refresh is then needed.
 	for range 2 {
 		missing := s.at.IsZero() || s.included < changes
-		// A value becomes stale at the age s.age, but not before ten times the duration of the last
-		// refresh has passed. This keeps slow refreshes from running for more than a tenth of the
-		// time.
+		// The value is stale if it is older than s.age, and also older than ten times the duration
+		// of the last refresh. The second condition keeps slow refreshes from running for more than
+		// a tenth of the time.
 		old := missing || s.now().Sub(s.at) > max(s.age, 10*s.took)
 		if old && s.reading == nil && s.ctx.Err() == nil {
 			s.start()

@@ -23,8 +23,8 @@ type SpacePage struct {
 	Quotas     []Quota `json:"quotas,omitempty"`
 	MoreQuotas int     `json:"more_quotas,omitempty"`
 	Refreshing bool    `json:"-"` // newer numbers are being calculated
-	// Namespaces are the first components of repository names, largest first. Data shared within a
-	// namespace counts once.
+	// Namespaces lists the size of each namespace, largest first. A namespace is the first
+	// component of a repository name. Data that the repositories of a namespace share counts once.
 	Namespaces   []SpaceLine `json:"namespaces"`
 	Repositories []SpaceLine `json:"repositories"`
 	// Expiring lists the images that the retention rules will remove next.
@@ -41,8 +41,8 @@ type SpaceTotal struct {
 	Unused int64 `json:"unused"`
 	// FreeBy is when all currently unused space will have been freed.
 	FreeBy time.Time `json:"free_by"`
-	// Mirrored is the size of the mirrored images in bytes. MirrorSpace is its limit, or 0 for
-	// none.
+	// Mirrored is the size in bytes of the images in the pull-through cache. MirrorSpace is the
+	// limit on that size, or 0 if there is no limit.
 	Mirrored    int64 `json:"mirrored,omitempty"`
 	MirrorSpace int64 `json:"mirror_space,omitempty"`
 	// Evicted is the approximate part of Bytes that is only in the bucket.
@@ -52,16 +52,16 @@ type SpaceTotal struct {
 // OnDisk returns the approximate part of Bytes that is not evicted.
 func (t SpaceTotal) OnDisk() int64 { return max(0, t.Bytes-t.Evicted) }
 
-// SpaceLine is the space of a repository or a namespace.
+// SpaceLine is a table row with the storage usage of a repository or a namespace.
 type SpaceLine struct {
 	Name         string `json:"name"`
 	Repositories int    `json:"repositories,omitempty"` // the number of repositories in a namespace
 	Bytes        int64  `json:"bytes"`
-	// Unique is the size of the data shared with no other repository that the viewer may pull, or
-	// -1 if that is unknown.
+	// Unique is the number of bytes that this repository or namespace does not share with any other
+	// repository that the viewer may pull. It is -1 if the number is unknown.
 	Unique int64 `json:"unique"`
-	Hidden bool  `json:"-"` // the viewer may not pull from it, and sees it only as an administrator
-	Share  int64 `json:"-"` // the size as a percentage of the largest
+	Hidden bool  `json:"-"` // the viewer may not pull this repository, and sees the row only as an administrator
+	Share  int64 `json:"-"` // Bytes as a percentage of the largest row in the table
 }
 
 // spaceReport holds the data for the space page.
@@ -165,8 +165,9 @@ func (h *Handler) spacePage(r *request) (*page, error) {
 }
 
 // refresh invalidates the cached value, so that the next call of get computes it again. Any viewer
-// can request a refresh, so refreshes are rate-limited. A call has no effect while the value is
-// being computed. It also has no effect afterwards, for as long again as the computation took.
+// can request a refresh, so refreshes are rate-limited: refresh does nothing while the value is
+// being computed, and during a cooldown afterwards. The cooldown lasts as long as the computation
+// took.
 func (s *snapshot[T]) refresh() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

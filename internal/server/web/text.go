@@ -35,7 +35,8 @@ var functions = template.FuncMap{
 	"author":   author,
 }
 
-// link joins the parts of a path, and escapes everything but slashes.
+// link returns base followed by the concatenated parts. It URL-escapes the parts, but keeps their
+// slashes.
 func link(base string, parts ...string) string {
 	for i, p := range parts {
 		parts[i] = strings.ReplaceAll(url.PathEscape(p), "%2F", "/")
@@ -56,7 +57,7 @@ func many(n int, one string) string {
 	return humanize.Comma(int64(n)) + " " + plural
 }
 
-// period formats a duration of the configuration, such as "14 days".
+// period formats a configured duration for display, such as "14 days".
 func period(d time.Duration) string {
 	const day = 24 * time.Hour
 	if d%day == 0 {

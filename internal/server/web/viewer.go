@@ -22,13 +22,14 @@ type Viewer struct {
 	// ByToken is true if the viewer authenticated with a token. Such a viewer cannot create tokens,
 	// because a new token could have more permissions or last longer than the viewer's token.
 	ByToken bool
-	// MayRevoke is true if a viewer who authenticated with a token may revoke tokens. The viewer
-	// must have the admin permission, and a robot must have it from an access rule. The field Admin
-	// is not sufficient, because it is true for every robot if the registry has no access rules.
+	// MayRevoke is true if the viewer may revoke tokens despite having authenticated with a token.
+	// This requires the admin permission, and a robot must have been granted that permission by an
+	// access rule. The field Admin cannot serve this purpose, because it is true for every robot if
+	// the registry has no access rules.
 	MayRevoke bool
 	// Users is true if the registry has authentication.
 	Users bool
-	// May reports whether the viewer may perform one of the actions in a repository.
+	// May reports whether the viewer may perform an action, such as Pull or Push, in a repository.
 	May func(action, repository string) bool
 	// Admin is true if the viewer has the admin permission, which is needed to see nodes, disks,
 	// and the total space, for example.
@@ -66,7 +67,8 @@ func (v *Viewer) mayRestore(repository string) bool {
 
 // Sessions authenticates viewers. The session cookie is valid only below /ui/.
 type Sessions interface {
-	// Viewer returns the sender of a request, who is anonymous if authentication fails.
+	// Viewer returns the user who has sent a request. If authentication fails, it returns an
+	// anonymous viewer.
 	Viewer(r *http.Request) *Viewer
 	// Providers returns the OIDC issuers with which users can sign in.
 	Providers(r *http.Request) []Provider

@@ -38,15 +38,14 @@ type Vulnerability struct {
 	Exceptions      []VulnerabilityException `json:"exceptions,omitempty"`
 }
 
-// VulnerabilityException is an exception to a pull rule that tolerates a vulnerability.
-// Repositories lists the repositories that have the vulnerability and to which the exception
-// applies.
+// VulnerabilityException is an exception that makes a pull rule tolerate a vulnerability.
+// Repositories lists the affected repositories that the exception covers.
 type VulnerabilityException struct {
 	pullrules.Exception
 	Repositories []string `json:"repositories"`
 }
 
-// maxRepositoriesPerRow limits Vulnerability.Repositories.
+// maxRepositoriesPerRow limits how many affected repositories are listed for one vulnerability.
 const maxRepositoriesPerRow = 10
 
 func (h *Handler) vulnerabilities(r *request) (*page, error) {

@@ -102,9 +102,11 @@ type Options struct {
 	// Status checks the registry for problems, and RecentStatus returns a recent result without
 	// delay. If they are nil, the "Status" page is not served.
 	Status, RecentStatus func(ctx context.Context) problem.Status
-	// Bucket returns the status of the backup. It is nil without a bucket.
+	// Bucket returns the status of the backup to the S3 bucket. The function is nil if no bucket is
+	// configured.
 	Bucket func() bucket.Status
-	// Cache returns the usage of the mirror cache. It is nil without a mirror.
+	// Cache returns the usage of the pull-through cache. The function is nil if no such cache is
+	// configured.
 	Cache func() mirrorcache.Stats
 	// Waiting lists the new upstream images of a repository that the pull-through cache does not
 	// serve yet, because the configured delay has not passed. An empty name selects all
@@ -112,11 +114,13 @@ type Options struct {
 	Waiting func(ctx context.Context, repository string) ([]delay.Image, error)
 	// Trust returns the keys and CAs that currently verify signatures. By default, there are none.
 	Trust func() *signature.TrustStore
-	// PullRules may be nil if the registry has no pull rules.
+	// PullRules checks images against the pull rules. It may be nil if the registry has no pull
+	// rules.
 	PullRules *pullrules.Checker
 	// ReadRunning returns the images that run in each environment. By default, there are none.
 	ReadRunning func(context.Context) (*running.List, error)
-	// Tokens is nil if the registry has no authentication.
+	// Tokens provides the tokens and the audit log for the page that manages tokens. It is nil if
+	// the registry has no authentication.
 	Tokens Tokens
 	// SharedStorage is true if other machines may serve the same registry. Each machine has its own
 	// audit log, so the pages then point out that the log they show is incomplete.
@@ -127,7 +131,7 @@ type Options struct {
 	// FoundCritical is called when a scan has found critical vulnerabilities that the image's
 	// previous scan did not have. It may be nil.
 	FoundCritical func(r *http.Request, user, repository string, d digest.Digest, findings []scan.Finding)
-	// Logger gets failures; nil discards them.
+	// Logger receives error messages. If it is nil, they are discarded.
 	Logger *slog.Logger
 	// Now is the wall clock; default time.Now.
 	Now func() time.Time
@@ -147,7 +151,7 @@ type Change struct {
 	Environment string
 }
 
-// pageTimeout bounds the work for one page.
+// pageTimeout is the timeout for handling one request for a page.
 const pageTimeout = 20 * time.Second
 
 // downloadTimeout bounds the download of a file.
@@ -298,8 +302,8 @@ func (r *request) maxWait(browser time.Duration) time.Duration {
 type page struct {
 	Title   string
 	Section string // the highlighted menu entry
-	// template names the template. If it is empty, the browser is redirected to the path in the
-	// redirect field.
+	// template is the name of the HTML template that renders the page. If it is empty, the browser
+	// is instead redirected to the path in the field redirect.
 	template string
 	// Unfinished is true if the page lacks a part that is still being computed.
 	Unfinished bool
@@ -365,8 +369,8 @@ func (h *Handler) handler(serve func(*request) (*page, error)) http.Handler {
 				http.Redirect(w, r, h.Base(r)+p.redirect, http.StatusSeeOther)
 				return
 			}
-			// A client that has posted a form and asked for JSON gets the JSON body, but still with
-			// the status 303, because existing scripts treat that status as success.
+			// If a client posts a form and asks for JSON, send the JSON body with the status 303
+			// instead of 200, because existing scripts treat 303 as success.
 			w.Header().Set("Location", h.Base(r)+p.redirect)
 			p.status = http.StatusSeeOther
 		}
@@ -448,19 +452,19 @@ func (h *Handler) send(r *request, p *page) {
 type frame struct {
 	*page
 	View      any
-	Base      string // the path of /ui/, with the prefix
+	Base      string // the path of /ui/ in the browser's URL, such as "/registry/ui/"
 	Host      string
 	Version   string
 	Viewer    *Viewer
 	Path      string          // this page's path, to return to after signing in
-	SignIn    bool            // signing in may show more
+	SignIn    bool            // offer to sign in, because the viewer is anonymous and the registry has authentication
 	Condition string          // the storage's condition, such as "degraded"; empty if Status is set
-	Status    *problem.Status // nil unless the viewer is an administrator
-	Note      note            // the message about the last change
+	Status    *problem.Status // the registry's current problems; nil unless the viewer is an administrator
+	Note      note            // the flash message that confirms the viewer's last action
 	PullRules bool            // the registry has pull rules
-	Scans     bool            // the registry has scans
-	Delays    bool            // the mirror delays tags
-	Assets    string          // the hash in the URLs of the assets
+	Scans     bool            // at least one image has been scanned for vulnerabilities
+	Delays    bool            // the pull-through cache waits before it serves an upstream tag's new image
+	Assets    string          // the hash that versions the URLs of static files, such as the style sheet
 }
 
 func (h *Handler) frame(r *request, p *page) *frame {

@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	// maxQueued limits the queue of an endpoint, in bytes.
+	// maxQueued limits the total size of the encoded events in one endpoint's queue, in bytes.
 	maxQueued = 8 << 20
 	// defaultTimeout is the default time limit for one delivery. It is long enough for receivers
 	// that act on an event before they respond.
@@ -46,15 +46,15 @@ type endpoint struct {
 	onLoss func() // called for each lost event
 
 	mu      sync.Mutex
-	waiting [][]byte // encoded events
+	waiting [][]byte // the queue of encoded events, oldest first
 	bytes   int
 	lost    int       // the number of events lost since the last log message
 	logged  time.Time // when lost events were last logged
 
-	wake  chan struct{} // has one element while the queue may be non-empty
+	wake  chan struct{} // wakes the method run after an event was queued
 	ctx   context.Context
 	abort context.CancelFunc
-	last  chan struct{} // closed after the last event was queued
+	last  chan struct{} // closed by the method stop, when no more events will be queued
 	done  chan struct{}
 }
 
@@ -125,7 +125,7 @@ func (e *endpoint) next() []byte {
 	return e.waiting[0]
 }
 
-// removeOldest removes the event that next has returned.
+// removeOldest removes the oldest event from the queue. The queue must not be empty.
 func (e *endpoint) removeOldest() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -165,8 +165,9 @@ func (e *endpoint) run() {
 	}
 }
 
-// deliver sends an event until the receiver accepts it or the event is dropped. It returns false if
-// a shutdown interrupts it.
+// deliver sends an event, and retries until the receiver accepts it. It drops the event if the
+// receiver rejects it permanently (see statusError.blamesEvent), or keeps answering with an
+// ambiguous status such as 500 for maxRetryTime. It returns false if a shutdown interrupts it.
 func (e *endpoint) deliver(body []byte) (finished bool) {
 	refusedSince := time.Now()
 	for failures := 1; ; failures++ {
@@ -260,7 +261,8 @@ func keepEvent(next *http.Request, via []*http.Request) error {
 // stop closes the queue. No more events may follow.
 func (e *endpoint) stop() { close(e.last) }
 
-// end sends the queued events for a limited time, and logs the events that remain unsent.
+// end waits up to FlushTimeout for the queued events to be sent. It then stops sending, and logs
+// the events that remain unsent.
 func (e *endpoint) end() {
 	select {
 	case <-e.done:

@@ -10,11 +10,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 )
 
-// event is a pull or a change as it is sent to a webhook. It names at most one tag.
+// event is the notification that a webhook receives about a pull or a change. It names at most one
+// tag.
 type event struct {
 	notifications.Event
-	Findings []scan.Finding `json:"findings,omitempty"` // an addition to Distribution's format
-	registry url.URL        // only the scheme and the host
+	Findings []scan.Finding `json:"findings,omitempty"` // vulnerabilities from a scan; not part of Distribution's format
+	registry url.URL        // the registry's public URL, with only the scheme and the host
 	blob     bool           // the target is a blob, not a manifest or a tag
 }
 
@@ -68,7 +69,7 @@ type cloudEventData struct {
 }
 
 func encodeCloudEvent(e *event) ([]byte, error) {
-	// Argo CD Image Updater accepts only types that contain "image" or "container".
+	// Argo CD Image Updater accepts an event only if its type contains "image" or "container".
 	kind := "image"
 	if e.blob {
 		kind = "blob"

@@ -21,13 +21,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
-// Notifier sends events to the endpoints in the notifications section.
+// Notifier sends events to the endpoints that the "notifications" section of the configuration
+// lists.
 type Notifier struct {
 	endpoints []*endpoint
 	source    notifications.SourceRecord
-	public    *url.URL // http.host; nil if it is not set
-	prefix    string   // http.prefix
-	scheme    string   // the scheme that this process serves
+	public    *url.URL // the registry's public URL, from the setting http.host; nil if it is not set
+	prefix    string   // the path prefix of the registry's URLs, from the setting http.prefix
+	scheme    string   // "https" if this process serves TLS, and otherwise "http"
 	lost      atomic.Uint64
 }
 

@@ -57,7 +57,7 @@ func (c *Checker) AcceptLoss(ctx context.Context) error {
 // records that are already present.
 func (c *Checker) Backfill(ctx context.Context) (backfilled []uint32, err error) {
 	all, err := c.groups.SyncStates(ctx)
-	if err == nil && !agreeOnGroupCount(all) { // the cached sync state may be stale
+	if err == nil && !agreeOnGroupCount(all) { // the counts may be missing or differ only because the cached states are stale
 		all, err = c.groups.RefreshSyncStates(ctx)
 	}
 	if err != nil {
@@ -73,10 +73,10 @@ func (c *Checker) Backfill(ctx context.Context) (backfilled []uint32, err error)
 		return nil, c.initSyncState(ctx, all)
 	case len(targets) == 0:
 		// No group needs a backfill, but an earlier MarkInSync may have been interrupted before it
-		// stored the current number of groups (kv.SyncState.GroupCount) in every group. Complete
-		// that call, because readers derive the quorum size from this count. A reader that reaches
-		// only groups with an older, lower count would accept too small a quorum. Groups that
-		// already have the current count are not written.
+		// stored the current number of groups (kv.SyncState.GroupCount) in every group. Call
+		// MarkInSync again, because readers derive the quorum size from this count. A reader that
+		// reaches only groups with an older, lower count would accept too small a quorum. Groups
+		// that already have the current count are not written.
 		return nil, c.groups.MarkInSync(ctx, all, all.GroupCount())
 	}
 	if err = c.awaitPendingWrites(ctx, all); err == nil {
@@ -119,8 +119,9 @@ func (c *Checker) awaitPendingWrites(ctx context.Context, all quorum.SyncStates)
 func (c *Checker) backfill(ctx context.Context, statesBefore quorum.SyncStates, targets []uint32) (backfilled []uint32, err error) {
 	copier := c
 	if len(c.groups.IDs)-len(targets) < c.groups.Need {
-		// Copying needs quorum reads and votes, but the groups in sync are too few for a quorum.
-		// All groups together have every record that still exists, so use them as the quorum.
+		// Copying needs quorum reads and Paxos votes, but too few groups are in sync to form a
+		// quorum. Every record that still exists is in at least one group, so copy through a store
+		// that queries all groups, whether they are in sync or not.
 		opt := c.store.Options()
 		opt.AllGroups = true
 		opt.IgnoreSyncStates = true
@@ -164,9 +165,10 @@ func (c *Checker) backfill(ctx context.Context, statesBefore quorum.SyncStates, 
 	return targets, c.groups.MarkInSync(ctx, statesBefore, len(c.groups.IDs))
 }
 
-// warnAboutForeignRecords logs a warning for each backfilled group that lacks records that other
-// programs have stored on the same servers. A backfill does not copy such records, because only the
-// program that wrote them can tell whether a missing record was lost or deleted.
+// warnAboutForeignRecords logs a warning for each backfilled group that has fewer foreign records
+// than another group. Foreign records are those that other programs have stored on the same
+// servers. A backfill does not copy them, because only the program that wrote them can tell whether
+// a missing record was lost or deleted.
 func (c *Checker) warnAboutForeignRecords(counts []Census, targets []uint32) {
 	most := slices.MaxFunc(counts, func(a, b Census) int { return a.foreign - b.foreign }).foreign
 	for i, g := range c.groups.IDs {
@@ -230,7 +232,7 @@ func (c *Checker) backfillRecord(ctx context.Context, s *Copies, targets []uint3
 	case format.RecordBallot:
 		err := c.revote(ctx, s)
 		if kv.IsRejected(err) && c.othersAgree(s, targets) {
-			return nil // all other groups have the newest ballot, so every majority includes one of them
+			return nil // every majority includes a group that needs no backfill and has the newest ballot
 		}
 		return err
 	case format.RecordDir:
@@ -274,8 +276,8 @@ func (c *Checker) allHaveChunk(s *Copies, groups []uint32) bool {
 }
 
 // revote runs another Paxos round for a ballot (format.Ballot) among the groups that are in sync,
-// so that a majority accepts the ballot's value again. This is necessary because the lost disk may
-// have been part of the majority that accepted the value.
+// so that a majority accepts the ballot's value again. This is necessary because a group that has
+// since lost its disk may have been part of the original majority.
 func (c *Checker) revote(ctx context.Context, s *Copies) error {
 	n, err := c.name(ctx, s)
 	switch {

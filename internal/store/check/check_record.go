@@ -20,11 +20,12 @@ type Overlay interface {
 	// Bury writes a tombstone with the timestamp ts over a record whose content was moved to
 	// another path. It does nothing if the record has a newer version.
 	Bury(ctx context.Context, rec *format.Record, ts format.Timestamp) error
-	// Outdated reports whether the log that lists the record mentions a version of the record that
-	// is newer than rec. The caller passes the newest version that can still be read.
+	// Outdated reports whether a newer version than rec was written, according to the log that
+	// lists the record, such as its directory's log. The caller passes the newest version that can
+	// still be read.
 	Outdated(ctx context.Context, rec *format.Record) (bool, error)
-	// Unique reports whether the given name is of a kind that is never used again after its record
-	// was deleted.
+	// Unique reports whether the given record name is single-use, which means that it is never
+	// written again after the record was deleted.
 	Unique(name string) bool
 	// SyncLog compares the replicas of the named log, and restores the entries that a group lacks.
 	SyncLog(ctx context.Context, name string) ([]Finding, error)
@@ -38,8 +39,9 @@ func (c *Checker) overlay(name string) Overlay {
 	return c.opt.Overlay
 }
 
-// CheckRecord checks one record that Checker.Slice has listed. It checks files, records outside the
-// directory tree, and owner logs (see format.Owners), and ignores all other kinds.
+// CheckRecord checks one record that Checker.Slice has listed. It checks named records
+// (format.Record), whether they are files or not, and owner logs (see format.Owners). It ignores
+// all other kinds, such as chunks and lists.
 func (c *Checker) CheckRecord(ctx context.Context, s *Copies) ([]Finding, error) {
 	switch s.Kind() {
 	case format.RecordFile, format.RecordUnlisted, format.RecordOwner:
@@ -161,7 +163,8 @@ func (c *Checker) writeTombstone(ctx context.Context, rec *format.Record, ts for
 	return err
 }
 
-// origin returns the path of the record for which the file's first chunk was originally written.
+// origin reads the first chunk of rec's content, and returns the name of the record for which that
+// chunk was originally written. If the chunk is lost in every group, origin returns rec.Name.
 func (c *Checker) origin(ctx context.Context, rec *format.Record) (string, error) {
 	var last error
 	x := rec.Content.Extents[0]

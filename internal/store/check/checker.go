@@ -36,8 +36,8 @@ type Options struct {
 	// appear to be lost, so the checker does not quarantine any files.
 	Incomplete bool
 	// AcceptLoss makes the checker discard records that no group can read. If most replicas of a
-	// record are damaged, the checker keeps the newest valid replica. Every server must be
-	// reachable.
+	// record are damaged, the checker restores them from the newest valid replica, although that
+	// replica may be outdated. Set AcceptLoss only if every server is reachable.
 	AcceptLoss bool
 
 	// skipDamaged lets a backfill succeed although it could not copy some unreadable records.
@@ -58,14 +58,14 @@ type Checker struct {
 
 	mu      sync.Mutex
 	trashed map[format.ContentID]bool // the IDs of the contents and extents that are listed in the trash
-	// inFlight holds the IDs from the trash entries of unfinished uploads. The checker does not
-	// report the chunks of these uploads as orphaned, because emptying the trash removes them if no
-	// record references them.
+	// inFlight identifies the content of unfinished uploads, which a writer lists in the trash
+	// before it sends any chunks. The checker does not report the chunks of these uploads as
+	// orphaned, because emptying the trash removes them if no record references them.
 	inFlight   map[format.ContentID]bool
-	tombstones map[string]bool           // tombstones that are listed in the trash
-	needed     map[format.ContentID]bool // whether each checked extent is still needed
+	tombstones map[string]bool           // names of the deleted records whose tombstones are listed in the trash
+	needed     map[format.ContentID]bool // caches the result of isNeeded for each extent
 
-	lostAt     map[uint32]format.Timestamp // the SyncState.LostAt that Backfill has seen for each group
+	lostAt     map[uint32]format.Timestamp // each group's last seen SyncState.LostAt; a change means a new loss of records
 	lossSeenAt time.Time                   // when Backfill last noticed that a group had lost records
 }
 
@@ -125,8 +125,8 @@ func (f Finding) String() string {
 // RemedyRepair is the Remedy of the findings that a checker can repair.
 const RemedyRepair = "run fsck --repair"
 
-// Repair fixes the problem that f describes, by calling the function that the caller passes. It
-// returns f with the outcome filled in. If Options.Repair is not set, it only returns f.
+// Repair calls the function "repair" to fix the problem that f describes, and returns f with the
+// outcome filled in. If Options.Repair is not set, it returns f unchanged and repairs nothing.
 func (c *Checker) Repair(f Finding, repair func() error) Finding {
 	if !c.opt.Repair {
 		return f
@@ -169,7 +169,7 @@ func (c *Checker) Throttle(ctx context.Context, n int) error {
 // Copies describes the replicas of one record.
 type Copies struct {
 	ID     wire.ID
-	copies []kv.RecordInfo // indexed like Groups.IDs; zero if the group has no replica
+	copies []kv.RecordInfo // metadata of each replica, indexed like Groups.IDs; zero if the group has none
 	loaded []kv.Value      // the replicas that Load has prefetched, indexed like Groups.IDs; may be nil
 }
 
@@ -199,8 +199,7 @@ func (s *Copies) newest() (ts format.Timestamp) {
 	return ts
 }
 
-// Census contains the number and the total size of the records in the group that has the most
-// records.
+// Census contains the number and the total size of the records in one group.
 type Census struct {
 	Records int
 	Chunks  int // the number of chunks, which are also counted in Records
@@ -331,11 +330,13 @@ func sliceRange(slice, n int) (first, last wire.ID) {
 	return first, last
 }
 
-// errRemoved means that a record was removed after Slice had listed it. It wraps store.ErrForeign,
-// because every check must skip such a record too.
+// errRemoved means that a record was removed after Checker.Slice had listed it. It wraps
+// store.ErrForeign, so that every check skips a removed record just as it skips a record of another
+// namespace.
 var errRemoved = fmt.Errorf("the record was removed, or %w", store.ErrForeign)
 
-// name returns the identity of a record, which it reads from the first readable replica.
+// name returns the key and the name of a record, which it reads from the first readable replica
+// (see store.Identify).
 func (c *Checker) name(ctx context.Context, s *Copies) (n store.Name, err error) {
 	err = format.ErrDamaged
 	removed := true

@@ -111,11 +111,11 @@ type Rewriter struct {
 	plan   *futurePlan
 }
 
-// futurePlan is the mapping from future timestamps to corrected timestamps. It maps p.versions[i]
-// to the time that is i+1 microseconds after p.base.
+// futurePlan is the mapping from future timestamps to corrected timestamps. The timestamp at index
+// i of the field "versions" is mapped to i+1 microseconds after the field "base".
 type futurePlan struct {
 	base     format.Timestamp
-	versions []format.Timestamp // sorted
+	versions []format.Timestamp // the future timestamps to correct, in ascending order
 }
 
 const (
@@ -135,8 +135,9 @@ func (c *Checker) NewRewriter(rename func(list string) string) *Rewriter {
 	return &Rewriter{c: c, rename: rename, trash: ctxlock.New(), ahead: make(map[format.Timestamp]bool)}
 }
 
-// Load reads the timestamp mapping (futurePlan) that an interrupted run has stored, if there is
-// one. Every group must answer.
+// Load reads the timestamp mapping (futurePlan) that an interrupted run has stored, so that this
+// run continues with the same mapping. It is not an error if no mapping is stored. Every group must
+// answer.
 func (r *Rewriter) Load(ctx context.Context) error {
 	rec, err := r.c.groups.ReadRecordEverywhere(ctx, planKey)
 	if err != nil || !rec.Exists() || rec.Unknown() {
@@ -149,7 +150,8 @@ func (r *Rewriter) Load(ctx context.Context) error {
 	return err
 }
 
-// Collect gathers the future timestamps of a record.
+// Collect remembers those timestamps of a record that are in the future, so that Seal can compute
+// their corrections.
 func (r *Rewriter) Collect(ctx context.Context, s *Copies) ([]Finding, error) {
 	if r.plan != nil {
 		return nil, nil

@@ -62,7 +62,8 @@ func (c *Checker) Load(ctx context.Context, list []*Copies) (unload func()) {
 	}
 }
 
-// reader returns a store that serves the prefetched replicas of a record from memory.
+// reader returns a kv.Store for reading the record s. Replicas that Load has prefetched are served
+// from memory.
 func (c *Checker) reader(s *Copies) kv.Store {
 	if s.loaded == nil {
 		return c.groups.Store

@@ -106,8 +106,8 @@ func (c *Checker) Restore(problem, path, key string, groups []uint32, write func
 		return errors.Join(errs...)
 	})
 	if f.Remedy == kv.RemedyRejected {
-		// The remedy tells the operator to check a group's server, so list only the groups whose
-		// write has failed.
+		// The remedy tells the operator to check the server of each group in f.Groups, so list only
+		// the groups in which the write has failed.
 		f.Groups = failed
 	}
 	return []Finding{f}
@@ -197,8 +197,8 @@ func (c *Checker) lostContent(ctx context.Context, rec *format.Record, key strin
 		return f, nil
 	}
 	if !c.opt.Repair || c.opt.Incomplete {
-		// Pushing again helps only after a repair has marked the file as missing, because clients
-		// do not upload a blob that the registry claims to have.
+		// Pushing the image again helps only after a repair has marked the file as missing, because
+		// clients do not upload a blob that the registry claims to have.
 		f.Remedy = RemedyRepair + " to mark it as missing, then " + f.Remedy
 		return f, nil
 	}
@@ -272,8 +272,8 @@ func (c *Checker) syncNamed(ctx context.Context, s *Copies, p string) (findings 
 		}
 	}
 	if o := c.overlay(p); !newest.Record.Exists() && len(missing) > 0 && o != nil && o.Unique(p) {
-		// The name is never reused, so emptying the trash removes its tombstone from one group
-		// after another. Do not restore the tombstone in the groups that have already lost it.
+		// The record is a tombstone whose name is never reused. Emptying the trash removes such a
+		// tombstone from one group after another, so do not restore it in the groups that lack it.
 		missing = nil
 	}
 	write := func(g uint32) error {
@@ -332,8 +332,8 @@ func (c *Checker) syncContent(ctx context.Context, rec *format.Record) ([]Findin
 	})}, nil
 }
 
-// hasChunk reports whether any group has a chunk. It verifies the header and, if verifyData is set,
-// the data.
+// hasChunk reports whether any group has a valid copy of a chunk. It always verifies the chunk's
+// header. If verifyData is set, it also verifies the data.
 func (c *Checker) hasChunk(ctx context.Context, id format.ContentID, n, size int, verifyData bool) (bool, error) {
 	var rejected error
 	for _, g := range c.groups.IDs {

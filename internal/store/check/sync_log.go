@@ -12,7 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// Log describes a log of names whose replicas are to be compared.
+// Log describes a directory log or a list whose replicas SyncLog or RepairLog compares.
 type Log[S store.State[S]] struct {
 	Key   string
 	Name  string // the name under which findings report the log
@@ -35,10 +35,10 @@ type logCopy[S any] struct {
 	state      S
 }
 
-// readLogs reads a log from every group, and passes each replica to the callback "take". A damaged
-// replica is passed as unreadable. So is a replica that its server cannot access (see
-// kv.IsRejected), but in that case readLogs fails unless another group has returned the log. It
-// also fails on any other read error.
+// readLogs reads a log from every group, and passes each replica to the callback "take". The
+// callback's argument "unreadable" is true if the replica is damaged, or if its server cannot
+// access it (see kv.IsRejected). readLogs fails if a replica is inaccessible and no other group has
+// returned the log. It also fails on any other read error.
 func (c *Checker) readLogs(ctx context.Context, key string, take func(group int, raw []byte, unreadable bool)) error {
 	var rejected error
 	found := false

@@ -15,7 +15,8 @@ type BallotNumber struct {
 	Proposer  uint64 // random, so that no two proposals have the same number
 }
 
-// Compare returns a negative number if n comes before o.
+// Compare orders proposal numbers. Like cmp.Compare, it returns -1 if n is lower than o, 0 if they
+// are equal, and +1 if n is higher.
 func (n BallotNumber) Compare(o BallotNumber) int {
 	return cmp.Or(cmp.Compare(n.Timestamp, o.Timestamp), cmp.Compare(n.Proposer, o.Proposer))
 }
@@ -24,9 +25,9 @@ func (n BallotNumber) Compare(o BallotNumber) int {
 // Promised, and the last proposal that it accepted. A ballot must never be copied from one group to
 // another.
 type Ballot struct {
-	Name     string // name of the decision; detects a ballot stored under the wrong key
+	Name     string // the ballot's key, stored so that readers can detect a ballot under the wrong key
 	Promised BallotNumber
-	Accepted BallotNumber // zero if nothing was accepted
+	Accepted BallotNumber // number of the last accepted proposal; zero if none was accepted
 	Value    []byte       // the accepted value
 }
 
@@ -105,11 +106,11 @@ type Succession struct {
 	Winners []uint64
 }
 
-// maxWinners bounds Succession.Winners.
+// maxWinners is the maximum length of Succession.Winners.
 const maxWinners = 16
 
-// Succeed returns the encoded Succession that follows s. The new Succession has the given version
-// and record. Its Winners are the given winner, followed by the most recent Winners of s.
+// Succeed returns the encoded Succession that follows s, with the given version and record. Its
+// list of Winners begins with "winner", and continues with the most recent entries of s.Winners.
 func (s *Succession) Succeed(version Timestamp, winner uint64, record []byte) []byte {
 	b := beginFrame(successionMagic)
 	b = binary.AppendUvarint(b, uint64(version))

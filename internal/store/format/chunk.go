@@ -61,7 +61,8 @@ func ParseChunk(id ContentID, n, dataSize int, b []byte) (ChunkTable, error) {
 	return ChunkTable{size: dataSize, sums: h[ChunkHeader:]}, nil
 }
 
-// Check verifies the checksums of data, which must consist of whole blocks.
+// Check verifies the checksums of data, which must consist of whole blocks of the chunk, beginning
+// with block number firstBlock.
 func (t ChunkTable) Check(firstBlock int, data []byte) error {
 	for i := 0; i*BlockSize < len(data); i++ {
 		block := data[i*BlockSize : min((i+1)*BlockSize, len(data))]
@@ -126,8 +127,8 @@ func CheckChunk(id ContentID, n, dataSize int, b []byte) error {
 type ChunkName struct {
 	Extent, Content ContentID
 	Number          int
-	Size            int // bytes of data
-	PathLen         int // bytes of the path, which follows the data
+	Size            int // length of the chunk's data, in bytes
+	PathLen         int // length of the record's path, which is stored after the data, in bytes
 }
 
 // ParseChunkName parses the fixed part of a chunk header without verifying its checksum. The caller

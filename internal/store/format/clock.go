@@ -10,7 +10,7 @@ import (
 // 1970, but its last three decimal digits distinguish processes instead of measuring time.
 type Timestamp uint64
 
-// Time returns the timestamp as a time, exact to the microsecond.
+// Time converts the timestamp to a time.Time. The digits below one microsecond do not measure time.
 func (t Timestamp) Time() time.Time { return time.Unix(0, int64(t)).UTC() }
 
 // MaxAhead is the maximum tolerated clock skew. Clock.Observe rejects a timestamp that is more than
@@ -18,8 +18,9 @@ func (t Timestamp) Time() time.Time { return time.Unix(0, int64(t)).UTC() }
 // be wrong.
 const MaxAhead = 10 * time.Minute
 
-// Tags is the number of distinct Timestamp values within one microsecond. Processes use these
-// values to keep their timestamps apart. The name has nothing to do with image tags.
+// Tags is the number of distinct Timestamp values within one microsecond. These values make up a
+// timestamp's last three decimal digits, which keep the timestamps of different processes apart.
+// The name has nothing to do with image tags.
 const Tags = 1000
 
 // Stamps is the number of consecutive timestamps reserved for one version of a record. The first
@@ -28,9 +29,9 @@ const Tags = 1000
 // timestamps.
 const Stamps = 8
 
-// Processes is the number of clocks that can issue distinct timestamps in the same microsecond.
-// Each clock needs a slot of Stamps timestamps, and every second slot is kept free for
-// Timestamp.Next.
+// Processes is the number of clocks that can issue distinct timestamps in the same microsecond. The
+// values within a microsecond are divided into slots of Stamps consecutive timestamps. Each clock
+// uses one slot, and every other slot is kept free for Timestamp.Next.
 const Processes = Tags / Stamps / 2
 
 // After returns the last of the timestamps that are reserved for t's version of a record (see
@@ -67,7 +68,7 @@ func (t Timestamp) Spread(limit time.Duration) time.Duration {
 // use.
 type Clock struct {
 	now  func() time.Time
-	slot func() Timestamp // returns a slot number below Processes
+	slot func() Timestamp // returns a number below Processes, which determines a timestamp's last three digits
 	gap  func() Timestamp // returns how far to advance past the previous timestamp, in microseconds
 
 	mu   sync.Mutex

@@ -27,8 +27,8 @@ const MaxChunkSize = 16 << 20
 // request of a crashed writer cannot overwrite the chunks of the next writer.
 type Extent struct {
 	ID    ContentID
-	Chunk uint32 // bytes in each chunk
-	Size  uint64 // total bytes
+	Chunk uint32 // size of each chunk except the last, in bytes
+	Size  uint64 // total size of all chunks, in bytes
 }
 
 // Chunks returns the number of chunks.

@@ -59,8 +59,7 @@ func Drop(name string, ts Timestamp) ListEntry {
 // Dropped reports whether e is a tombstone.
 func (e *ListEntry) Dropped() bool { return e.Type == ListDrop }
 
-// Wins reports whether e supersedes the entry that is passed as the argument. Both entries must be
-// for the same name.
+// Wins reports whether e supersedes the entry "old". Both entries must be for the same name.
 func (e *ListEntry) Wins(old *ListEntry) bool {
 	switch {
 	case e.Timestamp != old.Timestamp:

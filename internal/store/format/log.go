@@ -35,7 +35,8 @@ const (
 	// were deleted, except for files that are newer than this entry.
 	EntryClear EntryType = 4
 	// EntryUp records that the directory was added to the log of its parent directory at the
-	// entry's timestamp. The entry's name is the directory's path, which identifies the log.
+	// entry's timestamp. The entry's Name is the directory's own path, which lets a scan tell which
+	// directory a log belongs to.
 	EntryUp EntryType = 5
 )
 
@@ -56,9 +57,9 @@ const (
 type LogEntry struct {
 	Type      EntryType
 	Timestamp Timestamp
-	Kind      Kind   // LINK only
-	Size      uint64 // LINK only: size of the file in bytes
-	Name      string // the name for LINK and UNLINK; the directory's path for UP
+	Kind      Kind   // whether the name is a file, an open file, or a directory; only for EntryLink
+	Size      uint64 // size of the file in bytes; only for EntryLink
+	Name      string // the name that is added or deleted; for EntryUp, the directory's own path
 }
 
 // Append adds the entry's frame to dst.
@@ -174,7 +175,7 @@ type NameState struct {
 type LogState struct {
 	Path             string // path of the directory; must be set before the method Lacks is called
 	Names            map[string]NameState
-	Fence, Clear, Up Timestamp // timestamp of the newest entry of each type, or 0
+	Fence, Clear, Up Timestamp // timestamps of the newest EntryFence, EntryClear, and EntryUp; 0 if there is none
 	newest           Timestamp // newest timestamp of all entries
 	bytes            int       // total length of all names
 }
@@ -198,7 +199,7 @@ func (s *LogState) Newest() Timestamp { return s.newest }
 // names in bytes.
 func (s *LogState) Size() (names, bytes int) { return len(s.Names), s.bytes }
 
-// Wins reports whether an entry replaces the present state of its name.
+// Wins reports whether e supersedes "old", which is the current state of the name that e refers to.
 func (e LogEntry) Wins(old NameState) bool {
 	switch {
 	case e.Timestamp != old.Timestamp:

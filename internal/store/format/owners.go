@@ -19,7 +19,7 @@ const (
 type Owners struct {
 	ID        ContentID
 	Timestamp Timestamp // timestamp of the newest entry
-	Paths     []string  // in the order of the moves; the source of a move precedes its destination
+	Paths     []string  // names of the records in the order of the moves, each source before its destination
 	// Adopted is set when the content of a file has been taken over by a record that is not a file,
 	// such as a blob's record. The flag protects that content from early versions of this program,
 	// whose garbage collection checks only files and would remove the content. Those versions
@@ -28,7 +28,7 @@ type Owners struct {
 	Adopted bool
 }
 
-// Encode returns an entry of the owner log.
+// Encode returns o encoded as one entry, ready to be appended to an owner log.
 func (o *Owners) Encode() []byte {
 	magic := ownerMagic
 	if o.Adopted {

@@ -48,9 +48,9 @@ const (
 //	evicted  uvarint size, bytes object; only in version 2, which only evicted records have
 type Record struct {
 	State     State
-	Timestamp Timestamp // version; the newest record wins
+	Timestamp Timestamp // orders the versions of the record; the newest version wins
 	Mtime     Timestamp // modification time of the content
-	Name      string    // detects a record stored under the wrong key
+	Name      string    // the record's name, stored so that readers can detect a record under the wrong key
 	Content   Content
 	Inline    []byte // the tail of the content, which follows the extents
 	Attrs     map[string][]byte
@@ -151,7 +151,8 @@ func DecodeRecord(name string, b []byte) (*Record, error) {
 // Exists reports whether the record exists and is not a tombstone.
 func (r *Record) Exists() bool { return r != nil && r.State != StateTombstone }
 
-// Unknown reports whether r is the placeholder for a record that is unreadable in every group.
+// Unknown reports whether r is the placeholder that a read returns for a record that is damaged in
+// so many groups that its current version is unknown.
 func (r *Record) Unknown() bool { return r != nil && r.State == StateQuarantined && r.Timestamp == 0 }
 
 // Changed returns the time of the last change. The field Timestamp alone can be much older than
@@ -159,7 +160,8 @@ func (r *Record) Unknown() bool { return r != nil && r.State == StateQuarantined
 // Timestamp.Next) instead of from the clock.
 func (r *Record) Changed() Timestamp { return max(r.Timestamp, r.Mtime) }
 
-// Kind returns the kind of the record's directory entry.
+// Kind returns the Kind with which a directory lists the record: KindOpen while the record is being
+// written, and KindFile otherwise.
 func (r *Record) Kind() Kind {
 	if r.State == StateOpen {
 		return KindOpen
@@ -178,8 +180,7 @@ func (r *Record) Same(o *Record) bool {
 // write.
 func (r *Record) Sum() [sha512.Size]byte { return sha512.Sum512(r.Encode()) }
 
-// Without returns the content of r, minus the extents that also belong to the Content that is
-// passed as the argument.
+// Without returns the content of r, minus the extents that also belong to "keep".
 func (r *Record) Without(keep *Content) (c Content) {
 	if r == nil {
 		return c

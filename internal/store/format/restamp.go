@@ -40,8 +40,8 @@ func Timestamps(kind RecordKind, value []byte, f func(Timestamp)) {
 }
 
 // Restamp returns a copy of an encoded record or log in which every timestamp t is replaced with
-// now(t). Corrupted parts of directory logs and lists are preserved. If newListName is not empty,
-// it also renames the list.
+// now(t). Corrupted parts of directory logs and lists are preserved. If the value is a list and
+// newListName is not empty, Restamp also replaces the name that the list stores for itself.
 func Restamp(kind RecordKind, value []byte, newListName string, now func(Timestamp) Timestamp) ([]byte, error) {
 	switch kind {
 	case RecordFile, RecordUnlisted:
@@ -106,8 +106,9 @@ type stamper struct {
 	done     int // number of bytes of the source log that were processed
 }
 
-// replace appends a replacement to the copy, in place of the given frame. The frame must be a
-// subslice of s.from, and must come after all frames that were replaced earlier.
+// replace copies the source log (s.from) to the output up to the given frame, and then writes the
+// replacement instead of that frame. The frame must be a subslice of s.from, and must come after
+// all frames that were replaced earlier.
 func (s *stamper) replace(frame, replacement []byte) {
 	at := cap(s.from) - cap(frame)
 	s.to = append(append(s.to, s.from[s.done:at]...), replacement...)

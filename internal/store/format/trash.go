@@ -25,8 +25,8 @@ type TrashEntry struct {
 	Unneeded bool
 	// Removed is set if the content was already removed, without waiting for the grace period. The
 	// entry is still needed, because a delayed write may store one of the chunks again, and
-	// emptying the trash then removes that chunk. Earlier versions of this program read Removed as
-	// Unneeded.
+	// emptying the trash then removes that chunk. Earlier versions of this program do not know this
+	// flag, and decode it as the flag Unneeded.
 	Removed bool
 	// Sent is nonzero in an entry that a writer adds before it sends chunks, and is the time at
 	// which the writer added the entry. If the writer crashes before it writes the record that
@@ -104,9 +104,9 @@ func TrashHour(ts Timestamp) int64 { return int64(ts / hour) }
 // StartOfHour returns the time at which hour number n, counted since 1970, begins.
 func StartOfHour(n int64) time.Time { return Timestamp(n * int64(hour)).Time() }
 
-// FirstHour returns the number of the earliest hour that can have a trash log. The result is the
-// hour of timescale.Epoch or the hour 40 days ago, whichever is earlier. The hour 40 days ago is
-// the earlier one if, for example, the clock is not set.
+// FirstHour returns the number of the earliest hour that can have a trash log. That is normally the
+// hour of timescale.Epoch. If the hour 40 days before currentHour is earlier, for example because
+// the clock is not set, FirstHour returns that hour instead.
 func FirstHour(currentHour int64) int64 {
 	return min(TrashHour(Timestamp(timescale.Epoch.UnixNano())), currentHour-40*24)
 }

@@ -26,10 +26,10 @@ func Frames(userFlags uint64, log []byte) (frames [][]byte, intact bool) {
 	return frames, used == len(log) && !damaged
 }
 
-// Lacking compares two replicas of a log. It returns the entries that are in the second replica
-// ("other") but not in the first replica ("have"), encoded for appending to the first. If the
-// second replica is corrupted, Lacking returns that entire replica, including the invalid bytes, so
-// that readers still learn that entries may be lost.
+// Lacking compares two replicas of a log, "have" and "other". It returns the entries that only
+// "other" contains, encoded so that they can be appended to "have". If "other" is corrupted,
+// Lacking returns all of it, including the invalid bytes, so that readers still learn that entries
+// may be lost.
 func Lacking(flags uint64, have, other []byte) (b []byte) {
 	frames, intact := Frames(flags, other)
 	if !intact {

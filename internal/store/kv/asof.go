@@ -8,8 +8,9 @@ import (
 type asOfKey struct{}
 
 // maxAge limits how far in the past the result of ReadTime may be. A process that reads outdated
-// state acts as if its operation had run earlier than its clock says, just like a process whose
-// clock is ahead. maxAge must therefore stay far below the tolerated clock skew (format.MaxAhead).
+// state sees the store as it was earlier than its clock says, so to other processes it looks as if
+// its clock were ahead. maxAge must therefore stay far below the tolerated clock skew
+// (format.MaxAhead).
 const maxAge = time.Second
 
 // AsOf returns a context for the reads of an operation that began at t. These reads see a

@@ -57,9 +57,10 @@ func IsDamage(err error) bool {
 }
 
 // IsRejected reports whether err means that a server has answered, but cannot access the requested
-// record. One cause is a bad sector. Another is a crash in the middle of a write: the original
-// Elliptics server (dnet_ioserv) then rejects the record that was stored just before the incomplete
-// write. Unlike damage, a rejection may be temporary, so it never proves that data is lost.
+// record. One cause is a bad sector. Another is a server crash in the middle of a write, after
+// which the original Elliptics server (dnet_ioserv) rejects reads of the record that precedes the
+// incomplete one. Unlike damage, a rejection may be temporary, so it never proves that data is
+// lost.
 func IsRejected(err error) bool { return errors.Is(err, wire.ErrInvalid) || errors.Is(err, wire.ErrIO) }
 
 // RemedyRejected is the advice for an error that satisfies IsRejected.

@@ -12,11 +12,12 @@ type LocalWriter interface {
 	// change until the callback "done" is called. That call may come after WriteLocal has returned,
 	// because a disk may hang.
 	//
-	// Writes are ordered on disk. Suppose that another record is written after WriteLocal has
-	// returned. If that record survives a power failure, the value from WriteLocal survives too.
-	// The value is durable once the returned function "wait" has returned nil. If that function is
-	// nil, the value is already durable. If the error is ErrNotLocal, nothing was written and the
-	// callback is not called.
+	// Writes are ordered on disk: if any record that is written after WriteLocal has returned
+	// survives a power failure, the value from WriteLocal survives too.
+	//
+	// The value is durable once the returned function "wait" has returned nil. If "wait" itself is
+	// nil, the value is already durable. If the error is ErrNotLocal, nothing was written and
+	// "done" is not called.
 	WriteLocal(ctx context.Context, group uint32, key string, w Write, done func()) (wait func(context.Context) error, err error)
 }
 

@@ -42,10 +42,12 @@ type overlayValue struct {
 	removed   bool
 }
 
-// overlayKeyOverhead is the approximate memory of a change without its key and value, in bytes.
+// overlayKeyOverhead is the approximate memory that an Overlay needs for each change, in bytes, not
+// counting the key and the value.
 const overlayKeyOverhead = 100
 
-// ErrOverlayFull means that the changes in an Overlay have reached their limit.
+// ErrOverlayFull means that the changes in an Overlay have reached the memory limit that was passed
+// to NewOverlay.
 var ErrOverlayFull = errors.New("the dry run has too many changes to keep in memory; preview fewer retention rules at a time")
 
 // NewOverlay returns an Overlay that holds up to maxBytes of changes. Further writes fail with
@@ -78,8 +80,9 @@ func (o *Overlay) Read(ctx context.Context, group uint32, key string, offset, si
 	return o.base.Read(ctx, group, key, offset, size)
 }
 
-// Salvage implements Store. It forwards the call for an unchanged key, so that a report can read
-// the intact entries of a damaged list.
+// Salvage implements Store. If the key was not changed through the Overlay, Salvage forwards the
+// call to the underlying Store, so that a caller can still read the intact entries of a damaged
+// list.
 func (o *Overlay) Salvage(ctx context.Context, group uint32, key string, offset, size uint64) (Value, error) {
 	if v, changed := o.changed(group, key); changed {
 		return v.read(offset, size)

@@ -15,7 +15,7 @@ import (
 // nothing.
 type Placer interface {
 	Store
-	// Nodes lists the nodes of a group that are connected.
+	// Nodes lists the group's nodes to which this process is connected.
 	Nodes(group uint32) []string
 	// Outage returns the part of a group that cannot be read because nodes are missing. It normally
 	// sends no requests.
@@ -28,9 +28,9 @@ type Placer interface {
 	// It fails with ErrDegraded if the search could miss records, because a node is missing or
 	// other registries may not know the latest ring change yet.
 	BeginScan(ctx context.Context, group uint32) (Scan, error)
-	// Strays calls f for every misplaced record of a group whose ID is in the range r, and stops at
-	// f's first error. If progress is not nil, Strays calls it periodically with the record counts
-	// of the node that is being scanned.
+	// Strays calls f for each of a group's misplaced records whose ID is in the range r, and stops
+	// at f's first error. If progress is not nil, Strays calls it periodically with the number of
+	// records scanned so far on the current node, and that node's total.
 	Strays(ctx context.Context, group uint32, r Range, progress func(scanned, total uint64), f func(Stray) error) error
 	// ReadStray is like ReadID, but reads a misplaced record from the node that currently stores
 	// it.
@@ -45,14 +45,14 @@ type Placer interface {
 	// Leave takes nodes off the ring, so that all their records become misplaced. It ignores nodes
 	// that are not in the group.
 	Leave(ctx context.Context, group uint32, remotes ...string) error
-	// Holdings returns the groups that still need the given node, so that the node must not be
-	// stopped. These are the groups in which the node still owns keys or still stores records,
-	// including records of other programs.
+	// Holdings returns the groups that still need the given node. The node must not be stopped
+	// while there are any. A group needs a node that still owns some of its keys or stores some of
+	// its records, including records of other programs.
 	Holdings(ctx context.Context, remote string) ([]Holding, error)
 	// FinishLeave completes the departure of a node. Call it after all records of this namespace
-	// were moved off the node. From then on, the node is not reported as missing when it stops. By
-	// setting allNamespaces, the caller asserts that the node has no records of any namespace, and
-	// the departure applies to every namespace.
+	// were moved off the node. From then on, the node is not reported as missing when it stops. If
+	// allNamespaces is set, the departure applies to every namespace. The caller must then be sure
+	// that the node has no records of any namespace.
 	FinishLeave(ctx context.Context, group uint32, remote string, allNamespaces bool) error
 	// MarkLost records that all missing nodes are lost permanently, together with their records. It
 	// returns their addresses.
@@ -73,8 +73,8 @@ type Scan struct {
 // Holding describes what one node still owns or stores in one group; see Placer.Holdings.
 type Holding struct {
 	Group   uint32
-	Listed  bool  // true if Store.Groups includes the group
-	Owner   bool  // true if the node owns keys of the group; in that case, Records is not filled in
+	Listed  bool  // true if this store uses the group, which means that Store.Groups lists it
+	Owner   bool  // true if the node owns keys of the group; the records are then not counted
 	Records int64 // the number of records on the node, of all programs and namespaces
 }
 

@@ -9,9 +9,9 @@ import (
 type MissingNodes bool
 
 const (
-	// SkipMissingNodes omits the records of unreachable nodes.
+	// SkipMissingNodes makes the scan omit the records of unreachable nodes.
 	SkipMissingNodes MissingNodes = false
-	// RequireAllNodes makes the scan fail.
+	// RequireAllNodes makes the scan fail if a node is unreachable.
 	RequireAllNodes MissingNodes = true
 )
 

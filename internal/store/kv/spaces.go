@@ -93,7 +93,8 @@ func (r *space) retryDue() bool {
 	return now-max(tried, r.last.Load()) >= int64(retryInterval) && r.tried.CompareAndSwap(tried, now)
 }
 
-// retried updates the state with the result of a test write from RetryRefused.
+// retried updates the group's full or read-only state with the result of a test write from
+// RetryRefused.
 func (r *space) retried(err error) {
 	switch {
 	case err == nil:
@@ -106,8 +107,8 @@ func (r *space) retried(err error) {
 	}
 }
 
-// wrote updates the state with the result of a write. The success of a write that may use reserved
-// space does not prove that ordinary writes fit.
+// wrote updates the group's full or read-only state with the result of a write. If the write was
+// allowed to use reserved space, its success does not prove that ordinary writes fit.
 func (r *space) wrote(size int64, usedReserve bool, err error) {
 	refused, none := r.refused.Load(), errors.Is(err, ErrNoSpace)
 	if readOnly := errors.Is(err, ErrReadOnly); (readOnly || none || err == nil) && r.readOnly.Load() != readOnly {
@@ -127,7 +128,8 @@ func (r *space) wrote(size int64, usedReserve bool, err error) {
 	}
 }
 
-// sizeOf returns the size of a write in bytes, plus one so that it is never zero.
+// sizeOf returns the size of a write in bytes, plus one. The result is never 0, because 0 in
+// space.refused means that the group has space.
 func sizeOf(data [][]byte) int64 {
 	size := int64(1)
 	for _, b := range data {

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 )
 
-// NoQuorumError means that a member of a cluster has no leader.
+// NoQuorumError means that this member of a cluster cannot reach a quorum, and so has no leader.
 type NoQuorumError struct {
 	Reachable int // the number of voters that the member can reach, including itself
 	Voters    int

@@ -8,9 +8,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Store is a key-value store with one independent replica for each group. Each method names the
-// errors that callers may interpret. Every call ends in bounded time, even if the context has no
-// deadline. It is safe for concurrent use.
+// Store is a key-value store with one independent replica for each group. Callers may rely only on
+// the errors that a method's comment lists. Every call ends in bounded time, even if the context
+// has no deadline. It is safe for concurrent use.
 type Store interface {
 	// Groups lists the IDs of the groups, in the order in which they are queried.
 	Groups() []uint32
@@ -21,7 +21,8 @@ type Store interface {
 	// ErrNotFound, ErrPastEnd, or ErrChecksum. Reading an empty value fails with either ErrNotFound
 	// or ErrPastEnd.
 	Read(ctx context.Context, group uint32, key string, offset, size uint64) (Value, error)
-	// Salvage is like Read, but returns arbitrary bytes in place of damaged ones.
+	// Salvage is like Read, but does not fail if the value is damaged. The damaged parts of the
+	// result contain arbitrary bytes.
 	Salvage(ctx context.Context, group uint32, key string, offset, size uint64) (Value, error)
 	// OpenLocal returns a reader for a value of the given size, or ErrNotLocal if the value is not
 	// on this machine. The reader neither sends requests nor waits for the disk. If OpenLocal or
@@ -36,7 +37,7 @@ type Store interface {
 
 	// ID returns the id under which the servers store a key.
 	ID(key string) wire.ID
-	// Scan calls f, in any order, for every record of a group whose ID is in r, and stops at f's
+	// Scan calls f, in any order, for each of a group's records whose ID is in r, and stops at f's
 	// first error. Records that change during the scan may be skipped or repeated. Records of other
 	// namespaces and programs are included.
 	Scan(ctx context.Context, group uint32, r Range, missing MissingNodes, f func(RecordInfo) error) error
@@ -60,7 +61,8 @@ func NewValue(data []byte, size uint64, release func()) Value {
 	return Value{Data: data, Size: size, release: release}
 }
 
-// Release returns Data to its owner. Data must not be used afterwards.
+// Release frees the buffer that holds Data, so that the backend can reuse it. Data must not be used
+// afterwards.
 func (v Value) Release() {
 	if v.release != nil {
 		v.release()
@@ -72,7 +74,7 @@ type Write struct {
 	Data      [][]byte // the value is the concatenation of these slices
 	Timestamp format.Timestamp
 	Flags     uint64 // the Elliptics user flags, which encode the kind of the record (format.RecordKind)
-	Append    bool   // if true, append to the existing value; the server then keeps no checksum
+	Append    bool   // if true, append to the existing value; servers keep no checksum for appended values
 	// IfNotNewer makes the write fail with ErrConflict if the group's current value has a newer
 	// timestamp.
 	IfNotNewer bool
@@ -82,7 +84,8 @@ type Write struct {
 }
 
 // Tracer is called at the start of each request to a group. It returns the context for the request,
-// and a function to call with the request's result. Key kinds include "chunk", "tag", and "dir".
+// and a function to call with the request's result. keyKind is the part of the key before the first
+// colon, such as "chunk", "tag", or "dir".
 type Tracer func(ctx context.Context, op string, group uint32, keyKind string) (context.Context, func(error))
 
 // MaxRecord bounds the size of a record, in bytes.

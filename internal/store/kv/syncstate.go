@@ -21,8 +21,9 @@ type SyncTracker interface {
 	MarkInSync(ctx context.Context, group uint32, lostAt format.Timestamp, groupCount int) error
 	// MarkBootstrap records that a group is one of those that receive the first writes of a new
 	// store. It stores count, the number of such groups, as the group's SyncState.BootstrapCount. A
-	// count of 0 never overwrites a nonzero count. Like MarkInSync, MarkBootstrap fails with
-	// ErrStale if the group's SyncState.LostAt no longer equals lostAt.
+	// count of 0 means that the number is not known yet, and never overwrites a nonzero count. Like
+	// MarkInSync, MarkBootstrap fails with ErrStale if the group's SyncState.LostAt no longer
+	// equals lostAt.
 	MarkBootstrap(ctx context.Context, group uint32, lostAt format.Timestamp, count int) error
 }
 
@@ -31,13 +32,14 @@ type SyncTracker interface {
 type SyncState struct {
 	LostAt format.Timestamp // when a loss of records was last detected; 0 if never
 	InSync bool             // the group has every write that it has acknowledged
-	// GroupCount is the number of groups that existed when this group was marked as in sync. In a
-	// new store, GroupCount stays 0 until every group has been marked as in sync.
+	// GroupCount is the number of groups that the store had when this group was marked as in sync.
+	// Readers derive the quorum size from it. In a new store, GroupCount stays 0 until every group
+	// has been marked as in sync.
 	GroupCount int
 
 	// Bootstrap means that the group was reachable at the first write to the store, and has lost no
-	// records since. While GroupCount is still 0 in every group, a group with this flag counts
-	// toward a quorum even if InSync is false.
+	// records since. Until the groups of a new store have been marked as in sync for the first
+	// time, a group with this flag counts toward a quorum even if InSync is false.
 	Bootstrap bool
 	// BootstrapCount is the number of groups that were given the Bootstrap flag. It is 0 until all
 	// of these groups have the flag.

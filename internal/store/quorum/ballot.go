@@ -103,7 +103,9 @@ func (gs *Groups) Replace(ctx context.Context, rec, base *format.Record) error {
 	}
 	next.Timestamp = version.Next()
 	if len(gs.IDs) == 1 {
-		var sum [sha512.Size]byte // stays zero if the record must not exist; no stored value has that checksum
+		// If base is nil, sum stays zero. No stored value has that checksum, so the write then
+		// succeeds only if the record does not exist.
+		var sum [sha512.Size]byte
 		if base != nil {
 			sum = base.Sum()
 		}
@@ -157,14 +159,14 @@ func (gs *Groups) Decided(ctx context.Context, key string) ([]byte, error) {
 	return votes.accepted(), err
 }
 
-// ballots maps the ID of each group to the group's vote.
+// ballots maps the ID of each group to the ballot (the Paxos acceptor state) of that group.
 type ballots map[uint32]vote
 
 // vote is the ballot that was read from one group. If Ballot.Name is empty, the group has no
 // ballot.
 type vote struct {
 	format.Ballot
-	lost format.Timestamp // the group's SyncState.LostAt when the ballot was read
+	lost format.Timestamp // SyncState.LostAt when the ballot was read; it changes if the group is wiped
 }
 
 // readBallots reads the ballots from at least a majority of the groups. It also waits for every
@@ -209,7 +211,9 @@ func (gs *Groups) swapBallots(ctx context.Context, key string, current, proposed
 		if !ok {
 			return errNoVote
 		}
-		var sum [64]byte // stays zero if the ballot must not exist; no stored value has that checksum
+		// If the group had no ballot, sum stays zero. No stored value has that checksum, so the
+		// write then succeeds only if the group still has no ballot.
+		var sum [64]byte
 		if old := current[g]; old.Name != "" {
 			sum = old.Sum()
 		}

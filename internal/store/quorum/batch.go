@@ -126,9 +126,9 @@ func (b *recordsBatch) read(ctx context.Context, group uint32) (copies, error) {
 	return found, failed
 }
 
-// enough reports whether every requested record exists and a majority agrees on its version. If
-// not, it stores the indexes of the remaining records in b.open, so that further groups are asked
-// only for those records.
+// enough reports whether every requested record exists, and a majority agrees on its version. If
+// not, it stores the indexes of the missing or disputed records in b.open, so that further groups
+// are asked only for those records.
 func (b *recordsBatch) enough(answers []Answer[copies]) bool {
 	var open []int
 	for i := range b.names {
@@ -145,8 +145,9 @@ func (b *recordsBatch) enough(answers []Answer[copies]) bool {
 	return false
 }
 
-// agreed returns the record b.names[name], if a quorum has answered for that record and all answers
-// have the same version. The returned record is nil if none of the answering groups has it.
+// agreed returns the version of the record b.names[name] on which the groups agree. The result ok
+// is true if a quorum has answered for that record and all answers are the same. If they agree that
+// the record does not exist, rec is nil.
 func (b *recordsBatch) agreed(answers []Answer[copies], name int) (rec *format.Record, ok bool) {
 	same := make([]Answer[Copy], 0, len(answers))
 	for _, a := range answers {

@@ -11,8 +11,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// WriteChunk stores chunk n of an extent in a majority of the groups. The buffers come from
-// format.SealChunk. If done is not nil, it is called when no request uses those buffers any more.
+// WriteChunk stores chunk n of an extent in a majority of the groups. sealedChunk holds the header
+// from format.SealChunk, followed by the data. If done is not nil, it is called when no request
+// uses the buffers in sealedChunk any more.
 func (gs *Groups) WriteChunk(ctx context.Context, id format.ContentID, n int, sealedChunk [][]byte, recordName string, ts format.Timestamp, done func()) error {
 	wait, err := gs.StartChunk(ctx, id, n, sealedChunk, recordName, ts, done)
 	if err != nil || wait == nil {

@@ -15,9 +15,9 @@ import (
 // is wiped afterwards loses this mark, and a group that appears later never had it, so both stay
 // out of the quorum until they are backfilled.
 //
-// If a group with an older store does appear, it reports a nonzero kv.SyncState.GroupCount. From
-// then on the bootstrap marks are ignored, and only groups that are marked as in sync count toward
-// a quorum.
+// If a previously unreachable group turns out to hold an older store, its nonzero
+// kv.SyncState.GroupCount shows that groups were marked as in sync before. From then on the
+// bootstrap marks are ignored, and only groups that are marked as in sync count toward a quorum.
 
 // ensureBootstrapped sets kv.SyncState.Bootstrap in the reachable groups of a new store before the
 // first write. A group that later loses its records also loses this flag, so the loss can be
@@ -75,8 +75,9 @@ func (gs *Groups) bootstrap(ctx context.Context) error {
 	count := gs.trust().bootstrapCount
 	switch {
 	case count > 0:
-		// Another process has already set the Bootstrap flags, but may have stopped before it
-		// stored BootstrapCount in each flagged group. Store the count wherever it is missing.
+		// Another process has already set kv.SyncState.Bootstrap in some groups, but may have
+		// stopped before it stored the number of those groups (BootstrapCount) in each of them.
+		// Store the count wherever it is missing.
 		return step(func(i int) error {
 			if states[i].Bootstrap && states[i].BootstrapCount == 0 {
 				return mark(i, count)
@@ -87,9 +88,9 @@ func (gs *Groups) bootstrap(ctx context.Context) error {
 		return nil // the empty groups were added to an existing store, and need a backfill
 	}
 	// Set the Bootstrap flags in two phases: first with a BootstrapCount of 0, and then with the
-	// real count. Readers ignore the flags until they see a nonzero count, and by then a quorum has
-	// the flag. An interruption therefore cannot leave only a minority of the groups eligible for
-	// the quorum.
+	// number of groups that the first phase has flagged. Readers ignore the flags until they see a
+	// nonzero count, and by then a quorum has the flag. An interruption therefore cannot leave only
+	// a minority of the groups eligible for the quorum.
 	if err := step(func(i int) error { return mark(i, 0) }); err != nil {
 		return err
 	}

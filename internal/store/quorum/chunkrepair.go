@@ -49,7 +49,7 @@ func (gs *Groups) repairChunkLater(id format.ContentID, n, size int, from uint32
 		defer gs.chunkRepairs.end(key)
 		v, err := gs.ReadChunk(ctx, from, id, n, size)
 		if err != nil {
-			return // the next reader reports the error
+			return // the next reader of the chunk will encounter the error and report it
 		}
 		defer v.Release()
 		for _, g := range lost {

@@ -50,8 +50,9 @@ var ErrConcurrent = errors.New("the record was changed concurrently")
 var ErrGroupUnavailable = errors.New("not every group can be read")
 
 // unreadableCopy remembers the first error in which a group reported that its copy of a record is
-// unreadable. An operation that needs all groups includes that error in its own, so that callers
-// can distinguish one bad record from an unreachable group. It is safe for concurrent use.
+// unreadable. If an operation that needs all groups fails, it wraps the remembered error, so that
+// callers can distinguish one bad record from an unreachable group. An unreadableCopy is safe for
+// concurrent use.
 type unreadableCopy struct{ first atomic.Pointer[error] }
 
 func (r *unreadableCopy) note(group uint32, err error) {

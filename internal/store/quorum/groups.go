@@ -27,8 +27,7 @@ type Options struct {
 	IgnoreSyncStates bool
 	// NoRepair disables read repair, and is meant for a kv.Store that discards writes. A read then
 	// prefers the newest version that a majority already has. It ignores a newer version that only
-	// a minority has, because the read cannot copy that version to a majority, and so the version
-	// may never take effect.
+	// a minority has, because without read repair, that version may never reach a majority.
 	NoRepair bool
 	// ReadOrder selects the group from which a chunk is read first. The default is RoundRobin.
 	ReadOrder ReadOrder
@@ -69,8 +68,8 @@ type Groups struct {
 
 	opt        Options
 	tracker    kv.SyncTracker // nil if the store does not track sync states
-	groupCount atomic.Int32   // the largest SyncState.GroupCount that was seen
-	// bootstrapCount is the largest SyncState.BootstrapCount that was seen.
+	groupCount atomic.Int32   // the largest SyncState.GroupCount that any group has reported
+	// bootstrapCount is the largest SyncState.BootstrapCount that any group has reported.
 	bootstrapCount atomic.Int32
 	bootstrapped   atomic.Bool         // whether the method bootstrap has succeeded in this process
 	bootstrapping  *semaphore.Weighted // a lock that is held while the method bootstrap runs
@@ -80,7 +79,7 @@ type Groups struct {
 	chunkRepairs chunkRepairs
 	counts       counts
 
-	groupCounts []groupCounts // in the order of IDs
+	groupCounts []groupCounts // the statistics of each group, indexed like IDs
 
 	mu     sync.Mutex
 	warned map[string]time.Time

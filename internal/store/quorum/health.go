@@ -15,9 +15,9 @@ import (
 const StraggleGrace = 100 * time.Millisecond
 
 // maxLaggingWrites is the maximum number of writes in flight to a lagging group. Without a limit,
-// the writes to an unresponsive group would keep the data of all uploads in memory. A write beyond
-// the limit is sent to the group only if the write still needs the group for a majority. Read
-// repair or the "scrub" command later restores the writes that the group has missed.
+// the writes to an unresponsive group would keep the data of all uploads in memory. A further write
+// waits for a free slot, and skips the group if the other groups decide the write's outcome first.
+// Read repair or the "scrub" command later restores the writes that the group has missed.
 const maxLaggingWrites = 16
 
 // recordHedgeDelay is how long the read of a record waits for the majority that it queried first,
@@ -52,7 +52,7 @@ type groupHealth struct {
 	// slowRecords is the time, in Unix nanoseconds, until which the group stays at the end of the
 	// read order for records.
 	slowRecords atomic.Int64
-	writing     *semaphore.Weighted // has one slot for each write in flight, up to maxLaggingWrites
+	writing     *semaphore.Weighted // limits the writes in flight to a lagging group; see maxLaggingWrites
 	// cost is the group's recent read time per byte of a chunk, in microseconds, or 0 if unknown.
 	// It is measured only if the read order is BySpeed.
 	cost float64
@@ -69,8 +69,8 @@ func newHealth(groups int, order ReadOrder) *health {
 // answeredInTime records that a group has answered before the operation stopped waiting for the
 // group.
 func (h *health) answeredInTime(group int) {
-	// Check the flag before clearing it, because an unconditional store would invalidate the caches
-	// of other processors.
+	// Check the flag before clearing it, because an unconditional store would invalidate the cache
+	// line on every other CPU core.
 	if h.groups[group].lagging.Load() {
 		h.groups[group].lagging.Store(false)
 	}

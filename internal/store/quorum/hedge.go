@@ -14,10 +14,11 @@ import (
 // and the first answer wins. An unresponsive group therefore delays only one read, and then stays
 // at the end of the read order for the duration of slowPenalty.
 const (
-	// A hedged read is sent when a read has taken hedgeFactor times the recent average duration.
-	// This delay is kept between hedgeMin and hedgeMax. High load slows all reads and so raises the
-	// average, which keeps hedged reads rare.
-	hedgeFirst  = 250 * time.Millisecond // the delay that is used until an average is known
+	// A hedged read, which is a second request to another group, is sent when the first request has
+	// taken hedgeFactor times the average duration of recent reads. This delay is kept between
+	// hedgeMin and hedgeMax. High load slows all reads and so raises the average, which keeps
+	// hedged reads rare.
+	hedgeFirst  = 250 * time.Millisecond // the hedging delay until the average read time is known
 	hedgeMin    = 50 * time.Millisecond
 	hedgeMax    = time.Second
 	hedgeFactor = 4

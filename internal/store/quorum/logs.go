@@ -39,8 +39,8 @@ func (gs *Groups) ForgetBefore() format.Timestamp {
 
 // Mark is a position in one group's replica of a log.
 type Mark struct {
-	Used uint64 // the offset in bytes
-	Last []byte // the encoded entry that ends at the offset; if it is still there, the log was not rewritten
+	Used uint64 // the offset in bytes up to which the replica has been read
+	Last []byte // the encoded entry that ends at offset Used; a reader checks it to detect a rewritten log
 }
 
 // ReadGroupLog reads an entire log from one group. A missing log is empty.
@@ -68,7 +68,7 @@ func (gs *Groups) SalvageLog(ctx context.Context, group uint32, key string) ([]b
 // Tail is the part of one group's replica of a log that comes after a given position (a Mark).
 type Tail struct {
 	From Mark   // the position from which the tail was read
-	Data []byte // From.Last, followed by the rest of the log
+	Data []byte // the entry that was read last (From.Last), followed by the rest of the log
 	// Rewritten is set if the log was rewritten, so that the caller must discard its cached state.
 	// Data is then the entire log, and From is the zero Mark.
 	Rewritten bool
@@ -144,7 +144,7 @@ func readTail(ctx context.Context, read readFunc, group uint32, key string, know
 		v.Release()
 		if !bytes.HasPrefix(t.Data, t.From.Last) {
 			if t.From.Used == 0 {
-				return t, nil // cannot happen, because every log starts with the empty Last of the zero Mark
+				return t, nil // cannot happen: at offset 0, t.From.Last is empty, and so is a prefix of any data
 			}
 			t = Tail{Rewritten: true}
 			continue

@@ -20,9 +20,9 @@ const (
 )
 
 const (
-	// failureFactor is the factor by which a group's cost (groupHealth.cost) grows when a read from
-	// the group fails. The cost is the group's read time per byte. The group then gets about a
-	// tenth of the reads.
+	// failureFactor is the factor by which a group's estimated read time (groupHealth.cost) grows
+	// when a read from the group fails. After one failure, the group is selected about a tenth as
+	// often as before.
 	failureFactor = 10
 	// recovery is the factor by which a group's estimated read time (groupHealth.cost) shrinks each
 	// time another group is selected, so that a slow group is eventually tried again. The estimate
@@ -95,8 +95,9 @@ func (h *health) drawBySpeed(order []int) {
 	}
 }
 
-// bestCost returns the lowest known read time per byte (groupHealth.cost) of any group. A group
-// that has not been measured is assumed to have this cost. The caller must hold h.mu.
+// bestCost returns the lowest known read time per byte (groupHealth.cost) of any group, or maxCost
+// if no group has been measured. Callers use the result as the estimate for an unmeasured group.
+// The caller must hold h.mu.
 func (h *health) bestCost() float64 {
 	best := math.Inf(1)
 	for i := range h.groups {
@@ -107,7 +108,8 @@ func (h *health) bestCost() float64 {
 	return min(best, maxCost)
 }
 
-// read records how long a group took to read a number of bytes. A failed read has 0 bytes.
+// read records how long a group took to read the given number of bytes of a chunk. To report a
+// failed read, the caller passes 0 bytes.
 func (h *health) read(group, bytes int, d time.Duration) {
 	if bytes > 0 {
 		h.took(d)

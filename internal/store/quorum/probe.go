@@ -12,8 +12,9 @@ import (
 type Probe struct {
 	Group uint32
 	Err   error // why the group does not answer; nil if it does
-	// State is the group's sync state. Its fields GroupCount and BootstrapCount are replaced with
-	// the largest values that any group has reported.
+	// State is the group's sync state. Its fields GroupCount and BootstrapCount describe the entire
+	// store, so they hold the largest values that any group has reported, not this group's own
+	// values.
 	State  kv.SyncState
 	Outage kv.Outage
 }
@@ -33,9 +34,10 @@ func MajorityLost(probes []Probe) bool {
 	return trustOf(known...).majorityLost(known, len(probes))
 }
 
-// CanRead reports whether the probed groups have a read quorum for every part of the key space. It
-// checks only the sample IDs of kv.Outage.Keys. A read quorum means that a majority of the groups
-// answers, and that enough of the answering groups are in sync.
+// CanRead reports whether the probed groups have a read quorum for every part of the key space. A
+// read quorum means that a majority of the groups answers, and that enough of the answering groups
+// are in sync. The result is an estimate, because CanRead checks only the evenly spaced sample IDs
+// that kv.Outage.Keys covers.
 func CanRead(probes []Probe) bool {
 	for sample := range kv.OutageSamples {
 		var answering []kv.SyncState

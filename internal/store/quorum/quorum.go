@@ -66,8 +66,8 @@ func ask[T any](ctx context.Context, gs *Groups, wantAnswers int, firstIndexes [
 	return answers, nil
 }
 
-// askOnce makes one attempt at a quorum read. If there is no quorum, it returns the answers that
-// count toward a quorum, and the error of each group.
+// askOnce makes one attempt at a quorum read. If the attempt fails, askOnce returns the usable
+// answers that it did receive, and the error of each group.
 func askOnce[T any](
 	ctx context.Context, gs *Groups, wantAnswers int, firstIndexes []int,
 	read func(ctx context.Context, group uint32) (T, error), isEnough func([]Answer[T]) bool,
@@ -176,13 +176,13 @@ func (gs *Groups) Write(ctx context.Context, write func(ctx context.Context, gro
 // partWrite is the outcome of one of the writes in a batch; see writeParts.
 type partWrite struct {
 	ok, failed int
-	errs       []error // indexed like Groups.IDs
+	errs       []error // each group's error for this write, indexed like Groups.IDs
 }
 
-// writeParts is like Write, but for a batch of n writes, called parts. Each call of sendBatch sends
-// to one group, and sets the error of each part. Each part needs its own quorum, and different
-// parts may reach a quorum with different groups. writeParts blocks until the outcome of every part
-// is known.
+// writeParts is like Write, but for a batch of n writes, called parts. The callback sendBatch must
+// send the entire batch to one group, and store the error of each part in errs. Each part needs its
+// own quorum, and different parts may reach a quorum with different groups. writeParts blocks until
+// the outcome of every part is known.
 func (gs *Groups) writeParts(ctx context.Context, n int, sendBatch func(ctx context.Context, group uint32, errs []error), done func()) []error {
 	if len(gs.IDs) == 1 {
 		errs := make([]error, n)
@@ -205,7 +205,7 @@ func (gs *Groups) writeParts(ctx context.Context, n int, sendBatch func(ctx cont
 	}
 	type result struct {
 		group int
-		errs  []error // one for each part
+		errs  []error // the group's error for each write of the batch
 	}
 	ch := make(chan result, len(gs.IDs))
 	undecided, decide := context.WithCancel(ctx)

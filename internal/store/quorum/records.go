@@ -17,7 +17,7 @@ import (
 // Copy is one group's copy of a record.
 type Copy struct {
 	Record *format.Record // nil if the group has no replica
-	Raw    []byte         // the encoded record; nil if there is only one group
+	Raw    []byte         // the encoded record, for comparing and repairing replicas; nil if the store has only one group
 }
 
 // Newer reports whether c is newer than the copy passed as the argument. Copies with equal
@@ -204,9 +204,9 @@ func (gs *Groups) readRecordFrom(ctx context.Context, p string, want int, enough
 // the other groups, for example because their disks are full. Ignoring the newer version is safe:
 // it was never acknowledged or returned by a read, so its write can be regarded as still pending.
 //
-// If a group does not answer or is not in sync, it is unknown which version the group had stored.
-// Together with that group, a newer version may have had a majority. If the result depends on such
-// a group, readWithoutRepair returns repairErr.
+// If a group does not answer or is not in sync, its version of the record is unknown. That group
+// may have completed a majority for a newer version. If the result depends on such a group,
+// readWithoutRepair returns repairErr.
 func (gs *Groups) readWithoutRepair(ctx context.Context, name string, repairErr error) (*format.Record, error) {
 	answers, err := AskN(ctx, gs, len(gs.IDs), func(ctx context.Context, g uint32) (Copy, error) {
 		return gs.ReadCopy(ctx, g, name)
@@ -311,9 +311,9 @@ func checkSize(raw []byte) error {
 // schedules the record for removal (format.StateCondemned). Remove replaces that version in all
 // groups with the tombstone rec, or fails with ErrStale.
 //
-// Remove succeeds only if every group still has the current version, whereas Revive succeeds if at
-// least one group has it. Both replace that version by compare-and-swap, so a concurrent Remove and
-// Revive cannot both succeed.
+// Remove succeeds only if every group still has the condemned version, whereas Revive succeeds if
+// at least one group has it. Both replace that version by compare-and-swap, so a concurrent Remove
+// and Revive cannot both succeed.
 func (gs *Groups) Remove(ctx context.Context, rec, condemned *format.Record) error {
 	n, err := gs.exchange(ctx, rec, condemned)
 	if err == nil && n < len(gs.IDs) {

@@ -26,9 +26,9 @@ type sharedRead struct {
 	err   error
 }
 
-// Sequencer is implemented by a simulated kv.Store whose runs must be repeatable. The callers that
-// share a read all wake at the same time, so the Go scheduler would otherwise decide which of them
-// starts the next read.
+// Sequencer lets a simulated kv.Store control the order in which callers enter SharedReads.Do, so
+// that its runs are repeatable. The callers that share a read all wake at the same time, so the Go
+// scheduler would otherwise decide which of them starts the next read.
 type Sequencer interface {
 	// WaitTurn blocks until it is the caller's turn to start or join a read.
 	WaitTurn(ctx context.Context)

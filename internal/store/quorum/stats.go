@@ -27,8 +27,8 @@ type GroupStats struct {
 	// Missed counts the writes that a majority acknowledged, but that this group never accepted.
 	// Read repair and the "scrub" command restore these writes.
 	Missed uint64
-	// QuorumFailures counts the operations that did not reach a quorum and for which this group
-	// failed or did not answer.
+	// QuorumFailures counts the operations in which this group failed or did not answer, and which
+	// then missed their quorum.
 	QuorumFailures uint64
 	// Hedged counts the chunk reads that were hedged because this group was slow.
 	Hedged uint64
@@ -46,7 +46,7 @@ const (
 
 var repairKinds = []string{RepairedRecord, RepairedContent, RepairedList}
 
-// counts holds the counters that concern all groups.
+// counts holds the statistics counters that are not specific to one group.
 type counts struct {
 	readFailures, writeFailures, quarantined atomic.Uint64
 }
@@ -54,7 +54,7 @@ type counts struct {
 // groupCounts holds the counters of one group.
 type groupCounts struct {
 	missed, quorumFailures, hedged atomic.Uint64
-	repaired                       [3]atomic.Uint64 // indexed like repairKinds
+	repaired                       [3]atomic.Uint64 // the number of repairs of each kind, indexed like repairKinds
 }
 
 // Stats returns a snapshot of the counters.

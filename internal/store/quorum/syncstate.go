@@ -40,8 +40,9 @@ func (gs *Groups) refreshSyncState(ctx context.Context, i int) (kv.SyncState, er
 	return state, err
 }
 
-// observeSyncState remembers the largest GroupCount and BootstrapCount that any group has reported.
-// A later read needs these counts even if the group that reported them is unreachable by then.
+// observeSyncState remembers the largest GroupCount and BootstrapCount (see kv.SyncState) that any
+// group has reported. These counts determine which groups belong to a quorum, so a later read needs
+// them even if the group that reported them is unreachable by then.
 func (gs *Groups) observeSyncState(state kv.SyncState) {
 	raise(&gs.groupCount, int32(state.GroupCount))
 	raise(&gs.bootstrapCount, int32(state.BootstrapCount))
@@ -124,9 +125,9 @@ func (gs *Groups) syncStates(ctx context.Context, syncState func(ctx context.Con
 	return all, nil
 }
 
-// MarkInSync marks the given groups as in sync, and stores groupCount in each of them. It skips a
-// group that is already in sync and has that count. It fails with ErrStale if a group has lost
-// records since its state was read.
+// MarkInSync marks the given groups as in sync, and stores groupCount, the number of groups in the
+// store, in each of them. It skips a group that is already in sync and has that count. It fails
+// with ErrStale if a group has lost records since its state was read.
 //
 // When the groups of a store are marked for the first time, MarkInSync first marks all of them with
 // a count of 0, and only then stores groupCount. Readers ignore the marks until they see a nonzero

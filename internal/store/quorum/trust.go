@@ -36,8 +36,9 @@ func (t trust) counts(state kv.SyncState) bool {
 	return true
 }
 
-// needed returns how many groups in a read quorum must be trusted (see the method counts), so that
-// every acknowledged write has reached at least one of these groups.
+// needed returns how many of the groups that answer a read must count toward a quorum (see
+// trust.counts). With that many, every acknowledged write has reached at least one of them.
+// "configured" is the total number of groups.
 func (t trust) needed(configured int) int {
 	n := configured
 	if t.groupCount > 0 {
@@ -57,10 +58,11 @@ func (t trust) enough(answering []kv.SyncState, configured int) bool {
 	return n >= t.needed(configured) || t == trust{}
 }
 
-// majorityLost reports whether so many of the known groups have lost records that an acknowledged
-// write may be gone from all groups. A group that started empty and lacks the
-// kv.SyncState.Bootstrap flag is treated as wiped. Such a group may have acknowledged writes while
-// the intact groups were down, and then have lost these writes.
+// majorityLost reports whether so many groups have lost records that an acknowledged write may be
+// gone from all groups. "known" holds the sync states that could be read; the other groups are
+// assumed to be intact. A group that started empty and lacks the kv.SyncState.Bootstrap flag is
+// treated as wiped, because it may have acknowledged writes while the intact groups were down, and
+// then have lost these writes.
 func (t trust) majorityLost(known []kv.SyncState, configured int) bool {
 	intact := configured
 	for _, state := range known {
@@ -76,11 +78,12 @@ type SyncStates map[uint32]kv.SyncState
 
 func (all SyncStates) list() []kv.SyncState { return slices.Collect(maps.Values(all)) }
 
-// GroupCount returns the largest kv.SyncState.GroupCount, which is 0 until the groups have been
-// marked as in sync for the first time.
+// GroupCount returns the largest kv.SyncState.GroupCount, which is the number of groups that the
+// store had when a group was marked as in sync. The result is 0 if the groups have never been
+// marked.
 func (all SyncStates) GroupCount() int { return trustOf(all.list()...).groupCount }
 
-// OutOfSync lists the groups that need a backfill, in order.
+// OutOfSync lists the groups that need a backfill, sorted by ID.
 func (all SyncStates) OutOfSync() (groups []uint32) {
 	t := trustOf(all.list()...)
 	for g, state := range all {

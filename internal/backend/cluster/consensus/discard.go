@@ -18,13 +18,13 @@ func (r *Runner) DiscardEntries(ctx context.Context, upTo uint64) error {
 }
 
 // discard drops the applied entries up to the index upTo from the in-memory log. On disk, it visits
-// only the slots [firstSlot, endSlot), and erases the dropped entries that it finds there. It also
-// erases stale entries up to that index, which a truncation or a snapshot has left in those slots.
+// only the slots [firstSlot, endSlot), and erases every entry up to that index that it finds there.
+// This includes stale entries that a truncation or a snapshot has left behind.
 func (l *log) discard(upTo, firstSlot, endSlot uint64) error {
 	upTo = min(upTo, l.applied.index)
 	if upTo >= l.first {
-		// The checkpoint is written first, so that no crash leaves a log that needs an erased
-		// entry.
+		// Write the checkpoint before erasing entries, so that a restart after a crash never has to
+		// replay an erased entry.
 		if err := l.checkpoint(); err != nil {
 			return err
 		}

@@ -41,7 +41,7 @@ type peer struct {
 
 	comparedAt  int  // the tick at which the peer's log was last compared with this member's log
 	contradicts bool // the last comparison showed that the two logs contradict each other
-	objects     bool // the peer's last message reported such a contradiction (the objection flag)
+	objects     bool // the peer's last message said that the logs contradict (the objection flag)
 	// disputeTerm and disputeSince are the term and the tick at which this member, as the leader,
 	// learned that the peer's log conflicts with its own.
 	disputeTerm  uint64
@@ -189,9 +189,9 @@ func (m *Member) contradictsHorizon(leader *summary) bool {
 	return h.index > m.log.committed() && leader.leads(m.log.state.hard.GetTerm()) && leader.epochs.at(min(h.index, leader.last)).differs(h.epoch)
 }
 
-// checkOwnLeadership stops this member if it has become the leader with an incomplete log: a
-// snapshot gave it records that were written by entries which its log lacks. Such a member can be
-// elected only by voters that were rolled back.
+// checkOwnLeadership stops this member if it has become the leader with an incomplete log. The log
+// is incomplete if the member's records contain changes from a snapshot, and the entries for those
+// changes are not in the log. Such a member can be elected only by voters that were rolled back.
 func (m *Member) checkOwnLeadership() error {
 	if own := m.summary(); m.contradictsHorizon(&own) {
 		return m.diverge(fmt.Sprintf("it has records up to entry %d from a snapshot, and the cluster has lost those entries", m.log.horizon.index))

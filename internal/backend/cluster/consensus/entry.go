@@ -48,17 +48,17 @@ const (
 
 // Limits for the EntrySize of a proposal, in bytes.
 const (
-	// MaxEntrySize is the absolute limit. An entry of this size, plus framing, fits into the 2 GiB
-	// of a protobuf message.
+	// MaxEntrySize is the size in bytes that no log entry may exceed. An entry of this size, plus
+	// framing, fits into the 2 GiB of a protobuf message.
 	MaxEntrySize = 2000 << 20
-	// MaxPortableEntrySize is the limit that works with every release. An entry of this size, plus
-	// framing, fits into a message of 64 MiB. A caller may exceed this limit only if all members
-	// can receive larger messages.
+	// MaxPortableEntrySize is the size in bytes of the largest log entry that every release can
+	// receive. An entry of this size, plus framing, fits into a message of 64 MiB. A caller may
+	// propose a larger entry only if all members can receive larger messages.
 	MaxPortableEntrySize = 62 << 20
 )
 
-// changeSize is the length of an encoded change without its data and its sum: the key, the flag
-// bits, the timestamp, the flags, and the length of the data.
+// changeSize is the length in bytes of the fixed fields of an encoded Change: Key, one byte for its
+// options, Timestamp, Flags, and the length of Data. It excludes Data itself and IfSum.
 const changeSize = 64 + 1 + 8 + 8 + 4
 
 var (

@@ -21,15 +21,16 @@ type epoch struct {
 	id    uint64 // random; 0 if the leader ran a release that assigns no epoch IDs
 }
 
-// epochIDSize is the length of the data of an epoch's first entry. Older releases, which do not
-// know about epochs, read such an entry as a proposal without changes.
+// epochIDSize is the size in bytes of an epoch's ID, which is the only data in the epoch's first
+// entry. Older releases, which do not know about epochs, read such an entry as a proposal without
+// changes.
 const epochIDSize = 8
 
 // epochStartedBy returns the epoch whose first entry is e, or false if e does not begin an epoch.
 func epochStartedBy(e *pb.Entry, previousTerm uint64) (epoch, bool) {
-	// A new term normally begins an epoch. The first entry of a group is an exception: it begins an
-	// epoch even if it has the same term as the bootstrap position, because no leader wrote an
-	// entry at that position (see bootstrapIndex).
+	// Normally an entry begins an epoch only if its term differs from the previous term. The
+	// group's very first entry always begins an epoch, because the position before it
+	// (bootstrapIndex) has a term but was not written by any leader.
 	if e.GetTerm() == previousTerm && e.GetIndex() != bootstrapIndex+1 {
 		return epoch{}, false
 	}
@@ -44,7 +45,7 @@ func epochStartedBy(e *pb.Entry, previousTerm uint64) (epoch, bool) {
 // about the entries before the first epoch.
 type history []epoch
 
-// maxEpochs bounds a history. An encoded epoch takes about 15 bytes.
+// maxEpochs is the maximum number of epochs in a history. An encoded epoch takes about 15 bytes.
 const maxEpochs = 1024
 
 // add returns the history with e appended. If the history is full, the oldest epoch is dropped.
@@ -138,7 +139,7 @@ func parseNumbers(b []byte, numbers ...*uint64) ([]byte, error) {
 // are not in the member's log.
 type horizon struct {
 	index uint64
-	epoch epoch // zero if unknown
+	epoch epoch // the epoch of the entry at that index; zero if unknown
 }
 
 // saveHistory stores l.horizon and the epochs up to the checkpoint in one record. Later epochs need

@@ -26,15 +26,15 @@ type log struct {
 	state      state
 	applied    position    // the last applied entry; at or after the checkpoint
 	first      uint64      // index of the oldest entry
-	terms      []uint64    // terms of the entries, starting at the index first-1
-	lastChange uint64      // upper bound for the index of the newest membership change in the log
+	terms      []uint64    // terms[0] is the term of entry first-1; the terms of all later entries follow
+	lastChange uint64      // no membership change in the log has a higher index than this
 	recent     []*pb.Entry // cache of the newest entries
 	recentSize int         // bytes of data in recent
 	failure    error       // the error that Entries has returned, if any; Raft panics on such an error
 
-	history      history // epochs up to the last entry
+	history      history // the log's epochs (leaders' runs of entries), up to the last entry
 	horizon      horizon
-	historyStamp uint64 // checkpoint index with which the history was last stored
+	historyStamp uint64 // the checkpoint's index at the time of the last saveHistory
 }
 
 // state is the persistent state of a member apart from its entries.
@@ -59,11 +59,11 @@ func positionOf(m *pb.SnapshotMetadata) position {
 	return position{m.GetIndex(), m.GetTerm(), pb.EnsureConfState(m.GetConfState())}
 }
 
-// maxRecent bounds the data in the cache of entries, in bytes.
+// maxRecent is the maximum number of data bytes in log.recent, the cache of the newest entries.
 const maxRecent = 4 << 20
 
-// reserved is the hash whose first reservedSize bytes start the key of every record that stores the
-// Raft log or the Raft state.
+// reserved supplies the key prefix of the records that store the Raft log and the Raft state. The
+// prefix is the first reservedSize bytes of this hash.
 var reserved = sha512.Sum512([]byte("consensus"))
 
 const reservedSize = len(Key{}) - 8
@@ -187,9 +187,10 @@ func (l *log) append(entries []*pb.Entry, commitIndex uint64) (synced Sync, err 
 			return nil, fmt.Errorf("cannot append entry %d to the log: the index must be after the checkpoint (%d) and leave no gap after the last entry (%d)", i, l.state.applied.index, l.last())
 		}
 		l.truncate(i)
-		// Single-server membership changes are safe only if a member is at most one configuration
-		// behind its log (thesis, section 4.1). So if the stored commit index does not cover the
-		// latest membership change, store the new commit index before appending more entries.
+		// Single-server membership changes are safe only if a member's applied configuration is at
+		// most one change behind its log (thesis, section 4.1). That must also hold after a
+		// restart. So if the latest membership change is above the stored commit index, store the
+		// new commit index before appending more entries.
 		if l.lastChange > l.state.hard.GetCommit() {
 			if err := l.storeCommit(min(commitIndex, i-1)); err != nil {
 				return nil, err

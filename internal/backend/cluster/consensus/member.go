@@ -73,9 +73,10 @@ type Work struct {
 	Reads []uint64
 }
 
-// Write is a write to the log that must be durable before the member sends its responses.
+// Write is a pending write to the log. It holds the Raft responses that the member delivers only
+// once the write is durable.
 type Write struct {
-	Sync      Sync // nil if this write only has to wait for the preceding writes
+	Sync      Sync // nil if there is nothing new to sync; the responses then wait only for earlier writes
 	responses []*pb.Message
 }
 
@@ -90,7 +91,7 @@ const (
 	maxMessage         = 1 << 20  // maximum bytes of entries in a message, unless a single entry is larger
 	maxUncommitted     = 16 << 20 // bytes of uncommitted entries at which a leader stops accepting proposals
 	maxInflight        = 256      // maximum number of unacknowledged messages per follower
-	defaultLogCapacity = 8192     // entries
+	defaultLogCapacity = 8192     // default for Config.LogCapacity, in entries
 )
 
 // Open opens a member. Subsequent calls of Advance replay the entries whose effects a crash may
@@ -101,8 +102,8 @@ func Open(cfg Config) (*Member, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Ignore the error, so that a member can start on a full or read-only disk. The next start
-	// tries again.
+	// Ignore a failure to store the log's owner, so that a member can start on a full or read-only
+	// disk. The next start tries again.
 	_ = claimLog(cfg.Records, cfg.ID)
 	mark, err := cfg.Records.Get(divergedKey)
 	if err != nil {
@@ -171,9 +172,9 @@ func (m *Member) step(msg *pb.Message) error {
 	switch msg.GetType() {
 	case pb.MsgProp:
 		if msg.Index != nil && !m.requests.detectsDuplicate(msg.GetTerm(), msg.GetIndex()) {
-			// The leader may have forgotten that it has already accepted this proposal, so drop it.
-			// The proposer catches up with the log, and repeats the proposal only if it is not in
-			// the log.
+			// Drop the proposal, because it may be a duplicate whose ID this leader has forgotten.
+			// The proposer catches up with the log, and repeats the proposal only if the log does
+			// not contain it.
 			return nil
 		}
 		for _, e := range msg.GetEntries() {
@@ -191,8 +192,8 @@ func (m *Member) step(msg *pb.Message) error {
 		m.lastAck = ack{}
 	case pb.MsgReadIndex:
 		if !m.knowsCommitted() {
-			// This leader's commit index may still be too low. Drop the request; its sender will
-			// retry.
+			// Drop the request, because this leader has not yet applied an entry of its own term,
+			// so its commit index may be too low. The sender will retry.
 			return nil
 		}
 		if m.answerConfirmedRead(msg) {
@@ -318,8 +319,8 @@ func (m *Member) identifyEpoch(entries []*pb.Entry) {
 }
 
 // write persists the term, the vote, a snapshot position, new entries, and the commit index, in
-// that order. A crash keeps a prefix of these writes, so the stored commit index never covers an
-// entry that was about to be replaced.
+// that order. A crash can undo only the last writes of this sequence. So if the new commit index
+// survives, the new entries do too, and an entry that they replace never counts as committed.
 func (m *Member) write(msg *pb.Message) (err error) {
 	w := Write{responses: msg.GetResponses()}
 	s := &m.log.state
@@ -436,8 +437,8 @@ type confChange interface {
 	pb.ConfChangeI
 }
 
-// applyMembership applies a log entry that changes the membership. It decodes the entry into the
-// message into, which must be empty and match the entry's type.
+// applyMembership applies a log entry that changes the membership. The last argument receives the
+// decoded change, so it must be an empty message that matches the entry's type.
 func (m *Member) applyMembership(e *pb.Entry, into confChange) error {
 	if err := proto.Unmarshal(e.GetData(), into); err != nil {
 		return fmt.Errorf("log entry %d: %w", e.GetIndex(), err)

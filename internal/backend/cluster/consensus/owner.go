@@ -12,8 +12,9 @@ func HasLog(records Records) bool {
 	return err != nil || r.Index != 0
 }
 
-// Owner returns the ID of the member that has last opened the log in the records. It returns 0 if
-// that is unknown, as it is if the log is damaged or was written by a release that stores no owner.
+// Owner returns the ID of the member that last opened the Raft log that is stored in records. It
+// returns 0 if the owner is unknown, for example because the log is damaged or was written by a
+// release that stores no owner.
 func Owner(records Records) uint64 {
 	var s state
 	if r, err := records.Get(stateKey); err != nil || s.decode(r.Data) != nil {

@@ -25,8 +25,8 @@ func (l *log) tip() Tip {
 	return Tip{l.committed(), l.history.at(l.committed()).id}
 }
 
-// contains reports whether the committed log is known to include the entry that t identifies. The
-// two logs then agree on all earlier entries too.
+// contains reports whether the committed part of this log is known to include the entry that t
+// identifies. If so, this log and the log whose tip is t agree on all earlier entries too.
 func (l *log) contains(t Tip) bool {
 	if t.Index <= bootstrapIndex { // no leader has written an entry yet
 		return true

@@ -9,8 +9,8 @@ type Key [64]byte
 type Record struct {
 	Index     uint64 // index of the last entry that changed the record; 0 if the record does not exist
 	Removed   bool   // whether the record is a tombstone
-	Timestamp uint64 // chosen by the writer
-	Flags     uint64 // chosen by the writer
+	Timestamp uint64 // the Change.Timestamp of the last change, which Change.IfNotNewer compares with
+	Flags     uint64 // the Change.Flags of the last change; opaque to this package
 	Data      []byte
 }
 

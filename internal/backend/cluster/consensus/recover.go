@@ -24,8 +24,8 @@ type Recovery struct {
 	// could not be applied because their record is damaged.
 	LostChanges int
 	// Incomplete is set if some records are newer than the end of the log, as happens while a
-	// snapshot is being installed. The records that the snapshot has not reached yet can then be
-	// much older.
+	// snapshot is being installed. The records are then a mix: those that the snapshot has not
+	// replaced yet can be much older than the others.
 	Incomplete bool
 }
 
@@ -67,13 +67,14 @@ func CheckRecover(cfg Config, isDamage func(error) bool) (Recovery, error) {
 	return r.Recovery, nil
 }
 
-// recovery is the plan for Recover.
+// recovery holds what Recover has found in the old records and log, and which entries it must
+// replay.
 type recovery struct {
 	Recovery
 	log      *log
 	isDamage func(error) bool
 	highest  uint64   // highest index of any record
-	term     uint64   // highest known term
+	term     uint64   // highest Raft term in the stored state or in any readable entry
 	replay   []uint64 // indexes of the entries to apply, in order
 }
 
@@ -136,8 +137,8 @@ func (r *recovery) readLog(checkpoint position) (last uint64, err error) {
 		}
 		if err == nil && info.Index > checkpoint.index {
 			stored = append(stored, info.Index)
-			// Start the new log above every old entry, so that no old entry appears to continue the
-			// new log.
+			// Start the new log at a higher index than that of any old entry, so that no leftover
+			// slot can be mistaken for an entry of the new log.
 			r.Index = max(r.Index, info.Index)
 		}
 	}

@@ -50,13 +50,14 @@ type requests struct {
 	inFlight  bool   // whether the latest round is still unanswered
 	changing  bool   // whether a membership change has been proposed and is not yet in the log
 
-	// The leader keeps the IDs of accepted proposals in two sets. New IDs go into r.accepted. Every
-	// dedupTicks, that set replaces r.old, whose IDs expire.
-	term          uint64 // the term in which the proposals in the two sets were accepted
+	// To detect duplicates, the leader keeps the IDs of accepted proposals in two sets. New IDs go
+	// into the set r.accepted. Every dedupTicks, the IDs in the set r.old are forgotten (they
+	// expire), and r.accepted becomes r.old.
+	term          uint64 // the Raft term in which the proposals in r.accepted and r.old were accepted
 	accepted, old map[uint64]struct{}
 	rotated       int    // the latest tick at which r.accepted became r.old
 	oldEnd        uint64 // upper bound for the log indexes of the proposals in r.old
-	expiredEnd    uint64 // upper bound for the log indexes of the proposals whose IDs have expired
+	expiredEnd    uint64 // the leader has forgotten the IDs of the proposals up to this log index
 	uncommitted   int64  // bytes of the accepted proposals that are not applied yet
 }
 
@@ -163,9 +164,9 @@ func (r *requests) expire(tick int, last uint64) {
 	r.oldEnd, r.expiredEnd = last, r.oldEnd
 }
 
-// detectsDuplicate reports whether the leader of the given term would recognize a repeated proposal
-// as a duplicate. applied is the proposer's applied index. A member never repeats a proposal that
-// it has applied, so the leader only has to remember the proposals after that index.
+// detectsDuplicate reports whether the leader of the given term still remembers enough proposal IDs
+// to recognize a duplicate from a proposer with the given applied index. A member never repeats a
+// proposal that it has applied, so the leader needs only the IDs of the proposals after that index.
 func (r *requests) detectsDuplicate(term, applied uint64) bool {
 	return r.term != term || applied >= r.expiredEnd
 }

@@ -44,7 +44,7 @@ type Runner struct {
 
 	// Only the member's goroutine uses these fields.
 	waiting map[uint64]chan<- answer // channels of the waiting callers, by proposal ID or read ID
-	held    []held                   // delayed answers, in the order of their log indexes
+	held    []held                   // answers to proposals that wait for the learners, by ascending log index
 }
 
 // held is a delayed answer to a proposal. The answer is delivered once the learners have stored the
@@ -74,14 +74,15 @@ var (
 
 const (
 	tick = 100 * time.Millisecond
-	// maxEvents bounds the event queue of the member's goroutine. maxWrites bounds the queue of
-	// writes that wait for the disk.
+	// maxEvents is the capacity of the event queue of the member's goroutine. maxWrites is the
+	// capacity of the queue of writes that wait for the disk.
 	maxEvents = 4096
 	maxWrites = 256
 	// installStep is the number of snapshot records that the member's goroutine stores before it
 	// handles messages again.
 	installStep = 256
-	// markTimeout bounds the wait for the sync of the record that Member.mark writes.
+	// markTimeout is how long a diverged member waits for the sync of its divergence mark, the
+	// record that keeps it stopped across restarts (see Member.mark).
 	markTimeout = 10 * time.Second
 	// handOverAfter is how long a leader waits for one disk sync before it transfers the
 	// leadership. A leader with a hung disk cannot apply entries, so it soon refuses proposals. It
@@ -366,8 +367,9 @@ func (r *Runner) run() {
 	}
 }
 
-// syncDivergenceMark waits until the record that Member.mark has written, if any, is durable. If
-// the sync fails, the member detects the conflict again after its next start.
+// syncDivergenceMark waits until the divergence mark is durable, if Member.mark has written one.
+// That record keeps a diverged member stopped across restarts. If the sync fails, the member
+// detects the conflict again after its next start.
 func (r *Runner) syncDivergenceMark() {
 	if sync := r.member.divergenceSync; sync != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), markTimeout)
@@ -409,8 +411,8 @@ func (r *Runner) handle(work Work) (more bool) {
 	return more
 }
 
-// release answers the applied proposals in r.held whose log entries the learners have now stored;
-// see learnerIndex.
+// release delivers the delayed answers in r.held. It answers a proposal once the learners have
+// stored its log entry; see learnerIndex.
 func (r *Runner) release() {
 	if len(r.held) == 0 {
 		return

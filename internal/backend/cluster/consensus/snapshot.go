@@ -39,14 +39,14 @@ type partContext struct {
 	transferPosition
 	leader, term uint64
 	base         uint64 // the transfer omits the records that have not changed since this index
-	readAt       uint64 // the leader's applied index before it read the records
+	readAt       uint64 // the leader's applied index just before it read this part's records
 	horizon      horizon
 }
 
-// transferPosition is a point in a transfer.
+// transferPosition identifies one pass of a snapshot, and says how far that pass has advanced.
 type transferPosition struct {
-	transfer uint64 // random ID
-	parts    uint64 // number of parts that were sent before this point
+	transfer uint64 // random ID of the pass
+	parts    uint64 // number of parts of the pass that have been sent so far
 }
 
 func (p transferPosition) encode() []byte { return appendNumbers(nil, p.transfer, p.parts) }
@@ -168,8 +168,8 @@ func (m *Member) checkPart(p *SnapshotPart) (c partContext, err error) {
 	}
 	switch s := m.raft.BasicStatus(); {
 	case c.readAt < m.log.state.applied.index:
-		// Refuse the part, because it could bring back a removed record whose tombstone has already
-		// been erased.
+		// Refuse a part that was read before this member's checkpoint. It could bring back a
+		// removed record whose tombstone this member has already erased.
 		return refuse("it is older than this member's checkpoint")
 	case len(p.Context) == 0:
 	case c.leader != s.Lead || c.term != s.GetTerm() || c.term != m.log.state.hard.GetTerm() || m.peer(c.leader).contradicts:
@@ -177,16 +177,16 @@ func (m *Member) checkPart(p *SnapshotPart) (c partContext, err error) {
 		// current leader's log agrees with its own.
 		return refuse("its sender is not this member's leader")
 	case c.parts > 0 && c.transferPosition != m.received, c.base > m.log.applied.index:
-		// The part continues a transfer whose earlier parts this member has not installed since it
-		// started. Parts that arrived before a restart do not count, because they were not synced
-		// to disk and may have been lost.
+		// This member lacks the earlier parts or passes that this part builds on. Parts that
+		// arrived before this member restarted do not count, because they were not synced to disk
+		// and may have been lost.
 		return refuse("this member does not have the preceding parts")
 	}
 	return c, nil
 }
 
-// hasAllParts reports whether every part that a MsgSnap relies on has been installed since this
-// member started.
+// hasAllParts reports whether this member has installed all snapshot parts that the leader sent
+// before the given MsgSnap. Parts that were installed before a restart do not count.
 func (m *Member) hasAllParts(msg *pb.Message) bool {
 	// An empty msg.Context means that the leader runs an older release, which does not count parts.
 	// There is nothing to check in that case.

@@ -83,5 +83,5 @@ func (s *summary) bindingIndex(other *summary) uint64 {
 	return s.commit
 }
 
-// leads reports whether the sender is the leader of the given term or of a later one.
+// leads reports whether this log summary comes from the leader of the given term or of a later one.
 func (s *summary) leads(term uint64) bool { return s.has(fromLeader) && s.term >= term }

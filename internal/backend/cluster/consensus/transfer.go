@@ -21,8 +21,8 @@ const (
 	// by one part per round trip.
 	partSize       = 4 << 20 // bytes
 	maxPartRecords = 4096
-	// maxChangedKeys bounds the memory of a transfer. If more records change during a pass, the
-	// next pass sends every record again.
+	// maxChangedKeys is the maximum number of changed keys that a transfer remembers for its next
+	// pass. If more records change during a pass, the next pass sends every record again.
 	maxChangedKeys = 1 << 18
 	// transferTicks is how long the leader waits for the recipient to catch up after all parts of a
 	// snapshot pass have been delivered.
@@ -35,12 +35,12 @@ type transfer struct {
 	transferPosition
 	to, term  uint64
 	startedAt uint64       // the leader's applied index when the first pass began
-	snapshot  *pb.Snapshot // the leader's applied position when this pass began
-	base      uint64       // index of the previous pass's snapshot; 0 if this pass sends every record
+	snapshot  *pb.Snapshot // this pass's MsgSnap content: the leader's applied position when the pass began
+	base      uint64       // log index at which the previous pass began; 0 if this pass sends every record
 
 	next    Key              // the first unsent key; used only if this pass sends every record
-	pending []Key            // the unsent keys, in order; used only if this pass sends just the changed records
-	changed map[Key]struct{} // keys that have changed since this pass began; nil if there are too many
+	pending []Key            // in a pass that sends only the changed records, the unsent keys in order
+	changed map[Key]struct{} // keys that have changed since this pass began; nil if more than maxChangedKeys
 
 	sent     bool // whether all parts have been delivered
 	sentAt   int  // the tick at which the last part was delivered

@@ -26,7 +26,7 @@ func (w *watchdog) run(done <-chan struct{}) {
 		w.leaderless.Add(1)
 		w.busy.Add(1)
 		if n := w.syncing.Load(); n > 0 {
-			// If the sync has just ended, the swap fails and the counter stays at 0.
+			// If the disk sync has just ended, w.syncing is 0 again, and the swap leaves it at 0.
 			w.syncing.CompareAndSwap(n, n+1)
 		}
 	}

@@ -22,7 +22,7 @@ const (
 	// idleTimeout, so that the server never closes a connection that the client is about to reuse.
 	clientIdle   = 30 * time.Second
 	maxPerMember = 32       // maximum connections to one member; further calls wait
-	writeBuffer  = 64 << 10 // size of a connection's write buffer, which bounds a batch of messages, in bytes
+	writeBuffer  = 64 << 10 // bytes in a connection's write buffer; also the largest batch of Raft messages
 	maxReason    = 500      // maximum bytes that are read from an error response
 )
 
@@ -89,10 +89,10 @@ func (c *Client) call(ctx context.Context, to uint64, address, path string, body
 	if to != 0 {
 		r.Header.Set(toHeader, strconv.FormatUint(to, 16))
 	}
-	// The Expect header lets the server refuse a request before the body is sent, so the client
-	// reliably gets the reason, but the header costs a round trip. Omit it for chunks and Raft
-	// snapshot parts. They go to a known member, and if that member refuses this process, the
-	// stream of Raft messages to it fails too and reports the reason.
+	// The Expect header lets the server refuse a request before the body is sent, so that the
+	// client reliably gets the reason for the refusal. But the header costs a round trip, so omit
+	// it for chunks and Raft snapshot parts. These go to a known member. If that member refuses
+	// this process, the stream of Raft messages to that member fails too, and reports the reason.
 	if isTransfer := to != 0 && r.ContentLength > 0; body != nil && body != http.NoBody && !isTransfer {
 		r.Header.Set("Expect", "100-continue")
 	}

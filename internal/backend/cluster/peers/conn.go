@@ -28,7 +28,8 @@ func (c conn) Read(b []byte) (int, error) {
 	return c.Conn.Read(b)
 }
 
-// listener accepts connections with a write timeout. The HTTP server sets their read deadlines.
+// listener gives each accepted connection a write timeout of stallTimeout. It sets no read timeout,
+// because the HTTP server does that.
 type listener struct{ net.Listener }
 
 func (l listener) Accept() (net.Conn, error) {

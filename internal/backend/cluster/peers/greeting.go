@@ -15,8 +15,8 @@ const (
 	FormatInitial Format = 1
 	// FormatLargeMessages raises the message size limit, so that a message can hold any log entry.
 	FormatLargeMessages Format = 2
-	// FormatEvictedRecords means that the process can read the records of evicted blobs, which are
-	// only in the bucket.
+	// FormatEvictedRecords means that the process can read the record of an evicted blob. The
+	// content of such a blob is only in the S3 bucket.
 	FormatEvictedRecords Format = 3
 	// CurrentFormat is the newest format that this version understands.
 	CurrentFormat = FormatEvictedRecords
@@ -29,7 +29,7 @@ type Greeting struct {
 	Cluster uint64 // the cluster's ID, or 0 before the process has joined one
 	Member  uint64 // the member's ID, or 0 if it has none
 	Start   uint64 // the number of times that the member has been started
-	Process uint64 // random, so it differs between processes that run on copies of one data directory
+	Process uint64 // random ID of the process; tells apart processes that run on copies of one data directory
 }
 
 const (

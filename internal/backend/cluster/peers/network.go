@@ -27,7 +27,7 @@ const (
 
 	// maxQueue and maxQueueBytes limit the send queue of a message stream. The stream drops further
 	// messages when its queue has reached either limit.
-	maxQueue      = 4096 // messages
+	maxQueue      = 4096 // maximum number of queued messages
 	maxQueueBytes = 32 << 20
 	// maxMessage is the size limit for a message, in bytes. It allows for the largest log entry and
 	// its framing.

@@ -66,7 +66,8 @@ func Handle(mux *http.ServeMux, to Receiver) {
 	})
 }
 
-// acknowledger is a reader that periodically tells the sender that its data is arriving.
+// acknowledger is a reader that periodically sends the peer a confirmation that the peer's data is
+// arriving.
 type acknowledger struct {
 	io.Reader
 	confirm func() error

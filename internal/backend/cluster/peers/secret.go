@@ -20,8 +20,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 )
 
-// A secret consists of a prefix, 32 random bytes in base32, and a CRC-32 of both in base32.
-// Scanners for leaked secrets can match it with ellcluster_[A-Z2-7]{59}.
+// A secret consists of a prefix, 32 random bytes in base32, and a checksum. The checksum is the
+// CRC-32 of the preceding text, also in base32. Scanners for leaked secrets can use the pattern
+// ellcluster_[A-Z2-7]{59}.
 const (
 	secretPrefix = "ellcluster_"
 	sumLength    = 7 // characters of the CRC-32 in base32

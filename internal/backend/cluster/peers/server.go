@@ -26,7 +26,7 @@ const (
 	// belong to a member, because members authenticate quickly.
 	maxUnauthenticated = 256
 	maxConnections     = 1024
-	maxHeader          = 16 << 10 // bytes
+	maxHeader          = 16 << 10 // maximum size of the HTTP header of a request or response, in bytes
 )
 
 // Server serves the requests of other members.
@@ -68,8 +68,9 @@ func (s *Server) Serve(l net.Listener) error {
 		return l.Close()
 	}
 	defer s.conns.all.Done()
-	// Load the credentials before accepting connections. closeRevoked watches these credentials for
-	// a change of the secrets, so it then notices every change that could affect a connection.
+	// Load the credentials before accepting connections. closeRevoked waits for these credentials
+	// to be replaced, so it cannot miss a change of the secrets that happens after a connection was
+	// accepted.
 	creds := s.Secrets.creds.Load()
 	s.conns.all.Go(func() { s.conns.closeRevoked(s.ctx, s.Secrets, creds) })
 	err := s.http.Serve(tls.NewListener(listener{l}, &tls.Config{
@@ -143,7 +144,7 @@ type connections struct {
 	all             sync.WaitGroup // tracks the open connections and listeners
 	mu              sync.Mutex
 	closed          bool
-	unauthenticated []net.Conn // oldest first
+	unauthenticated []net.Conn // connections that have not made a request yet, oldest first
 	members         map[net.Conn]struct{}
 }
 

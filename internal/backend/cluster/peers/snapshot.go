@@ -14,8 +14,9 @@ import (
 )
 
 const (
-	// maxPart bounds a snapshot part, in bytes. Parts normally have at most 4 MiB, but a record is
-	// never split, and a record that holds a list can grow to any size through appends.
+	// maxPart is the maximum size of a snapshot part, in bytes. It is far above the normal 4 MiB,
+	// because a record is never split, and a record that holds a list can grow to any size through
+	// appends.
 	maxPart = math.MaxInt32
 	// partHeader is the length of an encoded part without records: From, To, Last, Index, and the
 	// checksum.

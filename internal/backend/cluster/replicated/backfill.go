@@ -20,7 +20,8 @@ const (
 	minBackfillRetry = 200 * time.Millisecond
 	maxBackfillRetry = 5 * time.Second
 
-	// A member that has not heard from a leader for contactTimeout may have missed chunks.
+	// contactTimeout is how long a member can go without hearing from a leader before it assumes
+	// that it may have missed chunks.
 	contactTimeout  = 3 * time.Second
 	contactInterval = 500 * time.Millisecond
 )
@@ -33,23 +34,23 @@ type backfill struct {
 
 	mu        sync.Mutex
 	requested uint64 // number of times that a comparison has been requested
-	// finished is the number of requests that completed comparisons have satisfied. A comparison
-	// satisfies only the requests that were made before it began.
+	// finished is the value that backfill.requested had when the last completed chunk comparison
+	// began. If the two counters are equal, no request for a comparison is outstanding.
 	finished    uint64
 	last        comparisonResult
 	lastContact time.Time // when this member last had contact with a leader
 
 	// The following fields describe the running comparison.
-	position atomic.Uint64 // the first bytes of the chunk ID that the comparison has reached
+	position atomic.Uint64 // first 8 bytes of the chunk ID that the comparison has reached; measures progress
 	began    atomic.Int64  // when the comparison began, in nanoseconds since 1970
 	missing  atomic.Int64  // chunks that were found on other members and are not stored here yet
-	awaited  atomic.Uint64 // see Progress.Awaited
+	awaited  atomic.Uint64 // number of records and chunks that wait for an unreachable member (Progress.Awaited)
 
 	fetched atomic.Uint64 // bytes fetched since the start of the process
 
-	// checkedVersion is the membership version (Removal.Version) for which KV.rescueCopies has last
-	// finished, so that the disk is checked only once for each removal of a member. Only the
-	// goroutine of runBackfill uses it.
+	// checkedVersion is the membership version (Removal.Version) at which KV.rescueCopies last
+	// finished. It keeps rescueCopies from checking the whole disk more than once while the same
+	// members are being removed. Only the goroutine of runBackfill uses this field.
 	checkedVersion uint64
 }
 
@@ -63,7 +64,8 @@ type comparisonResult struct {
 func (b *backfill) init() {
 	b.wake = make(chan struct{}, 1)
 	b.lastContact = time.Now()
-	// Request a comparison at startup, because the previous process may have missed chunks.
+	// Request a chunk comparison at startup, because this member may have missed chunks before or
+	// during the restart.
 	b.request()
 }
 
@@ -81,8 +83,8 @@ func (b *backfill) signal() {
 	}
 }
 
-// reset discards the result of the last comparison, because its index belongs to a log that was
-// erased.
+// reset discards the result of the last chunk comparison and requests a new comparison. It is
+// called after the Raft log was erased, because the old result contains an index of that log.
 func (b *backfill) reset() {
 	b.mu.Lock()
 	b.last = comparisonResult{}
@@ -96,13 +98,15 @@ type Progress struct {
 	InSync bool
 	// Done is the fraction of the running comparison that is finished, from 0 to 1.
 	Done float64
-	// Left estimates the remaining time of the running comparison. It is 0 if there is no estimate.
+	// Left estimates the remaining time of the running chunk comparison. It is 0 if there is no
+	// estimate.
 	Left time.Duration
 	// Missing is the number of missing chunks that the running comparison has found but has not
 	// fetched yet.
 	Missing uint64
 	// Awaited is the number of damaged or missing records and chunks whose only intact copy may be
-	// on an unreachable member. The pending removal of a member waits for these copies.
+	// on an unreachable member. A pending removal of members is delayed while this member tries to
+	// fetch these copies.
 	Awaited uint64
 	// Fetched is the number of bytes that were backfilled since the process started.
 	Fetched uint64
@@ -162,8 +166,8 @@ func (s *KV) RequestBackfill(ctx context.Context, member uint64) error {
 }
 
 // watchContact requests a chunk comparison after this member was cut off from the cluster or was
-// suspended. Normally, a member that wrote a chunk during that time tells this member that it has
-// missed the chunk. But the writer may have crashed before it could do so.
+// suspended. If another member has written a chunk during that time, that writer normally reports
+// the missed chunk to this member. But the writer may have crashed before it could do so.
 func (s *KV) watchContact() {
 	b := &s.chunks.backfill
 	for sleep.For(s.ctx, contactInterval) == nil {

@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	// abandonedAfter is the minimum age at which a chunk can be discarded as garbage. The chunk is
-	// discarded only if isAbandoned is true for it and no record refers to it. No upload takes this
-	// long. The value is shorter than chunkTombstoneLifetime, so that a leftover copy of a removed
+	// abandonedAfter is the minimum age at which a chunk can be discarded as garbage; no upload
+	// takes this long. In addition, isAbandoned must be true for the chunk, and no record may refer
+	// to it. The value is shorter than chunkTombstoneLifetime, so that a leftover copy of a removed
 	// chunk counts as garbage before the chunk's tombstone expires.
 	abandonedAfter = 7 * 24 * timescale.Hour
 )

@@ -34,9 +34,10 @@ type announcement struct {
 	Voters []uint64 `json:"voters"`
 }
 
-// AnnounceVoters makes chunk writes wait for a majority of the given future voters as well. Only
-// the leader of the given term may call it; an empty list withdraws the announcement. If a member's
-// Progress.ComparedIndex is at least the returned index, its chunk comparison began after the
+// AnnounceVoters makes chunk writes wait for a majority of the given future voters, in addition to
+// a majority of the current voters. An empty list withdraws the announcement. Only the leader of
+// the given term may call this method. Once a member's Progress.ComparedIndex is at least the
+// returned log index, that member has finished a chunk comparison that began after the
 // announcement.
 func (s *KV) AnnounceVoters(ctx context.Context, term uint64, voters []uint64) (index uint64, err error) {
 	old, err := s.Metadata(ctx, announcementKey)
@@ -64,7 +65,8 @@ func (s *KV) AnnounceVoters(ctx context.Context, term uint64, voters []uint64) (
 	return s.Member().Status().Applied, err
 }
 
-// parseAnnouncement returns the zero announcement for a record that does not exist.
+// parseAnnouncement decodes the record that AnnounceVoters writes. If b is empty because the record
+// does not exist, it returns the zero announcement.
 func parseAnnouncement(b []byte) (a announcement) {
 	if len(b) > 0 {
 		// The error can be ignored: only AnnounceVoters writes the record, and its checksum was

@@ -34,7 +34,8 @@ type Attributes struct {
 // Peers calls the stores of the other members. Transport implements it.
 type Peers interface {
 	consensus.Network
-	// Format returns the format that another member has advertised, or 0 if it is unknown.
+	// Format returns the protocol version that another member has advertised, or 0 if it is
+	// unknown.
 	Format(member uint64) peers.Format
 	// SendChunk calls KV.StoreChunk on another member, with size bytes from data.
 	SendChunk(ctx context.Context, to uint64, id wire.ID, a Attributes, data io.Reader, size int64) error
@@ -46,7 +47,7 @@ type Peers interface {
 	Record(ctx context.Context, from uint64, id wire.ID) (r consensus.Record, index uint64, err error)
 	// List calls KV.List on another member.
 	List(ctx context.Context, from uint64, first wire.ID) (ids []wire.ID, complete bool, err error)
-	// Missed calls KV.Backfill on another member.
+	// Missed tells another member that it has missed chunks, by calling KV.Backfill on that member.
 	Missed(ctx context.Context, to uint64) error
 }
 
@@ -88,7 +89,7 @@ func (c *chunkState) start(f func()) bool {
 	return !c.closed
 }
 
-// close waits for all goroutines.
+// close waits for the goroutines that chunkState.start has started, and prevents new ones.
 func (c *chunkState) close() {
 	c.mu.Lock()
 	c.closed = true
@@ -129,8 +130,8 @@ func (s *KV) putChunk(ctx context.Context, id wire.ID, a Attributes, data [][]by
 	return err
 }
 
-// appendChunk adds a chunk to the engine's log, unless the write would have to use the reserved
-// disk space.
+// appendChunk adds a chunk to the storage engine's log. It fails with wire.ErrNoSpace if the chunk
+// would fit only into the reserved disk space.
 func (s *KV) appendChunk(ctx context.Context, id wire.ID, a Attributes, data [][]byte, cold bool) (wait func(context.Context) error, err error) {
 	c := engine.Change{
 		Data: data, Timestamp: kv.WireTime(a.Timestamp), UserFlags: a.Flags, Flags: checksummed, Cold: cold, UseReserve: true, Reclaim: true,

@@ -13,10 +13,11 @@ import (
 )
 
 const (
-	// learnerTimeout is how long a write waits for learners after the only voter has the chunk.
+	// learnerTimeout applies to a cluster with a single voter. It is how long a chunk write waits
+	// for the learners after that voter has stored the chunk.
 	learnerTimeout = 2 * time.Second
-	// quorumRecheck is how often a chunk write that waits during a change of the voters checks
-	// whether that change is still pending.
+	// quorumRecheck applies while a change of the voters is pending. It is how often a waiting
+	// chunk write checks whether the set of members that must store the chunk has changed.
 	quorumRecheck = 500 * time.Millisecond
 )
 
@@ -28,9 +29,9 @@ type chunkWrite struct {
 	data       [][]byte
 	borrowed   *borrowedBuffer // the chunk's data, lent to the transfers to other members
 	users      atomic.Int32    // number of goroutines that read chunkWrite.data directly
-	done       func()          // called when chunkWrite.users drops to zero
+	done       func()          // tells the writer that it may reuse the data; called when chunkWrite.users reaches 0
 	results    chan writeResult
-	returned   chan struct{} // closed when the writer no longer waits
+	returned   chan struct{} // closed when writeChunk returns
 
 	// Only the writer's goroutine uses these fields.
 	pending, stored []uint64 // IDs of the members whose write is pending, and of those that have stored the chunk
@@ -77,8 +78,8 @@ func (s *KV) writeChunk(ctx context.Context, id wire.ID, a Attributes, data [][]
 		}
 		// The quorum q has stored the chunk, but this member may not know of a recent change of the
 		// voters yet. So wait for a read barrier, and check the quorum again in the next iteration.
-		// A change that is still not visible after the barrier was announced after the chunk was
-		// stored, so the future voters will fetch the chunk in their chunk comparison.
+		// If the leader announces a change too late for the barrier, the chunk was already stored
+		// by then, so the future voters will fetch it in their chunk comparison.
 		if confirmed {
 			if err := s.Member().ReadBarrierAsOf(ctx, time.Now()); err != nil {
 				return statusOf(err)
@@ -125,9 +126,9 @@ func (w *chunkWrite) start(queued context.Context, member uint64) bool {
 		}
 		if err != nil {
 			<-w.returned
-			// Report the missed chunk a second time, now that writeChunk has returned. The
-			// comparison that the first report triggered may have run before any other member had
-			// stored the chunk.
+			// Report the missed chunk a second time, now that writeChunk has returned. The first
+			// report made the member start a backfill, but that backfill may have run before any
+			// other member had stored the chunk.
 			s.miss(member)
 		}
 	})
@@ -189,8 +190,8 @@ func (w *chunkWrite) await(ctx context.Context, q chunkQuorum) (reached bool, er
 }
 
 // awaitsLearners reports whether the write also waits for learners. If the cluster has a single
-// voter, the learners store the only redundant copies, so the write waits for the learners as long
-// as they keep up.
+// voter, the learners store the only redundant copies, so the write waits for them. It does not
+// wait while any member has missed a chunk and could not be notified yet (KV.Missed).
 func (w *chunkWrite) awaitsLearners(q chunkQuorum) bool {
 	return len(q.voters) == 1 && len(w.store.Missed()) == 0
 }

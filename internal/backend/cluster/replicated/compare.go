@@ -22,8 +22,9 @@ const (
 	// defaultCompareInterval is the pause between the comparisons of two ranges. At this pace, a
 	// pass over a million records takes about 40 minutes.
 	defaultCompareInterval = 5 * time.Second
-	// These are the pauses after a pass over all records, as multiples of Config.CompareInterval.
-	// The shorter pause applies if some member could not be compared.
+	// pauseAfterPass is the pause after a comparison of all records, as a multiple of
+	// Config.CompareInterval. The shorter pauseAfterPartialPass applies instead if some member
+	// could not be compared.
 	pauseAfterPartialPass, pauseAfterPass = 12, 120
 	// digestTimeout limits the time that members have to produce their digests of one range.
 	digestTimeout = 10 * time.Second
@@ -42,10 +43,11 @@ type Comparer interface {
 // pass.
 type Comparison struct {
 	Next     wire.ID   // first ID of the next range
-	Finished time.Time // zero while the pass is in progress
+	Finished time.Time // when the pass ended; zero while it is in progress
 	Records  int       // number of this member's records that were compared
-	// NotCompared lists the members that gave no digest for some range. They were unreachable, were
-	// receiving a snapshot, or run a version without comparisons.
+	// NotCompared lists the members that gave no digest for at least one range of IDs. Such a
+	// member was unreachable, was receiving a snapshot, or runs an older release that cannot
+	// compare records.
 	NotCompared []uint64
 	// Differing lists the members whose records differ from this member's.
 	Differing []uint64
@@ -76,9 +78,9 @@ func (s *KV) compareForever(interval time.Duration) {
 	}
 }
 
-// CompareNextRange compares the next range of IDs, and updates the given Comparison. If enforce is
-// true, every member that differs from the majority stops with consensus.ErrDiverged. The pass ends
-// early if this member stops.
+// CompareNextRange compares the members' records in the next range of IDs, and updates pass with
+// the result. If enforce is true, every member whose records differ from the majority's stops with
+// consensus.ErrDiverged. If that includes this member, the pass ends early.
 func (s *KV) CompareNextRange(ctx context.Context, pass *Comparison, enforce bool) error {
 	first, self := pass.Next, s.id()
 	v, absent, err := s.compareRange(ctx, first)
@@ -107,9 +109,9 @@ func (s *KV) CompareNextRange(ctx context.Context, pass *Comparison, enforce boo
 	return nil
 }
 
-// reportOutvoted asks each other member whose records differ from the majority's to compare the
-// range again (KV.CheckRange). A member stops only if its own comparison shows that it has
-// diverged, never because one peer says so.
+// reportOutvoted contacts the other members whose records differ from those of the majority, and
+// asks them to compare the range themselves (KV.CheckRange). A member stops only if its own
+// comparison shows that it has diverged, never because one peer says so.
 func (s *KV) reportOutvoted(ctx context.Context, v verdict, first wire.ID) {
 	ctx, cancel := context.WithTimeout(ctx, 3*digestTimeout)
 	defer cancel()
@@ -125,7 +127,8 @@ func (s *KV) reportOutvoted(ctx context.Context, v verdict, first wire.ID) {
 	}
 }
 
-// CheckRange compares one range, and stops this member if it differs from the majority.
+// CheckRange compares the members' records in the range of IDs that starts at first. It stops this
+// member if its records differ from those of the majority.
 func (s *KV) CheckRange(ctx context.Context, first wire.ID) error {
 	v, _, err := s.compareRange(ctx, first)
 	if example, diverged := v.outvoted[s.id()]; diverged {
@@ -187,7 +190,7 @@ func (s *KV) compareOnce(ctx context.Context, first wire.ID) (_ verdict, absent 
 		}
 	}
 	status := s.Member().Status()
-	if len(status.Outgoing) > 0 { // A joint configuration has no single majority.
+	if len(status.Outgoing) > 0 { // During a joint configuration, no single majority exists, so no member is outvoted.
 		return judge(s.id(), digests, nil), absent, nil
 	}
 	return judge(s.id(), digests, status.Voters), absent, nil

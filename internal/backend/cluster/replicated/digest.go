@@ -32,7 +32,7 @@ var errInconsistent = errors.New("the member is receiving a snapshot")
 
 // Digest describes a member's replicated records in a range of IDs.
 type Digest struct {
-	Applied uint64  // The entries up to this index were applied before the scan began.
+	Applied uint64  // the member's applied log index just before it read the records
 	Last    wire.ID // last ID of the range, inclusive
 	Entries []DigestEntry
 }
@@ -83,8 +83,9 @@ func (d *Digest) UnmarshalBinary(b []byte) error {
 	return err
 }
 
-// Digest describes this member's records, starting at the given ID, up to the size limits of one
-// Digest. It fails if the cluster has no quorum, or if the member is receiving a snapshot.
+// Digest describes this member's records, starting at the given ID. The range ends early at
+// maxDigestEntries, maxDigestData, or maxDigestTime; Digest.Last says where. The method fails if
+// the cluster has no quorum, or if the member is receiving a snapshot.
 func (s *KV) Digest(ctx context.Context, first wire.ID) (*Digest, error) {
 	// Wait for a read barrier, so that the compared members are at nearly the same log index.
 	// Otherwise one member could already have erased the tombstone of a record that another member
@@ -108,9 +109,9 @@ func (s *KV) Digest(ctx context.Context, first wire.ID) (*Digest, error) {
 			return false
 		}
 		e := DigestEntry{ID: id, Index: max(r.Index, beforeLog)}
-		// Treat a record that ForgetID has emptied as removed. Another member may have stored a
-		// chunk under the same ID. Digests omit chunks, so the empty record would look like a
-		// difference.
+		// Treat a record that ForgetID has emptied as removed. Another member may have a chunk
+		// under the same ID, and digests omit chunks. If this digest listed the empty record as
+		// live, the two members would appear to differ.
 		if r.Exists && r.UserFlags != format.FlagsMoved {
 			e.Live = true
 			e.Timestamp = uint64(kv.TimestampOf(r.Timestamp))
@@ -198,8 +199,8 @@ func judge(self uint64, digests map[uint64]*Digest, voters []uint64) verdict {
 	return v
 }
 
-// majorityVersion returns the version of a record that a majority of all voters has, if there is
-// one.
+// majorityVersion returns the version of a record that a majority of all voters has. It returns
+// false if no version has such a majority.
 func majorityVersion(of map[uint64]DigestEntry, digests map[uint64]*Digest, voters []uint64) (DigestEntry, bool) {
 	for _, candidate := range voters {
 		votes := 0

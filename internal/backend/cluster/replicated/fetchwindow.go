@@ -24,7 +24,7 @@ const (
 type fetchWindow struct {
 	group         *errgroup.Group
 	size, running int
-	durations     chan time.Duration // durations of the downloads that have ended but still occupy a place in the window
+	durations     chan time.Duration // each finished download sends its duration; receiving it frees a place in the window
 }
 
 // newFetchWindow returns a window, and a context that ends when a download fails.

@@ -14,8 +14,8 @@ import (
 const (
 	defaultFailFastAfter = 15 * time.Second
 
-	// FailingDisk is the number of read errors at which a disk counts as failing, not as having a
-	// few bad sectors.
+	// FailingDisk is the number of read errors at which the whole disk counts as failing. Fewer
+	// errors are attributed to bad sectors.
 	FailingDisk = 100
 
 	// maxReceiving is the maximum number of incoming chunks in memory. A chunk has up to 4 MiB.
@@ -32,7 +32,7 @@ var (
 type readErrors struct {
 	mu      sync.Mutex
 	count   uint64
-	records map[wire.ID]bool // records whose error was counted and that have not been replaced since; at most FailingDisk
+	records map[wire.ID]bool // counted records that are not repaired yet; holds at most FailingDisk IDs
 }
 
 func (e *readErrors) add(id wire.ID) {

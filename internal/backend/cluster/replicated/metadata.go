@@ -19,8 +19,9 @@ func metadataKey(name string) consensus.Key {
 	return consensus.Key(sha512.Sum512([]byte("note:" + name)))
 }
 
-// lostData is the placeholder that repairOrKeep stores in a record that is damaged on every member,
-// if it does not keep the damaged bytes.
+// lostData is the placeholder that repairOrKeep stores in a record that is damaged on every member.
+// It is used for the metadata records in Config.Rebuildable, and for records whose damaged bytes
+// cannot be read.
 const lostData = "lost"
 
 func (s *KV) isRebuildable(id wire.ID) bool {
@@ -59,8 +60,8 @@ func (s *KV) ReplaceMetadata(ctx context.Context, name string, old, next []byte)
 	return err
 }
 
-// OverwriteMetadata replaces a metadata record unconditionally. It is for records that are damaged
-// on every member, whose content cannot be compared.
+// OverwriteMetadata replaces a metadata record unconditionally. Use it for a record that is damaged
+// on every member, because ReplaceMetadata needs the old content.
 func (s *KV) OverwriteMetadata(ctx context.Context, name string, next []byte) error {
 	return s.change(ctx, consensus.Change{Key: metadataKey(name), Data: next})
 }

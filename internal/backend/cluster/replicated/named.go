@@ -13,10 +13,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// garbageTest returns a function that reports whether a chunk, identified by its header, is garbage
-// because no record refers to it. The result is false if that cannot be proved. The function reads
-// all records once, at its first call, and is safe for concurrent use. Use it only for chunks that
-// are too old to belong to a running upload, because such an upload has no record yet.
+// garbageTest returns a function that takes a chunk's header, and reports whether the chunk is
+// garbage because no record refers to it. If in doubt, the function returns false. It reads all
+// records once, at its first call, and is safe for concurrent use. Do not use it for a chunk that
+// is young enough to belong to a running upload, because such an upload has no record yet.
 func (s *KV) garbageTest(ctx context.Context) func(header []byte) bool {
 	named := sync.OnceValues(func() ([]uint64, error) {
 		extents, err := s.namedExtents(ctx)

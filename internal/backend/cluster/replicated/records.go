@@ -18,7 +18,7 @@ import (
 type records struct {
 	all       nodelink.Records
 	ctx       context.Context
-	bootstrap bool          // see Config.Bootstrap
+	bootstrap bool          // whether records that predate the Raft log count as replicated (Config.Bootstrap)
 	damaged   func(wire.ID) // called when a scan hits a damaged record; must not block
 }
 

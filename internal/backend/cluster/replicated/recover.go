@@ -56,8 +56,8 @@ func (o *Offline) Check() (Recovery, error) {
 	return o.report(r)
 }
 
-// Recover turns the replica into a new cluster whose only member has the given ID. It also stores
-// text as the new content of the metadata record whose name is note.
+// Recover turns the replica into a new cluster whose only member has the given ID. It also replaces
+// one metadata record: note is the record's name, and text is its new content.
 func (o *Offline) Recover(id uint64, note string, text []byte) (Recovery, error) {
 	r, err := consensus.Recover(consensus.Config{ID: id, Records: withoutData{o.records}}, kv.IsDamage)
 	if err != nil {
@@ -90,8 +90,8 @@ func (o *Offline) report(r consensus.Recovery) (Recovery, error) {
 	return report, err
 }
 
-// withoutData wraps the records type. Its Scan method reads only the engine's index, so that
-// damaged data cannot stop a scan.
+// withoutData is a consensus.Records whose Scan omits the data of the records. Scan reads only the
+// engine's index, so damaged data cannot stop it.
 type withoutData struct{ records }
 
 func (r withoutData) Scan(from consensus.Key, f func(consensus.Key, consensus.Record) bool) error {
@@ -148,7 +148,7 @@ func (s *KV) repairOrKeep(ctx context.Context, id wire.ID) error {
 	switch {
 	case state.Exists && s.isRebuildable(id):
 	case !state.Exists || format.RecordKindOf(state.UserFlags) == format.RecordForeign:
-		return err // Do not keep the damaged bytes, because nothing else would detect the damage.
+		return err // The record is not known to have its own checksum, so rewriting it would hide the damage.
 	default:
 		if v, err := s.own.ReadUnverified(ctx, id); err == nil {
 			defer v.Release()

@@ -76,7 +76,8 @@ func (s *KV) eraseWhere(ctx context.Context, match func(wire.ID, nodelink.Record
 // id returns the Raft ID of this member. It changes when the member rejoins.
 func (s *KV) id() uint64 { return s.memberID.Load() }
 
-// ErrNotPrefix means that a member must not rejoin automatically; see Config.Rejoin.
+// ErrNotPrefix means that a member's log is not known to be a prefix of the cluster's log.
+// Rejoining could then lose writes, so the member must not rejoin automatically; see Config.Rejoin.
 var ErrNotPrefix = errors.New("its disk was rolled back, and the cluster cannot confirm that it has all of this machine's changes")
 
 // becomeNewMember gives this member a new Raft ID after the member has lost acknowledged entries.

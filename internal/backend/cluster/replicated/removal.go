@@ -18,8 +18,8 @@ const lastCopyRetry = 5 * time.Minute
 type Removal struct {
 	// Remaining is the number of members that are not leaving.
 	Remaining int
-	// Version is the version of the membership. It distinguishes a new removal from an earlier,
-	// cancelled one.
+	// Version is the version number of the cluster's membership record. It distinguishes a new
+	// removal from an earlier, cancelled one.
 	Version uint64
 }
 

@@ -45,7 +45,7 @@ func (s *KV) recordRepair(message string, id wire.ID) {
 func (s *KV) restore(ctx context.Context, id wire.ID, damaged bool) error {
 	here, err := s.records.Get(ctx, id, false)
 	switch {
-	case err != nil: // Damage to the local index says nothing about the copies of the other members.
+	case err != nil: // The local index is unreadable, but other members may still have intact copies.
 		return maybeElsewhere(err)
 	case !here.Exists && here.Index > 0:
 		return wire.ErrNotFound // the record was removed
@@ -153,8 +153,8 @@ func (s *KV) fetchChunk(ctx context.Context, id wire.ID, damaged bool, delay tim
 func (s *KV) Record(ctx context.Context, id wire.ID) (consensus.Record, uint64, error) {
 	barrier, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	// Ignore the error, because the cluster may have no quorum while the requesting member is
-	// stopped.
+	// Continue even if the read barrier fails. The requesting member may have stopped because of
+	// the damaged record, and the cluster may have no quorum without that member.
 	_ = s.Member().ReadBarrier(barrier)
 	var r consensus.Record
 	var index uint64
@@ -240,8 +240,9 @@ func (s *KV) repairSources() ([]uint64, error) {
 	return slices.DeleteFunc(members, func(m uint64) bool { return m == s.id() }), nil
 }
 
-// awaitRepairSources waits until the other members are known, but at most for restartDelay. A
-// member that stops while it replays its log at startup does not know them yet.
+// awaitRepairSources waits until this member knows which other members exist, but at most for
+// restartDelay. A member does not know that yet if it has stopped while replaying its log at
+// startup.
 func (s *KV) awaitRepairSources() {
 	pollUntil(s.ctx, restartDelay, func() bool {
 		_, err := s.repairSources()
@@ -270,8 +271,8 @@ func pollUntil(ctx context.Context, timeout time.Duration, done func() bool) {
 	}
 }
 
-// repairLater starts a background repair of a record that has made a snapshot fail. Raft retries
-// the snapshot by itself.
+// repairLater starts a background repair of a damaged record that could not be read for an outgoing
+// Raft snapshot. Raft retries the snapshot by itself.
 func (s *KV) repairLater(id wire.ID) {
 	if !s.repairs.CompareAndSwap(false, true) {
 		return

@@ -17,8 +17,8 @@ const (
 	// quorumLostAfter is how long a member must be without a leader to assume that there is no
 	// quorum. An election normally ends within two seconds.
 	quorumLostAfter = 3 * time.Second
-	// leaderSuspectAfter is how long heartbeats must be missing before a read barrier is unlikely
-	// to succeed.
+	// leaderSuspectAfter is how long a member can go without hearing from the leader before it
+	// expects read barriers to fail, and considers serving stale reads.
 	leaderSuspectAfter = 500 * time.Millisecond
 	// leaderPollInterval is how often a read that permits stale data checks whether an election has
 	// ended.
@@ -37,8 +37,8 @@ func (s *KV) readBarrier(ctx context.Context, key string) error {
 		return nil
 	}
 	err := s.own.Do(ctx, "settle", key, func(ctx context.Context) error {
-		// Skip the early failure if this member is the only voter. Even if its disk hangs, it can
-		// complete a read barrier and serve reads from its cache.
+		// Do not fail early if this member is the only voter. Even if its disk hangs, such a member
+		// can complete a read barrier and serve reads from its cache.
 		if err := s.checkAvailable(); err != nil && !s.isOnlyVoter() {
 			return err
 		}

@@ -28,16 +28,18 @@ type Config struct {
 	// ID, LogCapacity, and Voters are passed to consensus.Config.
 	ID, LogCapacity uint64
 	Voters          []uint64
-	// Bootstrap means that the cluster started from this member's records. The other members
-	// receive these records in a snapshot, which replaces their own records.
+	// Bootstrap means that the cluster started from the records that this member already had. The
+	// other members receive these records in a snapshot, and discard any records that they had
+	// before.
 	Bootstrap bool
 	Peers     Peers
 	Logger    *slog.Logger
 	Tasks     *task.Runner // receives the results of the background work; optional
-	// Rejoin is called when the member has stopped with consensus.ErrLostEntries. The function must
-	// get a new ID accepted by the cluster, call EraseRecords, and return that ID. If the cluster's
-	// log does not contain the entry that the Tip identifies, rejoining could lose writes, so the
-	// function must return ErrNotPrefix instead. If Rejoin is nil, the member stays stopped.
+	// Rejoin is called with the tip of this member's log when the member has stopped with
+	// consensus.ErrLostEntries. The function must make the cluster accept a new ID for the member,
+	// call EraseRecords, and return that ID. If the cluster's log lacks the entry at the tip,
+	// rejoining could lose writes, so the function must return ErrNotPrefix instead. If Rejoin is
+	// nil, the member stays stopped.
 	Rejoin func(context.Context, consensus.Tip) (id uint64, err error)
 	// VerifyInterval is the pause between two steps of the member's check of its own disk. A full
 	// check takes 65,536 steps. The default is 40 s.
@@ -54,8 +56,8 @@ type Config struct {
 	// Removal reports whether other members are being removed from the cluster, according to the
 	// membership that this member has applied. This field is optional.
 	Removal func(context.Context) Removal
-	// Rebuildable names the metadata records that the caller rewrites if KV.Metadata reports them
-	// as lost.
+	// Rebuildable names the metadata records that the caller can recreate. The caller rewrites such
+	// a record if KV.Metadata reports that no member has an intact copy.
 	Rebuildable []string
 	// Members returns the IDs of all members according to the newest known membership, or nil if
 	// the membership is not known yet. If this field is nil, the applied Raft configuration is
@@ -73,13 +75,13 @@ type Config struct {
 type KV struct {
 	own           *local.KV // the local replica
 	group         uint32
-	memberID      atomic.Uint64 // see KV.id
+	memberID      atomic.Uint64 // this member's Raft ID; changes when the member rejoins
 	records       nodelink.Records
 	config        consensus.Config
 	member        atomic.Pointer[consensus.Runner]
 	peers         Peers
-	rejoin        func(context.Context, consensus.Tip) (uint64, error) // see Config
-	failFastAfter time.Duration                                        // see Config
+	rejoin        func(context.Context, consensus.Tip) (uint64, error) // see Config.Rejoin
+	failFastAfter time.Duration                                        // see Config.FailFastAfter
 	chunks        chunkState
 	log           *slog.Logger
 	tasks         *task.Runner
@@ -100,7 +102,7 @@ type KV struct {
 
 	// These fields track the health of the disk.
 	readErrors readErrors
-	probing    atomic.Pointer[time.Time]               // start of the running probe, or nil
+	probing    atomic.Pointer[time.Time]               // when KV.probe began its test read; nil if none is running
 	replaced   struct{ records, chunks atomic.Uint64 } // numbers of repaired records and chunks
 }
 
@@ -234,11 +236,12 @@ func (s *KV) Trace(t kv.Tracer) { s.own.Trace(t) }
 // Stats returns the request counters of the group.
 func (s *KV) Stats() elliptics.RequestStats { return s.own.Stats() }
 
-// Full returns a list with the store's only group if this member has no space for writes.
+// Full returns the store's only group if this member has no space for writes, and otherwise an
+// empty list.
 func (s *KV) Full() []uint32 { return s.own.Full() }
 
-// ReadOnly returns a list with the store's only group if this member's disk refuses writes, for
-// example after an I/O error.
+// ReadOnly returns the store's only group if this member's disk refuses writes, for example after
+// an I/O error. Otherwise it returns an empty list.
 func (s *KV) ReadOnly() []uint32 { return s.own.ReadOnly() }
 
 // LastRefusal returns the time of the last write that failed for lack of space, or the zero time if
@@ -359,8 +362,8 @@ func (s *KV) ForgetID(ctx context.Context, _ uint32, id wire.ID, ts format.Times
 // with nil makes the member accept writes again.
 func (s *KV) Refuse(why error) { s.refuses.Store(&why) }
 
-// checkWritable returns an error if writes are refused, or if the disk is full and ctx does not
-// permit using the reserved disk space.
+// checkWritable returns an error if KV.Refuse has disabled writes. It also returns an error if the
+// disk is full and ctx does not permit using the reserved disk space.
 func (s *KV) checkWritable(ctx context.Context, size int) error {
 	if err := s.refusal(); err != nil {
 		return err

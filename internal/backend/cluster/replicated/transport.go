@@ -30,7 +30,7 @@ const (
 
 	attributesHeader = "Elliptics-Content" // holds the timestamp and the flags of a chunk
 	completeHeader   = "Elliptics-Complete"
-	maxBody          = 64 << 20 // bytes
+	maxBody          = 64 << 20 // maximum size of a request or response body that readAll accepts, in bytes
 )
 
 // Transport implements Peers and Comparer over the connections between members.
@@ -119,7 +119,8 @@ func (t Transport) Record(ctx context.Context, from uint64, id wire.ID) (r conse
 	return r, index, err
 }
 
-// record is the JSON form of a record. Its Contains field carries the sender's applied log index.
+// record is the JSON response to Transport.Record: a record, and in the field Contains the applied
+// log index of the member that sends it.
 type record struct {
 	*consensus.Record
 	Contains *uint64

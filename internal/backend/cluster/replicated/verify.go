@@ -58,7 +58,7 @@ func boundsOf(slice uint16) (first, last wire.ID) {
 func (s *KV) findDamage(ctx context.Context, first, last wire.ID) (damaged []wire.ID, err error) {
 	err = s.records.Scan(ctx, first, last, func(id wire.ID, r nodelink.Record, data func() ([]byte, error)) bool {
 		if !r.Exists || r.UserFlags == format.FlagsRoutes || consensus.IsReserved((*consensus.Key)(&id)) {
-			return true // skip the record, because no other member has a copy of it
+			return true // skip tombstones and the records that are local to this member, such as the Raft log
 		}
 		if _, err := data(); s.recordRead(id, err) {
 			damaged = append(damaged, id)
@@ -73,7 +73,7 @@ func (s *KV) findDamage(ctx context.Context, first, last wire.ID) (damaged []wir
 // replaceDamaged retries, but at most for retryFor in total. It returns the IDs for which such a
 // member never answered.
 func (s *KV) replaceDamaged(ctx context.Context, damaged []wire.ID, retryFor time.Duration) (unanswered []wire.ID) {
-	var deadline time.Time // set at the first failure
+	var deadline time.Time // when to stop retrying; set at the first failure
 	for i := 0; i < len(damaged) && ctx.Err() == nil; {
 		attempt, cancel := context.WithTimeout(ctx, chunkTimeout)
 		err := s.restore(attempt, damaged[i], true)

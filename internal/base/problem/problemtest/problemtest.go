@@ -19,10 +19,10 @@ import (
 // timeout is how long a problem may take to appear or to disappear on a busy machine.
 const timeout = 90 * time.Second
 
-// Registry is a running registry.
+// Registry holds the address and credentials with which a test queries a running registry's status.
 type Registry struct {
-	URL            string       // including any prefix
-	User, Password string       // an administrator; empty without authentication
+	URL            string       // the registry's base URL, including any path prefix
+	User, Password string       // an administrator's login; empty if authentication is off
 	Client         *http.Client // default: http.DefaultClient
 }
 

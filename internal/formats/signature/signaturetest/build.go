@@ -28,7 +28,7 @@ import (
 // Format is the media type of the layer that holds a signature.
 type Format string
 
-// The formats of the cases.
+// These are the signature formats that the test cases cover.
 const (
 	Legacy   Format = "application/vnd.dev.cosign.simplesigning.v1+json"
 	Bundle   Format = "application/vnd.dev.sigstore.bundle.v0.3+json"
@@ -39,9 +39,12 @@ const (
 type Signed struct {
 	Content     []byte
 	Annotations map[string]string
-	// Paths of the trust material. Key is "" if the signature has a certificate.
+	// Key, TrustedRoot, CA, and TSA are the paths of the files that a verifier must trust: the
+	// public key, the Sigstore trusted root, and the certificates of the CA and of the timestamp
+	// authority. Key is "" if the signature has a certificate.
 	Key, TrustedRoot, CA, TSA string
-	// Logged and Timestamped report whether the signature has a log entry or a timestamp.
+	// Logged is true if the signature has a transparency log entry. Timestamped is true if it has
+	// an RFC 3161 timestamp.
 	Logged, Timestamped bool
 	Hash                crypto.Hash // the signature's hash algorithm
 }
@@ -54,27 +57,29 @@ type recipe struct {
 	target v1.Descriptor
 
 	trusted  *pki
-	validFor map[string]object // see pki.trustedRoot
-	issuer   *pki              // issues the certificate
+	validFor map[string]object // overrides validity periods in the trusted root, by section name
+	issuer   *pki              // the CA that issues the signer's certificate
 
 	key         crypto.Signer
 	opts        crypto.SignerOpts
-	trustedKey  crypto.Signer     // if set, the signature has no certificate
-	certificate *x509.Certificate // a template
-	certified   crypto.Signer     // the key in the certificate; default: key
+	trustedKey  crypto.Signer     // if set, the verifier trusts this key, and the signature has no certificate
+	certificate *x509.Certificate // the template for the signer's certificate
+	certified   crypto.Signer     // the key that the certificate certifies; nil means the signing key
 
-	log, tsa        *pki // nil omits the log entry or the timestamp
+	// log is the transparency log, and tsa is the timestamp authority. If log is nil, the signature
+	// has no log entry. If tsa is nil, it has no timestamp.
+	log, tsa        *pki
 	signedAt        time.Time
-	datesOther      bool // the log entry or timestamp is about another signature
-	logsOtherSigner bool // the log entry has another certificate
+	datesOther      bool // makes the log entry or timestamp refer to an unrelated signature
+	logsOtherSigner bool // makes the log entry contain a different certificate than the signature
 
-	predicate   string       // default: the predicate type of a plain signature
-	payloadType string       // default: the format's payload type
+	predicate   string       // the in-toto predicate type; "" means that of a plain cosign signature
+	payloadType string       // the payload's media type; "" means the usual type for the signature format
 	headers     object       // additional protected headers for notation
 	edit        func(object) // changes the finished bundle or envelope
 }
 
-// Sign returns the signature of this case for a manifest. Every call creates new keys.
+// Sign builds this test case's signature of the manifest target. Every call creates new keys.
 func (c Case) Sign(t testing.TB, target v1.Descriptor) Signed {
 	now := time.Now().Truncate(time.Second)
 	r := &recipe{t: t, now: now, target: target, key: newKey(t, elliptic.P256()), opts: crypto.SHA256, edit: func(object) {}}
@@ -125,7 +130,8 @@ func (r *recipe) dated(signature []byte) []byte {
 	return signature
 }
 
-// loggedCertificate returns the certificate for the log entry, in PEM.
+// loggedCertificate returns the certificate to put in the transparency log entry, in PEM. That is
+// c, or a different certificate if r.logsOtherSigner is set.
 func (r *recipe) loggedCertificate(c *x509.Certificate) []byte {
 	if r.logsOtherSigner {
 		c = r.issuer.issue(r.certificate, r.key.Public())

@@ -14,15 +14,17 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Case is a signature with the expected verdict.
+// Case is a test case. It describes a signature, and whether a verifier must accept it.
 type Case struct {
 	Name   string
 	Format Format
-	// Problem is a part of the reason for rejecting the signature, or "" if it is valid.
+	// Problem is a substring of the message with which the signature must be rejected. It is "" if
+	// the signature is valid.
 	Problem string
 	// Stricter marks a signature that the registry rejects although cosign accepts it.
 	Stricter bool
-	// WrongTarget marks a signature that is valid, but not for the given manifest.
+	// WrongTarget marks a signature that is valid, but signs a different manifest than the one that
+	// is being verified.
 	WrongTarget bool
 
 	change func(*recipe)
@@ -80,7 +82,8 @@ func Cases() (cases []Case) {
 		r.issuer = r.trusted
 	}
 	add([]Format{Bundle, Notation}, "expired CA", undated, expiredCA)
-	// For the legacy format, cosign checks the CA only at the time of issuance.
+	// For the legacy format, cosign only checks that the CA was valid when it issued the signer's
+	// certificate. It therefore accepts this signature, whereas the registry rejects it.
 	addCase([]Format{Legacy}, Case{Name: "expired CA", Problem: undated, Stricter: true}, expiredCA)
 	add(cosign, "retired CA", undated, retired("certificateAuthorities"))
 	add(cosign, "SHA-512 with a P-256 certificate", "does not match", func(r *recipe) { r.opts = crypto.SHA512 })
@@ -202,8 +205,8 @@ func keyless(r *recipe) {
 	r.certificate.Subject = pkix.Name{}
 }
 
-// retired returns a function that changes a recipe so that an entry of the trusted root expired two
-// years ago.
+// retired returns a function that changes a recipe so that one section of the Sigstore trusted
+// root, such as "certificateAuthorities", expired two years ago.
 func retired(section string) func(*recipe) {
 	return func(r *recipe) {
 		r.validFor = map[string]object{section: {"start": r.now.AddDate(-3, 0, 0), "end": r.now.AddDate(-2, 0, 0)}}

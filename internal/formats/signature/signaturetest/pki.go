@@ -77,7 +77,8 @@ func (p *pki) addIntermediate() {
 	p.caKey = key
 }
 
-// chain returns the certificate of the issuing CA, followed by the root if that is another one.
+// chain returns the certificate of the issuing CA. If that CA is an intermediate, the root
+// certificate follows.
 func (p *pki) chain() []*x509.Certificate {
 	if p.root == nil {
 		return []*x509.Certificate{p.ca}
@@ -155,12 +156,14 @@ const (
 	treeSize = 3
 )
 
-// promise returns the signed entry timestamp for the body of a log entry.
+// promise returns the transparency log's promise to include an entry with the given body. Sigstore
+// calls this promise a signed entry timestamp (SET).
 func (p *pki) promise(body []byte, at time.Time) []byte {
 	return sign(p.t, p.logKey, marshal(p.t, object{"body": body, "integratedTime": at.Unix(), "logID": hex.EncodeToString(p.logID()), "logIndex": logIndex}), crypto.SHA256)
 }
 
-// inclusionProof returns the proof for the body of a log entry.
+// inclusionProof returns the Merkle proof that the transparency log contains an entry with the
+// given body.
 func (p *pki) inclusionProof(body []byte) object {
 	sibling := sum([]byte("the first two leaves"))
 	root := sum([]byte{1}, sibling, sum([]byte{0}, body))
@@ -172,8 +175,9 @@ func (p *pki) inclusionProof(body []byte) object {
 	}
 }
 
-// trustedRoot returns a Sigstore trusted root. A section without an entry in the map gets the
-// default validity period.
+// trustedRoot returns a Sigstore trusted root in JSON. validityBySection sets the validity periods
+// of its sections, such as "tlogs". Any other section becomes valid together with the CA
+// certificate, and never expires.
 func (p *pki) trustedRoot(validityBySection map[string]object) []byte {
 	period := func(section string) object {
 		if v := validityBySection[section]; v != nil {

@@ -35,7 +35,8 @@ func (s *Signer) recipe(target v1.Descriptor, predicate string) *recipe {
 // Bundle returns a signature as a Sigstore bundle.
 func (s *Signer) Bundle(target v1.Descriptor) []byte { return s.recipe(target, "").bundle(nil) }
 
-// Attestation returns a Sigstore bundle with a statement of the given predicate type.
+// Attestation returns a Sigstore bundle with a signed in-toto statement about the manifest target.
+// predicate is the statement's predicate type.
 func (s *Signer) Attestation(target v1.Descriptor, predicate string) []byte {
 	return s.recipe(target, predicate).bundle(nil)
 }

@@ -141,7 +141,7 @@ func (f *Fake) lacks(ctx context.Context, repository, reference string) bool {
 	return err != nil && f.Harbor
 }
 
-// below returns the repositories below a name.
+// below returns the repositories whose names begin with parent and a slash.
 func (f *Fake) below(ctx context.Context, parent string) []string {
 	names, _, _ := f.Store.Repositories(ctx, "", math.MaxInt) // An error shows up in the test as missing repositories.
 	return slices.DeleteFunc(names, func(name string) bool { return !strings.HasPrefix(name, parent+"/") })

@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// Product describes where a product differs from the distribution specification, or makes a choice
-// that the specification leaves open. The zero value follows the specification, and uses bearer
-// tokens. The descriptions are based on the documents in Sources, and were not checked against the
-// real products.
+// Product describes how a registry product, such as Harbor or Quay, deviates from the distribution
+// specification, and which choices it makes where the specification leaves them open. The zero
+// value follows the specification, and uses bearer tokens. The descriptions are based on the
+// documents in Sources, and were not checked against the real products.
 type Product struct {
 	Name    string
 	Sources []string
@@ -18,18 +18,21 @@ type Product struct {
 	// Settings that are left at their zero value are unconfirmed too, even if they are not named.
 	Unverified string
 
-	BasicAuth bool // the password is sent with each request
+	BasicAuth bool // clients send the password with each request, instead of a bearer token
 	// CatalogStatus is the HTTP status with which the product refuses its catalog to a login that
 	// is limited to one project. 0 means that the catalog is served.
 	CatalogStatus int
-	PageSize      int    // the default length of a page of a list; 0 means unlimited
-	CursorName    string // if set, links are absolute, and have an opaque cursor with this name
-	MissingTag    string // the error code for a deleted tag, if it is not MANIFEST_UNKNOWN
-	NoReferrers   bool   // there is no referrers API
-	NullTag       bool   // tag lists contain null
-	DigestTags    bool   // tag lists contain digests
-	// Nested means that a tag list also names the child repositories and describes every manifest.
-	// A path that only contains other repositories has such a tag list too.
+	PageSize      int // the default length of a page of a list; 0 means unlimited
+	// CursorName, if set, is the query parameter in which links to the next page carry an opaque
+	// cursor. These links are then absolute URLs.
+	CursorName  string
+	MissingTag  string // the error code for a deleted tag, if it is not MANIFEST_UNKNOWN
+	NoReferrers bool   // there is no referrers API
+	NullTag     bool   // tag lists include a JSON null as an element
+	DigestTags  bool   // tag lists include digests in addition to tag names
+	// Nested means that the response to a tag listing also names the child repositories, and
+	// describes every manifest. Tags can then also be listed for a path that is only the parent of
+	// other repositories.
 	Nested bool
 	// Harbor means that the product behaves like Harbor: it serves /api/v2.0, uses the code
 	// NOT_FOUND for everything that is missing, responds to unknown paths below /v2/ with 401, and
@@ -43,7 +46,9 @@ type Limit struct {
 	Requests   int // 0 means no limit
 	Window     time.Duration
 	RetryAfter bool // a refusal says when the window ends
-	PullsOnly  bool // only GET of a manifest counts, and responses have RateLimit headers
+	// PullsOnly means that only GET requests for manifests count towards the limit, and that the
+	// responses for manifests have RateLimit headers.
+	PullsOnly bool
 }
 
 // Products lists the imitated products.

@@ -9,8 +9,8 @@ import (
 	"github.com/coreos/go-oidc/v3/oidc"
 )
 
-// Cache stores the configuration and keys of issuers, so that a registry can start while one of
-// them is down. All registries of a cluster share it.
+// Cache stores the configuration and keys of issuers, so that a registry can start while an issuer
+// is down. All registries of a cluster share the cache.
 type Cache interface {
 	// Load returns what was last saved for an issuer, or nil.
 	Load(ctx context.Context, issuer string) ([]byte, error)
@@ -21,7 +21,8 @@ const (
 	// savedLifetime limits how long cached keys are used, so that a revoked key is not trusted
 	// forever.
 	savedLifetime = 7 * 24 * time.Hour
-	// saveInterval is how often unchanged keys are saved.
+	// saveInterval is how often an issuer's keys are written to the Cache again if they have not
+	// changed, so that the entry does not reach savedLifetime.
 	saveInterval = 24 * time.Hour
 )
 
@@ -32,8 +33,8 @@ type saved struct {
 	Keys     json.RawMessage     `json:"keys"` // JSON Web Key Set
 }
 
-// save caches the metadata of an issuer if the metadata has changed, or if the cached copy is old.
-// Errors are only logged.
+// save writes an issuer's metadata to the Cache if the keys have changed, or if the cached copy is
+// older than saveInterval. It returns no error, and only logs a failed write.
 func (p *provider) save(ctx context.Context, d *metadata) {
 	m := p.cache()
 	// Do not cache keys that come from the Issuer.JWKS setting. The cache is indexed by the

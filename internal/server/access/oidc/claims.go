@@ -108,7 +108,7 @@ func isName(s string) bool {
 		!strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) })
 }
 
-// maxToken limits a token, in bytes.
+// maxToken is the maximum length of an OIDC token in bytes.
 const maxToken = 32 << 10
 
 // issuerOf returns the issuer and the key ID from a password that looks like an OIDC token. It does

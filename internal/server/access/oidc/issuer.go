@@ -11,7 +11,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
-// Issuer configures an issuer, and which of its tokens are accepted.
+// Issuer is the configuration of one OpenID Connect issuer, including the conditions under which
+// its tokens are accepted.
 type Issuer struct {
 	// Name is the prefix of the names of the issuer's users and groups, as in "github:acme". It
 	// must pass policy.CheckIssuer.
@@ -19,15 +20,17 @@ type Issuer struct {
 	// URL is the value of the iss claim in the issuer's tokens, and the base URL for OpenID Connect
 	// discovery.
 	URL string
-	// JWKS is the file or URL of the issuer's JSON Web Key Set. If it is empty, the keys are
-	// discovered. It cannot be combined with SignIn, which needs discovery.
+	// JWKS is the file or URL of the issuer's JSON Web Key Set. If JWKS is empty, the keys are
+	// found through OpenID Connect discovery. JWKS must be empty if SignIn is set, because browser
+	// sign-in needs discovery.
 	JWKS string
 	// Audience is the required audience of tokens. For browser sign-in, it is the registry's client
 	// ID.
 	Audience string
 	// Claims lists the claims that a token must have, with their accepted values.
 	Claims map[string][]string
-	// CAs verify the issuer's certificate. If it is nil, the system's roots are used.
+	// CAs holds the root certificates for verifying the issuer's TLS certificate. If CAs is nil,
+	// the system's roots are used.
 	CAs *x509.CertPool
 	// User names the claim that holds the user name, and defaults to "sub". Groups names the claim
 	// that holds the user's groups. If Groups is empty, users have no groups.

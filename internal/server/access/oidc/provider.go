@@ -20,9 +20,9 @@ import (
 )
 
 const (
-	// requestTimeout limits a request to an issuer.
+	// requestTimeout is the timeout for one HTTP request to an issuer.
 	requestTimeout = 10 * time.Second
-	// maxResponse limits a response of an issuer, in bytes.
+	// maxResponse is the maximum size in bytes of a response from an issuer.
 	maxResponse = 1 << 20
 	// keysLifetime is how long an issuer's keys are used before they are fetched again. If fetching
 	// fails, the old keys stay in use.
@@ -43,11 +43,12 @@ type provider struct {
 	requests *sync.WaitGroup
 	cache    func() Cache
 
-	mu        sync.Mutex
-	known     *metadata     // nil until the first success
-	err       error         // the error of the last attempt
-	requested time.Time     // when the last attempt began
-	done      chan struct{} // closed when the running attempt ends; nil if none is running
+	mu sync.Mutex
+	// known is the issuer's most recent metadata, or nil if none has been obtained yet.
+	known     *metadata
+	err       error         // the error of the last fetch of the metadata
+	requested time.Time     // when the last fetch of the metadata began
+	done      chan struct{} // closed when the running fetch ends; nil if no fetch is running
 }
 
 // metadata is the configuration and the keys of an issuer.
@@ -64,7 +65,8 @@ type metadata struct {
 func (p *provider) get(ctx context.Context, keyID string) (*metadata, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for range 2 { // A second attempt is needed if a request that was already in progress has missed a new key.
+	// A fetch that was already running may have missed a new key, so allow a second fetch.
+	for range 2 {
 		underWay := p.done != nil
 		missing := p.known == nil || keyID != "" && !p.known.keyIDs[keyID]
 		now := p.now()
@@ -88,7 +90,8 @@ func (p *provider) get(ctx context.Context, keyID string) (*metadata, error) {
 	return p.known, nil
 }
 
-// wait releases the lock while it waits for a request to finish.
+// wait waits until done is closed or ctx ends. The caller must hold p.mu, which wait releases while
+// it is blocked.
 func (p *provider) wait(ctx context.Context, done chan struct{}) error {
 	p.mu.Unlock()
 	defer p.mu.Lock()
@@ -127,12 +130,12 @@ func (p *provider) refresh(now time.Time) {
 // Failure method to build the HTTP response.
 type unavailableError struct {
 	issuer string
-	reason string // may quote a web page
+	reason string // why the issuer is unusable; may contain an entire error page
 }
 
 func (e *unavailableError) Error() string { return "issuer " + e.issuer + ": " + clip(e.reason) }
 
-// Failure returns the response for clients.
+// Failure returns the HTTP status, the message, and the Retry-After value to send to the client.
 func (e *unavailableError) Failure() (status int, message, retryAfter string) {
 	return http.StatusServiceUnavailable, "the issuer of this login is unavailable: try again later", "10"
 }
@@ -146,8 +149,8 @@ func clip(s string) string {
 	return s
 }
 
-// discover reads the issuer's keys. If jwks is empty, it first reads the issuer's configuration to
-// find them.
+// discover reads an issuer's public keys from the file or URL jwks. If jwks is empty, it takes the
+// URL of the keys from the issuer's OpenID Connect discovery document.
 func discover(ctx context.Context, client *http.Client, url, jwks string) (*metadata, error) {
 	if jwks != "" {
 		return readKeys(ctx, client, (&oidc.ProviderConfig{IssuerURL: url}).NewProvider(ctx), jwks)
@@ -206,7 +209,8 @@ func get(ctx context.Context, client *http.Client, url string) ([]byte, error) {
 	return io.ReadAll(resp.Body)
 }
 
-// CheckKeys returns an error unless a file is valid as the key set in Issuer.JWKS.
+// CheckKeys returns an error unless the file contains a JSON Web Key Set that can be used for
+// Issuer.JWKS.
 func CheckKeys(file string) error {
 	_, err := readKeys(context.Background(), nil, nil, file)
 	return err

@@ -38,7 +38,8 @@ type Flow struct {
 var ErrNoIssuer = errors.New("no sign-in with this issuer")
 
 // Start begins a sign-in, and returns the issuer's URL to which the browser must be redirected. The
-// issuer then sends the browser to the callback URL with a code and the state.
+// issuer later sends the browser to the callback URL, with an authorization code and the OAuth
+// state parameter.
 func (s *Source) Start(ctx context.Context, name, callback string) (address string, flow Flow, err error) {
 	i, oauth, err := s.oauth(ctx, name, callback)
 	if err != nil {

@@ -26,7 +26,8 @@ var algorithms = []string{
 
 // Options configure a Source; the zero value of each field is its default.
 type Options struct {
-	// Dial connects to issuers. Default: directly, or through the proxy of the environment.
+	// Dial opens the connections to issuers. By default, the registry connects directly, or through
+	// the proxy that environment variables such as HTTPS_PROXY name.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Logger receives messages for the operator. By default they are discarded.
 	Logger *slog.Logger
@@ -39,7 +40,7 @@ type Source struct {
 	issuers  []*issuer
 	opt      Options
 	cancel   context.CancelFunc
-	requests sync.WaitGroup // requests to issuers
+	requests sync.WaitGroup // tracks the running fetches of issuers' metadata
 	cache    Cache
 }
 
@@ -91,8 +92,8 @@ func (s *Source) Login(ctx context.Context, _, password string) (access.Identity
 	if !ok {
 		return access.Identity{}, access.ErrUnknown
 	}
-	// Try every configured issuer with the token's URL, because the configuration may list the same
-	// URL several times with different required claims.
+	// Try every configured issuer whose URL equals the token's iss claim, because the configuration
+	// may list the same URL several times with different required claims.
 	var err error = &access.ExplainedRefusal{Message: refusedToken, Detail: fmt.Sprintf("issuer %q is not in auth.oidc", clip(url))}
 	for _, i := range s.issuers {
 		if i.URL != url {
@@ -102,9 +103,9 @@ func (s *Source) Login(ctx context.Context, _, password string) (access.Identity
 		if ierr == nil {
 			return id, nil
 		}
-		// If an earlier issuer has failed with an error other than a refusal, it could not check
-		// the token at the moment. Keep that error instead of the new one, because that issuer
-		// might accept the token when the client retries.
+		// Replace err only if it is a refusal. Any other error means that an earlier issuer in this
+		// loop was temporarily unable to check the token. That error must reach the client, because
+		// the earlier issuer might accept the token on a retry.
 		if errors.Is(err, access.ErrRefused) {
 			err = ierr
 		}
@@ -139,8 +140,8 @@ func (i *issuer) mayWarn() bool {
 	return i.warned.Swap(minute) != minute
 }
 
-// verify returns the claims of a token if the issuer has signed it for this registry and it has not
-// expired.
+// verify returns the claims of a token. It fails unless the issuer has signed the token for this
+// registry and the token has not expired.
 func (i *issuer) verify(ctx context.Context, raw, keyID string) (*oidc.IDToken, claims, error) {
 	known, err := i.provider.get(ctx, keyID)
 	if err != nil {

@@ -35,7 +35,8 @@ import (
 // Issuer is an OpenID Connect issuer that signs any claims that a test asks for.
 type Issuer struct {
 	URL string
-	// CAs verifies the issuer's certificate, and PEM is that certificate.
+	// CAs is a pool with which clients can verify the issuer's TLS certificate. PEM is that
+	// certificate in PEM format.
 	CAs *x509.CertPool
 	PEM []byte
 	// Handler, if not nil, replaces the issuer's default handler.
@@ -223,7 +224,7 @@ func (i *Issuer) KeyID() string {
 	return i.keyID
 }
 
-// Sign returns a token signed with any key.
+// Sign returns a token with the claims c, signed with the given key instead of an issuer's key.
 func Sign(t testing.TB, key any, keyID, algorithm string, c Claims) string {
 	var text bytes.Buffer
 	e := json.NewEncoder(&text)

@@ -18,7 +18,7 @@ const (
 	// exchangedLifetime is the lifetime of the token that a CI job receives in exchange for its own
 	// token.
 	exchangedLifetime = time.Hour
-	// maxJobToken limits a job's token, in bytes.
+	// maxJobToken is the maximum length in bytes of a CI job's OIDC token.
 	maxJobToken = 32 << 10
 )
 
@@ -37,9 +37,9 @@ func (h *Handler) exchange(w http.ResponseWriter, r *http.Request) {
 		refuse(w, http.StatusRequestEntityTooLarge, "the token is too long")
 		return
 	}
-	// Check the token like a password, with the same rate limits. Wrong passwords are limited per
-	// user name, so use the token's hash as the user name. The failures of one job then do not slow
-	// down other jobs with the same address.
+	// Check the token as if it were a password, so that the same rate limits apply. Failed logins
+	// are rate-limited per user name, so use the token's hash as the user name. The failures of one
+	// CI job then do not slow down other jobs that connect from the same address.
 	login, password := r.Clone(r.Context()), strings.TrimSpace(string(body))
 	sum := sha256.Sum256([]byte(password))
 	login.SetBasicAuth(hex.EncodeToString(sum[:8]), password)

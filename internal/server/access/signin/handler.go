@@ -24,7 +24,8 @@ type Options struct {
 	// Identify authenticates a request by its password, and is normally access.Authorizer.Identify.
 	// If the client is at fault, the error is a *api.Refusal.
 	Identify func(r *http.Request) (access.Identity, error)
-	// Session signs a user in to the web pages. It may be nil.
+	// Session starts a session on the web pages for a person who has just signed in with an issuer.
+	// If it is nil, no session is started.
 	Session func(w http.ResponseWriter, r *http.Request, person access.Identity) error
 	// OnToken is called for each new token.
 	OnToken func(r *http.Request, t tokens.Token)
@@ -95,8 +96,8 @@ const (
 	nextPage = "next"
 )
 
-// maxNext limits the length, in bytes, of the path to return to, because the path is stored in a
-// cookie.
+// maxNext is the maximum length in bytes of the URL path that the browser returns to after a
+// sign-in. The length is limited because the path is stored in a cookie.
 const maxNext = 1000
 
 // page returns the URL of the web page with the given path. If the path does not belong to a web
@@ -119,9 +120,9 @@ func PagesLink(issuer string) string { return Path + "/with/" + issuer + "?" + f
 
 // start redirects the browser to an issuer.
 func (h *Handler) start(w http.ResponseWriter, r *http.Request) {
-	// Do not let another site start a sign-in, and show the list of issuers instead. Many issuers
-	// do not prompt a user who is already signed in with them, so the user would not notice the
-	// sign-in.
+	// If the request comes from another site, show the list of issuers instead of starting a
+	// sign-in. Otherwise that site could sign the user in unnoticed, because many issuers show no
+	// prompt to a user who already has a session with them.
 	if from := r.Header.Get("Sec-Fetch-Site"); from != "" && from != "none" && from != "same-origin" {
 		h.choose(w, r)
 		return

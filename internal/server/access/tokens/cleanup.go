@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// expiredRetention is how long an expired token stays in the list, so that its owner can see
-	// why it stopped working.
+	// expiredRetention is how long an expired token is still listed, so that its owner can see why
+	// the token stopped working.
 	expiredRetention = 7 * 24 * time.Hour
 	// cleanupInterval is how often a registry removes expired tokens.
 	cleanupInterval = time.Hour
@@ -52,8 +52,8 @@ func (s *Store) scheduleCleanup() {
 	})
 }
 
-// removeExpired removes tokens that expired long ago. It also removes list entries whose token does
-// not exist.
+// removeExpired removes the tokens that expired at least expiredRetention ago. It also removes the
+// entries of tokensList whose token does not exist.
 func (s *Store) removeExpired(ctx context.Context) error {
 	list, err := s.records.List(ctx, tokensList)
 	if err != nil {
@@ -69,7 +69,7 @@ func (s *Store) removeExpired(ctx context.Context) error {
 		t, err := s.read(ctx, e.Name)
 		switch {
 		case errors.Is(err, errUnreadable):
-			err = nil // Keep the token, because a later version may be able to read it.
+			err = nil // Keep the token, because a newer version of the program may be able to read it.
 		case err != nil:
 		case t == nil: // The token's creation or revocation was interrupted.
 			err = s.records.Append(ctx, tokensList, format.Drop(e.Name, s.records.Now()))

@@ -20,10 +20,11 @@ func (t *Token) ExpiresSoon(now time.Time) bool {
 	return !t.Ended && t.Expires.After(now) && t.Expires.Sub(now) <= expiryNotice
 }
 
-// Expiring returns up to limit tokens that are still valid and have an expiry, sorted so that the
-// first to expire comes first. It omits the tokens of OIDC users, who get new tokens by signing in.
-// It is cheaper than List, because it selects the tokens by the owner and the expiry in the stored
-// list of tokens, and reads only the records of the selected tokens.
+// Expiring returns up to limit valid tokens that have an expiry, sorted by expiry with the earliest
+// first. It omits the tokens of OIDC users, who get new tokens by signing in.
+//
+// Expiring is cheaper than List, because it reads only the records of the tokens that it selects.
+// It can select them from tokensList alone, which holds each token's owner and expiry.
 func (s *Store) Expiring(ctx context.Context, limit int) (tokens []Token, err error) {
 	list, err := s.records.List(ctx, tokensList)
 	if err != nil {

@@ -63,13 +63,13 @@ type storedSignIn struct {
 	Version int       `json:"version"`
 	At      time.Time `json:"at"`
 	Groups  []string  `json:"groups,omitempty"`
-	// Person identifies the person who has signed in, by the hash that access.PersonOf returns. It
-	// is empty in records that older versions of the program wrote. The tokens of those versions
-	// lack this hash too, so their OwnerCredential is empty.
+	// Person identifies the person who has signed in, by the hash that access.PersonOf returns. A
+	// token stores the same hash in its OwnerCredential. Older versions of the program did not
+	// store the hash, so both fields are empty in their records.
 	Person string `json:"person,omitempty"`
-	// Earlier is true if the person who has signed in is assumed to own the older tokens under this
-	// user name. These tokens come from versions of the program that stored no OwnerCredential, so
-	// they do not say which person they belong to.
+	// Earlier is true if the tokens of this user name that have no OwnerCredential are assumed to
+	// belong to the person who has signed in. Older versions of the program created such tokens,
+	// which record only the user name and not the person.
 	Earlier bool `json:"earlier,omitempty"`
 }
 

@@ -18,12 +18,13 @@ import (
 // from the source stays valid, because the source may have lost its data.
 type robotTokens struct {
 	Tokens []json.RawMessage `json:"tokens"` // in the form of storedToken, which has no secret
-	// Revoked maps the ID of each revoked token to its expiry in Unix seconds, or to 0 if it has
-	// none.
+	// Revoked maps the ID of each revoked token to the token's expiry in Unix seconds, or to 0 if
+	// the token never expires.
 	Revoked map[string]uint64 `json:"revoked"`
 }
 
-// maxReplicated limits the number of JSON values in a robotTokens.
+// maxReplicated is the maximum number of JSON values in the document that MergeRobots accepts from
+// another registry.
 const maxReplicated = 1_000_000
 
 // ExportRobots returns the tokens of all robots and their revocations, for MergeRobots.

@@ -35,7 +35,7 @@ func checksum(s string) string {
 	return base32.StdEncoding.WithPadding(base32.NoPadding).EncodeToString(sum)
 }
 
-// isSecret reports whether s is well-formed.
+// isSecret reports whether s has the length, the prefix, and the checksum of a token's secret.
 func isSecret(s string) bool {
 	return len(s) == secretLength && strings.HasPrefix(s, secretPrefix) && checksum(s[:secretLength-sumLength]) == s[secretLength-sumLength:]
 }
@@ -52,7 +52,8 @@ func hashOf(secret string) (id, hash string) {
 	return hash[:idLength], hash
 }
 
-// IDOf returns the ID of a token's secret. It returns any other text unchanged.
+// IDOf returns a token's ID, given either the ID or the token's secret. An argument that is not a
+// well-formed secret is returned unchanged.
 func IDOf(idOrSecret string) string {
 	if !isSecret(idOrSecret) {
 		return idOrSecret

@@ -10,10 +10,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// SignedIn records that a person has just signed in with an OIDC issuer. All of the person's tokens
-// that have Token.SignIn set get the groups in person.Groups, and stay valid for another
-// SignInLifetime. If the user name belonged to a different person before, that person's tokens are
-// no longer valid.
+// SignedIn records that a person has just signed in with an OIDC issuer. This renews each of the
+// person's tokens that has Token.SignIn set: the token gets the groups in person.Groups, and stays
+// valid for another SignInLifetime. If the user name had a different owner before, the previous
+// owner's tokens are no longer valid.
 func (s *Store) SignedIn(ctx context.Context, person access.Identity) error {
 	ctx, cancel := s.records.Detach(ctx)
 	defer cancel()

@@ -16,7 +16,8 @@ type storedSignOuts struct {
 	Version int `json:"version"`
 	// Sessions maps the IDs of signed-out sessions to their expiry.
 	Sessions map[string]time.Time `json:"sessions"`
-	// Until, if it is not zero, invalidates all sessions that expire by that time.
+	// Until is a cutoff: every session that expires at or before this time counts as signed out,
+	// even if Sessions does not list it. Zero means that there is no cutoff.
 	Until time.Time `json:"until,omitzero"`
 }
 

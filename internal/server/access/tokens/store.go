@@ -38,12 +38,16 @@ type Token struct {
 	OwnerCredential string
 	// SignIn ties the token to its owner's last sign-in with an OIDC issuer. The token then expires
 	// SignInLifetime after that sign-in, and has the groups that the issuer reported at that time.
-	SignIn  bool
-	Limits  *access.Limits // nil: whatever the rules permit
+	SignIn bool
+	// Limits restricts the token to certain repositories and actions. If it is nil, only the access
+	// rules restrict the token.
+	Limits  *access.Limits
 	Created time.Time
-	By      string    // creator; "" if unknown
-	Creator Role      // the creator's role, if a robot's token was created on the web page
-	Expires time.Time // zero if the token never expires, or if only SignIn limits it
+	By      string // creator; "" if unknown
+	Creator Role   // the creator's role, if a robot's token was created on the web page
+	// Expires is when the token expires. It is zero if the token has no fixed expiry. Even then, a
+	// token with SignIn set expires SignInLifetime after its owner's last sign-in.
+	Expires time.Time
 	Used    time.Time // the day of the last use, in UTC; zero if the token was never used
 	// Ended is true if the token has expired, or if its owner was removed or has a new password.
 	// Only List sets it.
@@ -57,7 +61,7 @@ const ByCommand = "(token create)"
 // that robot. It is "" for other tokens, and for tokens that older versions of the program created.
 type Role string
 
-// These values are written to the storage, so they must not change.
+// These are the values of Role. They are written to the storage, so they must not change.
 const (
 	Administrator Role = "admin"
 	Manager       Role = "manager" // a user whom policy.robots lets manage the robot
@@ -69,7 +73,7 @@ const SignInLifetime = 30 * 24 * time.Hour
 var (
 	// ErrInvalid is returned for a token that cannot be created.
 	ErrInvalid = errors.New("invalid token")
-	// ErrTokenUnknown is returned if no token has this ID or secret.
+	// ErrTokenUnknown is returned if no token has the requested ID or secret.
 	ErrTokenUnknown = errors.New("no such token")
 )
 
@@ -101,7 +105,7 @@ type Store struct {
 	cleanup cleanup
 }
 
-// New returns a Store on records.
+// New returns a Store that keeps its tokens in the given record store.
 func New(records *store.Records, opt Options) *Store {
 	if opt.Check == nil {
 		opt.Check = func(context.Context, access.Identity) error { return nil }
@@ -118,8 +122,8 @@ func New(records *store.Records, opt Options) *Store {
 	return &Store{opt: opt, records: records}
 }
 
-// maxName limits the owner's name, in bytes, because the name is stored as the value of a list
-// entry.
+// maxName is the maximum length in bytes of the name of a token's owner. The name must fit into the
+// token's entry in tokensList.
 const maxName = format.MaxEntryValue
 
 // maxLabel limits Token.Name, in bytes.

@@ -52,14 +52,14 @@ type contract struct {
 	key string
 }
 
-// text returns a write of a record with the given content.
+// text returns a kv.Write that stores the string s with the timestamp ts.
 func text(s string, ts format.Timestamp) kv.Write {
 	return kv.Write{Data: [][]byte{[]byte(s)}, Timestamp: ts, Flags: format.FlagsFile}
 }
 
 func (c contract) write(w kv.Write) error { return c.s.Write(c.ctx, group, c.key, w) }
 
-// read returns a range of the test's value, and the size of the entire value.
+// read returns a range of the value under the test's key, and the size of the entire value.
 func (c contract) read(offset, size uint64) (string, uint64, error) {
 	v, err := c.s.Read(c.ctx, group, c.key, offset, size)
 	defer v.Release()

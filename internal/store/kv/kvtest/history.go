@@ -31,8 +31,8 @@ type Access struct {
 	Unknown bool   // the operation was not acknowledged
 
 	Write    bool
-	Values   []Value // the values that the operation may write, or may have read
-	Not      bool    // if set, the operation read some value that is not in Values
+	Values   []Value // for a write, the values that it may store; for a read, the values that it may have seen
+	Not      bool    // if set, the read has seen some value that is not in Values
 	Replace  []Value // if not nil, the operation writes only if it finds one of these values
 	Optional bool    // if set, it is also valid for the write to have no effect
 }
@@ -48,10 +48,10 @@ func (h *History) Add(path string, a Access) {
 	h.paths[path] = append(h.paths[path], &a)
 }
 
-// Linked reports whether a directory listing may show the path even though the file does not exist.
-// The listing was taken in the interval [from, to] of logical time. Such a listing is possible
-// because a name is added to its directory before the file's record is written, and is removed
-// after the record is deleted.
+// Linked reports whether a directory listing, taken in the interval [from, to] of logical time, may
+// show the path even though the file does not exist. That can happen during a write or after an
+// unacknowledged write, because a name is added to its directory before the file's record is
+// written, and is removed after the record is deleted.
 func (h *History) Linked(path string, from, to int) bool {
 	return slices.ContainsFunc(h.paths[path], func(a *Access) bool {
 		return a.Write && a.Call <= to && (a.Answer >= from || a.Unknown)
@@ -64,8 +64,7 @@ type state struct {
 	// credit is a bit set with one bit for each pending access. For a running access, the bit is
 	// set if the access has taken effect, so that it may be acknowledged. For an access that ended
 	// without an acknowledgment, the bit is set if the access can still take effect. In both cases,
-	// a state with the bit set permits every later history that it would permit with the bit
-	// cleared.
+	// a set bit only adds possibilities, and never rules out a later history.
 	credit uint64
 }
 
@@ -134,8 +133,9 @@ func describe(list []*Access) string {
 	return b.String()
 }
 
-// checkPath tracks all possible states of one path from event to event. It returns the first access
-// that is inconsistent with every possible state, or nil.
+// checkPath checks the accesses to one path for linearizability. It processes their calls and
+// responses in time order, and tracks every state that the path may be in. It returns the first
+// access that is inconsistent with every possible state, or nil if there is none.
 func checkPath(list []*Access) *Access {
 	list = slices.Clone(list)
 	sort.SliceStable(list, func(i, j int) bool { return list[i].Call < list[j].Call })

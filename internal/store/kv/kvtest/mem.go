@@ -19,7 +19,7 @@ import (
 // executed.
 type Mem struct {
 	sync.Mutex                   // guards the following fields
-	Values     map[uint32]Values // by group
+	Values     map[uint32]Values // the contents of each group, by group ID
 	Calls      int               // the number of requests so far
 
 	order      []uint32
@@ -161,7 +161,7 @@ func (s *Mem) Salvage(ctx context.Context, group uint32, key string, offset, siz
 	return s.Read(ctx, group, key, offset, size)
 }
 
-// OpenLocal implements kv.Store. No value is local.
+// OpenLocal implements kv.Store. It always fails with kv.ErrNotLocal.
 func (*Mem) OpenLocal(context.Context, uint32, string, int) (io.ReaderAt, error) {
 	return nil, kv.ErrNotLocal
 }

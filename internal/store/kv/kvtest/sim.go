@@ -29,10 +29,11 @@ type Sim struct {
 	Faults Faults
 	Groups []*Group
 	// Priority contains the scheduling priority of each sender of requests, indexed by the ID given
-	// to WithUser or Client. The request of the sender with the highest priority is executed first,
-	// and priorities change occasionally. If Priority is nil, requests are chosen at random.
+	// to WithUser or Client. The Sim first executes a request of the sender with the highest
+	// priority, and occasionally changes the priorities. If Priority is nil, requests are chosen at
+	// random.
 	Priority []int
-	Steps    int                              // the number of steps so far
+	Steps    int                              // the number of calls of Step so far
 	Trace    func(format string, args ...any) // if not nil, receives a line for each step
 	Hash     uint64                           // a hash of all scheduling decisions; comparable only within a process
 	FellBack bool                             // true once any group has been rolled back to an earlier state
@@ -57,9 +58,9 @@ type Faults struct {
 	// Crash is the probability that a registry crashes, and Pass is the probability that time
 	// advances. Sim itself ignores both fields; they are for the test's scheduler loop.
 	Crash, Pass float64
-	// Bad is the index of the only faulty group. Besides having lost, late, and duplicated
-	// requests, that group may lose keys, be rolled back, or be corrupted. If Bad is negative, the
-	// requests to all groups can fail, but no group loses data.
+	// Bad is the index of the only faulty group. Requests to that group may be lost, late, or
+	// duplicated, and the group itself may lose keys, be rolled back, or be corrupted. If Bad is
+	// negative, the requests to all groups can fail, but no group loses data.
 	Bad int
 }
 
@@ -73,7 +74,7 @@ type Group struct {
 
 type request struct {
 	client *Client
-	who    int // the sender whose priority applies
+	who    int // the sender's index in Sim.Priority
 	number int // the sequence number, in order of arrival
 	group  int
 	op     string
@@ -83,7 +84,7 @@ type request struct {
 	run    func(m Values) error
 	read   bool
 	done   chan error
-	err    error // the result, which only the client may use
+	err    error // the result of the request; only the client's goroutine may access it
 }
 
 var (
@@ -112,7 +113,8 @@ func UseOneThread(t testing.TB) {
 	t.Cleanup(func() { runtime.GOMAXPROCS(before) })
 }
 
-// Logf adds a line to the trace, and mixes it into Hash.
+// Logf adds a line to the trace (Sim.Trace), and includes the line in the hash of the run
+// (Sim.Hash).
 func (s *Sim) Logf(format string, args ...any) {
 	line := fmt.Sprintf(format, args...)
 	note(s, line, func() string { return line })
@@ -120,8 +122,9 @@ func (s *Sim) Logf(format string, args ...any) {
 
 var hashSeed = maphash.MakeSeed()
 
-// note mixes an event into Hash. It calls describe only if there is a trace, because formatting a
-// step costs more than executing it.
+// note includes an event in the hash of the run (Sim.Hash), and adds its description to the trace.
+// It calls describe only if Sim.Trace is set, because formatting a step costs more than executing
+// it.
 func note[E comparable](s *Sim, event E, describe func() string) {
 	s.noting.Lock()
 	defer s.noting.Unlock()
@@ -276,8 +279,8 @@ func (s *Sim) runLate(i int) {
 	}
 }
 
-// Calm empties the queue of requests that their clients have abandoned. It executes or drops each
-// request at random.
+// Calm empties the queue of abandoned requests, which could otherwise still be executed at any
+// later step. It executes or drops each of these requests at random.
 func (s *Sim) Calm() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -367,7 +370,7 @@ func (s *Sim) spoil(g *Group) {
 }
 
 // OnlyBad reports whether all pending requests are for the faulty group (Faults.Bad). It always
-// returns true if Faults.Bad selects no group.
+// returns true if Faults.Bad is negative, which means that requests to any group can fail.
 func (s *Sim) OnlyBad() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -20,9 +20,9 @@ type Client struct {
 	onWrite func(ctx context.Context, key string, w kv.Write)
 }
 
-// Client returns the kv.Store for one registry. Its requests have the priority of the given user,
-// unless WithUser overrides it. If onWrite is not nil, it is called before each write is sent.
-// Calls of onWrite never overlap.
+// Client returns the kv.Store for one registry. Its requests are scheduled with the priority
+// Sim.Priority[user], unless their context comes from WithUser. If onWrite is not nil, it is called
+// before each write is sent. Calls of onWrite never overlap.
 func (s *Sim) Client(user int, onWrite func(ctx context.Context, key string, w kv.Write)) *Client {
 	return &Client{sim: s, User: user, onWrite: onWrite}
 }
@@ -42,7 +42,8 @@ func (c *Client) Groups() (ids []uint32) {
 	return ids
 }
 
-// sender returns the ID whose priority applies to a request.
+// sender returns the index in Sim.Priority for a request: the ID from WithUser if ctx has one, and
+// c.User otherwise.
 func (c *Client) sender(ctx context.Context) int {
 	if who, ok := ctx.Value(whoKey{}).(int); ok {
 		return who
