@@ -94,9 +94,10 @@ func (l *loader) loadFacts(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		// A token that is missing from a damaged snapshot may still be valid, and its revocation
-		// would spread to follower registries.
-		if k == kinds.Tokens && intact && l.opt.KeepTokens != nil {
+		// A token that is missing from a damaged or older snapshot may still be valid, and its
+		// revocation would spread to follower registries.
+		isCurrent := intact && h.Name == l.facts.newest
+		if k == kinds.Tokens && isCurrent && l.opt.KeepTokens != nil {
 			if err := l.opt.KeepTokens(ctx, l.tokens); err != nil {
 				return err
 			}

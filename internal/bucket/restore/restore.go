@@ -56,8 +56,8 @@ type Options struct {
 	Jobs   int
 	Rate   int64
 	Tokens func(ctx context.Context, stored []byte) (restored bool, err error)
-	// KeepTokens, if not nil, revokes all tokens other than the given ones. An interrupted restore
-	// may have loaded a token that was revoked before the restore continues.
+	// KeepTokens, if not nil, revokes all tokens other than the given ones. It is called only when
+	// an interrupted restore continues, which may have loaded a token that was revoked since.
 	KeepTokens func(ctx context.Context, saved [][]byte) error
 	// TempDir is the directory for a temporary file that holds the manifests. Default: os.TempDir.
 	TempDir string
@@ -124,6 +124,9 @@ func (r *Restore) Run(ctx context.Context) (_ *Report, err error) {
 		if err := r.backup.EraseRestore(ctx, r.opt.Erase); err != nil {
 			return nil, err
 		}
+	}
+	if begun == nil {
+		r.opt.KeepTokens = nil // Any tokens in the store are its own, not those of an earlier attempt.
 	}
 	report, err := r.load(ctx, source, state.Restore{Snapshot: source.Snapshot}, r.leaveLarge(source))
 	if err == nil {
