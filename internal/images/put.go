@@ -239,7 +239,7 @@ func (p *put) conditional() bool {
 // ConditionalTag comes first, so that a request whose condition fails sets none of its tags.
 func (p *put) inWriteOrder(changes []tagChange) [][]tagChange {
 	i := slices.IndexFunc(changes, func(c tagChange) bool { return c.tag.Name == p.ConditionalTag })
-	if i < 0 {
+	if i < 0 || !p.conditional() {
 		return [][]tagChange{changes}
 	}
 	return [][]tagChange{{changes[i]}, slices.Concat(changes[:i], changes[i+1:])}
