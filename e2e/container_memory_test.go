@@ -3,21 +3,24 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 )
 
-// In a cgroup of 256 MiB, 200 clients each push a layer and pull it, all at once. The kernel must not
-// kill the registry, and the only permitted error is 503.
+// In a cgroup of 256 MiB, 200 clients each push a layer and pull it, all at once. The kernel must
+// not kill the registry, and the only permitted error is 503.
 func TestSmallContainer(t *testing.T) {
 	t.Parallel()
 	const clients, layerSize, limit = 200, 5 << 20, 256 << 20
@@ -60,12 +63,9 @@ func pushAndPull(p *process, seed byte, size int64) error {
 }
 
 // newCgroup creates a cgroup with a memory limit in bytes, and returns its directory. It skips the
-// test if the user is not root.
+// test if the user may not create cgroups.
 func newCgroup(t *testing.T, limit int64) string {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("creating a cgroup needs root")
-	}
 	own, err := os.ReadFile("/proc/self/cgroup")
 	require.NoError(t, err)
 	// With cgroup v2, a cgroup that has processes cannot limit its children, so the new cgroup
@@ -75,6 +75,9 @@ func newCgroup(t *testing.T, limit int64) string {
 		parent, limitFile = "/sys/fs/cgroup/memory"+string(v1[1]), "memory.limit_in_bytes"
 	}
 	dir, err := os.MkdirTemp(parent, "elliptics-registry-test-")
+	if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) {
+		t.Skipf("creating a cgroup needs root, and a writable /sys/fs/cgroup: %v", err)
+	}
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, os.Remove(dir)) })
 	require.NoError(t, os.WriteFile(filepath.Join(dir, limitFile), fmt.Append(nil, limit), 0o600))

@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	defaultPartSize = 8 << 20
-	maxParts        = 10_000 // the maximum number of parts in an S3 multipart upload
+	defaultPartSize = 8 << 20 // must fit into a quarter of smallMemory; see memory.Scale
+	maxParts        = 10_000  // the maximum number of parts in an S3 multipart upload
 	// smallMemory limits the total buffer memory of all single-request uploads, and largeMemory
 	// limits the total buffer memory of all multipart uploads, in bytes.
 	smallMemory = 32 << 20

@@ -20,8 +20,15 @@ func TuneCollector() {
 		setsPercent: os.Getenv("GOGC") == "",
 		setsLimit:   os.Getenv("GOMEMLIMIT") == "",
 	}
+	if !t.setsPercent {
+		t.container = min(t.container, containerWithGOGC)
+	}
 	t.adjust()
 }
+
+// containerWithGOGC is the largest container size that the tuner assumes if the environment sets
+// GOGC. With GOGC=off, only the memory limit starts a cycle, so there must always be one.
+const containerWithGOGC = 384 << 20
 
 // tuner applies the collector's settings. Only one call of adjust runs at a time.
 type tuner struct {

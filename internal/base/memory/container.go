@@ -24,10 +24,10 @@ var containerLimit = sync.OnceValue(func() int64 {
 })
 
 const (
-	// fullSize is the smallest container in which all buffers and caches fit at their default sizes.
+	// fullSize is the smallest container that holds all buffers and caches at their default sizes.
 	fullSize = 1 << 30
-	// minSize is the container size below which Scale does not shrink a default any further, because
-	// each buffer pool must still hold the largest single buffer.
+	// minSize is the container size below which Scale does not shrink a default any further,
+	// because each buffer pool must still hold the largest single buffer.
 	minSize = 256 << 20
 )
 

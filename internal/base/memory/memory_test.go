@@ -88,3 +88,12 @@ func TestEnvironmentTakesPrecedence(t *testing.T) {
 	require.EqualValues(t, 333<<20, debug.SetMemoryLimit(-1))
 	require.Equal(t, 77, debug.SetGCPercent(100))
 }
+
+func TestGarbageIsCollectedWithGOGCOff(t *testing.T) {
+	if !inOwnProcess(t, "GOGC=off") {
+		return
+	}
+	containerLimit = func() int64 { return unlimited }
+	TuneCollector()
+	require.Positive(t, churn(containerWithGOGC))
+}
