@@ -233,7 +233,7 @@ func (h *Handler) deleteImages(r *request) (*page, error) {
 		status, v.Error = http.StatusNotFound, "None of the selected tags and images exists."
 	}
 	h.Changed(repository)
-	h.deleted.changed()
+	h.deletionsChanged()
 
 	next := "deleted"
 	if tags, err := h.opt.Images.TagList(r.Context(), repository); err == nil && len(tags) > 0 {
@@ -300,7 +300,7 @@ func (h *Handler) undelete(r *request) (*page, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer h.deleted.changed() // Invalidate the cache even after a failure, because some images may be restored.
+	defer h.deletionsChanged() // Invalidate the cache even after a failure, because some images may be restored.
 	defer h.Changed(repository)
 	var restored []images.Undeleted
 	var tags, skipped []string

@@ -3,6 +3,7 @@ package web
 import (
 	"context"
 	"net/http"
+	"net/url"
 	"strings"
 	"testing"
 	"time"
@@ -67,5 +68,44 @@ func TestStatusPageDoesNotWaitForSlowChecks(t *testing.T) {
 	s.people.viewer = Viewer{Name: "root", Admin: true, May: func(string, string) bool { return true }}
 	_, body := s.get("/ui/status")
 	require.Contains(t, body, "The check of the backup has not finished yet.")
-	require.Contains(t, body, "data-reload")
+	require.Contains(t, body, `data-reload="wait"`)
+}
+
+// Each request runs the checks again, so only a request that waits can get a complete status.
+func TestReloadedStatusPageWaitsForSlowChecks(t *testing.T) {
+	monitor := problem.NewMonitor(problem.Source{Name: "the backup", Check: func(context.Context) ([]problem.Problem, error) {
+		time.Sleep(3 * listWait)
+		return nil, nil
+	}})
+	defer monitor.Close()
+	s := newSite(t, func(o *Options) {
+		o.Status = func(ctx context.Context) problem.Status { return problem.NewStatus(monitor.Check(ctx), nil) }
+	})
+	s.people.viewer = Viewer{Name: "root", Admin: true, May: func(string, string) bool { return true }}
+	status, body := s.get("/ui/status?wait=1")
+	require.Equal(t, http.StatusOK, status)
+	require.NotContains(t, body, "has not finished yet")
+	require.NotContains(t, body, "data-reload")
+}
+
+// A closed search index never completes, like an index with a repository that cannot be read.
+func TestVulnerabilitiesPageReloadsOnlyOnce(t *testing.T) {
+	s := newSite(t)
+	s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("layer")}, "1")
+	s.handler.opt.Search.Close()
+	_, body := s.get("/ui/vulnerabilities")
+	require.Contains(t, body, `data-reload="wait"`)
+	_, body = s.get("/ui/vulnerabilities?wait=1")
+	require.Contains(t, body, "The list is incomplete")
+	require.NotContains(t, body, "data-reload")
+}
+
+func TestFreeReportIncludesTheViewersDeletion(t *testing.T) {
+	s := newSite(t)
+	image := s.image("team/app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("layer")}, "1")
+	// This report stands for one that a browser has requested, but has not fetched.
+	require.Empty(t, s.handler.freeable.get(t.Context(), time.Minute).Value.deletions)
+	status, _, body := s.post("/ui/delete", url.Values{"repository": {"team/app"}, "digest": {string(image.Digest)}})
+	require.Equal(t, http.StatusSeeOther, status, body)
+	require.Equal(t, map[string]int{"team/app": 1}, s.handler.freeable.get(t.Context(), time.Minute).Value.deletions)
 }

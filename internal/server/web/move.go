@@ -58,7 +58,7 @@ func (h *Handler) move(r *request, repository string) (*page, error) {
 	}
 	h.opt.Done(r.Request, Change{Action: "undelete", User: r.viewer.Name, Repository: repository, Tag: tag, Digest: version})
 	h.Changed(repository)
-	h.deleted.changed()
+	h.deletionsChanged()
 	result := newRestoreResult(repository, got)
 	result.Previous = before.Digest
 	if before.Digest == "" {

@@ -104,6 +104,7 @@ paths:
         - {name: q, in: query, required: true, schema: {type: string}, description: "A part of a repository, tag, or package name, a package with its versions, or a list of vulnerabilities, digests, package URLs, and Maven coordinates. A text that cannot be evaluated gets status 400."}
         - {name: page, in: query, schema: {type: integer}, description: "The page number, from 1."}
         - {name: n, in: query, schema: {enum: [50, 500]}, description: The number of hits. The default is 50.}
+        - {name: wait, in: query, schema: {enum: [1]}, description: Makes the HTML page wait for slow results. A request for JSON always waits.}
       responses:
         "200":
           description: Success.
@@ -118,6 +119,7 @@ paths:
         - {name: severity, in: query, schema: {enum: [critical, high, medium, low, unknown]}, description: Lists only this severity.}
         - {name: page, in: query, schema: {type: integer}, description: "The page number, from 1."}
         - {name: n, in: query, schema: {enum: [50, 500]}, description: The number of vulnerabilities. The default is 50.}
+        - {name: wait, in: query, schema: {enum: [1]}, description: Makes the HTML page wait for slow results. A request for JSON always waits.}
       responses:
         "200":
           description: Success.
@@ -439,6 +441,8 @@ paths:
       operationId: getStatus
       summary: List the problems of the registry
       description: It requires the permission admin, and covers every machine of a cluster.
+      parameters:
+        - {name: wait, in: query, schema: {enum: [1]}, description: Makes the HTML page wait for slow results. A request for JSON always waits.}
       responses:
         "200":
           description: Success, even if the registry has problems.

@@ -118,6 +118,13 @@ func (h *Handler) currentFreeReport(r *request, scope string) (report freeReport
 	return now.Value, ready, now.Err
 }
 
+// deletionsChanged invalidates the cached reports of deleted images, including a report that is
+// still being read.
+func (h *Handler) deletionsChanged() {
+	h.deleted.changed()
+	h.freeable.changed()
+}
+
 // confirmFree shows which deletions would become permanent if the viewer freed the space in a
 // quota.
 func (h *Handler) confirmFree(r *request) (*page, error) {
@@ -185,7 +192,7 @@ func (h *Handler) free(r *request) (*page, error) {
 			h.opt.Done(r.Request, Change{Action: actionPurge, User: r.viewer.Name, Repository: name})
 			h.Changed(name)
 		}
-		h.deleted.changed()
+		h.deletionsChanged()
 		h.space.changed()
 		h.quotas.changed()
 	}

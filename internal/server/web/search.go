@@ -54,7 +54,7 @@ func (h *Handler) search(r *request) (*page, error) {
 // searchContext returns the context for a query of the search index. A browser does not wait for a
 // slow update of the index, because the page says if its results are incomplete.
 func (r *request) searchContext() context.Context {
-	if r.wantsJSON() {
+	if r.wantsFullResult() {
 		return r.Context()
 	}
 	return search.Interactive(r.Context(), listWait)

@@ -18,7 +18,11 @@ func (h *Handler) status(r *request) (*page, error) {
 		return nil, &Problem{http.StatusForbidden, "This page requires the admin permission."}
 	}
 	// The checks continue after the timeout, and the status names those that have not finished.
-	ctx, cancel := context.WithTimeout(r.Context(), r.maxWait(2*listWait))
+	timeout := 2 * listWait
+	if r.wantsFullResult() {
+		timeout = pageTimeout
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), timeout)
 	defer cancel()
 	status := h.opt.Status(ctx)
 	unfinished := ctx.Err() != nil && slices.ContainsFunc(status.Problems, func(p problem.Problem) bool { return p.Code == problem.Incomplete.Code })

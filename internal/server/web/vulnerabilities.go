@@ -72,7 +72,8 @@ func (h *Handler) vulnerabilities(r *request) (*page, error) {
 		v.Total++
 	}
 	v.Paging = pages(r.URL.Query(), from, v.Total, rows)
-	return &page{Title: "Vulnerabilities", Section: "vulnerabilities", template: "vulnerabilities.html", view: v}, nil
+	unfinished := v.Coverage.PendingRepositories > 0 && !r.wantsFullResult()
+	return &page{Title: "Vulnerabilities", Section: "vulnerabilities", template: "vulnerabilities.html", view: v, Unfinished: unfinished}, nil
 }
 
 func (h *Handler) describeVulnerability(found *search.Vulnerability) Vulnerability {

@@ -298,6 +298,11 @@ func (r *request) maxWait(browser time.Duration) time.Duration {
 	return browser
 }
 
+// wantsFullResult reports whether the request waits for slow checks and indexes. A page that lacks
+// their results reloads itself once with the parameter "wait". Plain reloads might never end,
+// because each of them starts the slow work again.
+func (r *request) wantsFullResult() bool { return r.choice("wait", "", "1") != "" || r.wantsJSON() }
+
 // page is a view model with the template that shows it.
 type page struct {
 	Title   string

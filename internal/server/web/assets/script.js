@@ -81,7 +81,12 @@ function prepare(root) {
 for (const form of /** @type {NodeListOf<HTMLFormElement>} */ (document.querySelectorAll("form[data-live]"))) searchLive(form);
 prepare(document);
 
-if (document.querySelector("[data-reload]")) setTimeout(() => location.reload(), 2000); // the server is still loading data
+if (document.querySelector("[data-reload=wait]")) {
+  // Ask the server to wait for the missing part, because a plain reload would start the work again.
+  const url = new URL(location.href);
+  url.searchParams.set("wait", "1");
+  setTimeout(() => location.replace(url), 2000);
+} else if (document.querySelector("[data-reload]")) setTimeout(() => location.reload(), 2000); // the server is still loading data
 
 document.addEventListener("keydown", (event) => {
   const search = /** @type {HTMLInputElement | null} */ (document.querySelector("input[type=search]"));
