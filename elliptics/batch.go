@@ -24,10 +24,9 @@ type Op struct {
 // Batch sends several operations to the backend that WithBackend has selected, and waits for all
 // replies. It is meant for small records, because it writes all requests to the socket together.
 // The server executes the operations independently, in any order. Batch stores the result of each
-// operation in its Op. A batch of more than 256 reads is sent as BULK_READ, which costs the
-// server much less.
+// operation in its Op.
 func (s *Session) Batch(ctx context.Context, ops []Op) {
-	if len(ops) == 0 || s.readInBulk(ctx, ops) {
+	if len(ops) == 0 {
 		return
 	}
 	if len(s.groups) == 0 {
@@ -87,7 +86,16 @@ func (s *Session) Batch(ctx context.Context, ops []Op) {
 	})
 }
 
-// maxPipelined is the largest number of reads that Batch sends as separate requests. The server
+// BulkBatch is like Batch, but sends a batch of more than 256 reads as BULK_READ, which costs the
+// server much less. Use it only with the nodes of package node, because dnet_ioserv may report a
+// damaged record of a BULK_READ as missing.
+func (s *Session) BulkBatch(ctx context.Context, ops []Op) {
+	if len(s.groups) == 0 || !s.readInBulk(ctx, ops) {
+		s.Batch(ctx, ops)
+	}
+}
+
+// maxPipelined is the largest number of reads that BulkBatch sends as separate requests. The server
 // executes those in parallel, so that a short batch has a lower latency than a BULK_READ.
 const maxPipelined = 256
 

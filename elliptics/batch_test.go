@@ -106,7 +106,7 @@ func TestLongBatchAgreesWithReads(t *testing.T) {
 		}
 		ops[len(ops)-1] = elliptics.Op{Key: s.Key("0"), Offset: lastOffset}
 		before := n.Remotes()[0].Stats.Requests
-		s.Batch(t.Context(), ops)
+		s.BulkBatch(t.Context(), ops)
 		if lastOffset == 0 {
 			require.EqualValues(t, 2, n.Remotes()[0].Stats.Requests-before)
 		}

@@ -93,7 +93,11 @@ func (s *KV) sendTogether(ctx context.Context, group uint32, ref elliptics.Backe
 			ops[i].Write = &w
 		}
 	}
-	sess.Batch(ctx, ops)
+	if s.embedded {
+		sess.BulkBatch(ctx, ops)
+	} else {
+		sess.Batch(ctx, ops)
+	}
 	for i, part := range parts {
 		part.Err = ops[i].Err
 		if part.Write == nil {
