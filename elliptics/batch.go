@@ -99,10 +99,11 @@ func (s *Session) BulkBatch(ctx context.Context, ops []Op) {
 // executes those in parallel, so that a short batch has a lower latency than a BULK_READ.
 const maxPipelined = 256
 
-// readInBulk executes a long batch of reads with BULK_READ. It returns false if the batch is of
-// another kind, or if any read fails for a reason other than a missing record. The reply does not
-// name the key of a failure, so separate requests must then find out which error belongs to which
-// key.
+// readInBulk executes a batch of more than maxPipelined reads with BULK_READ, and reports whether
+// it has done so. It returns false if the batch is shorter, contains a write, or has no backend
+// selected. It also returns false if a read fails for a reason other than a missing record, because
+// the reply does not say which key failed. The caller must then send each operation as a separate
+// request.
 func (s *Session) readInBulk(ctx context.Context, ops []Op) bool {
 	if len(ops) <= maxPipelined || s.backend == nil || slices.ContainsFunc(ops, func(op Op) bool { return op.Write != nil }) {
 		return false
@@ -155,8 +156,9 @@ func (s *Session) readSorted(ctx context.Context, sorted []*Op) bool {
 	return true
 }
 
-// answersInOrder reports whether the reply to a BULK_READ has one packet for each read and a final
-// acknowledgement, and whether each of those packets has the right record or reports a missing one.
+// answersInOrder reports whether the reply to a BULK_READ matches the reads. The reply must have
+// one packet for each read, in the same order, followed by an acknowledgement. The packet for a
+// read must either hold the requested record or report ErrNotFound.
 func answersInOrder(packets []packet, reads []*Op) bool {
 	if len(packets) != len(reads)+1 {
 		return false

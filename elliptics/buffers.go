@@ -17,13 +17,14 @@ const (
 
 var bufferPools [4*(maxPooled-minPooled) + 1]sync.Pool
 
-// bufferClass returns the index of the pool for n bytes, and the length of its buffers. n must be
-// above half of 1<<minPooled and at most 1<<maxPooled.
+// bufferClass returns the index in bufferPools of the pool that serves requests for n bytes, and
+// the length of that pool's buffers. n must be in the range that getBuffer pools, which is 65 bytes
+// to 8 MiB.
 func bufferClass(n int) (class, size int) {
 	if n <= 1<<minPooled {
 		return 0, 1 << minPooled
 	}
-	k := bits.Len(uint(n-1)) - 1 // n is above 1<<k
+	k := bits.Len(uint(n-1)) - 1 // 1<<k is the largest power of two below n
 	step := 1 << (k - 2)
 	quarter := (n - 1 - 1<<k) / step // 0 to 3
 	return 4*(k-minPooled) + quarter + 1, 1<<k + (quarter+1)*step
@@ -50,8 +51,8 @@ func putBuffer(p *[]byte) {
 	}
 }
 
-// maxPrealloc bounds the bytes that are allocated for an announced size before any data has
-// arrived.
+// maxPrealloc limits how many bytes readBody allocates before any data has arrived, whatever
+// payload size the server has announced.
 const maxPrealloc = 1 << 20
 
 // readBody reads n bytes. The buffer grows as data arrives, so a server cannot cause a large

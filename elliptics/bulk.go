@@ -16,8 +16,8 @@ const maxBulk = 1000
 
 // BulkRead reads the entire contents of many small records. The result has an entry for each record
 // that was found. The groups are tried in turn, and each group is asked only for the records that
-// are still missing. An error means that some group could not be read; the result then contains the
-// records from the other groups.
+// are still missing. BulkRead returns an error if a request to a group has failed and some records
+// are still missing at the end. The result then contains the records that were found.
 func (s *Session) BulkRead(ctx context.Context, keys []Key) (map[Key]*Record, error) {
 	found := make(map[Key]*Record, len(keys))
 	missing := slices.Clone(keys)
@@ -56,9 +56,9 @@ func (s *Session) bulkGroup(ctx context.Context, group uint32, keys []Key, found
 	return errors.Join(errs...)
 }
 
-// bulkPart reads records from one backend. It matches each reply to its key by the ID in the
-// reply's payload. The ID in the reply's header is unreliable, because if the backend cannot read a
-// key, it merely repeats the ID from the request's header.
+// bulkPart reads records from one backend, and adds them to found. It takes the key of each record
+// from the payload of the reply packet, not from the packet's header. The header is unreliable: for
+// a key that the backend cannot read, it merely repeats the ID of the request.
 func (s *Session) bulkPart(ctx context.Context, group uint32, keys []Key, found map[Key]*Record) error {
 	attr := wire.IOAttr{Flags: s.ioFlags, Size: uint64(len(keys)) * wire.IOAttrSize}
 	list := make([]byte, 0, attr.Size)

@@ -23,8 +23,8 @@ type call struct {
 	bytes      int64 // total size of the reply packets
 	err        error
 
-	// buf and one are the initial backing arrays of the fields head and packets. They are large
-	// enough for nearly every request, which saves two allocations.
+	// buf is the initial backing array of the field head, and the array named one is that of the
+	// field packets. Both are large enough for nearly every request, which saves two allocations.
 	buf [wire.HeaderSize + wire.IOAttrSize]byte
 	one [1]packet
 }
@@ -110,9 +110,9 @@ type packet struct {
 // packetOverhead is the estimated memory of a reply packet in addition to its payload.
 const packetOverhead = 512
 
-// maxSkipFactor limits the size of an oversized reply packet that the client skips. A packet of up
-// to maxSkipFactor times Config.MaxReply is discarded, and the connection stays open. A larger
-// announced size is a protocol error, which closes the connection.
+// maxSkipFactor determines how the client handles a reply packet that exceeds Config.MaxReply. A
+// packet of up to maxSkipFactor times that limit is read and discarded, and the connection stays
+// open. A larger packet is a protocol error, which closes the connection.
 const maxSkipFactor = 64
 
 func release(packets []packet) {

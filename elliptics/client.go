@@ -94,7 +94,7 @@ type Client struct {
 	wg     sync.WaitGroup
 	trans  atomic.Uint64
 	routes atomic.Pointer[routeTable]
-	calls  sync.Pool // pool of finished calls that nothing else refers to
+	calls  sync.Pool // unused *call values, for reuse by later requests
 
 	mu      sync.Mutex // guards the fields below and the state of each remote; locked before conn.mu
 	remotes []*remote
@@ -189,8 +189,8 @@ func (c *Client) Settle(ctx context.Context) error { return c.Wait(ctx, noGroup)
 // noGroup) blocks until the client has tried to connect to every known node.
 const noGroup = 0
 
-// reached reports the progress of Wait. The result up is true if at least one node is connected,
-// and done is true if Wait can return. The caller must hold c.mu.
+// reached evaluates the conditions that Wait is waiting for. The result up is true if at least one
+// node is connected, and done is true if Wait can return. The caller must hold c.mu.
 func (c *Client) reached(groups []uint32) (up, done bool) {
 	untried := !c.listed && !c.cfg.KnownOnly
 	for _, r := range c.remotes {

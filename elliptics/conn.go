@@ -37,7 +37,7 @@ type conn struct {
 	writing []*call    // the batch that is being sent
 	wrote   *sync.Cond // signaled when a batch has been sent
 	err     error      // why the connection closed; nil while it is open
-	waiting int64      // total bytes of the requests whose callers are waiting; see outgoing.cost
+	waiting int64      // total size (outgoing.cost) of the requests whose callers still wait for a reply
 	silent  bool       // a caller stopped waiting for its reply, and no reply has arrived since
 
 	out batchWriter
@@ -68,7 +68,8 @@ func (c *conn) serve() error {
 	}()
 	c.close(closeReason(c.read()))
 	<-written
-	// The writer has stopped, so nothing reads the payloads any more.
+	// Fail the pending calls. Their callers may then reuse the request payloads, which is safe
+	// because the writer goroutine has stopped.
 	c.mu.Lock()
 	pending := c.pending
 	c.pending = nil
@@ -188,8 +189,8 @@ func (c *conn) sendAll(ctx context.Context, requests []outgoing, timeout time.Du
 	c.mu.Unlock()
 }
 
-// requestOverhead is the number of bytes that a request counts against Config.MaxQueued in addition
-// to its data.
+// requestOverhead is the number of bytes that are added to the size of each request's data when the
+// request is counted against Config.MaxQueued.
 const requestOverhead = 1024
 
 func (r *outgoing) cost() int64 { return requestOverhead + int64(dataSize(r.data)) }

@@ -15,13 +15,13 @@ const (
 	ErrNotFound        = wire.ErrNotFound        // the group has no such record
 	ErrIO              = wire.ErrIO              // disk error of the server
 	ErrNoRoute         = wire.ErrNoRoute         // no node is connected that could serve the request
-	ErrTooBig          = wire.ErrTooBig          // read at or past the end of the record
+	ErrTooBig          = wire.ErrTooBig          // a read at or past the record's end, or a PlainWrite beyond the reserved size
 	ErrAgain           = wire.ErrAgain           // backend is busy
 	ErrInvalid         = wire.ErrInvalid         // the request has invalid sizes or flags
 	ErrNoSpace         = wire.ErrNoSpace         // backend is full
 	ErrReadOnly        = wire.ErrReadOnly        // backend is read-only
 	ErrRange           = wire.ErrRange           // the size given to Session.Commit exceeds the size that Prepare reserved
-	ErrProtocol        = wire.ErrProtocol        // the peer does not speak the protocol
+	ErrProtocol        = wire.ErrProtocol        // the handshake failed, or a packet is malformed
 	ErrConflict        = wire.ErrConflict        // the checksum or timestamp condition of a write failed
 	ErrChecksum        = wire.ErrChecksum        // the record is damaged on the server
 	ErrNotSupported    = wire.ErrNotSupported    // unknown command, or no backend for the group
@@ -66,8 +66,8 @@ func (e *Error) Unwrap() error { return e.Err }
 // the results. It returns RetryNever for errors that are not from this package.
 //
 // For a request to several groups, Retry returns RetryNever if a retry cannot succeed in enough
-// groups to satisfy the checker. If it can, the result is RetryIdempotent if some group could
-// execute the request twice, and RetrySafe if none could.
+// groups to satisfy the checker. Otherwise, it returns RetryIdempotent if some group may already
+// have executed the request, and RetrySafe if no group has executed it.
 func Retry(err error) wire.Retry {
 	var all *GroupsError
 	if errors.As(err, &all) {

@@ -38,9 +38,10 @@ func (s *Session) RemoveIndexes(ctx context.Context, key Key, tags []Key) ([]Gro
 	return s.changeIndexes(ctx, "remove indexes", key, indexes, wire.IndexRemove, wire.EntryRemove)
 }
 
-// SetIndexes replaces all tags of an object; the servers compute the difference. The servers do not
-// lock the tables of the tags, so updates get lost if concurrent calls change different objects
-// that have a tag in common. UpdateIndexes and RemoveIndexes do not have this problem.
+// SetIndexes replaces all tags of an object. The servers work out which tags to add and remove, and
+// update the tables of those tags without locking them. Updates can therefore get lost if
+// concurrent calls change different objects that have a tag in common. UpdateIndexes and
+// RemoveIndexes do not have this problem.
 func (s *Session) SetIndexes(ctx context.Context, key Key, indexes []Index) ([]GroupResult, error) {
 	return s.changeIndexes(ctx, "set indexes", key, indexes, 0, 0)
 }
@@ -49,9 +50,10 @@ func (s *Session) SetIndexes(ctx context.Context, key Key, indexes []Index) ([]G
 // each group.
 const indexesParallel = 16
 
-// changeIndexes changes, in each group, the table that lists the tags of an object. It also applies
-// action, such as wire.EntryInsert, to the object's entry in the shard of each tag. An action of 0
-// sends no requests for the shards, because the server updates them itself.
+// changeIndexes updates both directions of the secondary index, in each group. It changes the
+// object's table, which lists the object's tags. For each tag, it also applies action, such as
+// wire.EntryInsert, to the shard that lists the object under that tag. If action is 0,
+// changeIndexes sends no requests for the shards, and leaves their update to the server.
 func (s *Session) changeIndexes(ctx context.Context, op string, key Key, indexes []Index, flags wire.IndexFlags, action uint64) ([]GroupResult, error) {
 	table := key.ObjectTable()
 	return s.inAllGroups(ctx, op, key, func(group uint32) (FileInfo, error) {

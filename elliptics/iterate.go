@@ -16,8 +16,8 @@ import (
 // KeyRange is a range of keys, both ends included.
 type KeyRange = wire.IDRange
 
-// Iteration selects the records of an iterator and the fields to send. The zero Iteration selects
-// all records, without their data.
+// Iteration selects which records an iterator visits, and which of their fields the server sends.
+// The zero Iteration selects all records, without their data.
 type Iteration struct {
 	// Keys are the key ranges to visit; empty means all keys.
 	Keys []KeyRange
@@ -227,8 +227,9 @@ func (it *Iteration) request() wire.IteratorRequest {
 	return req
 }
 
-// streamError returns the cause of a failed read or write, which is the context's cause if the
-// context has ended.
+// streamError converts an error from reading or writing an iterator's connection into the error to
+// report. If ctx has ended, the result is the context's cause. A wire.Status is kept, an expired
+// deadline becomes ErrTimeout, and any other error becomes ErrConnectionReset.
 func streamError(ctx context.Context, err error) error {
 	var status wire.Status
 	switch {

@@ -9,7 +9,8 @@ import (
 )
 
 // Lookup returns the location, size and timestamp of a record. It tries the groups in order until
-// one succeeds. For an empty record, most servers return ErrNotFound, although it can be read.
+// one succeeds. Most servers answer the lookup of an empty record with ErrNotFound, even though
+// Read can read that record.
 func (s *Session) Lookup(ctx context.Context, key Key) (GroupResult, error) {
 	return inFirstGroup(ctx, s, "lookup", key, func(g uint32) (GroupResult, error) {
 		info, err := s.lookupGroup(ctx, g, key, 0)

@@ -57,8 +57,8 @@ func (s *Session) readRequest(key Key, offset, size uint64, flags wire.IOFlags) 
 	return wire.Header{ID: key, Command: wire.CmdRead}, wire.IOAttr{Parent: key, ID: key, Flags: flags, Offset: offset, Size: size}
 }
 
-// read returns the Record in the server's reply to a read request. It fails if the reply has more
-// than the requested size. A size of 0 requests the rest of the record, so any length is accepted.
+// read decodes the reply to a READ request into a Record. It fails if the reply has more than the
+// requested size bytes. A size of 0 requests the rest of the record, so any length is accepted.
 func (p *packet) read(group uint32, key Key, size uint64) (*Record, error) {
 	if size > 0 && uint64(len(p.body)) > size {
 		putBuffer(p.pooled)

@@ -39,7 +39,8 @@ type remote struct {
 	reported   bool // the current outage has been logged
 }
 
-// versions lists the protocol versions to try, in this order; see wire.Version226.
+// versions lists the protocol versions that the client tries in a handshake, in this order. Servers
+// of 2.26 and 2.27 accept only the first, and servers of 3.0 accept only the second.
 var versions = []wire.Version{wire.Version226, wire.Version300}
 
 // conn returns the connection to use for a key. The same key uses the same connection until that
@@ -80,8 +81,9 @@ func (r *remote) stayConnected(slot int) {
 	}
 }
 
-// shortLived is the lifetime below which a lost connection counts as a failed attempt, so that the
-// client backs off: some servers accept every connection and then drop it.
+// shortLived is how long a connection must last to count as a success. If a connection is lost
+// sooner, the client backs off before it reconnects, because some servers accept every connection
+// and then drop it.
 const shortLived = time.Second
 
 func (r *remote) connectFailed(err error) {
@@ -160,8 +162,9 @@ type hello struct {
 // is how it refuses a version.
 var errHungUp = errors.New("the server hung up during the handshake")
 
-// connect dials the server and performs the handshake, with the last accepted version first. If the
-// server closes the connection, connect tries the other versions.
+// connect dials the server and performs the handshake. It first offers the protocol version that
+// the server last accepted. If the server refuses that version by closing the connection, connect
+// tries the other versions.
 func (r *remote) connect(ctx context.Context) (*conn, hello, error) {
 	first := int(r.version.Load())
 	for i := range versions {
@@ -295,8 +298,9 @@ func (c *Client) markListed() {
 	}
 }
 
-// discovers reports whether to request the route list from this remote. The client queries the
-// configured remotes, or all remotes if no configured one is connected.
+// discovers reports whether the client should ask this remote for its route list, to discover other
+// nodes. With Config.KnownOnly, the client asks no remote. Otherwise it always asks the remotes in
+// Config.Remotes, and asks the discovered remotes only while no configured remote is connected.
 func (r *remote) discovers() bool {
 	n := r.client
 	if r.configured || n.cfg.KnownOnly {
@@ -319,8 +323,8 @@ func (c *Client) resolving() bool {
 	})
 }
 
-// discover reads the route list of a node, connects to new nodes and forgets unreachable nodes that
-// are no longer in the list.
+// discover reads the route list of this remote, and connects to the new nodes in the list. It also
+// forgets previously discovered nodes that are unreachable and no longer listed.
 func (r *remote) discover() error {
 	var zero wire.ID
 	c := r.conn(&zero)

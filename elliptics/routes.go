@@ -66,8 +66,9 @@ func newRouteTable(remotes []*remote) *routeTable {
 	return t
 }
 
-// owner returns the ring entry with the greatest id that is not above the given id. If there is no
-// such entry, the ring wraps around, and owner returns the last entry.
+// owner returns the entry of the group's ring that owns id, which is the nearest entry at or before
+// id. If id precedes all entries, the ring wraps around, and the last entry owns it. owner returns
+// false if the group has no entries.
 func (t *routeTable) owner(group uint32, id wire.ID) (route, bool) {
 	list := t.groups[group]
 	if len(list) == 0 {
@@ -142,7 +143,7 @@ func (o owner) ref(group uint32) BackendRef {
 	return BackendRef{Group: group, Remote: o.remote.name.String(), Backend: o.backend}
 }
 
-// CheckTimeout returns Config.CheckTimeout. Clients refresh their routes at this interval, so
-// another client with the same setting may learn of a route change up to this much later than this
-// client.
+// CheckTimeout returns Config.CheckTimeout, which is the interval at which the client refreshes its
+// routes. Callers can use it to estimate how long other clients with the same setting may take to
+// notice a route change.
 func (c *Client) CheckTimeout() time.Duration { return c.cfg.CheckTimeout }

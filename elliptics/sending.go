@@ -17,8 +17,8 @@ const (
 	socketBuffer = 32 << 10
 )
 
-// batchWriter holds the buffers for a batch. Only the goroutine for which conn.take succeeded may
-// use it.
+// batchWriter holds the buffers with which a batch of requests is written to the connection. A
+// goroutine may use it only after conn.take has returned true, until that batch is written.
 type batchWriter struct {
 	socket   bool // the connection is an OS socket, which buffers writes
 	scratch  []byte
@@ -58,8 +58,9 @@ func (c *conn) wakeWriter() {
 	}
 }
 
-// fits reports whether all unanswered requests fit into the socket buffer, so that a write cannot
-// block even if the node stops reading. Called with c.mu held.
+// fits reports whether all unanswered requests are known to fit into the socket buffer, so that a
+// write cannot block even if the node stops reading. It returns false while c.silent is set,
+// because an abandoned request may still occupy the buffer. Called with c.mu held.
 func (c *conn) fits() bool { return c.out.socket && !c.silent && c.waiting <= socketBuffer }
 
 // take moves the oldest queued requests into the next batch, unless a batch is already being
@@ -105,7 +106,9 @@ func (c *conn) writeCalls(calls []*call) error {
 			}
 		}
 	}
-	if cap(scratch) < need { // Allocate the full size up front, because batch will point into scratch.
+	// Allocate the full size up front, so that the appends below do not reallocate scratch while
+	// batch holds slices of it.
+	if cap(scratch) < need {
 		scratch = make([]byte, 0, need)
 	}
 	mark := 0

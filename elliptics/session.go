@@ -58,7 +58,8 @@ func (s *Session) WithGroups(groups ...uint32) *Session {
 	return s.with(func(c *Session) { c.groups = slices.Clone(groups) })
 }
 
-// WithNamespace sets the namespace that Key hashes along with the name.
+// WithNamespace sets the namespace. Session.Key hashes the namespace along with a name, so the same
+// name has a different key in each namespace.
 func (s *Session) WithNamespace(namespace string) *Session {
 	return s.with(func(c *Session) { c.namespace = namespace })
 }
@@ -121,7 +122,7 @@ func (s *Session) WithBackend(b BackendRef) *Session {
 // Groups returns the session's groups.
 func (s *Session) Groups() []uint32 { return slices.Clone(s.groups) }
 
-// Key derives the id of an object from its name and the session's namespace.
+// Key derives the key of a record from its name and the session's namespace.
 func (s *Session) Key(name string) Key { return wire.HashID(s.namespace, name) }
 
 // request sends one command to the owner of a key in one group.
@@ -190,7 +191,8 @@ func (s *Session) owner(group uint32, key Key) (route, error) {
 	return owner, nil
 }
 
-// single is like request, for commands whose reply is a single packet.
+// single sends a command as the method request does, and returns the first packet of the reply. It
+// is for commands whose reply is a single packet.
 func (s *Session) single(ctx context.Context, op string, group uint32, h wire.Header, attr *wire.IOAttr, data [][]byte) (packet, error) {
 	p, err := s.request(ctx, op, group, h, attr, data)
 	if err != nil {

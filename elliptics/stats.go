@@ -12,7 +12,7 @@ import (
 // and reads of the route list are not counted.
 type RequestStats struct {
 	Requests   uint64        // requests that have completed, with or without a reply
-	Unanswered uint64        // requests that ended in a timeout or a lost connection
+	Unanswered uint64        // requests that ended in a timeout, a lost connection, or an oversized reply
 	Refused    uint64        // requests answered with an error other than ErrNotFound, ErrConflict, or ErrTooBig
 	InFlight   int64         // requests that have not completed yet
 	Total      time.Duration // sum of the latencies of answered requests

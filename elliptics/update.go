@@ -18,14 +18,17 @@ const updateAttempts = 10
 // Update changes a record atomically within each group. It passes the newest contents (nil if no
 // group has the record) to the function change, and writes the result to each group with a
 // compare-and-swap. If another writer changes the record in a group between the read and the write,
-// Update retries that group with increasing pauses. The group fails with ErrConflict after the last
-// attempt. If attempts is 0, Update makes up to 10 attempts. The function change is called up to
-// once per attempt and must not keep or modify its argument. If it fails, Update returns its error;
-// if it returns the same contents, nothing is written.
+// Update retries that group with increasing pauses. A group that still has a conflict after the
+// last attempt fails with ErrConflict. If attempts is 0, Update makes up to 10 attempts.
 //
-// The update is not atomic across groups: two writers can each win in one group, and then each
-// retries in the other. A group without the record accepts every write. The whole record is read
-// into memory.
+// The function change is called at most once per attempt, and must not keep or modify its argument.
+// If change fails, Update returns that error. If change returns an existing record's contents
+// unmodified, nothing is written.
+//
+// The update is not atomic across groups. For example, two concurrent writers can each succeed in a
+// different group, and each then retries in the group where it had a conflict. A group without the
+// record accepts any write, because it has nothing to compare. The whole record is read into
+// memory.
 func (s *Session) Update(ctx context.Context, key Key, attempts int, change func(old []byte) ([]byte, error)) ([]GroupResult, error) {
 	if len(s.groups) == 0 {
 		return nil, s.noGroups("update", key)

@@ -20,8 +20,9 @@ type Write struct {
 	// it is the final size of the record.
 	Num uint64
 	// IfChecksum makes the write a compare-and-swap. The write fails with ErrConflict in each group
-	// where the SHA-512 of the record differs from this value. A value of all zeros matches a
-	// missing or empty record. A group without the record accepts any write.
+	// where the SHA-512 of the stored record differs from this value. An empty record has a
+	// checksum of all zeros. In a group that does not have the record, the write succeeds whatever
+	// the value is.
 	IfChecksum *[64]byte
 	// Timestamp is the record's timestamp. Zero means the session's timestamp or, if that is zero
 	// too, the time of the call.
@@ -110,8 +111,8 @@ func (p *packet) written(group uint32, attr *wire.IOAttr) (info FileInfo, err er
 	return p.fileInfo("write", group)
 }
 
-// now returns the current time, truncated to microseconds, which is the precision of the original
-// client.
+// now returns the current time, truncated to microseconds, which is the precision of the C++
+// client's timestamps.
 func now() Time { return wire.TimeOf(time.Now().Truncate(time.Microsecond)) }
 
 func (p *packet) fileInfo(op string, group uint32) (info FileInfo, err error) {
@@ -146,8 +147,9 @@ func (s *Session) PlainWrite(ctx context.Context, key Key, data []byte, offset u
 	return s.Write(ctx, key, Write{Data: [][]byte{data}, Offset: offset, Num: offset + uint64(len(data)), Flags: wire.IOPlainWrite})
 }
 
-// Commit writes the last part, which may be empty, and makes a prepared record visible with size
-// bytes. All of those bytes must have been written, within the reservation.
+// Commit completes a record that Prepare has started, and makes it visible. It writes data, which
+// may be empty, at offset, and sets the record's final size to size. Every byte up to that size
+// must have been written, and the size must not exceed what Prepare has reserved.
 func (s *Session) Commit(ctx context.Context, key Key, data []byte, offset, size uint64) ([]GroupResult, error) {
 	return s.Write(ctx, key, Write{Data: [][]byte{data}, Offset: offset, Num: size, Flags: wire.IOCommit | wire.IOPlainWrite})
 }

@@ -15,7 +15,8 @@ import (
 // the index of its directory.
 const allFiles = "docker"
 
-// tag adds a path to the index of its directory.
+// tag adds a path to two secondary indexes: the index of its directory, and allFiles. The name
+// refers to elliptics.Index.Tag, which identifies an index, and not to image tags.
 func (s *Store) tag(ctx context.Context, path string) error {
 	data := []byte(path)
 	_, err := s.write.UpdateIndexes(ctx, s.write.Key(path), []elliptics.Index{
@@ -24,8 +25,8 @@ func (s *Store) tag(ctx context.Context, path string) error {
 	return err
 }
 
-// untag removes a path from the index of its directory. Unreachable groups keep the entry, which is
-// harmless because List skips entries without a record.
+// untag removes a path from the secondary index of its directory, and from allFiles. Unreachable
+// groups keep their entries, which is harmless because List skips entries without a record.
 func (s *Store) untag(ctx context.Context, path string) error {
 	_, err := s.write.RemoveIndexes(ctx, s.write.Key(path), []elliptics.Key{s.write.Key(allFiles), s.write.Key(parent(path))})
 	return err

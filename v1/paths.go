@@ -100,7 +100,7 @@ func checkPath(p string) error {
 	return nil
 }
 
-// parent returns the directory of a path, or "" for the root.
+// parent returns the directory of a path. For a top-level path, it returns "", which is the root.
 func parent(p string) string {
 	if i := strings.LastIndexByte(p, '/'); i >= 0 {
 		return p[:i]

@@ -58,9 +58,10 @@ func (s *Store) dirs(ctx context.Context, dir string) ([]string, error) {
 	return dirs, nil
 }
 
-// Tags lists the tags of a repository. The old registry stores an additional file tag<TAG>_json for
-// each tag. If TAG starts with an underscore, the name of that file looks like the file of another
-// tag. Tags recognizes such a file by its content, a JSON object, and skips it.
+// Tags lists the tags of a repository. For each tag, the old registry stores the file tag_<TAG> and
+// an additional file tag<TAG>_json. If TAG starts with an underscore, the additional file's name
+// also begins with "tag_", and so looks like a tag. Tags recognizes such a file by its content, a
+// JSON object, and skips it.
 func (s *Store) Tags(ctx context.Context, r Repository) ([]string, error) {
 	list, err := s.List(ctx, r.dir())
 	if err != nil {

@@ -37,10 +37,10 @@ var (
 	ErrNoIndexes = elliptics.ErrNoIndexes
 )
 
-// Store reads and writes the files of the old driver. It is safe for concurrent use. A read
-// succeeds if one group with the newest copy of the file answers. A write must reach a majority of
-// the groups. Both rules apply regardless of the elliptics.Checker of the session that was passed
-// to New.
+// Store reads and writes the files of the old driver. It is safe for concurrent use. A read needs
+// only one group that has the file, and returns the newest copy among the groups that answer. A
+// write must reach a majority of the groups. Both rules apply regardless of the elliptics.Checker
+// of the session that was passed to New.
 type Store struct {
 	read  *elliptics.Session
 	write *elliptics.Session

@@ -69,10 +69,10 @@ func (w *slowWriter) Write(p []byte) (written int, err error) {
 	return written, err
 }
 
-// pulls holds the results of one cache in one round. The fields first and second are the seconds
-// that the first and the second pull of an image take. The field together is the seconds that
-// several concurrent clients take to pull an uncached image, and sent is the upstream registry's
-// traffic during those concurrent pulls, as a multiple of the image size.
+// pulls holds the results of one cache in one round. The fields first and second are the durations
+// of the first and the second pull of an image, in seconds. The field named together is the time in
+// seconds that several concurrent clients take to pull an uncached image. The field sent is the
+// upstream registry's traffic during those concurrent pulls, as a multiple of the image size.
 type pulls struct{ first, second, together, sent float64 }
 
 var cacheRows = []struct {

@@ -40,7 +40,7 @@ type comparison struct {
 	kinds  []kind
 	rows   []load.Row
 	scale  load.Scale
-	first  int // the index of the first round, which determines the order of the registries
+	first  int // the number of the first round; a round's number determines which registry runs first
 	rounds int
 	dir    string // the parent directory of the registries' stores
 	say    func(format string, args ...any)
@@ -68,8 +68,8 @@ func (c *comparison) run(ctx context.Context) ([]measurement, error) {
 	return all, nil
 }
 
-// interleave yields the number of a round and the index of a registry, for each of the n registries
-// in each round. Each round starts with a different registry.
+// interleave yields a pair (round, registry index) for each of the n registries in each round. The
+// rounds are numbered from first, and each round starts with a different registry.
 func interleave(first, rounds, n int) iter.Seq2[int, int] {
 	return func(yield func(round, registry int) bool) {
 		for round := first; round < first+rounds; round++ {
@@ -137,9 +137,9 @@ func measure(ctx context.Context, s *server, row load.Row, scale load.Scale, gro
 	return got, errors.Join(u.err, ctx.Err())
 }
 
-// warmUp writes and removes a file of the given size, which touches as much page cache as a row
-// needs for its files. On a virtual machine, the first access to memory that was free for a while
-// is slow, which would slow down the first registry after a pause.
+// warmUp writes and removes a file of the given size, so that the memory for a row's page cache has
+// been used recently. On a virtual machine, the first access to memory that has been free for a
+// while is slow, which would penalize the first registry that runs after a pause.
 func warmUp(dir string, size int64) error {
 	f, err := os.Create(filepath.Join(dir, "warm"))
 	if err != nil {

@@ -76,8 +76,8 @@ func (c *crowd) measure(ctx context.Context, s *server, cert *certificate, proto
 		pushes = append(pushes, behavior.start(ctx, client))
 	}
 	defer func() {
-		// Kill the processes, because a graceful stop would first store gigabytes from the socket
-		// buffers.
+		// Kill the registry's processes. In a graceful stop, the registry would first store the
+		// gigabytes of uploaded data that are still in the socket buffers.
 		for _, p := range s.processes {
 			_ = p.cmd.Process.Kill()
 		}

@@ -213,7 +213,8 @@ func selectByKey[Row any](all []Row, key func(Row) string, expression string) ([
 	return rows, nil
 }
 
-// selectKinds builds the programs of the selected registries.
+// selectKinds returns the registries that the flags select for comparison. It builds their programs
+// in dir, unless -ours or -distribution names an existing program.
 func selectKinds(ctx context.Context, o options, dir string) ([]kind, error) {
 	which, err := regexp.Compile(o.servers)
 	if err != nil {

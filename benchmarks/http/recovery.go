@@ -190,8 +190,9 @@ func (r *recovery) measureRounds(ctx context.Context, client *load.Client, c *re
 	return err
 }
 
-// requestsPerDay calls f once a second for twice r.period. It counts the S3 requests in the second
-// half, except uploads of blobs, and extrapolates that number to a day.
+// requestsPerDay estimates how many S3 requests the registry sends in a day, not counting uploads
+// of blobs, if f is called once a second. It calls f for one r.period to warm up, and extrapolates
+// from the requests in a second r.period.
 func (r *recovery) requestsPerDay(ctx context.Context, f func() error) (float64, error) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()

@@ -17,11 +17,12 @@ import (
 // report is a command or a web page whose cost grows with the size of the registry.
 type report struct {
 	key  string
-	args []string // the arguments of a command
-	path string   // the path of a page
+	args []string // the command's arguments; nil if the report is a web page
+	path string   // the web page's URL path; empty if the report is a command
 }
 
-// allReports lists the commands, and the pages that need no further configuration.
+// allReports lists the commands and web pages that -reports measures. It omits pages that need
+// extra registry configuration.
 var allReports = []report{
 	{key: "ls", args: []string{"ls"}},
 	{key: "du", args: []string{"du"}},

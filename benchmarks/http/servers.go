@@ -306,8 +306,9 @@ func (s *server) stop() error {
 	return errors.Join(errs...)
 }
 
-// Ports are assigned sequentially from below the ephemeral range. Otherwise, an outgoing connection
-// of one cluster member could take the port of a member that does not listen yet.
+// firstPort is the start of the port range from which freeAddress picks, and ports is the size of
+// that range. The range lies below the ephemeral ports. Otherwise, an outgoing connection of one
+// cluster member could take the port of a member that does not listen yet.
 const firstPort, ports = 20000, 12000
 
 var (
@@ -351,7 +352,7 @@ func startProcess(dir, name string, env []string, binary string, args ...string)
 		return nil, err
 	}
 	go func() {
-		_ = p.cmd.Wait() // the log has the exit status
+		_ = p.cmd.Wait() // p.cmd.ProcessState keeps the exit status
 		close(p.ended)
 	}()
 	return p, nil

@@ -96,8 +96,8 @@ func (s *stalls) show(ctx context.Context, k kind, server *server, when string, 
 	return nil
 }
 
-// wait waits until no further request has stalled, been refused, or failed for the duration
-// s.settle. It waits at most two minutes.
+// wait waits until the numbers of stalled, refused, and failed requests have not changed for the
+// duration s.settle. It waits at most two minutes.
 func (s *stalls) wait(ctx context.Context, stalled *load.Stalled) error {
 	const timeout, interval = 2 * time.Minute, 100 * time.Millisecond
 	var settled int64

@@ -105,7 +105,7 @@ func (t *table) rates(m measurement) string {
 }
 
 // ratio formats, for one row, the server's median divided by the baseline server's median. The
-// function of selects the value to compare from each sample.
+// callback named "of" extracts the value to compare from each sample.
 func (t *table) ratio(row, server string, of func(sample) float64) string {
 	a, b := median(t.of[[2]string{row, server}].values(of)), median(t.of[[2]string{row, t.baseline}].values(of))
 	if a == 0 || b == 0 {

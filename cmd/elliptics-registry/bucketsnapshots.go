@@ -27,9 +27,9 @@ type snapshotEntry struct {
 	Name       string `json:"name"`
 	Branch     string `json:"branch"`
 	Superseded bool   `json:"superseded"`
-	// Inherited is true if the snapshot is an ancestor of the bucket's newest snapshot, although
-	// its own branch was superseded. That is the case if the newer branch was forked at or after
-	// this snapshot.
+	// Inherited is true if the snapshot's branch was superseded by a newer branch, but the snapshot
+	// is still an ancestor of the bucket's newest snapshot. That happens if the newer branch was
+	// forked from this snapshot or from a later one.
 	Inherited bool      `json:"inherited"`
 	Time      time.Time `json:"time"`
 	Manifests int       `json:"manifests"`

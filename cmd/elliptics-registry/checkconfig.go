@@ -202,9 +202,8 @@ func checkStorage(ctx context.Context, cmd *cobra.Command, s *config.Settings) (
 	return fmt.Sprintf("every node is connected, and each group is on one: %v", s.Storage.Groups), nil
 }
 
-// minPartTimeout is the minimum timeout for bucket.CheckPartSize, which sends the bucket a request
-// as large as the backup's largest upload request. Sending that much data can take minutes on a
-// slow connection.
+// minPartTimeout is the minimum timeout for bucket.CheckPartSize. That check uploads as much data
+// as the largest request of a backup, which can take minutes on a slow connection.
 const minPartTimeout = 2 * time.Minute
 
 // versioningWarning is printed if the bucket has S3 object versioning enabled.

@@ -59,7 +59,7 @@ record: 128 hexadecimal digits, as printed by lookup and iterate.`,
 	f.settings.add(p)
 	p.Lookup("data").Usage = "data `directory` of an embedded node"
 	p.UintSliceVar(&f.groups, "group", nil, "`number` of a group; can be repeated, in the order in which to query them (default: all groups)")
-	p.Lookup("group").DefValue = "" // Otherwise the help shows the default twice.
+	p.Lookup("group").DefValue = "" // The usage text already states the default, so do not print a second one.
 	p.StringVar(&f.namespace, "namespace", "", "`name` to hash together with the keys (default: that of --config, or none)")
 	p.StringVar(&f.checker, "checker", "quorum", "`groups` that must succeed: one, quorum, or all")
 	p.BoolVar(&f.rawID, "id", false, "KEY is a record ID of 128 hexadecimal digits")

@@ -42,8 +42,8 @@ type followChangeReport struct {
 	LocalOnly []string `json:"local_only,omitempty"`
 }
 
-// print writes the report as text, with one line for each changed name. Each such line begins with
-// prefix, except in a dry run.
+// print writes the report as text, with one line for each entry of Names and of LocalOnly. Except
+// in a dry run, each entry of Names is preceded by prefix, a verb such as "promoted".
 func (r *followChangeReport) print(w io.Writer, prefix string) {
 	for _, name := range r.Names {
 		if r.DryRun {
@@ -164,9 +164,9 @@ func checkPatterns(patterns []string) error {
 }
 
 // followChangeCommand adds flags and a RunE to cmd, a "follow" subcommand that does its work by
-// calling change. For each name that change returns, the command prints the verb in done, such as
-// "promoted", and the name. If change returns no names, the command fails. The string parameter
-// named "nothing" is the format of that error, with %q for the name of the source.
+// calling change. The command prints each name that change returns, preceded by done, which is a
+// verb such as "promoted". If change returns no names, the command fails with the error
+// fmt.Errorf(nothing, source), where source is the name of the followed registry.
 func followChangeCommand(cmd *cobra.Command, done, nothing string, change func(context.Context, followRequest) ([]string, error)) *cobra.Command {
 	var flags settingsFlags
 	var report cli.ReportFlags

@@ -17,7 +17,8 @@ import (
 // rewriteFuture implements "fsck --rewrite-future", which repairs records whose timestamps are in
 // the future because a clock was ahead. It refuses to run while a registry is running. A registry
 // with an embedded node counts as running if its data directory is in use. A registry on external
-// nodes counts as running if it has collected garbage in the last 40 minutes.
+// nodes counts as running if it has collected garbage in the last 40 minutes; --offline skips that
+// check.
 func (f *repairFlags) rewriteFuture(cmd *cobra.Command, flags *settingsFlags) error {
 	settings, err := flags.loadExisting()
 	if err != nil {

@@ -38,18 +38,18 @@ type collectReport struct {
 	Condemned   int       `json:"condemned"` // unreferenced objects, to be removed after a grace period
 	Young       int       `json:"young"`     // objects to be checked again later, because they are still needed or restorable
 
-	// RemovedManifests is the number of distinct manifests that this run has removed. It is the sum
-	// of Manifests and Forgotten, except that a manifest that is counted in both is counted once
-	// here.
+	// RemovedManifests is the number of distinct manifests that this run has deleted (counted in
+	// Manifests) or made unrestorable (counted in Forgotten). It can be less than the sum of these
+	// two fields, because a run can do both to the same manifest.
 	RemovedManifests int `json:"removed_manifests"`
 
 	// Retention lists the images that retention rules deleted, up to maxExpired of them.
 	Retention []gc.Expired `json:"retention"`
 
 	Waiting int       `json:"waiting"` // the number of scheduled garbage checks that are not due yet
-	First   time.Time `json:"first"`   // when the first of the waiting checks is due
+	First   time.Time `json:"first"`   // when the earliest of the checks counted in Waiting is due
 	Last    time.Time `json:"last"`
-	// FreeBy is when the disk space of everything deleted will be free.
+	// FreeBy is the time by which the disk space of all deleted data will be free.
 	FreeBy *time.Time `json:"free_by,omitempty"`
 	// Items lists the objects that were removed, scheduled for removal, or kept for now, up to
 	// maxItems of them. LeftOut is the number of further objects that are not listed.
@@ -262,8 +262,9 @@ func printCollection(w io.Writer, r *collectReport) {
 	printUnfinished(w, r.Unfinished)
 	if r.FreeBy != nil {
 		flags := "--now"
-		// This run already had --now, so the deleted images that still take space were deleted
-		// either by retention rules or during the run.
+		// If this run already had --now, suggesting --now alone would not explain the remaining
+		// space. That space belongs to images that retention rules have deleted, which also need
+		// --include-expired, or to images that were deleted during the run.
 		if r.Now {
 			flags = "--now --include-expired, or only --now for images that were deleted during this run"
 		}

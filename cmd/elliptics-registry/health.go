@@ -97,7 +97,9 @@ func findHealth(ctx context.Context, flags *settingsFlags, settings *config.Sett
 	if running, ok := withRunningAddress(settings); ok {
 		if condition, err := askHealth(ctx, running); !isRefusedConnection(err) {
 			return condition, err
-		} // If the connection was refused, the recorded address is left over from a killed registry, so try the configured address.
+		}
+		// The connection was refused, so the recorded address is left over from a killed registry.
+		// Try the configured address instead.
 	} else if flags.given("data") {
 		if err := checkStore(settings.Storage); err != nil {
 			return nil, err

@@ -25,7 +25,9 @@ type tagVersion struct {
 	Until  *time.Time    `json:"until,omitempty"` // the deadline for restoring the image, if it is deleted
 }
 
-// These are the values of tagVersion.State in JSON.
+// These are the values of tagVersion.State in JSON. They say whether the image that the tag pointed
+// to is still available ("there"), is deleted but restorable ("deleted"), or was removed
+// permanently ("gone").
 const (
 	stateThere   = "there"
 	stateDeleted = "deleted"

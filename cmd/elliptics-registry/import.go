@@ -153,9 +153,9 @@ func (f *importFlags) run(cmd *cobra.Command, name string, repositories []string
 	if err != nil {
 		return explainPermission(err)
 	}
-	// If the source does not record a repository's name, it reports the placeholder
-	// importer.Unnamed. The list is sorted, and placeholders sort first. If the last name is a
-	// placeholder, the source therefore has no real names, and the user must supply one.
+	// If the source has no repository names, the user must supply one. Such a source lists only
+	// placeholder names (see importer.Unnamed). Placeholders sort before all real names, so it is
+	// enough to check the last name.
 	if len(names) > 0 && importer.IsUnnamed(names[len(names)-1]) {
 		if len(repositories) != 1 {
 			return cli.Usagef("%s is a single layout without a name; choose one: import %s team/app", name, name)
@@ -213,8 +213,9 @@ func (f *importFlags) explainFullDisk(ctx context.Context, err error) error {
 	return fmt.Errorf("%w; only a running registry evicts layers, so start the registry, and import again", err)
 }
 
-// useTempStore replaces a data directory that does not exist yet with a temporary directory, so
-// that a dry run does not create the real directory.
+// useTempStore points p at a temporary directory if the configured data directory holds no store
+// yet, so that a dry run does not create a store there. The returned function removes the temporary
+// directory.
 func useTempStore(p *config.Parameters) (remove func() error, err error) {
 	remove = func() error { return nil }
 	if p.Embedded == "" {
@@ -317,9 +318,8 @@ func printImported(w io.Writer, r *importer.Report, quiet bool) {
 	if n := r.ProblemCount - len(r.Problems); n > 0 {
 		fmt.Fprintln(w, "and", cli.Plural(n, "other problem"))
 	}
-	// Print the total, unless the import covered a single repository whose line was printed above,
-	// because the total would repeat that line. Unchanged repositories have no line of their own,
-	// and appear only in the total.
+	// Print the total, unless it would repeat the line of the only repository. An unchanged
+	// repository has no line of its own, so its numbers appear only in the total.
 	if !quiet && (listed != 1 || len(r.Repositories) > 1) {
 		line("all", r.Total)
 	}

@@ -82,9 +82,9 @@ use.` + cli.ExitHelp,
 	return cmd
 }
 
-// listImages lists the tags of the repository named within, or only the tag onlyTag if that is set.
-// If no repository has that name, it treats within as a prefix, and lists the repositories below
-// it. If within is empty, it lists all repositories.
+// listImages lists tags or repositories, depending on the argument within. If within names a
+// repository, it lists that repository's tags, or only onlyTag if that is set. Otherwise, it lists
+// the repositories below the prefix within, or all repositories if within is empty.
 func listImages(ctx context.Context, store *images.Store, within, onlyTag string) (*imageList, error) {
 	list := &imageList{}
 	if within != "" {

@@ -39,8 +39,8 @@ func setLocalTime() {
 
 // run runs the command that the arguments select, and returns the exit status.
 func run(args []string) int {
-	// The first signal cancels ctx. That calls stop, which restores the default signal handling, so
-	// a second signal kills the process.
+	// The first signal cancels ctx. The AfterFunc below then calls stop, which restores the default
+	// signal handling, so a second signal kills the process.
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	context.AfterFunc(ctx, stop)

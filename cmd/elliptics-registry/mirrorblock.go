@@ -25,8 +25,8 @@ type blockList struct {
 // blockEntry is the JSON output of "mirror block" and "mirror unblock".
 type blockEntry struct {
 	Image string `json:"image"`
-	// Digest identifies the image that the blocked tag pointed to in the cache. That image is
-	// blocked too.
+	// Digest is set if a tag was blocked. It identifies the cached image that the tag pointed to,
+	// which is blocked along with the tag.
 	Digest  digest.Digest `json:"digest,omitempty"`
 	Reason  string        `json:"reason,omitempty"`
 	By      string        `json:"by,omitempty"`

@@ -31,8 +31,8 @@ type purgeReport struct {
 	Gone      []digest.Digest `json:"gone"`     // the entries of Blobs whose content was also removed from the storage
 	Bytes     int64           `json:"bytes"`    // the total size of the objects in Gone
 	Shared    []sharedBlob    `json:"shared"`   // blobs that were kept, because other images or repositories use them
-	// Evicted lists the blobs in Gone that had been evicted, so that their content was only in the
-	// bucket. The content remains in the bucket, unless the field Bucket lists it as deleted.
+	// Evicted lists those blobs in Gone whose content was only in the bucket, and not on the disk.
+	// That content remains in the bucket, unless the field Bucket lists it as deleted.
 	Evicted []digest.Digest `json:"evicted,omitempty"`
 	// Bucket describes what --backups has deleted from the bucket.
 	Bucket *bucket.Purged `json:"bucket,omitempty"`

@@ -22,7 +22,8 @@ func (m *markerFile) add(flags *pflag.FlagSet) {
 	pathVar(flags, (*string)(m), "remember", "", "marker `file` on another disk; refuse to start if the data directory is unexpectedly empty, as when its disk is not mounted")
 }
 
-// check returns an error if the marker file names dir, but dir is empty.
+// check returns an error if the data directory dir holds no store, although the marker file records
+// that it once did. That usually means that the data disk is not mounted.
 func (m markerFile) check(dir string) error {
 	if m == "" || dir == "" {
 		return nil

@@ -120,11 +120,11 @@ func (f *restoreFlags) restore(t *bucketTool, b *layout.Bucket) error {
 		return cli.Usagef("a registry is running on %s; restore into an empty directory that no registry uses", t.settings.Storage.Embedded)
 	}
 	f.options.Erase = t.storage.Erase
-	// Detach the bucket from the image store. With a bucket attached, the store refuses a manifest
-	// that refers to an evicted blob until the registry has verified its evicted blobs against the
-	// bucket. That verification applies to the registry's current branch of snapshots, and the new
-	// registry has no branch yet. The verification is also unnecessary here, because the restore
-	// lists the bucket's objects itself.
+	// Detach the bucket from the image store, so that the store accepts manifests that refer to
+	// evicted blobs. With a bucket attached, the store refuses such manifests until it has verified
+	// that the bucket still has the evicted blobs. A new registry cannot do that verification,
+	// which needs a branch of snapshots. Skipping it is safe, because the restore lists the
+	// bucket's objects itself.
 	t.store.SetBucket(nil)
 	if t.storage.Node != nil {
 		for _, st := range t.storage.Node.Stores() {

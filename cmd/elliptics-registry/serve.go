@@ -40,8 +40,8 @@ Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configurati
 			if len(args) > 0 && len(cluster) > 0 {
 				return cli.Usagef("unexpected %q; separate the machines of --cluster with commas only, as in reg1,reg2,reg3", args[0])
 			}
-			// Give a hint for a stray argument, because registry:3 takes its configuration file
-			// that way.
+			// "serve" takes no arguments, so suggest the flag that the user probably meant. That is
+			// usually --config, because registry:3 takes its configuration file as an argument.
 			if len(args) > 0 {
 				flag := "--config"
 				if _, err := listenAddress(args[0]); err == nil {

@@ -139,10 +139,11 @@ func statusKey(settings *config.Settings) (string, error) {
 	return key, nil
 }
 
-// completeStatus turns the outcome of a status request into the status to print. If the request
-// failed with an HTTP error, completeStatus builds a status from the health check /readyz, which
-// needs no login and may explain the error. If the health check reports that the registry is
-// unavailable, the returned status includes remedy as advice for the user.
+// completeStatus turns the result of a status request (status and err) into the status to print. If
+// the request failed with an HTTP error other than 403, completeStatus tries to build a status from
+// the health check /readyz, which needs no login and may explain the error. If the health check
+// reports that the registry is unavailable, the returned status includes remedy as advice for the
+// user.
 func completeStatus(ctx context.Context, client *apiclient.Client, status problem.Status, err error, remedy string) (problem.Status, error) {
 	switch code := apiclient.Status(err); {
 	case err == nil && status.Verdict == "":

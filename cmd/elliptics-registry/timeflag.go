@@ -35,8 +35,8 @@ func (t *localTime) Set(s string) error {
 
 var (
 	// absoluteTime matches a date, an optional time of day, and an optional zone. The zone is Z,
-	// UTC, GMT, or a numeric offset. Other zone names, such as CST, are ambiguous, so they are
-	// accepted only after an offset.
+	// UTC, GMT, or a numeric offset. Other zone names, such as CST, are ambiguous. They may only
+	// follow an offset, as in "+0800 CST", and are then ignored.
 	absoluteTime = regexp.MustCompile(`^([0-9-]{10})(?:[T ]([0-9:.,]+) ?(?:(Z|UTC|GMT)|([+-][0-9]{2}):?([0-9]{2})?(?: [A-Z]+)?)?)?$`)
 	spelledUnit  = regexp.MustCompile(`(s)ec(?:ond)?s?|(m)in(?:ute)?s?|(h)ours?|(d)ays?|(w)eeks?`)
 )

@@ -96,8 +96,9 @@ func withTokens(cmd *cobra.Command, settings *config.Settings, tool func(*tokens
 	})
 }
 
-// localOwners returns a function for tokens.Options.Check that checks a token's owner against the
-// users in the file auth.htpasswd. It returns nil if that file is not in use or cannot be read.
+// localOwners returns a function that checks a token's owner against the users in the htpasswd
+// file, for use as tokens.Options.Check. It returns nil if the registry does not use an htpasswd
+// file, or if the file cannot be read.
 func localOwners(settings *config.Settings) func(context.Context, access.Identity) error {
 	passwords := settings.Config.Auth.HTPasswd
 	if passwords == nil || settings.Config.Auth.Token != nil {

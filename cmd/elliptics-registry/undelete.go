@@ -25,7 +25,9 @@ type undeleteReport struct {
 	Manifests []digest.Digest `json:"manifests"`        // restored manifests, including children and referrers
 	Tags      []string        `json:"tags"`             // restored tags
 	Digest    digest.Digest   `json:"digest,omitempty"` // the manifest that the requested tag now points to
-	Until     *time.Time      `json:"until"`            // the earliest time at which one of Manifests would have stopped being restorable
+	// Until is the deadline that applied to this undelete: the earliest end of the restore period
+	// among the restored manifests.
+	Until *time.Time `json:"until"`
 }
 
 func undeleteCommand() *cobra.Command {
@@ -71,7 +73,8 @@ Registries can keep running. An interrupted run can be repeated.` + cli.ExitHelp
 	return cmd
 }
 
-// withAddress matches the name of an image with a registry's address and port.
+// withAddress matches an image name that begins with a registry's host and port, such as
+// "localhost:5000/team/app". It captures the rest of the name.
 var withAddress = regexp.MustCompile(`^[^/@]+:[0-9]+/(.+)$`)
 
 // refuseAddress returns an error if an image name begins with a registry's address. Users often

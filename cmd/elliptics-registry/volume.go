@@ -28,8 +28,8 @@ func newProjectedVolume(file string) projectedVolume {
 		return projectedVolume{}
 	}
 	link := filepath.Join(filepath.Dir(file), "..data")
-	// The version stays empty for a directory that is not a Kubernetes volume, which has no such
-	// link.
+	// Ignore the error. A directory that is not a Kubernetes volume has no "..data" link, and its
+	// version stays empty.
 	version, _ := os.Readlink(link)
 	return projectedVolume{link, version}
 }

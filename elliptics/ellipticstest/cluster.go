@@ -169,8 +169,9 @@ func (c *Cluster) Stop(i int) {
 	m.node = nil
 }
 
-// restartTimeout bounds how long Restart waits for the node's port to become free. If the test
-// starts a child process, that process shares the old listener for a moment, between fork and exec.
+// restartTimeout bounds how long Restart waits for the node's port to become free. The port can
+// stay in use briefly after Stop, because a child process that the test is starting holds a copy of
+// the old listener between fork and exec.
 const restartTimeout = 10 * time.Second
 
 // Restart stops node i, if it is running, and starts it with the same data on the same port. Faults

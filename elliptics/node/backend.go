@@ -89,7 +89,7 @@ func (b *backend) openStore() error {
 		Logger:       b.node.log.With("backend", b.id, "group", b.group),
 	}
 	if b.node.cfg.readOnly {
-		opt.ReadOnly, opt.MinFree = true, 1 // MinFree: 1 byte disables the disk reserve
+		opt.ReadOnly, opt.MinFree = true, 1 // 1 byte disables the disk reserve, whereas 0 selects the default
 	}
 	if report := b.node.cfg.Progress; report != nil {
 		opt.Progress = func(done, total int64) { report(b.group, done, total) }

@@ -109,9 +109,9 @@ func (b *backend) disable() wire.Status {
 	return wire.OK
 }
 
-// minReopenInterval is the shortest time between two reopens by reopenDamaged. Without it, a
-// failing disk could keep the backend unavailable with one rebuild of the engine's index after
-// another.
+// minReopenInterval limits how often reopenDamaged reopens a backend to rebuild the engine's index.
+// Without this limit, a failing disk could cause one rebuild after another, and keep the backend
+// unavailable.
 const minReopenInterval = time.Hour
 
 // reopenDamaged closes and reopens a backend when the engine's index of record locations is

@@ -20,7 +20,9 @@ func bulkRead(r *request) wire.Status {
 	if len(attrs) < wire.IOAttrSize || len(attrs)%wire.IOAttrSize != 0 {
 		return wire.ErrInvalid
 	}
-	r.unlock() // The lock covers only the key in the header, and the snapshots need no lock.
+	// Release the key lock early. It covers only the ID in the header, not the requested keys, and
+	// those are read from snapshots, which need no lock.
+	r.unlock()
 	b := bulkReply{request: r}
 	for step := range slices.Chunk(attrs[wire.IOAttrSize:], bulkStep*wire.IOAttrSize) {
 		reads := make([]wire.IOAttr, len(step)/wire.IOAttrSize)
@@ -31,7 +33,8 @@ func bulkRead(r *request) wire.Status {
 			}
 			keys[i] = engine.Key(reads[i].ID)
 		}
-		// In an idle registry, there is nothing to keep a CPU free for.
+		// CPU slots keep some CPUs free for the registry that embeds this node. While that registry
+		// is idle, the read therefore needs no slot.
 		connected := r.conn.node.isIdle() || r.acquireSlot()
 		if connected {
 			r.store.GetAll(r.conn.ctx, keys, func(i int, snap *engine.Snapshot, err error) bool {
@@ -69,8 +72,9 @@ func (b *bulkReply) add(snap *engine.Snapshot, err error) bool {
 	return b.sendMore(p)
 }
 
-// gather adds the packet for a missing or short record to b.encoded, and closes snap. It returns
-// false in all other cases, such as damage that a cluster must repair.
+// gather adds the reply packet for a missing or short record to b.encoded. It returns false if the
+// caller must use the ordinary read path instead, for example because the record is long, or is
+// damaged and may have to be restored from another member. It always closes snap.
 func (b *bulkReply) gather(snap *engine.Snapshot, err error) bool {
 	if snap != nil {
 		defer snap.Close()

@@ -28,17 +28,17 @@ type Config struct {
 	// AllowRemote permits a Listen address that other machines can reach.
 	AllowRemote bool
 
-	// Peers are other nodes whose addresses this node advertises to its clients, as
-	// host:port:family. Host names are resolved every minute. The list may include the node's own
-	// address. The node never connects to them.
+	// Peers lists other nodes, as host:port:family. This node advertises their addresses to its
+	// clients, but never connects to those nodes itself. Host names are resolved every minute. The
+	// list may include this node's own address.
 	Peers []string
 
 	// Backends are the backends that Open opens. At least one is required.
 	Backends []Backend
 
-	// AcceptLoss lets a node start even if backend files are missing or truncated, and the node
-	// cannot tell which records were lost. It also lets OpenDir recreate a missing group as empty.
-	// Without AcceptLoss, both situations are errors.
+	// AcceptLoss lets a node start even if missing or truncated backend files have caused the loss
+	// of records that the node cannot identify. It also lets OpenDir recreate a missing group as
+	// empty. Without AcceptLoss, both situations are errors.
 	AcceptLoss bool
 	// NoGaps prevents the node from starting if part of a backend's log is so corrupted that the
 	// node cannot tell which records that part changed. Without NoGaps, the node logs the
@@ -67,10 +67,11 @@ type Config struct {
 	// own process (see Dial). A request that would exceed this limit waits. The replies have a
 	// separate budget of the same size. Default 64 MiB, and at least MaxRequest.
 	MaxMemory int64
-	// MaxPeerMemory is like MaxMemory, but for all external clients together. The limits are
-	// separate so that external and in-process clients never wait for each other's memory. Memory
-	// is allocated as bytes arrive, and is reclaimed from a slow client while others wait. A
-	// request that is larger than its whole budget waits until no other request uses that budget.
+	// MaxPeerMemory limits the payload memory, in bytes, of all external clients together. It is
+	// separate from MaxMemory so that external and in-process clients never wait for each other's
+	// memory. Memory is allocated as bytes arrive, and is reclaimed from a slow client while others
+	// wait. The node derives several smaller budgets from this limit, such as one for requests and
+	// one for replies. A payload that exceeds its entire budget waits until that budget is unused.
 	// Default 128 MiB, and at least 1 MiB.
 	MaxPeerMemory int64
 	// MaxRecord limits the length of a record in bytes, including gaps and reserved space. A write
@@ -107,7 +108,8 @@ type Config struct {
 
 	// readOnly is set if OpenDir has opened the data directory read-only.
 	readOnly bool
-	// used lists the groups that the data directory has held before.
+	// used lists the groups that the data directory has held before. If the directory of such a
+	// group is empty, the group's data counts as lost.
 	used []uint32
 	// tcp is the listener for the address Listen, if the caller has already opened it.
 	tcp net.Listener
@@ -121,8 +123,8 @@ type Config struct {
 	engineOptions func(Backend, *engine.Options)
 }
 
-// Backend is a directory that holds one replica of a group's records, or, when several backends
-// have the same group, a part of them.
+// Backend is a directory that holds the records of one group. If a group has several backends, each
+// of them holds a part of the group's records.
 type Backend struct {
 	ID       uint32 // number of the backend within the node, below 1024
 	Group    uint32

@@ -44,7 +44,8 @@ type conn struct {
 	receivedPacket atomic.Bool // at least one complete packet has arrived
 	since          int64       // when the connection was accepted, as returned by the function clock
 
-	// keepsUp is set once the client has proved to be fast enough; see isFast.
+	// keepsUp is set once the client has sent a payload of more than firstStep bytes, which makes
+	// it count as fast (see isFast). It is cleared if the client loses a buffer for being too slow.
 	keepsUp  atomic.Bool
 	incoming pace
 	// longRead is a lock that is held while a long record is read for this connection. It keeps one
@@ -52,8 +53,9 @@ type conn struct {
 	longRead chan struct{}
 
 	// notify is set once the node has sent its ring IDs to the client. From then on, the client
-	// must be notified of every change. The mutex notifying keeps the notifications in order: it is
-	// held from reading the IDs until they are queued.
+	// must be notified of every change of those IDs. The mutex named notifying keeps the
+	// notifications in order: it is held from the moment the IDs are read until their packet is
+	// queued.
 	notify    atomic.Bool
 	notifying sync.Mutex
 
@@ -210,9 +212,9 @@ func (c *conn) isStopping() bool {
 	return c.stopping
 }
 
-// setReadDeadline sets the read deadline of the connection. It fails if the reader has been
-// interrupted, either to stop or to release the buffer of a partly received request, because a new
-// deadline would undo the interruption.
+// setReadDeadline sets the read deadline of the connection. stopReading and reclaimMemory interrupt
+// the reader by setting a deadline in the past. After such an interruption, setReadDeadline fails,
+// because a new deadline would undo the interruption.
 func (c *conn) setReadDeadline(t time.Time) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -64,8 +64,8 @@ func (e *InUseError) Error() string {
 	return fmt.Sprintf("data directory %s is in use by process %d: stop it, or talk to its node at %s", e.Dir, e.PID, e.Remote)
 }
 
-// otherUserError wraps an InUseError if the running node belongs to another user, so that this
-// process has no permission to read its node.json.
+// otherUserError is the error for a data directory that a node of another user has locked. It is
+// recognized by the lack of permission to read node.json, and wraps the InUseError.
 type otherUserError struct{ inUse *InUseError }
 
 func (e otherUserError) Error() string {
@@ -277,7 +277,9 @@ func (l dirLocks) tryLock(exclusive bool) (bool, error) {
 
 func (l dirLocks) close() {
 	for _, f := range l {
-		unlock(f) // closing is not enough, because a child process shares the lock between fork and exec
+		// Closing the file may not release the lock, because a child process that is being started
+		// holds a copy of the descriptor between fork and exec.
+		unlock(f)
 		f.Close()
 	}
 }

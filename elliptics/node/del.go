@@ -53,10 +53,10 @@ func (r *request) awaitDurable(commit *engine.Commit) wire.Status {
 }
 
 // commitStatus returns the status to report for a change that is already in the engine's log. It
-// replaces ErrAgain by ErrIO.
+// replaces ErrAgain by ErrIO, because ErrAgain tells the client that the request was not executed.
 func commitStatus(s wire.Status) wire.Status {
 	if s == wire.ErrAgain {
-		return wire.ErrIO // the change may still take effect, and ErrAgain would promise that it cannot
+		return wire.ErrIO // the change may still take effect
 	}
 	return s
 }

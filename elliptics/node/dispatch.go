@@ -29,7 +29,7 @@ const (
 	acksAlways
 )
 
-// commands are the supported commands. Any other command fails with status -95 (ENOTSUP).
+// commands are the supported commands. Any other command fails with wire.ErrNotSupported.
 var commands = map[wire.Command]*command{
 	wire.CmdLookup:   {run: lookup, backend: true, lock: lockShared, acks: acksAlways},
 	wire.CmdRead:     {run: read, backend: true, lock: lockShared, acks: acksAlways},

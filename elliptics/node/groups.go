@@ -61,8 +61,8 @@ func (e *MissingGroupError) Error() string {
 }
 
 // check returns an error if a requested group would start empty by mistake. That is the case if the
-// group existed before and its directory is missing, or if the data directory contains only other
-// groups.
+// group existed before and its directory is missing, or if the data directory has groups, but none
+// of the requested ones. If acceptLoss is set, check only logs a warning.
 func (h groupList) check(dir string, asked []uint32, acceptLoss bool, log *slog.Logger) error {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)

@@ -94,7 +94,8 @@ func (n *Node) changeTable(store *engine.DB, key wire.ID, emptyTable wire.IndexT
 // because a search also needs room for its reply, which can be twice as long as the tables.
 func (n *Node) maxTables() int64 { return n.tables.limit / 4 }
 
-// The maximum encoding overhead of a table and of an entry, in bytes.
+// tableRoom is an upper bound for the encoded size of a table without its entries. entryRoom is an
+// upper bound for the encoded size of an entry without its data. Both are in bytes.
 const (
 	tableRoom = 64
 	entryRoom = 2 * wire.IDSize

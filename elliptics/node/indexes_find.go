@@ -82,9 +82,9 @@ func (r *request) findBlock(b *wire.IndexRequest) (p packet, s wire.Status) {
 	if len(shards) == 0 {
 		return p, wire.ErrNotFound
 	}
-	// The reply goes at the front of the buffer, followed by the tables. Reserve a little more than
-	// twice the size of the tables for the reply: an entry takes at least 69 bytes in a table, and
-	// at most 74 additional bytes in the reply.
+	// One buffer holds the reply, followed by the tables that are searched. The reply can be a
+	// little more than twice as large as the tables: an entry takes at least 69 bytes in a table,
+	// and grows by at most 74 bytes when it is copied to the reply.
 	room := 2*size + size/8 + tableRoom
 	buf, err := r.allocate(room + size)
 	if err != nil {

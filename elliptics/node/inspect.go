@@ -43,11 +43,12 @@ func isGroupFolder(dir string) bool {
 }
 
 // InUse returns the *InUseError that OpenDir would return, or nil if no node is running on dir. It
-// creates and locks nothing. If dir is the directory of one group rather than a whole data
-// directory, the error is not an *InUseError.
+// creates nothing and leaves nothing locked. If dir is the directory of one group rather than a
+// whole data directory, InUse returns an error of another type that says so.
 func InUse(dir string) error {
-	// Check for the directory of a single group before testing the lock, because a running node
-	// also locks the directories of its groups.
+	// Reject the directory of a single group before testing the lock. A running node locks the
+	// directories of its groups too, so such a directory would look like a data directory that is
+	// in use.
 	if _, err := Groups(dir); err != nil {
 		return err
 	}

@@ -153,8 +153,8 @@ func (w *walk) sendBatch() (sent bool) {
 }
 
 // eachRecord calls f for the records in a range, in batches. f can end a batch early by returning
-// errBatchFull. The function next is called before each batch, while no engine iterator is open, so
-// it may block.
+// errBatchFull. The callback next is called before each batch. That callback may block, because no
+// engine iterator is open between batches.
 func eachRecord(ctx context.Context, store *engine.DB, rg wire.IDRange, next func() error, f func(engine.Key, *engine.Snapshot) error) error {
 	for {
 		if err := next(); err != nil {
@@ -232,9 +232,9 @@ func (w *walk) reply(status int32) wire.IteratorReply {
 }
 
 // recordData returns a packet with the data of a record from offset, which must not be past the
-// record's end. A long record is streamed after the caller has closed snap, so recordData takes a
-// new snapshot of the record. That snapshot may hold a newer version than snap, so the returned
-// info describes the version that is actually sent.
+// record's end. For a long record, it takes a snapshot of its own, because the data is streamed
+// after the caller has closed snap. That snapshot may hold a newer version than snap, so the
+// returned info describes the version that is actually sent.
 func (r *request) recordData(key engine.Key, snap *engine.Snapshot, offset uint64) (p packet, info engine.Info, err error) {
 	info = snap.Info()
 	size := info.Size - offset

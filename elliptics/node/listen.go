@@ -24,8 +24,8 @@ func (n *Node) listen() error {
 			return fmt.Errorf("node: cannot listen at unix socket %s: %w", n.cfg.Socket, err)
 		}
 		n.socket = l
-		// A Unix socket cannot be advertised to clients, so advertise port 0, to which no client
-		// connects.
+		// The protocol cannot advertise the address of a Unix socket. Advertise a placeholder with
+		// port 0 instead, which clients do not try to connect to.
 		n.addr = wire.AddrFrom(netip.AddrPortFrom(loopback, 0))
 	}
 	if n.cfg.Listen == "" {

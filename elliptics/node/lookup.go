@@ -85,9 +85,9 @@ func (c *conn) checksum(snap *engine.Snapshot) (sum [64]byte, err error) {
 	return sum, err
 }
 
-// eachPiece reads a range of a record piece by piece, and passes each piece to use. It stops if the
-// connection closes. On an external connection, only one range that is longer than a piece is read
-// at a time.
+// eachPiece reads a range of a record piece by piece, and passes each piece to the function use. It
+// stops if the connection closes. If the range has several pieces and the client is external,
+// eachPiece first waits until the connection has no other such read in progress.
 func (c *conn) eachPiece(snap *engine.Snapshot, offset, size uint64, use func([]byte) error) error {
 	buffers, most := c.node.internalLane, uint64(pieceSize)
 	if c.external {

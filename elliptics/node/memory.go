@@ -140,16 +140,16 @@ func (m *memory) reclaim() {
 
 // budgets holds the memory for one class of connections, either in-process or external.
 type budgets struct {
-	requests *memory // request payloads; external clients use it once they have proved to be fast
-	replies  *memory // reply payloads; external clients use it once they have proved to be fast
+	requests *memory // for request payloads; an external client must first prove to be fast
+	replies  *memory // for reply payloads; an external client must first prove to be fast
 
 	// The remaining budgets are only for external clients that have not yet proved to be fast, so
 	// that such clients compete only with each other.
 	//
-	// The first firstStep bytes of a request are charged to the field small, and the request holds
-	// no other memory while the node waits for those bytes. Once they have arrived, a larger
-	// payload moves to a full-size buffer. That buffer is charged to newRequests or, if the payload
-	// is larger than hugeRequest, to the field huge. Replies are charged to newReplies.
+	// The budget "small" provides the buffer for the first firstStep bytes of a request, and the
+	// request holds no other memory while the node waits for those bytes. Once they have arrived, a
+	// longer payload moves to a full-size buffer. That buffer comes from "newRequests", or from
+	// "huge" if the payload is larger than hugeRequest. Buffers for replies come from "newReplies".
 	small, newRequests, huge, newReplies *memory
 }
 
@@ -180,7 +180,8 @@ func classOf(n int64) (class int, capacity int64) {
 	if n <= minBuffer {
 		return 0, minBuffer
 	}
-	// n-1 lies in [2^k, 2^(k+1)); the capacity is the next quarter step above.
+	// Find the powers of two with 2^k < n <= 2^(k+1). That range is divided into four equal steps,
+	// and the capacity is n rounded up to a whole step.
 	k := bits.Len64(uint64(n-1)) - 1
 	step := int64(1) << (k - 2)
 	quarter := (n - 1 - 1<<k) / step // 0..3

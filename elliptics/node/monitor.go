@@ -37,7 +37,8 @@ type (
 		Backends  map[string]monitorBackend `json:"backends,omitempty"`
 		IO        *monitorIO                `json:"io,omitempty"`
 		Commands  map[string]any            `json:"commands,omitempty"`
-		// Idle is an addition of this node; see Node.isIdle.
+		// Idle is true if the registry that embeds this node has not used the node recently (see
+		// Node.isIdle). dnet_ioserv has no such field.
 		Idle bool `json:"registry_idle,omitempty"`
 	}
 	monitorTime struct {
@@ -189,7 +190,7 @@ func (n *Node) monitorIO() *monitorIO {
 	defer n.mu.Unlock()
 	for c := range n.conns {
 		addr := c.nc.RemoteAddr().String()
-		s := io.States[addr] // all in-process connections have the same address
+		s := io.States[addr] // add to the existing entry, because in-process connections share one address
 		c.out.mu.Lock()
 		s.SendQueue += c.out.size
 		s.InFlight += c.out.inflight

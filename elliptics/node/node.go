@@ -54,14 +54,15 @@ type Node struct {
 	stats    *stats
 	started  time.Time
 
-	idle   chan func()  // passes work to an idle goroutine; see work
+	idle   chan func()  // passes a function to an idle goroutine, which waits in Node.work
 	idlers atomic.Int32 // number of idle goroutines
 
 	own      *conn         // pseudo-connection for in-process calls; see records.go
 	ownCalls chan struct{} // semaphore that limits blocking in-process calls to maxOwnCalls
 
-	// ctx is the context of engine operations. It is canceled when Close stops waiting for those
-	// operations to finish. The channel stopping is closed earlier, as soon as the shutdown begins.
+	// ctx is the context of engine operations. It is canceled during the shutdown, once the running
+	// requests have finished or the node has stopped waiting for them. The channel stopping is
+	// closed earlier, as soon as the shutdown begins.
 	ctx      context.Context
 	cancel   context.CancelFunc
 	stopping chan struct{}
@@ -139,7 +140,7 @@ func open(cfg Config) (*Node, error) {
 		n.backends = append(n.backends, newBackend(n, b))
 	}
 	for _, b := range n.backends {
-		b.control.Lock() // delays reopenDamaged until the backend is open
+		b.control.Lock() // if the engine reports damage, reopenDamaged must wait until b.open returns
 		err := b.open()
 		b.control.Unlock()
 		if err != nil {
@@ -272,7 +273,9 @@ func (n *Node) shutdown(ctx context.Context) error {
 func (n *Node) closeBackends() error {
 	var errs []error
 	for _, b := range n.backends {
-		b.control.Lock() // waits for a running reopenDamaged; a later one sees the shutdown and does nothing
+		// The lock waits for a running call of reopenDamaged to finish. A later call sees that the
+		// node is shutting down, and does nothing.
+		b.control.Lock()
 		err := b.close()
 		b.control.Unlock()
 		if err != nil {

@@ -72,9 +72,9 @@ func withOwner(dir string, user int, err error) error {
 	}
 }
 
-// keepOwner gives the files that root has created in dir to the owner of dir, because that user
-// could not open them otherwise. It does nothing unless the process runs as root. It ignores
-// errors, because the node reports any inaccessible file when it next starts.
+// keepOwner changes the owner of the files that root has created in dir to the user who owns dir,
+// because that user could not open them otherwise. It does nothing unless the process runs as root.
+// It ignores errors, because the node reports any inaccessible file when it next starts.
 func keepOwner(dir string) {
 	if os.Geteuid() != 0 {
 		return

@@ -39,7 +39,7 @@ type outbox struct {
 	inflight int                 // requests that were admitted and are not finished
 	err      error               // why the connection is broken; once it is set, nothing more is sent
 
-	// Only the sender uses the fields below.
+	// Only the goroutine that is currently sending uses the fields below.
 	sent     batch
 	vec      [][]byte
 	rest     net.Buffers // unwritten part of vec
@@ -87,7 +87,7 @@ const (
 	// maxAhead limits the total bytes of the reply payloads that one connection holds in memory.
 	// The limit is high enough to read one large payload from the disk while another is being sent.
 	// A higher limit would not be faster, and would let a stalled client hold memory that others
-	// need.
+	// need. freshAhead is the lower limit for a client that has not yet proved to be fast.
 	maxAhead   = 8 << 20
 	freshAhead = 512 << 10
 	// maxKeptBuffer is the largest batch buffer that is kept for reuse.
@@ -177,7 +177,7 @@ func (p *packet) free() {
 
 var noHeader [wire.HeaderSize]byte
 
-// put queues p, and sends it if there is no other sender.
+// put queues p. If no other goroutine is sending, put also sends everything that is queued.
 func (o *outbox) put(p packet) {
 	if o.queue(p) {
 		o.send()
@@ -293,8 +293,8 @@ func (o *outbox) send() {
 	}
 }
 
-// sendQueued writes one batch. If the queue is empty, it returns false, and the caller is no longer
-// the sender.
+// sendQueued writes one batch. If the queue is empty, it returns false, and the calling goroutine
+// gives up its role as the sender to the next goroutine that queues a packet.
 func (o *outbox) sendQueued() bool {
 	o.mu.Lock()
 	if o.err != nil || (len(o.queued.inline) == 0 && len(o.queued.parts) == 0) {

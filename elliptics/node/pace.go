@@ -22,7 +22,7 @@ type pace struct {
 
 var processStart = time.Now()
 
-// clock returns a monotonic time in nanoseconds.
+// clock returns a monotonic time in nanoseconds. The result is never 0, so 0 can mean "not set".
 func clock() int64 { return int64(time.Since(processStart)) + 1 }
 
 // reset restores the remaining waiting time to its maximum, paceGrace.
@@ -32,8 +32,9 @@ func (p *pace) reset() { p.budget = paceGrace }
 // begins to wait for the client.
 func (p *pace) resume() { p.due.Store(clock() + int64(p.budget)) }
 
-// pause stops the countdown that resume has started. It credits the client with the time that
-// transferring n bytes takes at paceRate, up to a total of paceGrace.
+// pause stops the countdown that resume has started. It rewards the client for the n bytes that
+// were transferred: the remaining waiting time grows by the time that n bytes take at paceRate, but
+// never beyond paceGrace.
 func (p *pace) pause(n int) {
 	p.budget = max(time.Duration(p.due.Load()-clock()), -paceGrace)
 	p.budget = min(p.budget+time.Duration(n)*time.Second/paceRate, paceGrace)

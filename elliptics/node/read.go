@@ -86,9 +86,10 @@ func (r *request) readStored(io *wire.IOAttr) (packet, wire.Status) {
 		return packet{}, n.statusOf(r, err)
 	}
 	if io.Flags&wire.IOChecksum != 0 {
-		// For an empty record, send 64 zero bytes as the checksum, because that is the value that
-		// dnet_ioserv expects in a compare-and-swap. dnet_ioserv itself sends the checksum of the
-		// bytes that happen to follow the record on disk.
+		// For an empty record, send 64 zero bytes as the checksum. A client may pass this checksum
+		// back in a compare-and-swap, where dnet_ioserv expects zeros for an empty record. (In its
+		// own READ replies, dnet_ioserv instead sends the checksum of the bytes that happen to
+		// follow the empty record on disk.)
 		io.Parent = [64]byte{}
 		if size > 0 {
 			io.Parent = sha512.Sum512(p.data.b)

@@ -121,8 +121,9 @@ func (c *conn) receiveSteps(r *request, size int64) error {
 	}
 }
 
-// endReceive clears the read deadline after a payload has been read. It also cancels a pending
-// demand from reclaimMemory to release the buffer, because a complete payload keeps its buffer.
+// endReceive clears the read deadline after a payload has been read. If reclaimMemory has meanwhile
+// asked the connection to release the payload's buffer, endReceive cancels that demand, because
+// only partly received requests have to give up their buffers.
 func (c *conn) endReceive(extended bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -178,8 +179,9 @@ func (c *conn) extend() error {
 	return c.setReadDeadline(time.Now().Add(c.node.cfg.receiveTimeout))
 }
 
-// yielded reports whether err means that reclaimMemory has interrupted the read. In that case it
-// also clears c.keepsUp, so that the client's earlier large payloads no longer prove it to be fast.
+// yielded reports whether err means that reclaimMemory has interrupted the read to take away the
+// request's buffer. In that case it also clears c.keepsUp, so that the client no longer counts as
+// fast for having sent large payloads earlier.
 func (c *conn) yielded(err error) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

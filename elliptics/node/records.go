@@ -29,9 +29,9 @@ var ErrNeedsRequest = errors.New("node: this needs a request")
 // example on the disk.
 var ErrNotCached = engine.ErrNotCached
 
-// Read is the in-process equivalent of READ. It updates io to describe the result. Calling the
-// returned function free, which is optional, returns the memory of data to a pool. Ranges longer
-// than Config.MaxRequest must be read in parts.
+// Read is the in-process equivalent of READ. It updates io to describe the result. When the caller
+// no longer needs data, it may call the returned function free to return the memory to a pool.
+// Ranges longer than Config.MaxRequest must be read in parts.
 func (n *Node) Read(ctx context.Context, group uint32, io *wire.IOAttr) (data []byte, free func(), err error) {
 	if data, free, err = n.ReadCached(group, io); !errors.Is(err, ErrNotCached) {
 		return data, free, err
@@ -109,9 +109,9 @@ func (r *request) readAll(snap *engine.Snapshot) (*buffer, error) {
 // write, and io.Size is ignored. wire.FlagUseReserve and wire.FlagReclaim in flags let the write
 // use reserved disk space.
 //
-// Write returns once the write is ordered in the log: after a power failure, if this write is lost,
-// all later writes to the group are lost too. The write is durable when the returned function wait
-// has returned nil.
+// Write returns once the write has its position in the log. If a power failure then loses this
+// write, it also loses all later writes to the group. The write is durable when the returned
+// function wait has returned nil.
 //
 // The caller must not modify data until the callback done is called. That may happen after Write
 // has returned, because the data may still be on its way to the disk. done is always called, unless
@@ -262,7 +262,8 @@ func (r *request) await(ctx context.Context, do func() error) error {
 	})
 	select {
 	case err := <-ended:
-		if err != nil && ctx.Err() != nil { // r.finish has replaced the context's error by a wire.Status, so restore it
+		// If ctx has ended, return its cause instead of the wire.Status from r.finish.
+		if err != nil && ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 		return err

@@ -72,7 +72,9 @@ func recordOf(snap *engine.Snapshot, withData bool) (rec nodelink.Record, err er
 }
 
 func (r *records) Put(ctx context.Context, id wire.ID, c engine.Change, appendData bool) (wait func(context.Context) error, err error) {
-	r.node.ownRequest.Store(clock()) // External clients also yield to pushes through other members.
+	// Count the write as an in-process request, so that pushes that arrive through other members
+	// also have priority over this node's external clients.
+	r.node.ownRequest.Store(clock())
 	err = r.use(func(store *engine.DB) error {
 		if r.backend.readOnly.Load() || r.node.readOnly.Load() {
 			return wire.ErrReadOnly
@@ -156,9 +158,10 @@ func withStatus(err error) error {
 	return err
 }
 
-// replicated passes writes and deletions to the Replicator of the request's group, and runs a read
-// barrier before other commands. The result done is false if the node must execute the command
-// itself.
+// replicated handles a request for a group that is replicated across a cluster. It passes writes
+// and deletions to the group's Replicator, rejects changes of secondary indexes, and waits at a
+// read barrier before all other commands. The result done is false if the caller must still execute
+// the command on the local store.
 func (r *request) replicated() (s wire.Status, done bool) {
 	if r.backend == nil {
 		return wire.OK, false
@@ -197,10 +200,11 @@ func (r *request) replicated() (s wire.Status, done bool) {
 // readReplicated is like readStored, for a replicated group. It always verifies checksums, and
 // restores a corrupted record from another member.
 //
-// It restores a missing record only if the read has the flag wire.IONoChecksum, which is how the
-// registry reads chunks. Chunks bypass the Raft log, so they are the only records that this member
-// can lack after a read barrier. Asking other members for any other missing record would be wasted
-// work, and tools look for thousands of records that do not exist.
+// It also restores a missing record, but only if that record may be a chunk. Chunks bypass the Raft
+// log, so they are the only records that this member can lack after a read barrier. A read of a
+// chunk is recognized by the flag wire.IONoChecksum, which the registry sets for chunks. Asking
+// other members for any other missing record would be wasted work, and tools look for thousands of
+// records that do not exist.
 func (r *request) readReplicated(by nodelink.Replicator, io *wire.IOAttr) (packet, wire.Status) {
 	asked := *io
 	io.Flags &^= wire.IONoChecksum
@@ -230,5 +234,6 @@ func (r *request) replicatedIO() wire.Status {
 	return wire.OK
 }
 
-// emptyWrite is the combination of flags that allows writing a record without data.
+// emptyWrite is the combination of flags with which a client creates an empty record. An ordinary
+// WRITE without data does not create a record.
 const emptyWrite = wire.IOPrepare | wire.IOCommit | wire.IOPlainWrite

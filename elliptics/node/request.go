@@ -107,8 +107,8 @@ func (r *request) release() {
 }
 
 // answer returns the header for a reply. The header is a copy of the request's header, with the
-// flag REPLY instead of NEED_ACK. The flag MORE is cleared, because the client would otherwise wait
-// for further packets forever.
+// flag REPLY instead of NEED_ACK. If the request has the flag MORE, answer clears it in the copy,
+// because the client would otherwise wait forever for further packets.
 func (r *request) answer() *wire.Header {
 	r.reply = r.hdr
 	r.reply.Flags = r.hdr.Flags&^(wire.FlagNeedAck|wire.FlagMore) | wire.FlagReply

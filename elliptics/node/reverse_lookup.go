@@ -6,9 +6,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// checkVersion checks the protocol version of a handshake before any later request is executed. It
-// returns false unless the version is 2.26 or 3.0. The connection is then closed without a reply,
-// which makes a client try another version.
+// checkVersion reports whether a handshake asks for protocol version 2.26 or 3.0. It runs before
+// any later request of the connection is executed. If it returns false, the caller closes the
+// connection without a reply, which makes the client try another version.
 func (c *conn) checkVersion(r *request) bool {
 	h := wire.HandshakeOf(r.hdr.ID)
 	switch {
@@ -24,9 +24,9 @@ func (c *conn) checkVersion(r *request) bool {
 }
 
 // reverseLookup executes REVERSE_LOOKUP, the handshake. It replies in the client's protocol
-// version, with the node's address and the IDs of all enabled backends. A 2.26 client also gets the
-// number of index shards. For a 3.0 client, the reply repeats the number that the client sent,
-// which tells it that there are no secondary indexes.
+// version, with the node's address and the ring IDs of all enabled backends. A 2.26 client also
+// gets the number of shards per secondary index. A 3.0 client gets back the number of shards that
+// it sent, because protocol 3.0 has no secondary indexes.
 func reverseLookup(r *request) wire.Status {
 	n := r.conn.node
 	c := r.conn
@@ -58,7 +58,8 @@ func (r *request) nodeAnswer() *wire.Header {
 	return a
 }
 
-// announced lists the enabled backends and their ids.
+// announced returns the enabled backends with their ring IDs, as the node announces them to
+// clients.
 func (n *Node) announced() []wire.BackendIDs {
 	var all []wire.BackendIDs
 	for _, b := range n.backends {

@@ -7,9 +7,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
-// This file is the fast path for short records in the page cache. The goroutine that received the
-// request reads them itself, because waking another goroutine would take longer. Replies to
-// pipelined requests are sent as one batch.
+// This file is the fast path for reading short records that are in the page cache. The goroutine
+// that received the request reads the record itself, because waking another goroutine would take
+// longer than the read. Replies to pipelined requests are sent as one batch.
 
 // A batch is sent as soon as it has maxGathered replies or gatheredBytes bytes.
 const (
@@ -23,7 +23,8 @@ type gathered struct {
 	n       int
 }
 
-// answerAtOnce answers a READ if that is possible without blocking. Otherwise it returns false.
+// answerAtOnce is the fast path for a plain READ of a short, cached record. It adds the reply to
+// the connection's batch without blocking. It returns false if the request needs the ordinary path.
 func (c *conn) answerAtOnce(r *request) bool {
 	if r.hdr.Command != wire.CmdRead || r.backend.replicator.Load() != nil || !r.hasAttr || r.data != nil || r.delay() > 0 || r.fault.affectsAnswer() {
 		return false

@@ -57,8 +57,8 @@ const (
 
 // yieldToOwn gives priority to in-process requests. If there was an in-process request recently,
 // yieldToOwn sleeps in proportion to workedNanos, the time for which the calling external request
-// has just worked. The caller keeps its CPU slot or read buffer meanwhile, so the pause throttles
-// all external clients.
+// has just worked. While it sleeps, the caller keeps its CPU slot or read buffer. All external
+// clients share those resources, so the pause throttles all of them.
 func (n *Node) yieldToOwn(workedNanos int64) {
 	if clock()-n.ownRequest.Load() > int64(ownPriorityTime) {
 		return
@@ -71,8 +71,10 @@ func (n *Node) yieldToOwn(workedNanos int64) {
 	n.pause(time.Duration(min(owed, maxRest)))
 }
 
-// isIdle reports whether the node is embedded in a registry that has not used it recently. A tool
-// then has no requests to yield to. A node that other machines can use never counts as idle.
+// isIdle reports whether the node is embedded in a registry that has made no request to it within
+// ownPriorityTime. An external client, such as fsck, can then work at full speed without slowing
+// the registry down. A node that listens on TCP never counts as idle, because other machines may be
+// using it. Neither does a node that has never had an in-process request.
 func (n *Node) isIdle() bool {
 	last := n.ownRequest.Load()
 	return n.cfg.Listen == "" && last != 0 && clock()-last > int64(ownPriorityTime)

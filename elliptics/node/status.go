@@ -2,13 +2,13 @@ package node
 
 import "github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 
-// nodeFlags is the value that STATUS reports as the node's flags. It marks a server that takes part
-// in a cluster, which is what clients expect.
+// nodeFlags is the value that STATUS reports as the node's flags. In dnet_ioserv, this value means
+// that the server has joined a cluster. This node joins none, but clients expect the value.
 const nodeFlags = 1
 
 // nodeStatus executes STATUS. It returns the state of the node, and can make the node read-only or
-// writable. It refuses to stop the process or change the log level, because a client could
-// otherwise hide its actions. A refused request changes nothing.
+// writable. It refuses to stop the process. It also refuses to change the log level, because a
+// client could otherwise hide its actions. A refused request changes nothing.
 func nodeStatus(r *request) wire.Status {
 	n := r.conn.node
 	var ask wire.NodeStatus

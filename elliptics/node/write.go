@@ -22,8 +22,9 @@ func write(r *request) wire.Status {
 	io := &r.io
 	data := r.payload()
 	if io.Size > uint64(len(data)) || io.ID != r.hdr.ID {
-		// Reject a request whose header and I/O attribute have different IDs. dnet_ioserv would
-		// lock and compare one record, but change the other record.
+		// Reject a request that has less data than it claims, or whose header and I/O attribute
+		// have different IDs. With different IDs, dnet_ioserv would lock one record and check the
+		// write's conditions against it, but change the other record.
 		return wire.ErrInvalid
 	}
 	data = data[:io.Size]
@@ -209,7 +210,8 @@ type writePlan struct {
 //
 // In an uncommitted record, Info.Size is the end of the written data, and Info.Reserved is the
 // limit for further writes. Unwritten ranges keep the bytes of the previous version, or are zero
-// beyond the end of that version. A committed record keeps its reservation until it outgrows it.
+// beyond the end of that version. A committed record keeps its reserved size until a write makes
+// the record larger than that size.
 func planWrite(old *engine.Info, io *wire.IOAttr) (w writePlan, s wire.Status) {
 	end := io.Offset + io.Size
 	if end < io.Offset || end > math.MaxInt64 || io.Num > math.MaxInt64 {
@@ -242,7 +244,7 @@ func planWrite(old *engine.Info, io *wire.IOAttr) (w writePlan, s wire.Status) {
 
 	switch {
 	case prepare && (plain || io.Size == 0):
-		// A prepare never shrinks the reservation.
+		// A prepare never reserves less space than the record already has.
 		c.Reserved = max(io.Num, room)
 		if end > c.Reserved {
 			return w, wire.ErrTooBig

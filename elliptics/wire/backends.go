@@ -141,8 +141,8 @@ func (c BackendCommand) String() string {
 	return "command " + strconv.Itoa(int(c))
 }
 
-// BackendControl is the payload of a BACKEND_CONTROL request. The header's id starts with the
-// number of the backend: see ControlID.
+// BackendControl is the payload of a BACKEND_CONTROL request. The request's Header.ID must hold the
+// number of the backend too; ControlID returns that ID.
 type BackendControl struct {
 	Backend     uint32
 	Command     BackendCommand

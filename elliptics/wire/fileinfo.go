@@ -8,7 +8,7 @@ type FileInfo struct {
 	Addr        Addr // first advertised address of the node that holds the record
 	Checksum    [64]byte
 	RecordFlags uint64
-	Size        uint64 // size of the record; unreliable in WRITE replies
+	Size        uint64 // size of the record; a WRITE reply may report 0 or only the appended bytes instead
 	Offset      uint64 // offset of the record's data in the file Path
 	Timestamp   Time
 	Path        string // the server's data file that holds the record; empty if the reply came from its cache
@@ -24,7 +24,7 @@ func (f *FileInfo) Append(dst []byte) []byte {
 	}
 	dst = le.AppendUint32(dst, flen)
 	dst = append(dst, f.Checksum[:]...)
-	dst = le.AppendUint32(dst, 0) // the padding of a naturally aligned structure
+	dst = le.AppendUint32(dst, 0) // padding that aligns the following 64-bit fields
 	dst = le.AppendUint64(dst, f.RecordFlags)
 	dst = le.AppendUint64(dst, f.Size)
 	dst = le.AppendUint64(dst, f.Offset)

@@ -76,8 +76,8 @@ const (
 	// full, the embedded node executes such a write in its reserved space. The original Elliptics
 	// server (dnet_ioserv) ignores this flag, and header flags are never stored with a record.
 	FlagUseReserve Flags = 1 << 40
-	// FlagReclaim is set in addition to FlagUseReserve if the operation has freed space by the time
-	// it completes, rather than after a grace period. Such a request may use more of the embedded
+	// FlagReclaim is set in addition to FlagUseReserve if the operation frees space immediately,
+	// unlike a deletion that can still be undone. Such a request may use more of the embedded
 	// node's reserved space.
 	FlagReclaim Flags = 1 << 41
 )

@@ -39,8 +39,8 @@ type IndexRequest struct {
 	ID    ID
 	Group uint32 // 0 in INDEXES_INTERNAL
 	Flags IndexFlags
-	// Shard and ShardCount are set only in INDEXES_INTERNAL, where they have the same values as the
-	// fields of the same names in Entries.
+	// Shard is the number of an index shard, and ShardCount is the number of shards per tag. They
+	// are set only in INDEXES_INTERNAL, where they repeat the values in Entries.
 	Shard, ShardCount uint32
 	Entries           []IndexEntry
 }
@@ -128,8 +128,8 @@ func (r *IndexRequest) decode(src []byte) (rest []byte, err error) {
 	return src, nil
 }
 
-// IndexFind is the payload of an INDEXES_FIND request: one block per requested shard. All shards of
-// a packet belong to one backend.
+// IndexFind is the payload of an INDEXES_FIND request. It has one IndexRequest, called a block, for
+// each shard number to search. All shards in one request must belong to the same backend.
 type IndexFind struct {
 	Blocks []IndexRequest
 }

@@ -10,8 +10,9 @@ func (id ID) ObjectTable() ID {
 	return derive(id, "\x00object_table\x00")
 }
 
-// IndexShard returns the id of one of the count shards of the tag with this id. Each shard is a
-// record that holds some of the tag's objects.
+// IndexShard returns the id of one shard of a tag. The receiver is the tag's id, and count is the
+// number of shards per tag. Each shard is a record that lists some of the objects that have the
+// tag.
 func (id ID) IndexShard(shard, count uint32) ID {
 	base := derive(id, "\x00index_table\x00")
 	clear(base[:32])
@@ -28,7 +29,7 @@ func (id ID) ShardOf(count uint32) uint32 {
 	if count == 0 {
 		return 0
 	}
-	rest := uint64(0) // remainder of the id, read as one big-endian number
+	rest := uint64(0) // the id, read as one big-endian number, modulo count
 	for i := 0; i < IDSize; i += 4 {
 		rest = (rest<<32 | uint64(be.Uint32(id[i:]))) % uint64(count)
 	}

@@ -10,7 +10,8 @@ type IndexTable struct {
 	Shard, ShardCount uint32
 }
 
-// TableEntry is one tag of an object, or one object of a tag.
+// TableEntry is an entry of an IndexTable. In an object table, it stands for one of the object's
+// tags. In an index shard, it stands for one of the objects that have the shard's tag.
 type TableEntry struct {
 	ID   ID
 	Data []byte
@@ -80,7 +81,8 @@ type IndexFound struct {
 	Objects []FoundObject
 }
 
-// FoundObject is an object with its data for the requested tags.
+// FoundObject is an object that INDEXES_FIND has found, together with the data that is stored with
+// each of its matching tags.
 type FoundObject struct {
 	ID   ID
 	Tags []FoundTag

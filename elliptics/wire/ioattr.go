@@ -36,8 +36,8 @@ const (
 	RecordChunkedCsum uint64 = 1 << 8
 )
 
-// Time is a timestamp of the protocol. Servers store the client's timestamp and never set one
-// themselves.
+// Time is a timestamp of the protocol. For a WRITE, servers store the timestamp that the client has
+// sent, and never replace it with their own time.
 type Time struct {
 	Sec  uint64
 	Nsec uint64
@@ -74,7 +74,7 @@ type IOAttr struct {
 	// record must have. In the reply to a READ with IOChecksum, it is the hash of the returned
 	// data.
 	Parent [64]byte
-	ID     ID     // the record's id; always the same as Header.ID
+	ID     ID     // the record's id; in a WRITE, it must equal Header.ID
 	Start  uint64 // how long the record stays in the cache, in seconds, if IOCache is set
 	// Num is the number of bytes to reserve if IOPrepare is set. It is the final size of the record
 	// if both IOCommit and IOPlainWrite are set.

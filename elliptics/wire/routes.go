@@ -1,6 +1,7 @@
 package wire
 
-// Version is the protocol version of a handshake. Only the first two numbers are compared.
+// Version is the protocol version of a handshake. Only its first two numbers, the major and minor
+// version, decide whether a client and a server are compatible.
 type Version [4]int32
 
 // These are the versions that a client tries, in this order. Servers of 2.26 and 2.27 accept only

@@ -39,8 +39,8 @@ func (s *Storage) Spare() (bytes int64) {
 }
 
 // LowSpace reports whether the disk of the embedded node is low on space, and if so, how many bytes
-// are free. Space is low if less than a tenth of the disk and less than 10 GiB is free, which is
-// half of what eviction tries to keep free.
+// are free. Space is low if the free space is below both a tenth of the disk and 10 GiB. That
+// threshold is half of the space that eviction tries to keep free.
 func (s *Storage) LowSpace() (free int64, low bool) {
 	if s.Node == nil {
 		return 0, false
@@ -78,10 +78,10 @@ func (s *Storage) Free() (bytes int64) {
 	return bytes
 }
 
-// Headroom returns how many bytes a bulk copy may add to this machine's disk. The copy must leave
-// some space for pushes: half as much as eviction tries to keep free. The result is therefore still
-// positive when eviction begins. Headroom queries the file system, so it also works in a command
-// that uses the storage of a running registry.
+// Headroom returns how many bytes a bulk copy may add to this machine's disk, or math.MaxInt64 if
+// the free space is unknown. It reserves some space for pushes, but only half as much as eviction
+// tries to keep free, so a copy can continue after eviction has begun. Headroom queries the file
+// system, so it also works in a command that uses the storage of a running registry.
 func (s *Storage) Headroom() (bytes int64) {
 	free, size, err := engine.DiskUsage(s.Parameters.Embedded)
 	if err != nil {

@@ -56,9 +56,9 @@ func openForWriting(ctx context.Context, p config.Parameters, allowReadOnly bool
 	return n, err
 }
 
-// adviseMember rewrites a node.MissingGroupError if the data directory belongs to a cluster with
-// several members. The original error suggests --accept-loss, which such a member refuses. The
-// usual advice for a damaged member does not apply either, because without the group's directory
+// adviseMember replaces the advice in a node.MissingGroupError if the data directory belongs to a
+// cluster with several members. The original error suggests starting with --accept-loss, which such
+// a member refuses. cluster.DamageAdvice does not fit either, because without the group's directory
 // there is nothing to export or recover.
 func adviseMember(err error) error {
 	missing, ok := errors.AsType[*node.MissingGroupError](err)

@@ -48,9 +48,10 @@ func (s *Storage) NewStore() (*store.Records, error) {
 // removals share one disk sync.
 const eraseJobs = 256
 
-// Erase removes all images and records of the embedded node, but keeps the record named except. The
-// data directory must not belong to a cluster. Erase bypasses the caches of the stores, so no store
-// may have cached a record that Erase removes.
+// Erase removes all images and records of the embedded node, apart from one record, whose name is
+// given in except. The data directory must not belong to a cluster. Erase does not invalidate the
+// caches of the stores, so it must be called before any store has cached a record that Erase
+// removes.
 func (s *Storage) Erase(ctx context.Context, except string) error {
 	kept := s.groups.ID(format.RecordKey(except))
 	removals, ctx := errgroup.WithContext(ctx)

@@ -43,8 +43,8 @@ func Reason(err error) string {
 	if i := slices.IndexFunc(q.Errs, func(err error) bool { return errors.Is(err, quorum.ErrBackfilling) }); i >= 0 {
 		return fmt.Sprintf("group %d has a new or wiped disk that is not backfilled yet, and too few other groups are reachable and in sync%s", q.Groups[i], details)
 	}
-	// In a cluster, the message names machines, because operators of a cluster do not deal with
-	// groups.
+	// In a cluster, refer to the command "cluster status" instead of counting groups, because
+	// operators of a cluster deal with machines, not with groups.
 	if replicated.IsClusterError(err) {
 		details = seeClusterStatus
 	}

@@ -164,9 +164,9 @@ func (s *Storage) connect(cfg elliptics.Config) error {
 	if s.Cluster != nil {
 		s.groups = s.Cluster.Store()
 	} else if s.Node != nil && len(p.Groups) == 1 && shared.HasOneNode(p.Groups[0]) {
-		// Call the embedded node directly, bypassing package groups. This is done only for a single
-		// group, because several groups in one data directory may be on separate disks and need
-		// replication.
+		// A single group on the embedded node needs no replication, so call the node directly,
+		// bypassing package groups. Several groups in one data directory do not take this shortcut,
+		// because they may be replicas on separate disks.
 		s.groups = local.New(s.Node, p.Groups[0], s.localOptions())
 	}
 	if s.store, err = store.New(s.groups, s.options()); err != nil {

@@ -65,9 +65,9 @@ func (s *Storage) Unreachable() error {
 // nodes, the result names those nodes instead. If this machine does not take part in its cluster,
 // the result is the advice from package cluster.
 //
-// Errors about an unbalanced or backfilling group are returned unchanged, because they name their
-// own remedy. The advice to start the nodes could be wrong for them, because a node that is down
-// may have left its group permanently.
+// A plain kv.ErrDegraded, which reports an unbalanced or backfilling group, is returned unchanged
+// because it names its own remedy. The advice to start the nodes could be wrong in that case,
+// because a node that is down may have left its group permanently.
 func (s *Storage) Explain(err error) error {
 	var failed *quorum.Error
 	unavailable := errors.As(err, &failed) || errors.Is(err, quorum.ErrGroupUnavailable) || errors.Is(err, elliptics.ErrNoRoute) || errors.Is(err, elliptics.ErrConnectionReset)

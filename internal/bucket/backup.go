@@ -22,11 +22,11 @@ type Options struct {
 	// History is how far back in time a restore can go. If it is 0, no snapshot expires, and unused
 	// objects are not deleted.
 	History time.Duration
-	// Local limits the total size, in bytes, of the blobs on the disk that are larger than
-	// evict.MaxResident. Blobs beyond the limit are evicted: they are kept only in the bucket. If
-	// Local is 0, nothing is evicted, and blobs that were evicted earlier are copied back to the
-	// disk. In both cases, the caller must use evict.Attach so that the store can read evicted
-	// blobs.
+	// Local is the disk budget, in bytes, for the blobs that are large enough to be evicted (larger
+	// than evict.MaxResident). Blobs beyond the budget are evicted: they are kept only in the
+	// bucket. If Local is 0, nothing is evicted, and blobs that were evicted earlier are copied
+	// back to the disk. Whatever the value, the caller must use evict.Attach so that the store can
+	// read evicted blobs.
 	Local int64
 	// KeepInPlace leaves every blob where it is: no blob is evicted, and no evicted blob is copied
 	// back to the disk.

@@ -175,7 +175,7 @@ func (w *blobWriter) writeParts(ctx context.Context, u s3.Upload, stored map[int
 		if etags[i] == "" || etags[i] != md5Hex(content) {
 			etags[i], err = w.bucket.PutPart(ctx, u, i+1, content)
 		}
-		if err == nil { // After a failure, the HTTP client may still be reading the buffer.
+		if err == nil { // Reuse the buffer only on success; after a failure, the HTTP client may still be reading it.
 			w.buffers.Put(buffer)
 		}
 		return err

@@ -44,9 +44,9 @@ func Sync(ctx context.Context, store *images.Store, progress func(Status)) (Stat
 	}
 }
 
-// answers reports whether the backup has finished the request with the given number, and returns
-// the error if the request has failed. Requests for a sync and requests for a final backup are
-// numbered separately, so p must be the progress of the matching kind: s.sync or s.stop.
+// answers reports whether the status shows that the request with the given number has ended. If the
+// request has failed, err is the cause. Requests for a sync and requests for a final backup are
+// numbered separately, so pass the matching counters as p: s.sync or s.stop.
 func (s Status) answers(p progress, request uint64) (done bool, err error) {
 	switch {
 	case s.ReadOnly != "":

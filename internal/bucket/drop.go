@@ -31,8 +31,9 @@ type Dropped struct {
 	// Inherited counts the dropped snapshots that were also part of this registry's own history.
 	Inherited int `json:"inherited"`
 	// Blobs counts the blobs that the dropped snapshots refer to, but that this registry does not
-	// have. Dropping the snapshots allows these blobs to be deleted from the bucket. The registry
-	// that wrote the branch then loses any of them that it has evicted from its disk.
+	// have. Dropping the snapshots allows these blobs to be deleted from the bucket. If the other
+	// registry, which wrote the branch, has evicted such a blob from its disk, it then loses its
+	// only copy.
 	Blobs int `json:"blobs"`
 }
 
@@ -137,10 +138,10 @@ func (b *Backup) ownHistory(ctx context.Context) (*state.State, *layout.History,
 	if err != nil {
 		return nil, nil, err
 	}
-	// Load the state again, because the running backup may have written a snapshot since the first
-	// load, and that snapshot would look like another registry's. The backup stores each snapshot's
-	// name in the state before it writes the snapshot, so a state that is loaded after the listing
-	// names all listed snapshots of this registry.
+	// Load the state again. The running backup may have written a snapshot since the first load,
+	// and with the old state, that snapshot would look like another registry's. The new state names
+	// every listed snapshot of this registry, because the backup stores a snapshot's name in the
+	// state before it writes the snapshot.
 	saved, err = state.Load(kv.AsOf(ctx, time.Now()), b.store)
 	s := &saved.Value
 	isOther := func(branch string) bool { return branch != s.Branch }

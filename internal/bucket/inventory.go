@@ -33,10 +33,10 @@ type blobObject struct {
 	uploaded int64 // the upload time, in Unix milliseconds
 }
 
-// listInventory builds an inventory from the bucket. It reads the keys that sweeps have marked for
-// deletion first, and lists the objects afterwards. A mark is removed only after its object was
-// deleted. In the opposite order, an object could be listed, then deleted and unmarked, and would
-// appear to be usable.
+// listInventory builds an inventory from the bucket. It first reads the keys that sweeps have
+// marked for deletion, and then lists the objects. The order matters because a key's mark is
+// removed after its object was deleted. If the objects were listed first, one of them could be
+// deleted and unmarked before the marks are read, and would then appear to be usable.
 func listInventory(ctx context.Context, b *layout.Bucket) (_ *inventory, err error) {
 	inv := &inventory{parts: make(map[string]int64), blobs: make(map[string]blobObject)}
 	if inv.sweeps, inv.condemned, err = b.Condemned(ctx); err != nil {

@@ -205,8 +205,8 @@ func (l *leader) sweepLoop(ctx context.Context) {
 		l.sweepErr = err
 		l.mu.Unlock()
 		// Pause for a little more than an hour, to avoid a needless second sweep. The publisher
-		// keeps requesting a sweep until it sees this one in the bucket. It looks only when it
-		// writes a snapshot, which can take up to an hour if the registry does not change.
+		// keeps requesting a sweep until it notices that one has run. It checks for sweeps only
+		// when it writes a snapshot, and an unchanged registry gets only one snapshot per hour.
 		_ = sleep.For(ctx, sweepRetry+5*interval)
 	}
 }

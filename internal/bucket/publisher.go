@@ -38,11 +38,12 @@ type publisher struct {
 	hourlyDue  bool
 	hourlyRead time.Time              // when a scan last read the hourly data
 	parts      map[string]layout.Part // the catalog parts that a new snapshot can reuse, by fingerprint
-	// head is the name of the last snapshot that the publisher has written. It stays zero until the
-	// publisher has confirmed that no sweep (a cleanup of the bucket) began during that write.
+	// head is the name of the last snapshot that the publisher has written. It is set only after
+	// the publisher has confirmed that no sweep (a cleanup of the bucket) began during that write,
+	// and is zero until then.
 	head      layout.Name
 	headParts []layout.Part
-	problems  int       // the Snapshot.Problems count of the snapshot in head
+	problems  int       // the number of items that the snapshot in head could not include (Snapshot.Problems)
 	waiting   []pending // the snapshots whose uploads have not finished, oldest first
 
 	history    *layout.History // the last listing of the snapshots
@@ -343,10 +344,11 @@ func (p *publisher) capture(ctx context.Context) error {
 		p.catalog = catalog.New(p.store, catalog.Options{Salt: p.state.Value.ID, Need: p.uploads.need, Tokens: p.opt.Tokens, PartSize: p.catalogPart})
 	}
 	began, scan := p.opt.Now(), p.uploads.beginScan()
-	// Some data, such as pull times, is backed up only with the first snapshot of each hour of
-	// running time. Read that data if such a snapshot is due. Also read it if the last read is more
-	// than an hour old, which means that the first snapshot of this hour has missed the data. That
-	// happens if an hour ends between the start of a scan and the writing of its snapshot.
+	// Some data, such as pull times, is backed up only once per hour of running time, with the
+	// first snapshot of that hour. Read this data if that snapshot is due, or if p.hourlyDue asks
+	// for it. Also read it if the last read is more than an hour old. That covers the case in which
+	// a new hour began between a scan and the writing of its snapshot, so that the hour's first
+	// snapshot has missed the data.
 	if p.hourlyDue || p.state.Value.IsHourOver(began) || began.Sub(p.hourlyRead) > time.Hour {
 		p.catalog.RefreshHourly()
 		p.hourlyRead = began

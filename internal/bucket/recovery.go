@@ -88,11 +88,12 @@ func (b *Backup) FinishRecovery(ctx context.Context, loaded Loaded) (superseded 
 	return superseded, saved.Save(ctx)
 }
 
-// saveFirstSurvey records that every evicted blob has an object in the bucket, which the recovery
-// has just verified. Pushes can then reuse these blobs at once, instead of waiting until the
-// evictor has made the same check (its "survey"). If a sweep has begun during the recovery, it may
-// be deleting some of the objects. In that case, saveFirstSurvey records only the number and the
-// size of the evicted blobs.
+// saveFirstSurvey stores the result of a survey, which is the evictor's check that every evicted
+// blob has an object in the bucket. The recovery has just made the same check. Storing its result
+// lets pushes reuse these blobs at once, instead of waiting for the evictor.
+//
+// If a sweep has begun during the recovery, it may be deleting some of the objects. In that case,
+// saveFirstSurvey records only the number and the size of the evicted blobs.
 func (b *Backup) saveFirstSurvey(ctx context.Context, branch string, loaded Loaded) error {
 	sweeps, err := b.bucket.Sweeps(ctx)
 	if err != nil {

@@ -111,9 +111,9 @@ func (b *Backup) BeginRestore(ctx context.Context, mark state.Restore, evicts bo
 	return err
 }
 
-// EraseRestore discards everything that an unfinished restore has written. The function erase must
-// remove all records of the store other than the record named except, which marks the restore as
-// unfinished.
+// EraseRestore discards everything that an unfinished restore has written. It calls erase, which
+// must remove all records of the store but one. The argument except names the record to keep, which
+// marks the restore as unfinished.
 func (b *Backup) EraseRestore(ctx context.Context, erase func(ctx context.Context, except string) error) error {
 	if err := b.BeginRestore(ctx, state.Restore{MustErase: true}, false); err != nil {
 		return err

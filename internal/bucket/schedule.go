@@ -41,15 +41,16 @@ type situation struct {
 	// sinceChecked is the time since the last round that both scanned the registry and contacted
 	// the bucket. sinceScan is the time since the last round that scanned the registry.
 	sinceChecked, sinceScan time.Duration
-	// earlyDebt is the time until the rate limit for early rounds allows a full burst again. Each
-	// early round that contacts the bucket adds earlySpacing to it.
+	// earlyDebt measures how much of the rate limit for early rounds is used up. Each early round
+	// that contacts the bucket adds earlySpacing, and the value shrinks as time passes. At 0, a
+	// full burst of earlyBurst rounds is allowed.
 	earlyDebt time.Duration
 
 	failed    bool // the last round has failed
 	evicts    bool // eviction is enabled (Options.Local)
 	requested bool // Sync or Finish has asked for a round since the last round began
-	// syncWaits means that a requested sync has not started yet, and that no earlier sync blocks it
-	// any longer.
+	// syncWaits means that a requested sync is ready to start: it has not started yet, and no
+	// earlier sync is still in progress.
 	syncWaits    bool
 	evictorWaits bool // some blobs cannot be evicted until a snapshot refers to them
 	changed      bool // the registry may have changed since the last scan
@@ -75,8 +76,9 @@ func (s situation) nextRound() roundKind {
 	return noRound
 }
 
-// allowsEarlyRound reports whether the rate limit allows an early round now. The limit is a token
-// bucket, implemented with the generic cell rate algorithm (GCRA).
+// allowsEarlyRound reports whether an early round may start now. The last round must have
+// succeeded, the last scan must be at least minSpacing ago, and the rate limit must allow the
+// round. That limit is a token bucket, implemented with the generic cell rate algorithm (GCRA).
 func (s situation) allowsEarlyRound() bool {
 	return !s.failed && s.sinceScan >= minSpacing && s.earlyDebt <= (earlyBurst-1)*earlySpacing
 }

@@ -37,9 +37,9 @@ type scheduler struct {
 	// checked is the start of the last round that both scanned the registry and contacted the
 	// bucket. scanned is the start of the last round that scanned the registry.
 	checked, scanned time.Time
-	// earlyDebt implements the rate limit for early rounds, which start ahead of schedule because
-	// the registry has changed. The limit allows a full burst again at the time
-	// checked.Add(earlyDebt).
+	// earlyDebt is the state of the rate limit for early rounds, which start ahead of schedule
+	// because the registry has changed. It is how long the limit needs to recover completely,
+	// counted from the time in the field checked.
 	earlyDebt    time.Duration
 	evictorWaits bool
 

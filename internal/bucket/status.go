@@ -64,8 +64,9 @@ type Status struct {
 	// Evicts reports whether some blobs may be only in the bucket. While it is true, the registry
 	// needs its bucket, and must not be downgraded to a version without eviction.
 	Evicts bool `json:"evicts"`
-	// EvictedBlobs and EvictedBytes count the blobs that are only in the bucket. The counts can
-	// include blobs that were removed or pushed again during the last day.
+	// EvictedBlobs and EvictedBytes count the blobs that are only in the bucket. The counts can be
+	// too high, because a blob that was removed or pushed again may still be counted for up to a
+	// day.
 	EvictedBlobs int   `json:"evicted_blobs"`
 	EvictedBytes int64 `json:"evicted_bytes"`
 	// ReturningBlobs is how many evicted blobs are being copied back to the disk.
@@ -130,7 +131,8 @@ type report struct {
 }
 
 // isLeased reports whether a process has renewed the lease recently, and so is presumably running
-// the backup. A renewal time far in the future does not count.
+// the backup. A renewal time that is leaseDuration or more in the future counts as expired, so that
+// a wrong clock cannot block the backup.
 func (r *report) isLeased(now time.Time) bool {
 	return r.Holder != "" && now.Sub(r.Renewed).Abs() < leaseDuration
 }

@@ -100,8 +100,8 @@ func (b *Backup) Finish(ctx context.Context) (Status, error) {
 
 // linger keeps this member running until the other stopping members have finished their final
 // backups. If the registry changes in the meantime, linger requests another backup round. Such a
-// change comes from a member that has not been told to stop yet, and that will have no quorum for
-// its own final backup once the others have left.
+// change comes from a member that is not stopping yet. That member cannot back up the change later,
+// because it loses its quorum once the others have left.
 func (b *Backup) linger(ctx context.Context, fingerprint string) {
 	for {
 		others, current, err := b.lookAtOthers(ctx)
@@ -149,8 +149,8 @@ func (b *Backup) lastRound(ctx context.Context) (s Status, err error) {
 }
 
 // awaitLastRound requests a final backup round, and waits until it has finished or failed. It
-// returns the last status that it could read, or known, the caller's previous status, if it could
-// read none.
+// returns the last status that it could read. If it could read none, it returns known, which is the
+// status that the caller has seen before.
 func (b *Backup) awaitLastRound(ctx context.Context, known Status) (Status, error) {
 	request, err := requestLastRound(ctx, b.store)
 	for err == nil {

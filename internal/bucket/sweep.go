@@ -17,8 +17,8 @@ const (
 	sweepInterval = 24 * time.Hour
 	// minAge is the minimum age of an object that a sweep may delete. For a younger object, a
 	// duplicate of its PUT request could still be in flight, and could recreate the object after
-	// the deletion. By then, the key might no longer be marked for deletion. That would break the
-	// rule that a marked key stays marked for as long as its object exists.
+	// the deletion. The protocol requires that a key that is marked for deletion stays marked for
+	// as long as its object exists, but the mark may be gone by the time the duplicate arrives.
 	minAge = 24 * time.Hour
 )
 
@@ -26,9 +26,9 @@ const (
 // the S3 server's clock.
 func bucketTime(h *layout.History) time.Time { return h.Entries[len(h.Entries)-1].Uploaded }
 
-// isSweepDue reports whether a day has passed since the last sweep or, if there was no sweep, since
-// the first snapshot. Each sweep writes a list of keys, and deletes the lists of earlier sweeps
-// when it finishes. The oldest list in the bucket therefore belongs to the last finished sweep.
+// isSweepDue reports whether a day has passed since the last finished sweep or, if there was no
+// sweep, since the first snapshot. The time of that sweep is the time of the oldest list in sweeps:
+// each sweep writes a list of keys to the bucket, and deletes all earlier lists when it finishes.
 func isSweepDue(sweeps layout.Sweeps, h *layout.History) bool {
 	last := h.Entries[0].Uploaded
 	if len(sweeps) > 0 {
@@ -190,7 +190,7 @@ func (s *sweep) abortUploads(ctx context.Context, cutoff time.Time) error {
 	return nil
 }
 
-// isMissing reports whether the registry has a blob that the bucket lacks.
+// isMissing reports whether the blob d is known to the registry, but has no object in the bucket.
 func (s *sweep) isMissing(ctx context.Context, d digest.Digest) (bool, error) {
 	if d == "" {
 		return false, nil

@@ -35,13 +35,14 @@ type uploader struct {
 
 	mu        sync.Mutex
 	inventory *inventory // nil while uploads are suspended
-	// A blob may be evicted only after a snapshot refers to it. The next three fields track that
-	// condition, using the sequence numbers of the scans of the registry.
+	// The fields named, published, and branch tell whether a snapshot refers to a blob, which must
+	// be the case before the blob is evicted. They use the sequence numbers of the scans of the
+	// registry.
 	//
-	// named maps each blob that is large enough for eviction to the number of the first scan that
-	// found it, counting only the scans since the bucket was last listed. published is the number
-	// of the last scan whose snapshot has been written, and branch is that snapshot's branch. A
-	// snapshot refers to a blob if the blob's number in named is at most published.
+	// named maps each blob that is large enough for eviction to the first scan that found the blob
+	// since the bucket was last listed. published is the last scan whose snapshot has been written,
+	// and branch is that snapshot's branch. So a snapshot refers to a blob if the blob's scan
+	// number is at most published.
 	named     map[string]uint64
 	published uint64
 	branch    string
@@ -57,7 +58,7 @@ type uploader struct {
 	// upload is not tried again while the record has that timestamp.
 	corrupt map[digest.Digest]format.Timestamp
 	failed  *upload       // the last upload that failed; reset to nil when its retry succeeds
-	changed chan struct{} // closed when a queue may have become ready
+	changed chan struct{} // closed to wake the workers, which then check their queues again
 	retry   chan struct{} // closed to end the pauses after failures
 }
 
@@ -158,8 +159,8 @@ func (u *uploader) need(ctx context.Context, d digest.Digest, statedSize int64) 
 	if version, ok := u.corrupt[d]; ok && version == rec.Timestamp {
 		return catalog.ErrLost
 	}
-	// Look up the blob again with its real size, because an imported manifest can state a wrong
-	// one.
+	// Check the inventory again with the blob's real size, because statedSize comes from a
+	// manifest, and an imported manifest can state a wrong size.
 	if size := rec.Size(); !u.inventory.has(d, size) {
 		up := &upload{digest: d, size: size, scan: u.scan}
 		u.pending[d] = up
@@ -193,10 +194,9 @@ func (u *uploader) enqueue(up *upload) {
 	}
 }
 
-// progress reports how far the uploads have come. The scans of the registry are numbered, and the
-// blobs that were queued by the scans up to and including number done have all been uploaded. If
-// lost is true, a queued blob has turned out to be unreadable since the last call, and done is
-// meaningless.
+// progress reports how far the uploads have come. done is the number of a scan of the registry: all
+// blobs that this scan and the earlier scans have queued have been uploaded. If lost is true, a
+// queued blob has turned out to be unreadable since the last call, and done is meaningless.
 func (u *uploader) progress() (done uint64, lost bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()

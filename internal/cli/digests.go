@@ -87,8 +87,8 @@ func terminalWidth(out io.Writer) int {
 var shortDigest = regexp.MustCompile(`^[a-z0-9]+:[0-9a-f]{7,31}$`)
 
 // ExpandDigest completes an abbreviated digest, and returns a full digest unchanged. The callback
-// named each lists the known digests, by calling found for every one of them. ExpandDigest returns
-// a UsageError unless exactly one known digest begins with the abbreviation.
+// "each" must call found for every known digest. ExpandDigest returns a UsageError unless exactly
+// one known digest begins with the abbreviation.
 func ExpandDigest(d digest.Digest, each func(found func(digest.Digest)) error) (digest.Digest, error) {
 	if !shortDigest.MatchString(string(d)) {
 		return d, nil

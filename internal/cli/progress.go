@@ -97,8 +97,9 @@ func newProgress(name string, out, errOut io.Writer, quiet bool, every time.Dura
 			stat.Current = min(at.Done, at.Total)
 			return bar.Fill(w, stat)
 		})
-		// The bar and the numbers after it each print their own leading space. The spaces that
-		// package mpb would add are turned off, because mpb omits them on a narrow terminal.
+		// BarFillerTrim turns off the spaces that package mpb would put around the bar, because mpb
+		// omits them on a narrow terminal. Instead, the bar and the numbers after it each print
+		// their own leading space.
 		p.bar = p.bars.New(0, drawn{filler}, mpb.BarFillerTrim(),
 			mpb.PrependDecorators(decor.Any(func(decor.Statistics) string {
 				at, _ := p.at()
@@ -172,8 +173,8 @@ func (p *Progress) Update(s Stage) {
 	p.now = s
 }
 
-// Follow calls now periodically in the background, and shows the stage that it returns, until End
-// is called.
+// Follow keeps the displayed progress up to date until End is called. It polls the callback "now"
+// in the background for the current stage.
 func (p *Progress) Follow(now func() Stage) {
 	p.Update(now())
 	p.running.Go(func() {

@@ -176,8 +176,8 @@ func flagError(cmd *cobra.Command, err error) error {
 	)
 	switch {
 	case errors.As(err, &unknown):
-		// The flags of an unknown command are unknown too, so report the command instead of the
-		// flag.
+		// After a mistyped subcommand, the parser does not recognize that subcommand's flags
+		// either. Report the unknown subcommand, which is the real mistake.
 		if args := cmd.Flags().Args(); cmd.HasSubCommands() && len(args) > 0 {
 			return unknownCommand(cmd, args[0])
 		}

@@ -119,7 +119,9 @@ func (p *Parameters) CheckLogFile() error {
 		return err
 	}
 	if isNew {
-		_ = os.Remove(p.LogFile) // Ignore the error, because a name such as dev/stderr creates no file.
+		// Remove the file that the check has created. This fails harmlessly if there is none, as
+		// for the name dev/stderr, which selects standard error.
+		_ = os.Remove(p.LogFile)
 	}
 	return nil
 }

@@ -37,8 +37,8 @@ const (
 	// maxPage limits the number of entries in a page of the tag list or of the catalog.
 	maxPage = 10000
 
-	// defaultDrain is how long requests may take after a stop signal. It is less than the ten
-	// seconds after which `docker stop` kills the process.
+	// defaultDrain is how long running requests may continue after a stop signal. It is less than
+	// the ten seconds after which `docker stop` kills the process.
 	defaultDrain = 8 * time.Second
 )
 

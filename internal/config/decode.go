@@ -90,9 +90,9 @@ type decoder struct {
 	// it is 0, the line of the key is reported instead.
 	item int
 
-	// decoded is the length that the list "wrong" had when decoding ended and the consistency
-	// checks began. The method refuse uses it to avoid a second error about a key that could not be
-	// decoded.
+	// decoded is the number of mistakes in the field "wrong" that were found during decoding,
+	// before the consistency checks began. The method refuse consults these mistakes, so that it
+	// does not report a second error about a key that could not be decoded.
 	decoded int
 }
 
@@ -106,8 +106,8 @@ func (d *decoder) add(to *mistakes, key, text string) {
 	*to = append(*to, mistake{line: p.line, variable: p.variable, key: key, text: text})
 }
 
-// warn reports a questionable setting, but lets the registry start. A newly added check must use
-// warn if it objects to files that earlier versions accepted, so that the registry still starts
+// warn reports a questionable setting, but lets the registry start. A new check that objects to
+// files that earlier versions accepted must use warn or tolerate, so that the registry still starts
 // after an upgrade.
 func (d *decoder) warn(key, text string) { d.add(&d.warnings, key, text) }
 
@@ -436,10 +436,12 @@ const minBareSize = 1_000_000
 // Distribution. A smaller number almost certainly lacks its unit.
 const nanosecondsFrom = 100_000_000
 
-// duration decodes a duration such as 30s. The argument "is" is the field's struct tag, such as
-// "age" or "days". For those two tags, error messages suggest days as the unit. A number of at
-// least nanosecondsFrom that has no unit is accepted as nanoseconds, with a warning, unless the tag
-// is "age".
+// duration decodes a duration such as 30s. The argument "is" is the field's struct tag. If the tag
+// is "age" or "days", error messages suggest days as the unit.
+//
+// A nonzero number without a unit is normally an error. For compatibility with Distribution, a
+// number of at least nanosecondsFrom is accepted as nanoseconds, with a warning. Fields with the
+// tag "age" do not allow that exception.
 func (d *decoder) duration(n *yaml.Node, is, key string) time.Duration {
 	s, ok := yamldoc.Text(n)
 	if bare, isNumber := parseNumber(s); ok && isNumber {

@@ -117,7 +117,9 @@ func (o *overrider) set(f field, current *yaml.Node, rest []string, currentKey s
 	switch f.typ.Kind() {
 	case reflect.Slice:
 		if f.want != "" {
-			break // Only the keys of storage.elliptics have f.want. A variable cannot set a single entry of their lists.
+			// This is a list below storage.elliptics, because only the keys of that section have
+			// f.want. A variable can set such a list only as a whole, not a single entry.
+			break
 		}
 		return o.item(f, current, rest, currentKey)
 	case reflect.Map:
@@ -235,8 +237,8 @@ func variablesOf(t reflect.Type, index string) (list []string) {
 }
 
 // section returns a YAML node as a mapping, so that a key can be set in it. A mapping is returned
-// unchanged, a scalar becomes the only key of a new mapping, and anything else yields an empty
-// mapping.
+// unchanged. A scalar becomes the only key of a new mapping, so "storage: elliptics" turns into a
+// storage section with the key elliptics. Anything else yields an empty mapping.
 func (o *overrider) section(now *yaml.Node) *yaml.Node {
 	if now != nil && now.Kind == yaml.MappingNode {
 		return now

@@ -63,7 +63,9 @@ func (d *decoder) checkURLs(key string, expressions []string) {
 			continue
 		}
 		literal := text[1]
-		if text[2] != "" { // The quantifier may make the last character optional.
+		// A quantifier after the literal text may make its last character optional, as in ^https?,
+		// so do not rely on that character.
+		if text[2] != "" {
 			literal = literal[:len(literal)-1]
 		}
 		if !strings.HasPrefix(literal, "http") && !strings.HasPrefix("http", literal) {

@@ -28,7 +28,8 @@ type FollowedRegistry struct {
 	// tag.
 	FollowDeletions bool
 	// MaxChanged is the percentage of the followed tags that may be moved or deleted within a day
-	// to match the source. Beyond that, an operator must confirm the changes. The default is 25.
+	// to match the source. Beyond that, an operator must confirm the changes, although up to five
+	// changes are always allowed. The default is 25, and 100 turns the limit off.
 	MaxChanged int
 	// Tokens makes this registry copy the tokens of the source's robot accounts, as well as the
 	// revocations of these tokens.

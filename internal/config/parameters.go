@@ -376,7 +376,8 @@ func ParseParameters(m map[string]any) (Parameters, error) {
 }
 
 // textParameters lists the keys of storage.elliptics whose values are strings that can look like
-// numbers. ParseParameters refuses such a value if another YAML parser has converted it.
+// numbers, such as the namespace 0123. If the caller's YAML parser has already turned such a value
+// into a number, its spelling is lost, so ParseParameters refuses it.
 var textParameters = []string{"namespace", "embedded", "logfile"}
 
 // parameters reads the values below storage.elliptics.
@@ -390,8 +391,10 @@ func (d *decoder) parameters(n *yaml.Node, prefix string) Parameters {
 		n = &yaml.Node{Kind: yaml.MappingNode}
 	}
 	before := len(d.wrong)
-	given := make(map[string]string)       // for each parameter, the key that set it, which may be its old name
-	values := make(map[string]*Parameters) // each parameter parsed in isolation, to detect conflicts between its old and new names
+	given := make(map[string]string) // for each parameter, the key that set it, which may be its old name
+	// values holds the result of parsing each parameter on its own. It is used to detect a
+	// parameter that has different values under its old name and its new name.
+	values := make(map[string]*Parameters)
 	for i := 0; i < len(n.Content); i += 2 {
 		key, value := n.Content[i].Value, n.Content[i+1]
 		if d.places != nil {
@@ -413,7 +416,7 @@ func (d *decoder) parameters(n *yaml.Node, prefix string) Parameters {
 			continue
 		}
 		if yamldoc.IsNull(value) {
-			continue // Treat the key as missing.
+			continue // A key without a value counts as missing.
 		}
 		alone := new(Parameters)
 		if err := param.set(alone, value); errors.Is(err, errUnexpected) {

@@ -47,7 +47,7 @@ func (k *rulesChecker) pullRules(c *Config, access *policy.Access) (rules []poli
 		rule := policy.PullRule{Name: t.Name, Repositories: t.Repositories, Signers: t.Signers, Grace: t.Grace, Enforce: t.Mode == "enforce", Exempt: t.Exempt}
 		rule.MaxScanAge = t.MaxScanAge
 		rule.RequireScan = t.RequireScan
-		rule.Severity, _ = scan.ParseSeverity(t.Severity) // The decoder has reported an invalid level.
+		rule.Severity, _ = scan.ParseSeverity(t.Severity) // An invalid value was already reported during decoding.
 		if t.Mode == "" {
 			k.missing(k.at+"mode", "; give report to list the images that the rule would refuse, or enforce to refuse them")
 		}

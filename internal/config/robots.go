@@ -9,9 +9,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 )
 
-// robots validates and converts policy.robots. A mistake in this section prevents the registry from
-// starting. Other sections merely log some mistakes, so that files that an earlier version accepted
-// keep working. No earlier version accepted the mistakes that robots checks for.
+// robots validates and converts policy.robots. Its own checks prevent the registry from starting,
+// rather than merely logging the mistake. That cannot break an upgrade, because no earlier version
+// accepted these mistakes.
 func (k *rulesChecker) robots(p *Policy) (rules []policy.RobotRule) {
 	for i, t := range p.Robots {
 		k.rule("robots", i, t.Name, nil)

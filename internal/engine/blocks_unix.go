@@ -7,9 +7,9 @@ import (
 	"syscall"
 )
 
-// bytesOnDisk returns the disk space that is allocated to a file. If less than an eighth of the
-// expected size is allocated, as in a sparse file, the result is 0. If the allocated size is
-// unknown, the result is the expected size.
+// bytesOnDisk returns the disk space that is allocated to a file. It returns 0 for a sparse file,
+// which here means that less than an eighth of expectedSize is allocated. If the allocated size is
+// unknown, it returns expectedSize.
 func bytesOnDisk(info os.FileInfo, expectedSize int64) int64 {
 	st, ok := info.Sys().(*syscall.Stat_t)
 	if !ok {

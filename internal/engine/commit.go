@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// append allocates space in the log for a frame, and writes the frame. The result of applying the
-// frame to the record "old" becomes the newest state of the key. The caller must hold the lock of
-// the key.
+// append allocates space in the log for the frame f, and writes the frame with its data. It then
+// applies the frame to "old", the key's current record, and makes the result the key's newest
+// state. The caller must hold the key's lock.
 func (s *DB) append(ctx context.Context, old *record, f *frame, data [][]byte) (*Commit, error) {
 	size := frameSize(f.dataLen)
 	cost := min(int64(size), s.opt.MaxUnsynced)
@@ -70,7 +70,9 @@ func (s *DB) append(ctx context.Context, old *record, f *frame, data [][]byte) (
 			err = diskError(err)
 		}
 		f.kind = kindVoid
-		c.end = pos // do not count the failed frame, because the file may end before the frame does
+		// Treat the failed frame as empty, because the file may not extend to the frame's end, and
+		// c.end is later recorded as the segment's durable length.
+		c.end = pos
 	}
 	c.record, _ = old.apply(f, g.id, pos)
 
@@ -84,14 +86,15 @@ func (s *DB) append(ctx context.Context, old *record, f *frame, data [][]byte) (
 	default:
 		c.record = old
 	}
-	// Wake the syncer now, unless this change and all later changes are lazy (Change.Lazy). Later
-	// changes matter because they cannot become durable before this change does.
+	// Wake the syncer now if this change or a later change is not lazy (Change.Lazy). A later
+	// change counts because changes become durable in log order, so it has to wait for this one.
 	awaited := s.awaited >= c.seq
 	s.mu.Unlock()
 	if awaited || s.syncRequests.Load() > 0 {
 		s.wakeSyncer()
 	}
-	// Start the timer even if a sync was requested, because that request may end before the syncer
+	// For a lazy change, start the timer that syncs it after lazySync. The timer is needed even
+	// while a caller of requestSync is waiting, because that caller may finish before the syncer
 	// has seen this change.
 	if !awaited && s.syncDue.CompareAndSwap(false, true) {
 		time.AfterFunc(lazySync, func() {
@@ -147,9 +150,9 @@ func (s *DB) syncer() {
 	}
 }
 
-// needsSync reports whether the pending changes must be synced now. Changes with Change.Lazy alone
-// need no sync until their timer expires. Syncing them earlier would delay the next change that a
-// caller waits for, because only one sync runs at a time.
+// needsSync reports whether the pending changes must be synced now. If all of them are lazy
+// (Change.Lazy), the sync is put off until lazySync has passed or a caller requests it. Only one
+// sync runs at a time, so an earlier sync could delay the next change that a caller waits for.
 func (s *DB) needsSync() bool {
 	if s.lazyOverdue.Swap(false) || s.syncRequests.Load() > 0 {
 		return true

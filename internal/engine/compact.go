@@ -14,15 +14,15 @@ import (
 const (
 	// compactInterval is how often the engine looks for segments to compact.
 	compactInterval = 10 * time.Second
-	// garbageInterval is how often the engine checks whether so much new garbage has accumulated
-	// that compaction must start before compactInterval has passed. That is the case if the new
-	// garbage exceeds both 1/urgentShare of the free space and the size of a segment.
+	// garbageInterval is how often the engine checks for a burst of new garbage. Compaction starts
+	// early, before compactInterval has passed, if the new garbage exceeds both the size of a
+	// segment and 1/urgentShare of the free space.
 	garbageInterval = 500 * time.Millisecond
 	urgentShare     = 8
 	// compactBelow is the percentage of live bytes below which a segment is compacted.
 	compactBelow = 50
-	// compactBelowFull replaces compactBelow when the disk is almost full, or has more garbage than
-	// free space.
+	// compactBelowFull is the percentage of live bytes below which a segment is compacted when
+	// space is short: the disk is almost full, or has more garbage than free space.
 	compactBelowFull = 80
 	// compactRate limits the writes of background compaction, in bytes per second.
 	compactRate = 64 << 20
@@ -86,16 +86,16 @@ func (s *DB) almostFull() bool {
 	return err == nil && du.AvailBytes < uint64(s.diskReserve.missing()+2*s.opt.SegmentSize)
 }
 
-// Compact immediately rewrites every segment with dead bytes.
+// Compact immediately compacts the segments that contain garbage, without a rate limit.
 func (s *DB) Compact(ctx context.Context) error {
 	err := s.compactSegments(ctx, 100, 0)
 	s.diskReserve.refill()
 	return err
 }
 
-// retireActive stops appending to the active segment, so that the segment can be compacted. It does
-// so only if the segment contains more than the given number of dead bytes. This matters on a small
-// disk, where the active segment is a large part of the store.
+// retireActive stops appending to the active segment if that segment contains more than "dead"
+// bytes of garbage, so that it can be compacted. This matters on a small disk, where the active
+// segment is a large part of the store.
 func (s *DB) retireActive(ctx context.Context, dead int64) error {
 	if err := s.flush(ctx); err != nil { // flush first, because unsynced data would be counted as garbage
 		return err
@@ -108,8 +108,8 @@ func (s *DB) retireActive(ctx context.Context, dead int64) error {
 	return nil
 }
 
-// ignoredDead is the amount of garbage, in bytes, that is not worth compacting. Every compaction
-// leaves a little garbage behind.
+// ignoredDead is the amount of garbage, in bytes, that compactSegments ignores in the active
+// segment. Every compaction leaves a little garbage there, which is not worth another compaction.
 const ignoredDead = 4 << 10
 
 var errNoRoomToCompact = fmt.Errorf("%w: compacting a segment needs more room; delete more data, or free disk space", ErrNoSpace)
@@ -120,12 +120,12 @@ const (
 	// already released enough space.
 	roomTimeout      = 10 * time.Second
 	roomPollInterval = 10 * time.Millisecond
-	// minDeadShare sets a threshold for makeRoom, which compacts a segment only if the segment's
-	// garbage is at least Options.SegmentSize/minDeadShare bytes.
+	// minDeadShare keeps makeRoom from compacting segments that would release little space. A
+	// segment must contain at least Options.SegmentSize/minDeadShare bytes of garbage.
 	minDeadShare = 64
-	// maxIdleMoves is how many consecutive compactions may release no space before makeRoom gives
-	// up. A few such compactions are allowed, because a record may be spread over several segments.
-	// Merging its pieces may release space only when the other segments are compacted too.
+	// maxIdleMoves is the number of consecutive compactions that release no space after which
+	// makeRoom gives up. A few such compactions are normal if a record is spread over several
+	// segments, because its space may be released only when all of these segments are compacted.
 	maxIdleMoves = 16
 )
 
@@ -149,8 +149,9 @@ func (s *DB) hasRoomFor(n spaceRequest) bool {
 
 // makeRoom compacts segments until the disk has room for the change described by n, and returns
 // false if that is impossible. It is used for changes whose purpose is to release space. It starts
-// with the segments that have the most garbage. If no segment is worth compacting, makeRoom waits
-// for a compaction of the index, because the index can grow to several times its compacted size.
+// with the segments that have the highest share of garbage. If no segment is worth compacting but
+// pebble is compacting the index, makeRoom waits, because the index may shrink to a fraction of its
+// size.
 func (s *DB) makeRoom(ctx context.Context, n spaceRequest) bool {
 	wait, cancel := context.WithTimeout(ctx, roomTimeout)
 	defer cancel()
@@ -326,9 +327,10 @@ func (s *DB) compactSegment(ctx context.Context, g *segment, rate int64) error {
 		return err
 	})
 	if err == nil {
-		// Append an empty void frame, whose header confirms that all earlier frames are durable.
-		// Removing the segment leaves a gap in the sequence numbers. Without the confirmation, a
-		// rebuild of the index would blame that gap on a crash, and would drop the frames after it.
+		// Append a marker: an empty void frame whose header confirms the earlier frames as durable.
+		// Removing the segment will leave a gap in the sequence numbers. Without the marker, a
+		// rebuild of the index could mistake that gap for writes lost in a crash, and would drop
+		// all frames after the gap.
 		_, err = s.append(ctx, nil, &frame{kind: kindVoid, version: markVersion, reserve: reserveForStore}, nil)
 	}
 	s.copied.Add(moved)
@@ -420,8 +422,9 @@ func (s *DB) move(ctx context.Context, g *segment, f *frame, needed bool) (moved
 		return 0, err
 	}
 	parts := cur.runsIn(g.id)
-	// The list of parts is empty if this segment has none of the record's data, but only frames
-	// that a rebuild of the index needs (record.base). The data then stays where it is.
+	// The record may depend on this segment without having data in it, because a rebuild of the
+	// index must replay one of the segment's frames (record.base). In that case no data is moved,
+	// and the map frame below removes the dependency.
 	stays := len(parts) == 0
 	for i := 0; i < len(parts); i++ {
 		p := parts[i]

@@ -97,5 +97,6 @@
 // and are dropped. Otherwise the disk has lost the frame. In that case the following frames are
 // kept, and the missing bytes are reported as damaged.
 //
-// Locks: a key's lock is taken before DB.mu. The only file I/O under DB.mu is to start a segment.
+// Locks: a key's lock is taken before DB.mu. The only file I/O under DB.mu is to create a segment,
+// and to allocate or release disk space.
 package engine

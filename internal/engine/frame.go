@@ -38,8 +38,9 @@ type frame struct {
 	offset  uint64
 	info    Info
 	keep    uint64 // in a put frame, how many leading bytes of the previous version are kept
-	// prev identifies the version of the record that a put frame changes (see tagOf). It is 0 if
-	// that version is unknown, or if the frame keeps no bytes of it.
+	// prev identifies the version of the record that a put frame is applied to; it is
+	// tagOf(version). It is 0 if that version is unknown, or if the frame keeps none of that
+	// version's bytes.
 	prev uint64
 	// version orders the changes of a record. In a put frame, it equals frame.seq. In a delete,
 	// copy, or map frame, it is the sequence number of the original change, which stays the same
@@ -53,9 +54,9 @@ type frame struct {
 	cold     bool    // see Change.Cold; not stored
 }
 
-// markVersion is the value of frame.version in a marker. A marker is a void frame that compaction
-// appends only to confirm that the earlier frames are durable. Every other void frame replaces
-// another frame, and keeps the version of that frame.
+// markVersion is the value of frame.version that identifies a marker. A marker is an empty void
+// frame that compaction appends to confirm the earlier frames as durable. An ordinary void frame
+// overwrites a failed or dropped frame, and keeps that frame's version.
 const markVersion = 1
 
 // isMark reports whether the frame is a marker: a void frame that compaction has appended only to
@@ -99,17 +100,17 @@ func (t *table) end() {
 	}
 }
 
-// maxBehind is the largest value that a header can store for frame.seq minus frame.durable. That
-// difference says how far the syncs were behind when the frame was written.
+// maxBehind limits how far frame.durable can be behind frame.seq in a stored header. The header
+// stores the difference between the two sequence numbers in 24 bits.
 const maxBehind = 1<<24 - 1
 
 // lengthBits is the number of low bits of the header's length field that contain the data length.
 // The remaining bits of that field contain frame.prev.
 const lengthBits = 40
 
-// tagOf reduces the version number of a record to a nonzero tag of 24 bits. A put frame stores the
-// tag of the version that it changes, so that a replay can detect that this version is missing from
-// the log.
+// tagOf shortens a record's version number to a nonzero tag of 24 bits, which fits into a frame
+// header. A put frame stores the tag of the version that it is applied to, so that a replay can
+// detect when that version is missing from the log.
 func tagOf(version uint64) uint64 { return version%(1<<24-1) + 1 }
 
 // seal encodes the frame's header into h, using the salt of the segment that the frame is written

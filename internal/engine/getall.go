@@ -24,7 +24,7 @@ func (s *DB) GetAll(ctx context.Context, keys []Key, f func(i int, snap *Snapsho
 	s.mu.Unlock()
 	var records []*record
 	if !closed {
-		records, _ = s.index.readAll(keys) // After an error, Get finds out which keys it affects.
+		records, _ = s.index.readAll(keys) // On an error, records is nil, and each key is read with Get.
 	}
 	get := func(i int) (*Snapshot, error) {
 		if records == nil || pending[i] {

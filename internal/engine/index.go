@@ -62,13 +62,13 @@ func (s *DB) openIndex(name string, create bool) (x *index, err error) {
 		Cache:                       cache,
 		DisableWAL:                  true, // the segments serve as the write-ahead log
 		MemTableStopWritesThreshold: 4,
-		// Never let pebble stall writes until its compactions catch up. On a full disk, a
-		// compaction of the index may be waiting for space. That space can be released only by
-		// deleting records, which needs writes to the index, so a stall would deadlock.
+		// Use a threshold so high that pebble never stalls writes to let its compactions catch up.
+		// Such a stall could deadlock on a full disk: the compaction waits for space, only deleting
+		// records releases space, and deleting a record needs a write to the index.
 		L0StopWritesThreshold: 1 << 20,
-		MaxOpenFiles:          1000, // keys are random, so lookups keep opening all tables
-		// Let several tables accumulate in level 0. Keys are random, so each compaction rewrites
-		// the whole next level of the LSM tree.
+		MaxOpenFiles:          1000, // keys are random, so lookups hit every table; keep many of them open
+		// Compact level 0 only after several tables have accumulated, because each such compaction
+		// is expensive. Keys are random, so it rewrites the whole next level of the LSM tree.
 		L0CompactionThreshold:      4,
 		Logger:                     pebbleLogger{log, h},
 		FormatMajorVersion:         pebble.FormatNewest,
@@ -110,10 +110,10 @@ func (s *DB) openIndex(name string, create bool) (x *index, err error) {
 	return x, nil
 }
 
-// indexSizes chooses the sizes of pebble's memtable and tables so that the index's temporary files
-// always fit into the reserved disk space (diskReserve). A flush needs 1/16 of that space. A
-// compaction needs room for about ten tables, because each level is ten times as large as the
-// previous level.
+// indexSizes chooses the sizes of pebble's memtable and tables so that the files that the index
+// writes on a full disk fit into the reserved disk space, which is "reserve" bytes. A memtable
+// flush writes about 1/16 of that space. Each table is about 1/64 of it, because a compaction
+// rewrites about ten tables at once.
 func indexSizes(opt *pebble.Options, reserve int64) {
 	fit := func(share, least, most int64) int64 { return min(max(reserve/share, least), most) }
 	opt.MemTableSize = uint64(fit(16, 256<<10, 4<<20))
@@ -123,8 +123,9 @@ func indexSizes(opt *pebble.Options, reserve int64) {
 	}
 }
 
-// guard converts a panic of pebble into an error. Every call into pebble must be wrapped in
-// guard(), because pebbleLogger.Fatalf looks for this function's name on the stack.
+// guard runs "do", and converts a panic in it into an error. Wrap calls into pebble in guard. Do
+// not rename guard: pebbleLogger.Fatalf looks for this name on the stack to find out whether a
+// panic will be caught.
 func guard(do func() error) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -157,8 +158,9 @@ func (s *DB) markDamaged(path string, why error) {
 	}
 }
 
-// reportDamage calls Options.OnDamage if the index is damaged. While Open is running, reportDamage
-// does nothing, because Open calls reportDamage again once the store is open.
+// reportDamage calls Options.OnDamage if the index is damaged. It does nothing while Open is
+// running. Damage found at that stage is still reported, because Open calls reportDamage as its
+// last check.
 func (s *DB) reportDamage(x *index) {
 	if s.opened.Load() && x.damaged.Load() {
 		s.reportOnce.Do(func() { go s.opt.OnDamage() })
@@ -226,8 +228,8 @@ func (x *index) get(key Key) (*record, error) {
 }
 
 // read looks up a key in the database, bypassing the cache. It uses an iterator instead of pebble's
-// Get, because Get ignores the Bloom filters of the lowest level, which contains most records. With
-// Get, the lookup that precedes each new record would cost a disk read.
+// Get, because Get ignores the Bloom filters of the lowest level, which contains most records.
+// Every write first looks up its key, so with Get, creating a record would cost a disk read.
 func (x *index) read(key Key) (r *record, err error) {
 	err = guard(func() error {
 		it, err := x.db.newIter(context.Background(), &pebble.IterOptions{UseL6Filters: true})

@@ -162,8 +162,9 @@ func isTransient(err error) bool {
 	return isNoSpace(err)
 }
 
-// once runs an operation, such as a sync, and detaches the index from the disk if the operation
-// fails. A retry would be unsafe, because the state of the data is unknown after a failed sync.
+// once runs an operation that must not be retried, such as a sync, after whose failure the state of
+// the data is unknown. If the operation fails, once detaches the index from the disk. If the index
+// is already detached, once skips the operation.
 func (fsys *indexFS) once(do func() error) {
 	if fsys.detached() != nil {
 		return
@@ -196,8 +197,9 @@ var errNoCompactions = errors.New("index compaction has stopped, because the ind
 // Create creates a file on the disk, or in memory if the index is detached from the disk.
 func (fsys *indexFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	if category == compactionCategory && (fsys.noCompactions.Load() || fsys.detached() != nil) && !fsys.starting.Load() {
-		// Block until the index is closed. Letting the compaction write to memory could use
-		// unlimited memory, and returning an error would make pebble retry immediately.
+		// The index is damaged or detached from the disk, so block this compaction until the index
+		// is closed. Letting the compaction write to memory could use unlimited memory, and
+		// returning an error would make pebble retry immediately.
 		<-fsys.ending
 		return nil, errNoCompactions
 	}

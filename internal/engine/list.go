@@ -17,7 +17,7 @@ import (
 //	number salt size
 //
 // where size is the minimum length of the file. The last line is a checksum. A segment is added to
-// the list before any change in it is acknowledged, and stays there until its file is removed.
+// the list when its first change is synced, and is taken off just before its file is removed.
 const listFile = "segments"
 
 // listEntry is one line of listFile.

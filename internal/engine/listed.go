@@ -29,9 +29,9 @@ func (s *DB) flushToIndex(ctx context.Context) (indexed uint64, err error) {
 	return indexed, err
 }
 
-// getListed is like Get, but takes the key's encoded index entry, which an iterator has read. If
-// the key has not changed since, getListed uses that entry instead of looking the key up. When the
-// entry was read, the index had all changes up to the sequence number "indexed".
+// getListed is like Get, but avoids the index lookup if the key has not changed since an iterator
+// read "entry", the key's encoded index entry. The index must have contained all changes up to the
+// sequence number "indexed" when the iterator was opened.
 func (s *DB) getListed(ctx context.Context, key Key, entry []byte, indexed uint64) (*Snapshot, error) {
 	s.mu.Lock()
 	current := !s.closed && *s.lastChanges.of(&key) <= indexed

@@ -8,7 +8,7 @@ import (
 
 // Change describes an update of a record.
 type Change struct {
-	Delete    bool // if set, the other fields are ignored
+	Delete    bool // removes the record; of the other fields, only Lazy and Cold then apply
 	Data      [][]byte
 	Offset    uint64 // the offset in the record at which Data is written
 	Size      uint64 // new size of the record, which is truncated or extended with zeros
@@ -153,8 +153,8 @@ func (s *DB) Newest(ctx context.Context, key Key) (*Snapshot, error) {
 }
 
 // Recent is like Get, but never blocks. It uses only cached index entries, and the Snapshot reads
-// only from the page cache. If the second result is false, the entry is not cached and the caller
-// must use Get. If the second result is true and the Snapshot is nil, the record does not exist.
+// only from the page cache. If known is false, Recent cannot answer without blocking, and the
+// caller must use Get. If known is true and snap is nil, the record does not exist.
 func (s *DB) Recent(key Key) (snap *Snapshot, known bool) {
 	s.mu.Lock()
 	c, closed := s.overlay[key], s.closed
@@ -176,9 +176,9 @@ func (s *DB) Recent(key Key) (snap *Snapshot, known bool) {
 	return snap, known
 }
 
-// maxMoves is the maximum number of attempts to read a record that compaction keeps moving. The
-// limit is generous, because compaction moves a record at most once in the time that it takes to
-// write a segment.
+// maxMoves limits how often a lookup is repeated because compaction has moved the record in the
+// meantime. The limit is generous, because between two moves of a record, the store has to write a
+// whole segment.
 const maxMoves = 100
 
 var errMoved = fmt.Errorf("%w: an entry refers to a removed segment", errIndex)

@@ -42,7 +42,8 @@ func (r *recentRecords) get(key Key, read func() (*record, error)) (*record, err
 	return rec, err
 }
 
-// peek returns a record if it is cached.
+// peek looks up a key only in the cache; known is false on a cache miss. A nil record with known
+// set means that the key does not exist.
 func (r *recentRecords) peek(key *Key) (rec *record, known bool) {
 	if c := r.slot(key).Load(); c != nil && !c.void && c.key == *key {
 		return c.record, true
@@ -56,7 +57,9 @@ func (r *recentRecords) peek(key *Key) (rec *record, known bool) {
 func (r *recentRecords) changed(c *recentRecord, err error) {
 	place := r.slot(&c.key)
 	if err != nil || !c.record.isShort() {
-		c = &recentRecord{void: true} // storing a new entry makes a concurrent recentRecords.get discard its result
+		// Clear the slot with a new placeholder instead of nil, so that a concurrent
+		// recentRecords.get notices the change and does not cache its stale result.
+		c = &recentRecord{void: true}
 	}
 	place.Store(c)
 }

@@ -23,10 +23,9 @@ type record struct {
 	segment uint64 // segment with the frame of the last change
 	pos     uint64
 	extents []extent // sorted by offset, without overlaps; gaps between extents read as zeros
-	// base lists the segments whose frames a rebuild of the index must replay to restore this
-	// record. These frames are the most recent frame that replaced the entire record, and the
-	// frames of all later changes. A rebuild needs such a frame even if all of its bytes have been
-	// overwritten since.
+	// base lists the segments that a rebuild of the index needs to restore this record. They
+	// contain the last frame that replaced the entire record, and the frames of all later changes.
+	// A rebuild must replay each of these frames, even if its data has since been overwritten.
 	base []uint64
 }
 
@@ -80,8 +79,9 @@ func overlay(extents []extent, e extent) []extent {
 	return out
 }
 
-// apply returns the record that results from applying a frame, or nil if the frame is a deletion.
-// It returns false if the frame is outdated.
+// apply returns the record that results from applying a frame to r, or nil if the frame is a
+// deletion. The second result is false if the frame has no effect, because it is void or older than
+// r.
 func (r *record) apply(f *frame, segment, pos uint64) (*record, bool) {
 	var have record
 	if r != nil {
@@ -120,10 +120,9 @@ func (r *record) apply(f *frame, segment, pos uint64) (*record, bool) {
 			next.extents = overlay(nil, data)
 			break
 		}
-		// This frame copies only a part of the record. If its version is newer than have.version,
-		// the frame that originally wrote this version is missing from the log. In that case, mark
-		// the record's other bytes as lost for now. A map frame or a newer change later in the log
-		// supplies those bytes.
+		// This frame copies only a part of the record. If the frame has a newer version than r, the
+		// change that created that version is missing from the log, so the record's other bytes are
+		// unknown. Mark them as lost until a later map frame or change supplies them.
 		if f.version > have.version {
 			next.extents = []extent{{n: f.info.Size}}
 		} else {
@@ -202,7 +201,8 @@ func decodeRecord(b []byte) (*record, error) {
 }
 
 // addLiveBytes updates the given per-segment counters of live bytes. If sign is 1, it adds the
-// bytes that the record uses in each segment. If sign is -1, it subtracts them.
+// bytes that the record uses in each segment. If sign is -1, it subtracts them. If sign is 0, it
+// only ensures that the map has an entry for each of these segments.
 func (r *record) addLiveBytes(live map[uint64]int64, sign int64) {
 	if r == nil {
 		return
@@ -240,11 +240,11 @@ type part struct{ from, to uint64 }
 const smallExtent = 64 << 10
 
 // runsIn returns the byte ranges of the record that must be moved when the given segment is
-// compacted. Each range consists of extents in that segment, joined with small adjacent extents, so
-// that many small appends are merged into one piece.
+// compacted. The ranges cover the record's extents in that segment. They also include small
+// adjacent extents from other segments, so that the move merges the results of many small appends.
 func (r *record) runsIn(segment uint64) (runs []part) {
 	var last part
-	used := false // whether the most recently added range has data in the segment
+	used := false // whether the range "last" has data in the segment
 	for _, e := range r.extents {
 		here := e.segment == segment
 		if e.segment == 0 || !here && e.n >= smallExtent {
@@ -275,8 +275,9 @@ func (r *record) partsIn(segment uint64, p part) (parts []part) {
 }
 
 const (
-	// maxExtents is a threshold for the number of extents of a record. Above it, an append also
-	// merges the extents at the end of the record. Merging makes the number of extents grow only
+	// maxExtents is the number of extents in the last mergeSize bytes of a record at which an
+	// append starts to merge them. Merging keeps a record that grows by small appends from having
+	// one extent for each append: within those bytes, the number of extents grows only
 	// logarithmically.
 	maxExtents = 32
 	// mergeSize is the maximum number of bytes that one append rewrites to merge extents.

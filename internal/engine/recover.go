@@ -69,7 +69,8 @@ func (s *DB) recover() error {
 
 // openAndReplay opens the index and replays the log from the position that the index has recorded.
 // If rebuildReason is not nil, an earlier replay has found the index corrupted, and openAndReplay
-// rebuilds the index instead.
+// rebuilds the index instead. The result unread is true if the replay has skipped unreadable parts
+// of the log.
 func (s *DB) openAndReplay(ids []uint64, rebuildReason error) (unread bool, err error) {
 	from, err := s.startIndex(ids, rebuildReason)
 	if err != nil {
@@ -254,8 +255,8 @@ type loss struct {
 func (s *DB) findLosses(list map[uint64]listEntry, from position, index bool) (out []loss) {
 	known := func(id uint64) bool { return index && id < from.segment }
 	if index {
-		// Check the segments that the index refers to as well, because the list of segments may be
-		// outdated or lost.
+		// Also look for missing segments among those that the index refers to, because the list of
+		// segments may be outdated or lost.
 		for id, n := range s.live {
 			if _, ok := list[id]; !ok && n > 0 && s.segments[id] == nil {
 				s.missing[id] = listEntry{id: id}
@@ -266,9 +267,9 @@ func (s *DB) findLosses(list map[uint64]listEntry, from position, index bool) (o
 		}
 	}
 	for id, l := range list {
-		// After a crash, the list may still contain a segment that compaction has removed. So a
-		// segment without a file is not treated as missing if the index shows that the segment has
-		// no live data.
+		// A listed segment without a file is missing, unless the index shows that the segment has
+		// no live data. Such a segment was removed by compaction, and a crash has left it in the
+		// list.
 		if s.segments[id] == nil && (!known(id) || s.live[id] > 0) {
 			s.missing[id] = l
 		}
@@ -304,8 +305,10 @@ func (s *DB) findLosses(list map[uint64]listEntry, from position, index bool) (o
 // ErrLoss is returned by Open if data is missing.
 var ErrLoss = errors.New("not started because data is missing")
 
-// checkLosses returns ErrLoss if data is missing and it is unknown which records are affected,
-// unless Options.AcceptLoss is set. It only logs all other losses.
+// checkLosses decides whether the store may start despite missing or truncated segments. If the
+// affected records are unknown, it returns ErrLoss, unless Options.AcceptLoss is set. Otherwise it
+// only logs the losses. A store that was used before (wasUsed) and now has no segments (empty)
+// counts as a loss of unknown records.
 func (s *DB) checkLosses(losses []loss, empty, wasUsed bool) error {
 	unknown := empty && (wasUsed || len(losses) > 0)
 	var what []string
@@ -329,7 +332,7 @@ func (s *DB) checkLosses(losses []loss, empty, wasUsed bool) error {
 	case s.opt.AcceptLoss:
 		s.opt.Logger.Error("segments are missing or truncated: their records are lost, as accepted with --accept-loss", "directory", s.dir, "lost", text)
 		return nil
-	case s.opt.NoGaps: // refuse to start, because the caller can restore this replica from its peers
+	case s.opt.NoGaps: // do not suggest --accept-loss, because this replica can be restored from its peers
 		return fmt.Errorf("%w: %s", ErrLoss, text)
 	}
 	return fmt.Errorf("%w: %s. Restore the files, or start once with --accept-loss to continue with the remaining data", ErrLoss, text)

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// replay adds the frames after the given log position to the index. It reports whether the end of
-// the log is unreadable.
+// replay adds the frames after the given log position to the index. The result unread is true if it
+// has skipped parts of the log because of read errors.
 func (s *DB) replay(ids []uint64, from position) (unread bool, err error) {
 	start := func(id uint64) uint64 {
 		if id == from.segment {
@@ -124,10 +124,11 @@ func (l *replay) segment(g *segment, pos uint64) error {
 		if f.seq > l.last+1 && l.durable <= l.last && !l.unread {
 			l.truncated = true
 		}
-		// With Options.NoGaps, a gap in the sequence numbers is an error, unless it has a harmless
-		// cause. A gap from an earlier crash is followed by void frames, because the replay after
-		// that crash has voided the later frames. A gap from compaction consists of whole segments
-		// that were removed.
+		// With Options.NoGaps, fail if a gap in the sequence numbers means that durable frames were
+		// lost. Three kinds of gaps are harmless: a gap from the latest crash (l.truncated); a gap
+		// from an earlier crash, which is followed by the void frames that the replay wrote back
+		// then; and a gap between two segments, where compaction has removed the segments in
+		// between.
 		if s.opt.NoGaps && f.seq > l.last+1 && !l.truncated && f.kind != kindVoid && (g.id <= l.lastIn+1 || at > pos) {
 			return fmt.Errorf("%w: changes before byte %d of %s are damaged, and it is unknown which records they affect", ErrLoss, at, g.path)
 		}
@@ -189,7 +190,9 @@ func (l *replay) segment(g *segment, pos uint64) error {
 		return err
 	}
 	g.allocated = end
-	if !l.unread { // after a read error, the rest of the file may become readable later
+	// Set the segment's end to that of its last valid frame, unless there was a read error. The
+	// unreadable rest of the file may then contain frames that become readable later.
+	if !l.unread {
 		g.end = end
 		if l.failed == nil {
 			g.synced = end
@@ -279,5 +282,6 @@ func readParts(g *segment, pos uint64, f *frame) error {
 	return err
 }
 
-// maxIndexInMemory limits the part of the index that is kept in memory on a full disk.
+// maxIndexInMemory limits how many bytes of index files a replay may keep in memory when it cannot
+// write them to the disk. Beyond the limit, Open fails with ErrNoSpace.
 const maxIndexInMemory = 256 << 20

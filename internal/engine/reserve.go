@@ -34,19 +34,19 @@ const (
 	// ReservePrefix is the prefix of the names of the reserve files.
 	ReservePrefix = "reserve-"
 
-	// These constants give the number of diskReserve files that each kind of change may use on a
-	// full disk. Each kind leaves some files for the kinds that are listed after it. A change that
-	// releases space only later, such as a deletion that can be undone, therefore cannot starve a
-	// change that releases space immediately. Compaction may use all files, because no space is
-	// released without compaction.
+	// These constants give the number of diskReserve files that each kind of change may use up on a
+	// full disk. The sooner a kind of change releases space, the more files it may use. A deletion
+	// that can be undone, for example, therefore cannot starve a permanent deletion. Compaction may
+	// use all files, because no space is released without compaction.
 	reserveForRemoval = 2            // Change.UseReserve: a write for a deletion that can be undone
 	reserveForReclaim = 3            // Change.Reclaim: a write for a permanent deletion
 	reserveForDelete  = 4            // Change.Delete: removal of records
 	reserveForTables  = 5            // the start of a compaction of the index
 	reserveForStore   = reserveFiles // segment compaction, index writes, and the list of segments
 
-	// maxReserveWrite is the largest write that may use the disk reserve, in bytes. If such a write
-	// is an append, it may rewrite up to maxReserveMerge existing bytes to merge extents.
+	// maxReserveWrite is the largest write that may use the disk reserve, in bytes. maxReserveMerge
+	// limits how many existing bytes an append with Change.UseReserve may rewrite to merge extents,
+	// while a part of the reserve is used up.
 	maxReserveWrite = 1 << 20
 	maxReserveMerge = 64 << 10
 	// maxReserveShare limits the reserve to 1/16 of the file system.

@@ -16,8 +16,8 @@ var lastRevision atomic.Uint64
 func (r *revisions) of(key *Key) *uint64 { return &r[int(binary.LittleEndian.Uint16(key[:]))%len(r)] }
 
 // Revision returns a nonzero number that changes whenever the record with the given key is written
-// or removed. The number can also change when another record is written. It does no I/O, and is
-// meaningful only within this process.
+// or removed. The number can also change when another record is written, and is meaningful only
+// within this process. Revision does no I/O.
 func (s *DB) Revision(key Key) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()

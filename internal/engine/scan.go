@@ -10,13 +10,13 @@ import (
 	"time"
 )
 
-// eachFrame calls f for the valid frames of a segment, and returns the end offset of the last valid
-// frame. It verifies the data of the frames for which verify() returns true. If that function is
-// nil, eachFrame verifies no data and logs no corruption.
+// eachFrame calls f for the valid frames of a segment from the offset pos on, and returns the end
+// offset of the last valid frame. It verifies the data of the frames for which verify returns true.
+// If verify is nil, eachFrame verifies no data and logs no corruption.
 //
-// Corrupted frames are skipped. A read error, in contrast, is returned, because the data may be
-// intact and because a crash cannot cause a read error. Only an Open with Options.AcceptLoss skips
-// read errors. If eachFrame has skipped one, its boolean result is true.
+// Corrupted frames are skipped. A read error, in contrast, is returned, because it is not the
+// result of a crash, and the data may be intact. Only during an Open with Options.AcceptLoss does
+// eachFrame skip read errors too; it then sets the result unread.
 func (s *DB) eachFrame(g *segment, pos uint64, verify func(f *frame, at uint64) bool, f func(fr *frame, at uint64) error) (end uint64, unread bool, err error) {
 	info, err := g.file.Stat()
 	if err != nil {
@@ -99,10 +99,10 @@ func (s *DB) eachFrame(g *segment, pos uint64, verify func(f *frame, at uint64) 
 // function selects the frames that a crash may have torn, which are the frames that no later frame
 // confirms as durable.
 //
-// A confirmation counts only if it comes from the same run of the program. The next run ignores
-// torn frames, and its own frames then confirm all earlier sequence numbers, including those of the
-// torn frames. A gap in the sequence numbers, or a void frame, shows where the program was
-// restarted.
+// A confirmation counts only if both frames were written in the same run of the program. After a
+// restart, new frames confirm all earlier sequence numbers, even those of the torn frames that
+// recovery has skipped. A restart is recognized by a gap in the sequence numbers, or by a void
+// frame.
 func (s *DB) unconfirmed(g *segment) func(f *frame, at uint64) bool {
 	// Frames before the offset "confirmed" are known to be durable. Frames before the offset
 	// "looked" have already been examined.

@@ -104,9 +104,9 @@ func syncDir(fs vfs.FS, dir string) error {
 	return d.Close()
 }
 
-// reserve assigns a position in the log to a frame of the given size. If the disk is full, the
-// method makes room by deleting files of the reserved space (diskReserve). maxPlaceholders limits
-// how many of these files may be missing in total. DB.mu must be held.
+// reserve assigns a position in the log to a frame of the given size. If the disk is full, it makes
+// room by deleting diskReserve files, as long as fewer than maxPlaceholders of them are already
+// deleted. DB.mu must be held.
 func (s *DB) reserve(size uint64, maxPlaceholders int) (*segment, uint64, error) {
 	if err := s.checkIndexRoom(maxPlaceholders > 0); err != nil {
 		return nil, 0, err
@@ -139,8 +139,8 @@ func (s *DB) reserve(size uint64, maxPlaceholders int) (*segment, uint64, error)
 }
 
 // allocate preallocates space for a frame and, if the disk has enough room, for later frames too.
-// On an almost full disk, it allocates no more than the frame needs, because the remaining space
-// may be reserved for deletions (see diskReserve), and the next frame may be an ordinary write.
+// On a full disk, it may use up the given number of diskReserve files. It then allocates only what
+// this frame needs, so that a later ordinary write cannot use space that is reserved for deletions.
 func (s *DB) allocate(g *segment, size uint64, files int) error {
 	left := uint64(s.opt.SegmentSize) - min(g.end, uint64(s.opt.SegmentSize))
 	step := max(size, min(allocateStep, uint64(s.opt.SegmentSize/allocateShare), left))
@@ -157,7 +157,7 @@ func (s *DB) allocate(g *segment, size uint64, files int) error {
 		step = size
 		err = s.diskReserve.useUpTo(files, func() error { return g.file.Preallocate(int64(g.end), int64(size)) })
 	}
-	if isNoSpace(err) { // fail now, because the frame could be written only in part
+	if isNoSpace(err) { // fail now, instead of running out of space in the middle of the frame
 		return diskError(err)
 	}
 	// Any other error means that preallocation is not supported. Continue without it; if the disk
@@ -178,8 +178,9 @@ func (s *DB) trim(g *segment) {
 	}
 }
 
-// maxWaiting is the maximum number of frames that deletions and compaction may add to the index
-// while the index is waiting for disk space.
+// maxWaiting limits how many changes the store accepts while the index is waiting for disk space.
+// Only changes that may use the reserved space, such as deletions and compaction, are accepted
+// then.
 const maxWaiting = 10_000
 
 // checkIndexRoom returns an error while the index is waiting for disk space, because further

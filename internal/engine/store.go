@@ -163,8 +163,8 @@ func (o *Options) setDefaults() {
 
 // DB is a log-structured key-value store in one directory. It is safe for concurrent use.
 //
-// Lock order: a key's lock, then mu. No file I/O happens under mu, except to start a new segment
-// and close the previous one.
+// Lock order: a key's lock, then mu. The only file I/O under mu is to create a segment, and to
+// allocate or release disk space.
 type DB struct {
 	opt         Options
 	dir         string
@@ -186,8 +186,8 @@ type DB struct {
 
 	unsynced     *semaphore.Weighted
 	syncRequests atomic.Int32          // the number of callers that are waiting for a sync
-	syncDue      atomic.Bool           // a timer is running that will sync the changes with Change.Lazy
-	lazyOverdue  atomic.Bool           // the timer of syncDue has expired, and no sync has started since
+	syncDue      atomic.Bool           // a timer is running that will sync the lazy changes (Change.Lazy)
+	lazyOverdue  atomic.Bool           // the timer for lazy changes has expired, and no sync has started since
 	failed       atomic.Pointer[error] // why the store is read-only
 	closing      chan struct{}
 	wg           sync.WaitGroup
@@ -287,7 +287,8 @@ func (s *DB) Close() error {
 	}
 }
 
-// stop is like Close, but without a time limit.
+// stop does the work of Close: it waits for the background goroutines, saves the index and the list
+// of segments, and closes the files. It may block on an unresponsive disk.
 func (s *DB) stop() error {
 	s.wg.Wait()
 	err := s.failure()
@@ -317,8 +318,8 @@ func (s *DB) closeFiles() (err error) {
 	return err
 }
 
-// fail makes the store read-only. It is called after a failed write or sync, because the contents
-// of the disk are then unknown.
+// fail makes the store read-only. It is called when the contents of the disk are unknown, as after
+// a failed sync, or a failed write that could not be rolled back.
 func (s *DB) fail(err error) error {
 	err = fmt.Errorf("%w: %w", ErrReadOnly, err)
 	if s.failed.CompareAndSwap(nil, &err) {

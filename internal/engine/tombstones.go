@@ -62,9 +62,9 @@ type tombstones struct {
 	filters map[uint64]*bloomFilter
 	size    int // total size of the filters, in bytes
 	removed int // number of segments removed since Open
-	// The field "needed" caches the result of neededTombstones for each segment. Removing any
-	// segment invalidates these results, because it can make tombstones unnecessary. To detect
-	// that, "counted" records for each result how many segments had been removed at the time.
+	// "needed" caches the result of neededTombstones for each segment, and "counted" holds the
+	// value of the field "removed" at the time of that result. A result is stale once another
+	// segment has been removed, because that can make tombstones unnecessary.
 	counted map[uint64]int
 	needed  map[uint64]int64
 }

@@ -16,7 +16,8 @@ func systemFS() vfs.FS {
 	return vfs.Default
 }
 
-// unsyncedFS is a file system whose files ignore syncs; see package fsync.
+// unsyncedFS is a file system whose files ignore syncs. Tests use it to save time; see package
+// fsync.
 type unsyncedFS struct{ vfs.FS }
 
 func (u unsyncedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {

@@ -97,9 +97,9 @@ func (p *put) precheck(ctx context.Context) error {
 	}
 }
 
-// hasSeen reports whether precheck can skip reading the layer or child r. It can if r is allowed to
-// be missing, or if this process has already seen that the repository has r or has the pushed
-// manifest.
+// hasSeen reports whether precheck can skip reading r, a layer or child of the pushed manifest. It
+// can if r is allowed to be missing, or if this process has already seen either r or the pushed
+// manifest in the repository.
 func (p *put) hasSeen(r db.Reference) bool {
 	return r.Optional || p.skipsBackrefs || p.store.links.get(db.LinkKey(p.repository, r.Digest)) ||
 		p.store.catalogued.get(db.ManifestKey(p.repository, r.Digest)) != 0

@@ -80,8 +80,8 @@ func (s *Store) found(ctx context.Context, repository string, d digest.Digest, l
 		}
 		links, err := s.records.List(ctx, db.BlobBackrefList(d))
 		if e, ok := links.Get(repository); ok && !e.Dropped() && s.db.MayArrive(e.Timestamp) {
-			// A client has recently pushed the blob to this repository again, just before the link
-			// between the two was marked for deletion. Treat the link as in use.
+			// The blob has a recent back-reference to this repository, so a client has pushed it
+			// again just before the link was marked for deletion. Treat the link as in use.
 			u.Current = repository
 		}
 		return u, err

@@ -30,8 +30,8 @@ type Block struct {
 	Parts  []digest.Digest
 	Reason string // why the image is blocked; at most MaxReason bytes
 	By     string
-	// Since is when the image was blocked. If Store.Block replaces an existing entry, it uses the
-	// current time instead of this value.
+	// Since is when the image was blocked. Store.Block records the current time instead if Since is
+	// zero or in the future, or if the call replaces an earlier entry for the image.
 	Since time.Time
 }
 

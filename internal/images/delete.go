@@ -161,7 +161,7 @@ func (s *Store) DeleteUnless(ctx context.Context, repository string, d digest.Di
 			return db.ErrConflict
 		}
 	}
-	var last []*db.Tag     // the latest batch of tags; the final batch is deleted together with the manifest
+	var last []*db.Tag     // the batch of tags that is not written yet; the final batch is written with the manifest
 	var steps []store.Step // the pending writes that delete the tags in last
 	for batch := range slices.Chunk(tags, announceBatch) {
 		if err := s.records.WriteSteps(ctx, steps...); err != nil {

@@ -174,8 +174,8 @@ func (s *Store) Reload(ctx context.Context, d digest.Digest) (size int64, err er
 	return rec.Size(), s.records.Replace(ctx, &next, rec)
 }
 
-// EachBlobRecord calls f for the record of each blob, in any state. It scans all records in the
-// storage, and is meant for a single server or a cluster.
+// EachBlobRecord calls f for the record of each blob, in any state. It scans all records of the
+// first group only, so it is meant for a single server or a cluster, which have just one group.
 func (s *Store) EachBlobRecord(ctx context.Context, f func(digest.Digest, *format.Record) error) error {
 	return s.records.Each(ctx, func(rec *format.Record) error {
 		if d, ok := strings.CutPrefix(rec.Name, db.BlobKey("")); ok && CheckDigest(digest.Digest(d)) == nil {

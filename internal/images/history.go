@@ -27,7 +27,7 @@ type TagVersion struct {
 	Digest digest.Digest // "" if the tag was deleted
 	Set    time.Time
 	By     string        // who set or deleted it; "" if unknown
-	With   digest.Digest // set if the tag was deleted as part of the deletion of this manifest
+	With   digest.Digest // the manifest whose deletion also deleted the tag, or ""
 	There  bool          // true if the manifest can be pulled
 	// Until is the time until which an undelete is guaranteed to be able to restore the deleted
 	// manifest. It is zero if the manifest exists or was permanently removed.

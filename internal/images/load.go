@@ -199,7 +199,8 @@ type LoadedManifest struct {
 	// Evicted maps each blob that stays in the bucket, instead of being copied to the disk, to the
 	// object that holds its content.
 	Evicted map[digest.Digest]*format.Evicted
-	// Absent lists the children of an index that cannot be restored from the backup.
+	// If the manifest is an index, Absent lists those of its children that cannot be restored from
+	// the backup.
 	Absent []digest.Digest
 }
 

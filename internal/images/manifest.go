@@ -78,10 +78,11 @@ func (s *Store) Tagged(ctx context.Context, repository, tag string) (*db.Manifes
 		if !db.Restorable(rec) {
 			return s.manifest(ctx, repository, t.Digest, rec)
 		}
-		// The tag points to a deleted manifest. Either the tag was deleted with the manifest after
-		// it was read above, or a deletion raced with the push that set the tag. To tell which, the
-		// loop reads the tag a second time: an unchanged tag means a race. The push should then
-		// restore the manifest, but it may have crashed, so restore the manifest here.
+		// The tag points to a deleted manifest, which has two possible causes. The tag may have
+		// been deleted with the manifest just after the read above, or the deletion may have missed
+		// a concurrent push that set the tag. The loop reads the tag a second time to tell the two
+		// apart. If the tag is unchanged, the deletion has missed it. The push is supposed to
+		// restore the manifest in that case, but it may have crashed, so restore the manifest here.
 		if t.Record.Timestamp == last {
 			if rec, err = s.bringBack(ctx, repository, t.Digest, rec); err != nil {
 				return nil, err

@@ -94,10 +94,10 @@ func (s *Store) mount(
 	return b, claim.Confirm(ctx, func(*db.QuotaItem) format.Timestamp { return linked.Timestamp })
 }
 
-// mountInOneBatch performs the usual mount in a cluster with one log entry instead of two. It
-// writes the link together with the back-reference, and only then checks that the blob still
-// exists. If done is false and there is no error, nothing was written, and the caller must take
-// the steps one by one.
+// mountInOneBatch is a fast path for mounts in a cluster, which needs one Raft log entry instead of
+// two. It reads the blob's record, writes the link together with the back-reference, and then reads
+// the record again to check that the blob still exists. If done is false and there is no error, the
+// fast path does not apply: nothing was written, and the caller must take the steps one by one.
 //
 // If a purge removes the blob between the two reads, the mount fails and leaves a link without a
 // blob, as an interrupted push can. Readers treat such a blob as missing, and garbage collection
@@ -130,13 +130,15 @@ func (s *Store) mountInOneBatch(ctx context.Context, repository, source string, 
 	if err != nil {
 		return nil, false, err
 	}
-	// Remember the link, so that the push of the manifest needs no read before its first write.
+	// Cache the fact that the repository has the blob, so that the following push of the manifest
+	// can skip reading the blob in its precheck.
 	s.links.set(db.LinkKey(repository, d), true)
 	return b, true, nil
 }
 
 // keepMounted returns the blob that a mount takes from source, and revives the blob if it is marked
-// for deletion. The caller must have read the record blob after it added the back-reference.
+// for deletion. The caller must first add the back-reference, and only then read the blob's record,
+// which it passes as blob.
 func (s *Store) keepMounted(ctx context.Context, source string, d digest.Digest, sourceLink, blob *format.Record) (*Blob, error) {
 	b, err := s.found(ctx, source, d, sourceLink, blob)
 	if err == nil {

@@ -105,8 +105,8 @@ func (s *Store) recentlyDeleted(ctx context.Context, repository string, manifest
 }
 
 // childrenOfErased returns the children of each deleted index in erased. The content of these
-// indexes is gone and cannot be parsed. The function therefore reads the back-references of up to
-// limit manifests of the repository, and looks for the indexes in them.
+// indexes is gone and cannot be parsed. The function therefore examines up to limit manifests of
+// the repository, and takes a manifest as a child if its back-references name one of the indexes.
 func (s *Store) childrenOfErased(
 	ctx context.Context, repository string, manifests *store.List, erased []digest.Digest, limit int,
 ) (map[digest.Digest][]digest.Digest, error) {

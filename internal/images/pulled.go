@@ -17,7 +17,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// maxPulled limits the number of manifests whose pulls are buffered in memory.
+// maxPulled limits the number of manifests whose pulls are buffered in memory. While the buffer is
+// full, pulls of further manifests are not recorded.
 const maxPulled = 50_000
 
 // pulls buffers the manifests whose last pull has not been stored yet.
@@ -25,14 +26,16 @@ type pulls struct {
 	writer ctxlock.Mutex // held during StorePulls
 
 	mu      sync.Mutex
-	waiting map[string]map[digest.Digest]bool // the pulled manifests, by repository
+	waiting map[string]map[digest.Digest]bool // the pulled manifests that wait to be stored, by repository
 	writing map[string]map[digest.Digest]bool // the pulls that a running StorePulls is writing
 	n       int
 	storing bool // Pulled has started a StorePulls in the background
 }
 
-// Pulled records that a manifest was pulled, for retention rules. It does no I/O: gc.Collector
-// stores pulls periodically and at shutdown. A read-only registry records no pulls.
+// Pulled records that a manifest was pulled, for retention rules. It only buffers the pull in
+// memory, and never waits for I/O. gc.Collector stores the buffered pulls periodically and at
+// shutdown, and Pulled starts storing them in the background once the buffer is half full. A
+// read-only registry records no pulls.
 func (s *Store) Pulled(repository string, d digest.Digest) {
 	if s.opt.ReadOnly {
 		return

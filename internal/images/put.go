@@ -450,9 +450,10 @@ func (p *put) manifestEntry(version format.Timestamp) format.ListEntry {
 // which means that this version is already stored. It also makes sure that the repository is in the
 // catalog.
 //
-// changes holds all tag changes of the request, and write adds their entries to the tag list.
-// unconditional selects who stores the tags' records. It is either equal to changes, in which case
-// write stores them after the manifest, or empty, in which case the caller stores them later.
+// changes holds all tag changes of the request. write adds their entries to the tag list, except
+// for new immutable tags that still await their Paxos vote. unconditional holds the changes whose
+// tag records write also stores, after the manifest. It is either equal to changes or empty. If it
+// is empty, the caller stores the tag records later.
 func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag, changes, unconditional []tagChange) error {
 	s := p.store
 	name := db.PackDigest(p.Digest)
@@ -472,7 +473,7 @@ func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag
 		add(db.ReferrersList(p.repository, subject), p.referrerEntry(rec.Timestamp))
 	}
 	var names []format.ListEntry
-	var left []db.Review // garbage collection checks of the tags' previous manifests
+	var left []db.Review // garbage collection checks of the manifests that the moved tags leave behind
 	for _, c := range changes {
 		if len(unconditional) > 0 || !p.awaitsDecision(c.tag) {
 			names = append(names, p.entry(c))

@@ -193,9 +193,9 @@ func (r *remover) run(ctx context.Context) error {
 	}
 }
 
-// removeManifests deletes the repository's unreferenced manifests. If indexes is true, it deletes
-// only indexes. The result used is an *InUseError if a manifest was skipped because it is still
-// referenced.
+// removeManifests deletes the manifests that were pushed before the removal began. If indexes is
+// true, it deletes only indexes. It skips a manifest that is still in use, for example by an index,
+// and then sets the result used to an *InUseError.
 func (r *remover) removeManifests(ctx context.Context, indexes bool) (used error, err error) {
 	after := ""
 	for {

@@ -211,8 +211,9 @@ func (p *put) countTags(tags []*db.Tag, changes []tagChange) {
 	}
 }
 
-// record remembers a timestamp for t, which is a blob, manifest, or tag. since is the timestamp of
-// t's stored record. The result is true if q already had a timestamp for t. q.mu must be held.
+// record remembers since, the timestamp of the stored record of a blob, manifest, or tag t, so that
+// t's entry in the quota ledger can later get the same timestamp. The result is true if q already
+// had a timestamp for t. q.mu must be held.
 func (q *putQuota) record(t *db.QuotaItem, since format.Timestamp) (known bool) {
 	if q.timestamps == nil {
 		q.timestamps = make(map[string]format.Timestamp)

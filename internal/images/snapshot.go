@@ -287,10 +287,10 @@ func (r *RepositorySnapshot) readManifest(ctx context.Context, d digest.Digest) 
 	return rec, err
 }
 
-// deletedSince reports whether the deletion of a manifest was still unfinished at the time of the
-// snapshot. tagDeletion is the history entry of a tag that was deleted together with that manifest.
-// If the manifest has since been pushed and deleted again, its record describes the second
-// deletion, and the result is false.
+// deletedSince reports whether a manifest counts as deleted only after the snapshot, because its
+// deletion had not finished at the time of the snapshot. tagDeletion is the history entry of a tag
+// that was deleted together with that manifest. The result is false if the manifest has since been
+// pushed and deleted again, because its record then describes a different deletion.
 func (r *RepositorySnapshot) deletedSince(ctx context.Context, tagDeletion db.TagChange) (bool, error) {
 	rec, err := r.manifest(ctx, tagDeletion.With, time.Time{})
 	if err != nil || rec == nil || rec.State != format.StateDeleting && rec.State != format.StateDeleted {

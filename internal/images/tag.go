@@ -142,11 +142,11 @@ func (s *Store) untagSteps(repository string, removals ...tagChange) []store.Ste
 // the tag has changed since it was read. The caller has already added the new version's entry to
 // the tag list.
 //
-// If the compare-and-swap loses to a deletion, the deletion's timestamp may be older than the new
-// list entry, so the deleted tag would stay in the list. replaceTag therefore advances the
-// timestamp of the tag's tombstone to that of the entry, and then removes the entry. Advancing the
-// tombstone is itself a compare-and-swap, because a concurrent undelete of the tag would write the
-// same timestamp.
+// If the compare-and-swap loses to a deletion of the tag, replaceTag must remove that list entry
+// again. The entry may be newer than the deletion, and would then keep the deleted tag in the list.
+// replaceTag first advances the timestamp of the tag's tombstone to that of the entry, and then
+// removes the entry. It advances the tombstone with a second compare-and-swap, because a concurrent
+// undelete of the tag would write the same timestamp.
 func (s *Store) replaceTag(ctx context.Context, repository string, c tagChange) error {
 	if err := s.records.Replace(ctx, c.rec, c.tag.Record); !errors.Is(err, kv.ErrStale) {
 		return err

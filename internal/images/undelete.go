@@ -364,8 +364,8 @@ func (u *undeletion) restoreReference(ctx context.Context, name string, r db.Ref
 		blob, err = u.db.KeepBlob(ctx, blob)
 	}
 	if err != nil || !db.Visible(blob) {
-		// If the blob is gone, this returns nil. The caller goes on to push the manifest, and that
-		// push reports the missing blob.
+		// If the blob is gone, err is nil, and no error is reported here. The caller goes on to
+		// push the manifest, and that push reports the missing blob.
 		return err
 	}
 	claim, err := u.db.Claim(ctx, u.request.Repository, db.QuotaItem{Kind: db.ItemBlob, Repository: u.request.Repository, Digest: r.Digest, Size: blob.Size()})

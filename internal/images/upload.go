@@ -30,9 +30,9 @@ import (
 // Interpreted as times, all of these timestamps lie in the past, so reading them never advances a
 // registry's logical clock. The record's Mtime holds the real time of the last change.
 const (
-	// An upload's timestamp is its length plus one, shifted left by uploadShift bits. The gap
-	// between two lengths leaves timestamps for renewals, which rewrite the record without adding
-	// data.
+	// uploadShift spreads out the timestamps of consecutive upload lengths, to leave room between
+	// them for renewals, which rewrite the record without adding data. An upload's timestamp is
+	// (length + 1) << uploadShift.
 	uploadShift                      = 12
 	uploadEnd       format.Timestamp = 1 << 56
 	uploadCancelled                  = uploadEnd
@@ -68,7 +68,7 @@ type renewingReader struct {
 	io.Reader
 	store       *Store
 	ctx         context.Context //nolint:containedctx // the context of the request
-	upload      **format.Record // the caller's pointer to the upload's record, which is nil until data is stored
+	upload      **format.Record // points to the caller's variable for the record; *upload is nil until data is stored
 	nextRenewal time.Time       // the earliest time of the next renewal
 }
 
@@ -409,8 +409,8 @@ func hashState(h hash.Hash) ([]byte, bool) {
 }
 
 // writeRest copies the remaining data of a blob from r to w, and returns the hash of the entire
-// blob. The hash is nil if the record upload has data but no usable saved hash state, in which case
-// the caller must use rehash.
+// blob. The hash is nil if the upload already has data, but its record holds no usable hash state
+// for that data. The caller must then use rehash.
 func (s *Store) writeRest(
 	ctx context.Context, w *store.ContentWriter, r io.Reader, algorithm digest.Algorithm, upload *format.Record,
 ) (sum hash.Hash, err error) {

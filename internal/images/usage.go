@@ -196,8 +196,8 @@ func (s *Store) eachPartOf(
 			children = append(children, r.Digest)
 			continue
 		}
-		// The repository may lack an optional blob, or a blob that an index lists, so count such a
-		// blob only if the repository has it.
+		// Two kinds of blobs may be missing from the repository: optional blobs, and blobs that are
+		// entries of an index. Count such a blob only if the repository has it.
 		if r.Child || r.Optional {
 			link, err := s.records.Read(ctx, db.LinkKey(repository, r.Digest))
 			if err != nil {

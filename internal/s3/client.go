@@ -20,9 +20,9 @@ import (
 const (
 	// stallTimeout limits how long a request may take without progress.
 	stallTimeout = time.Minute
-	// downloadTimeout replaces stallTimeout for a GET. It is shorter, so that a client that is
-	// pulling a layer from the bucket gets an error response before the client or a proxy times
-	// out.
+	// downloadTimeout replaces stallTimeout for a GET. It is shorter, because a registry client may
+	// be waiting for the layer that is being read from the bucket. That client should get an error
+	// response before it, or a proxy, times out.
 	downloadTimeout = 20 * time.Second
 	// slowestUpload is the lowest expected upload speed, in bytes per second. A request's deadline
 	// is extended by the time that its body takes at this speed.

@@ -11,8 +11,8 @@ import (
 
 const (
 	roleTimeout = 10 * time.Second
-	// roleRetryInterval is the pause after a failed attempt to renew credentials that are still
-	// valid.
+	// roleRetryInterval is how long to wait after a failed renewal of credentials before trying
+	// again. It applies only while the previous credentials are still valid.
 	roleRetryInterval = 30 * time.Second
 )
 

@@ -104,9 +104,9 @@ func (c *client) explainResponse(permission string, r *minio.ErrorResponse) stri
 		c.endpoint, permission, r.StatusCode, excerpt(r.Message))
 }
 
-// explainDenial returns the message for a 403 response. It quotes the server's reason, because the
-// missing permission may not be the request's own IAM action, but for example a permission for an
-// encryption key.
+// explainDenial returns the message for a 403 response. permission is the IAM action that the
+// request needs. The message also quotes the server's reason, because a different permission may be
+// missing, such as the one to use an encryption key.
 func (c *client) explainDenial(permission, reason string) string {
 	text := fmt.Sprintf("access to %s is denied", c)
 	if reason != "" && !strings.EqualFold(strings.TrimSuffix(reason, "."), "Access Denied") {

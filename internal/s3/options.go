@@ -119,9 +119,9 @@ func chooseAWSHost(c *minio.Client, endpoint *url.URL, bucket, region string) {
 
 	region = cmp.Or(region, s3utils.GetRegionFromURL(*endpoint))
 	isOrdinary := awsHost.MatchString(endpoint.Host) && awsRegion.MatchString(region) && !strings.HasPrefix(region, "cn-")
-	// Leave the choice of the host to minio-go unless this is an ordinary AWS endpoint and region.
-	// Also leave it if the bucket's name contains a dot, because SetS3TransferAccelerate, which
-	// sets the host below, does not work with such names.
+	// Let minio-go choose the host for other S3 servers, for special AWS endpoints, and for AWS's
+	// regions in China. Do the same if the bucket's name contains a dot, because the call of
+	// SetS3TransferAccelerate below, which overrides the host, does not work with such names.
 	if !isOrdinary || strings.Contains(bucket, ".") {
 		return
 	}
@@ -137,14 +137,16 @@ func chooseAWSHost(c *minio.Client, endpoint *url.URL, bucket, region string) {
 	c.SetS3TransferAccelerate(service + "." + region + "." + domain)
 }
 
-// newTransport returns an HTTP transport. By default, the transport trusts the system's CAs. If
-// AWS_CA_BUNDLE names a file, it instead trusts only the certificates in that file and in roots.
+// newTransport returns an HTTP transport. By default, the transport trusts the system's CAs, and
+// roots is ignored. If AWS_CA_BUNDLE names a file, newTransport adds that file's certificates to
+// roots, and the transport trusts only roots.
 func newTransport(roots *x509.CertPool) (*http.Transport, error) {
 	t, err := minio.DefaultTransport(true)
 	if err != nil {
 		return nil, err
 	}
-	t.MaxIdleConnsPerHost = 64 // Uploads of small blobs use this many connections.
+	// Keep enough connections for reuse by a restore, which runs 64 transfers at once by default.
+	t.MaxIdleConnsPerHost = 64
 	if file := getenv("AWS_CA_BUNDLE"); file != "" {
 		pem, err := os.ReadFile(file)
 		if err != nil {

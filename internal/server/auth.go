@@ -44,8 +44,8 @@ type logins struct {
 }
 
 // newLogins sets up the configured authentication methods, and fails if one of their files is
-// unusable. The htpasswd file is consulted last, so that a token is never counted as a wrong
-// password.
+// unusable. Clients send OIDC tokens as passwords, so the htpasswd file is consulted last.
+// Otherwise a valid token would be counted as a wrong password.
 func newLogins(c *config.Config, log *slog.Logger) (l logins, err error) {
 	if len(c.Auth.OIDC) > 0 {
 		if l.issuers, err = newIssuers(c.Auth.OIDC, log); err != nil {
@@ -159,10 +159,9 @@ func newExternalTokens(c *config.Config, log *slog.Logger) (func(*http.Request, 
 		case errors.As(err, &challenge):
 			h := header{}
 			challenge.SetHeaders(r, h)
-			// If known is true, bundleTokens has verified the token, so the request fails only
-			// because the token lacks a permission. Distribution cannot verify a token without a
-			// certificate chain, so its challenge wrongly says that the token is invalid. Correct
-			// that error code.
+			// If known is true, the token is valid but lacks a permission. Distribution's challenge
+			// nevertheless calls the token invalid, because the token has no certificate chain and
+			// only bundleTokens can verify it. Correct the error code in the challenge.
 			if known {
 				h.Header().Set("WWW-Authenticate", strings.Replace(h.Header().Get("WWW-Authenticate"), "invalid_token", "insufficient_scope", 1))
 			}
@@ -229,9 +228,9 @@ func knownKeys(text []byte) []byte {
 	return text
 }
 
-// plainFile applies convert to the content of a file, and returns the path of a file that holds the
-// result, for Distribution to read. If convert changes nothing, that is the original path.
-// Otherwise it is the path of a temporary file. The caller must call cleanUp.
+// plainFile prepares a file for Distribution, which takes only a path. It applies convert to the
+// file's content, and returns the path of a temporary file that holds the result. If convert
+// changes nothing, it returns the original path instead. The caller must call cleanUp.
 func plainFile(file string, convert func([]byte) []byte) (plain string, cleanUp func(), err error) {
 	cleanUp = func() {}
 	raw, err := os.ReadFile(file)

@@ -24,10 +24,11 @@ import (
 // from its storage.
 const firstStatusTimeout = 3 * time.Second
 
-// attachBucket sets up reads of evicted blobs, which exist only in the bucket, and a local disk
-// cache for them. It does nothing if b is nil.
+// attachBucket sets up reads of evicted blobs, which exist only in the bucket b, and a local disk
+// cache for these blobs. It does nothing if b is nil, or if the registry has no data directory.
 func (h *host) attachBucket(s *config.Settings, b *layout.Bucket, storage *backend.Storage) error {
-	if b == nil || s.Storage.Embedded == "" { // Elliptics groups never evict.
+	// A registry without a data directory uses external Elliptics groups, and never evicts blobs.
+	if b == nil || s.Storage.Embedded == "" {
 		return nil
 	}
 	_, limit := options.BucketLocal(s.Config)
@@ -93,7 +94,7 @@ func (s *Server) newBackup(ctx context.Context, b *layout.Bucket) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, firstStatusTimeout)
 	defer cancel()
-	_ = h.backup.Refresh(ctx) // The status of the backup reports any error.
+	_ = h.backup.Refresh(ctx) // An error is not lost: it appears in the backup's status.
 	return nil
 }
 

@@ -8,9 +8,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
 )
 
-// The health check, the metrics, and the web page show the same cluster status. The functions in
-// this file convert that status for each of them. Their argument is nil until this member has
-// queried the state of the other members for the first time.
+// The health check, the metrics, and the web page all show the cluster's status. The functions in
+// this file convert a cluster.Status to the form that each needs. The status is nil until this
+// member has queried the other members for the first time.
 
 // clusterNumbers converts the cluster status to the values of the cluster metrics. known is false
 // if s is nil, which means that this member has not queried the other members yet.

@@ -25,7 +25,9 @@ func (s *Server) convert(ctx context.Context, settings *config.Settings) error {
 	}
 	records := s.storage.Store()
 	if err := upgrade.Check(ctx, records); !errors.Is(err, upgrade.ErrNeeded) {
-		return nil // No conversion is needed, or the check has failed and newHost repeats it.
+		// Either no conversion is needed, or the format could not be checked. In the second case,
+		// newHost checks the format again.
+		return nil
 	}
 	opt := upgrade.Options{Logger: s.log}
 	parts, err := options.Images(settings, s.log)

@@ -97,8 +97,8 @@ func (h *host) serveTokens(w http.ResponseWriter, r *http.Request) {
 	case err != nil:
 	case id.Name == "":
 		err = &api.Refusal{Status: http.StatusUnauthorized, Message: "a login is required", Header: http.Header{"Www-Authenticate": {`Basic realm="tokens"`}}}
-	// Without access rules, every user counts as an administrator. Refuse the request in that case
-	// too, because exporting the tokens requires a rule that grants admin explicitly.
+	// Exporting the tokens requires an access rule that grants admin explicitly. isAdmin alone does
+	// not prove that, because it is true for every user if there are no access rules.
 	case !isAdmin || !h.authorizer.HasRules():
 		err = &api.Refusal{Status: http.StatusForbidden, Message: "no rule in policy.access grants admin to this login, or its token does not allow it"}
 	default:

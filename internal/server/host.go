@@ -108,8 +108,9 @@ func newHostParts(s *config.Settings, log *slog.Logger) (p hostParts, err error)
 	if p.logins, err = newLogins(c, log); err != nil {
 		return p, err
 	}
-	// The validation of the configuration file has already checked whether http.host is needed.
-	// Check again, because the flag --listen may have changed http.addr since then.
+	// With access rules, a registry that serves plain HTTP to other machines needs http.host, to
+	// tell clients where to log in. The configuration file was already checked for this, but the
+	// flag --listen may have changed http.addr since then.
 	if s.Policy.Access != nil && config.NeedsHost(c) {
 		return p, fmt.Errorf("http.host: missing; with policy.access, clients of %s need this setting to log in", c.HTTP.Addr)
 	}
@@ -248,8 +249,8 @@ func (h *host) onEvent(r *http.Request, e api.Event) {
 		h.event(r.Method, e)
 	}
 	changesImage := !e.Blob && (e.Action == api.ActionPush || e.Action == api.ActionDelete)
-	// Skip changes of manifests and tags here. The image store reports them to notifyOfChange,
-	// which sends their webhook events.
+	// Send no webhook event for a change of a manifest or a tag, because it would be a duplicate.
+	// The image store calls notifyOfChange for these changes, which sends the event.
 	if h.notifier != nil && !changesImage {
 		h.notifier.Notify(r, e)
 	}

@@ -39,8 +39,10 @@ var localNames = []string{
 // hostGuard checks the Host and Origin headers of requests, to refuse requests that another website
 // has made a browser send.
 type hostGuard struct {
-	names  []string // the host names to accept in the Host header, in lower case
-	cors   bool     // the configuration allows other origins
+	names []string // the host names to accept in the Host header, in lower case
+	// cors is true if http.headers sets Access-Control-Allow-Origin. The guard then accepts
+	// cross-origin requests.
+	cors   bool
 	logger *slog.Logger
 }
 
@@ -75,8 +77,9 @@ func hostName(host string) string {
 	return strings.ToLower(strings.TrimSuffix(strings.Trim(host, "[]"), "."))
 }
 
-// knows reports whether host is an acceptable Host header for this registry. IP addresses and names
-// without a dot are always accepted, because an attacker cannot register them in DNS.
+// knows reports whether host is an acceptable Host header for this registry. Besides the names in
+// g.names, it accepts IP addresses, names without a dot, and names below .localhost, because an
+// attacker cannot register these in DNS.
 func (g *hostGuard) knows(host string) bool {
 	name := hostName(host)
 	return !strings.Contains(name, ".") || net.ParseIP(name) != nil || strings.HasSuffix(name, ".localhost") ||
@@ -120,7 +123,8 @@ func onLoopback(addr net.Addr) bool {
 	return ok && tcp.IP.IsLoopback()
 }
 
-// warnWithoutAuthentication logs a warning if anyone who can connect has full access.
+// warnWithoutAuthentication logs a warning if the registry is reachable from other machines and
+// does not restrict access. It logs nothing for a loopback address or a Unix socket.
 func warnWithoutAuthentication(s *config.Settings, addr net.Addr, log *slog.Logger) {
 	c := s.Config
 	tcp, ok := addr.(*net.TCPAddr)

@@ -59,7 +59,8 @@ func accessLogger(section LogSection) *slog.Logger {
 	return slog.New(distlog.Handler(l))
 }
 
-// stdout is a writer that looks up os.Stdout on every write, and writes to it.
+// stdout is a writer for standard output. It looks up os.Stdout on every write, so that it keeps
+// working if that variable is replaced.
 type stdout struct{}
 
 func (stdout) Write(p []byte) (int, error) { return os.Stdout.Write(p) }

@@ -28,7 +28,8 @@ const (
 	readRetryInterval = 15 * time.Second
 	// readTimeout limits the duration of one background read of metrics from the storage.
 	readTimeout = 5 * time.Minute
-	// maxManifests limits how many manifests are read to measure the size of one repository.
+	// maxManifests limits how many manifests are read to measure the size of one repository. The
+	// size of a repository with more manifests is measured only in part.
 	maxManifests = 2000
 )
 

@@ -89,7 +89,7 @@ func observe(next http.Handler, prefix string, proxies trustedProxies, observers
 			if x.status == 0 {
 				x.status = http.StatusOK // net/http sends this status by default.
 				if p != nil {
-					x.status = http.StatusInternalServerError // nothing was sent
+					x.status = http.StatusInternalServerError // The handler has panicked before it sent a status.
 				}
 			}
 			for _, o := range observers {

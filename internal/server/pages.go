@@ -189,8 +189,8 @@ func (s *sessions) Viewer(r *http.Request) *web.Viewer {
 	return v
 }
 
-// isLocal reports whether a request comes from a client on this machine, and has not passed through
-// a proxy.
+// isLocal reports whether a request comes from a loopback address, and is known not to have passed
+// through a proxy.
 func isLocal(r *http.Request) bool {
 	host, _, err := net.SplitHostPort(r.RemoteAddr)
 	address, aerr := netip.ParseAddr(host)

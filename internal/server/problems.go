@@ -43,8 +43,8 @@ const (
 	// leaves enough time to query the state of all members, and then to wait up to
 	// cluster.ReportTimeout for their lists of problems.
 	statusTimeout = 12 * time.Second
-	// recentTimeout limits how long a web page or a metrics scrape waits for the status. They
-	// normally get cached results, and wait only for checks whose cached results are too old.
+	// recentTimeout limits how long a web page or a metrics scrape waits for the status. Such a
+	// request normally gets cached results, and waits only for checks whose results are outdated.
 	recentTimeout = 250 * time.Millisecond
 )
 

@@ -48,10 +48,10 @@ func (s *Server) tokenProblems(ctx context.Context) ([]problem.Problem, error) {
 	return []problem.Problem{tokenExpiring.New("Tokens expire soon: "+examples(expiring), `Replace each token, and then run "token revoke ID".`)}, nil
 }
 
-// abandonedScans is how long the registry warns that vulnerability scans have stopped, counted from
-// the last scan. After that time, it assumes that scanning was stopped on purpose. If access rules
-// or pull rules are configured, the warning does not expire, because these rules show whether the
-// operator still wants scans.
+// abandonedScans is how long after the last vulnerability scan the registry keeps warning that
+// scans have stopped. After that time, it assumes that scanning was stopped on purpose. A registry
+// with access rules or pull rules makes no such assumption and keeps warning, because its operator
+// uses these rules to say whether scans are wanted.
 const abandonedScans = 30 * 24 * time.Hour
 
 // scanProblems reports a problem if images await a vulnerability scan, but scan results have
@@ -73,7 +73,9 @@ func (s *Server) scanProblems(ctx context.Context) ([]problem.Problem, error) {
 		return nil, err
 	}
 	last := backlog.LastAttempt
-	if last.IsZero() { // The scanned images have been deleted.
+	// If all scanned images have been deleted, no attempt is on record. Use the time of the
+	// registry's first scan instead.
+	if last.IsZero() {
 		last = began
 	}
 	s.metrics.metrics.SetScans(backlog.Due, last)

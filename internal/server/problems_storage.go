@@ -43,7 +43,8 @@ const (
 func (s *Server) storageProblems(ctx context.Context) (list []problem.Problem, _ error) {
 	const freeSpace = `Enlarge the disk, or delete images and run "garbage-collect --now".`
 	c := s.ready.condition(ctx)
-	// Skip a cluster's missing quorum here, because clusterProblems reports it.
+	// If a cluster is unavailable because it has no quorum, add no problem here, because
+	// clusterProblems reports that case.
 	if c.Status == statusUnavailable && (s.storage.Cluster == nil || !c.noQuorum) {
 		list = append(list, Unavailable.New("The registry is unavailable: "+strings.Join(c.Reasons, "; "),
 			"Start any storage that is down, and fix any failing check of the configuration's health section."))
@@ -64,8 +65,9 @@ func (s *Server) storageProblems(ctx context.Context) (list []problem.Problem, _
 		case groupFull:
 			list = append(list, storageFull.New(fmt.Sprintf("The disk of group %d is full.", g.Group), freeSpace))
 		case groupBackfilling:
-			// Every group of a newly created storage also begins as backfilling. So do not report
-			// this state just after a start, unless something blocks the backfill.
+			// Backfilling is normal just after a start, because the groups of a newly created
+			// storage begin in that state. During that period, report it only if something blocks
+			// the backfill.
 			if s.monitor.isStarting() && c.backfillObstacle == "" {
 				continue
 			}
@@ -88,7 +90,7 @@ func (s *Server) storageProblems(ctx context.Context) (list []problem.Problem, _
 // fsck has completed, because maintenanceProblems then reports any damage that remains.
 func (s *Server) newContentCheck() func(context.Context) ([]problem.Problem, error) {
 	var known uint64      // the number of quarantined records at the last check
-	var noticed time.Time // when known last increased; zero if fsck has completed since then
+	var noticed time.Time // when newly quarantined content was last noticed; zero if never, or if fsck has completed since
 	return func(ctx context.Context) ([]problem.Problem, error) {
 		if n := s.host.records.Stats().Quarantined; n > known {
 			known = n

@@ -41,9 +41,9 @@ func (t trustedProxies) peer(r *http.Request) (address string, proxy bool) {
 	return host, t.includes(host)
 }
 
-// client returns the address of the client without a port. Each proxy appends its peer to
-// X-Forwarded-For, so the client is the last untrusted address in that header. All entries before
-// that address may be forged.
+// client returns the address of the client without a port. Each proxy appends the address from
+// which it received the request to X-Forwarded-For. The client is therefore the last address in
+// that header that is not a trusted proxy. All entries before that address may be forged.
 func (t trustedProxies) client(r *http.Request) string {
 	address, proxy := t.peer(r)
 	if !proxy {
@@ -62,10 +62,10 @@ func (t trustedProxies) client(r *http.Request) string {
 	return address
 }
 
-// unconfirmed returns the last client address in the X-Forwarded-For header, or "" if there is
-// none. The address cannot be trusted, but it is useful if the request comes from a proxy that the
-// operator has not listed in http.trustedproxies. If that key is set, unconfirmed always returns
-// "", because the operator is then assumed to have listed all proxies.
+// unconfirmed returns the last address in the X-Forwarded-For header, or "" if there is none. A
+// client can forge this address. It is still a useful hint if the registry is behind a proxy and
+// http.trustedproxies is not set. If that key is set, unconfirmed always returns "", because the
+// operator is then assumed to have listed all proxies.
 func (t trustedProxies) unconfirmed(r *http.Request) string {
 	if len(t.networks) > 0 || t.unix {
 		return ""

@@ -63,9 +63,9 @@ func checkPull(checker *pullrules.Checker, authorizer *access.Authorizer, log *s
 		}
 		v := violations[0]
 		// Before refusing an anonymous client, ask it to log in with a WWW-Authenticate challenge.
-		// Many clients send their credentials only after a challenge, and a public repository
-		// normally sends none. Without this step, the registry would never recognize scanners and
-		// other clients that are exempt from the rule.
+		// Many clients send their credentials only after a challenge, and a pull from a public
+		// repository normally triggers no challenge. Without this step, the registry would never
+		// recognize scanners and other clients that are exempt from the rule.
 		if challenge := authorizer.Challenge(r, p.Repository); challenge != nil && v.Blocks() {
 			message := fmt.Sprintf("the pull rule %q serves this image only to exempt clients: %s", v.Rule, v.Reason)
 			return &api.Refusal{Status: http.StatusUnauthorized, Header: challenge, Message: message}

@@ -41,7 +41,9 @@ func pushAddress(c *config.HTTP, a *net.TCPAddr) string {
 	for _, name := range leaf.DNSNames {
 		switch {
 		case strings.Contains(name, "*"):
-		case port == "443" && strings.Contains(name, "."): // Docker treats a name with neither dot nor port as a Docker Hub user.
+		case port == "443" && strings.Contains(name, "."):
+			// Omit the default port only if the host name has a dot. Docker would take a name with
+			// neither a dot nor a port for a user name on Docker Hub.
 			return name
 		default:
 			return net.JoinHostPort(name, port)

@@ -208,8 +208,8 @@ func (r *readiness) condition(ctx context.Context) Condition {
 			lack = "take writes"
 		}
 		reason := "too few groups " + lack + ": only pulls work"
-		// Use a weaker message in a cluster, because the other members may still be able to store
-		// what this member cannot.
+		// In a cluster, do not claim that only pulls work. This member cannot store data, but the
+		// other members may still be able to.
 		if r.cluster != nil {
 			reason = "pushes through this machine can fail"
 		}
@@ -255,8 +255,8 @@ func (r *readiness) condition(ctx context.Context) Condition {
 }
 
 // failingTasks returns the names of the background tasks that have been failing for longer than
-// taskGrace. It omits their targets and errors, because these can name other hosts and /readyz is
-// public.
+// taskGrace. The result appears in /readyz, which is public, so it omits the tasks' errors and
+// other details that could name other hosts.
 func failingTasks(statuses []task.Status) (names []string) {
 	for _, s := range statuses {
 		if s.FailingFor() > taskGrace {

@@ -59,10 +59,12 @@ func (s *Server) checkOpened(ctx context.Context, b *layout.Bucket) error {
 		return nil
 	}
 	// The storage is a running cluster or a set of Elliptics groups. Other processes already use
-	// it, so this process cannot restore a backup into it, and can only tell the operator what to
-	// do. A member normally checks the bucket in Server.prepare before it bootstraps a cluster. The
-	// cluster can still be empty here if it was formed without this bucket, or by an earlier
-	// version.
+	// that storage, so this process cannot restore a backup into it. If the storage is empty
+	// although the bucket holds a backup, fail with instructions for the operator.
+	//
+	// A cluster is rarely in that state, because Server.prepare checks the bucket before the
+	// cluster is bootstrapped. It happens if the cluster was formed without this bucket, or by an
+	// earlier version of the registry.
 	remedy := `empty the data directories of all machines, and start them with --restore (bucket.restore)`
 	if s.storage.Cluster == nil {
 		remedy = fmt.Sprintf(`run "restore %s --claim --tokens" with this configuration`, b)
@@ -97,8 +99,9 @@ func (s *Server) checkOpened(ctx context.Context, b *layout.Bucket) error {
 func (s *Server) prepare(ctx context.Context, storage *backend.Storage, b *layout.Bucket) error {
 	return s.awaitStore(ctx, storage, func(records *store.Records, store *images.Store) error {
 		if upgrade.Check(ctx, records) != nil {
-			// A store in an older format is not empty. newHost repeats this check, and reports its
-			// error.
+			// The store is in an older format, and so is not empty, or its format could not be
+			// checked. Continue the startup, because newHost checks the format again and handles
+			// the error.
 			return nil
 		}
 		// If the registry is empty, CheckUnused contacts the bucket, and an unreachable bucket can

@@ -71,7 +71,9 @@ func (s *Server) routes(checks *health.Registry) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		handler, pattern := mux.Handler(r)
 		if pattern == "/" || pattern == "" {
-			handler = images // Avoid ServeMux's redirect to the cleaned path, which pushing clients do not follow.
+			// Call the API handler directly. If the path is not clean, ServeMux would redirect to
+			// the cleaned path, and pushing clients do not follow that redirect.
+			handler = images
 		}
 		handler.ServeHTTP(w, r)
 	})

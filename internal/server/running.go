@@ -95,9 +95,9 @@ func (s *Server) runningProblems(ctx context.Context) (list []problem.Problem, e
 			`Check the input and the permissions of "running report". If the images no longer run, run "running confirm URL ENVIRONMENT".`))
 	}
 
-	// The next two checks look for deleted and for refused images. Leave out mirrored images,
-	// because neither problem can affect them: the next pull fetches a deleted image from upstream
-	// again, and pull rules do not refuse mirrored images.
+	// Now look for running images that were deleted, or that a pull rule refuses. Leave out
+	// mirrored images, because neither problem can affect them: the next pull fetches a deleted
+	// image from upstream again, and pull rules do not refuse mirrored images.
 	pushed := slices.DeleteFunc(l.All(), func(i running.Image) bool { return s.host.mirroredRepository(ctx, "", i.Repository) != "" })
 	deleted, err := s.deletedRunningImages(ctx, pushed)
 	if err != nil {

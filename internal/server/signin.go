@@ -47,8 +47,8 @@ func newSignIn(c *config.Config, parts hostParts, a *access.Authorizer, stored *
 	if parts.logins.issuers == nil {
 		return nil
 	}
-	// If http.host is not set, an empty URL suffices. Only browser sign-in uses the URL, and
-	// browser sign-in cannot be enabled without http.host.
+	// The registry's public URL is needed only for sign-in with a browser, which cannot be enabled
+	// without http.host. An empty URL therefore suffices if that key is not set.
 	host := new(url.URL)
 	if parts.url != nil {
 		host = parts.url

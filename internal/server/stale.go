@@ -51,9 +51,9 @@ func withStaleReads(next http.Handler, p *config.Parameters) http.Handler {
 
 // mayBeStale reports whether a cluster member without a quorum may answer a request from its local
 // data. That is always true for logins and for pulls by digest. If includeTags is true, it is also
-// true for pulls by tag and for listings of tags and referrers. It is never true when a follower
-// registry pulls by tag, because an outdated answer could move the follower's tag back to an older
-// image.
+// true for pulls by tag and for listings of tags and referrers. The exception is a pull by tag from
+// a follower, a registry that copies this registry's repositories. An outdated answer could move
+// the follower's copy of the tag back to an older image.
 //
 // Only the end of the URL path is examined, because the beginning depends on http.prefix and on the
 // base path of a mirrored registry.

@@ -126,7 +126,9 @@ func (v *visit) manifest(x *exchange, t *terminal) {
 		if tags := x.request.URL.Query()["tag"]; len(tags) > 0 {
 			reference, byDigest = tags[0], false
 		}
-		if byDigest { // This is usually one platform's image, whose index follows.
+		// A manifest that is pushed by digest is usually one platform's image. Print nothing yet,
+		// because the client will probably push the index next.
+		if byDigest {
 			v.pushed = reference
 			return
 		}

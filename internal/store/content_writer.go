@@ -22,10 +22,10 @@ import (
 //
 // A writer that has to wait for its client or for memory does not keep its buffer. It sends the
 // buffered data early, as a short chunk, and keeps at most one segment. Only the last chunk of an
-// extent may be short, so this ends the current extent (see format.Extent). The writer then reduces
-// its chunk size, and raises the size again only after many full chunks. The smaller chunks fill
-// before the next wait, which limits the number of extents. Raising the size again limits the
-// number of chunks.
+// extent may be short, so this ends the current extent (see format.Extent). To avoid creating many
+// extents, the writer then reduces its chunk size, because smaller chunks are more likely to be
+// full before the next wait. To avoid creating many small chunks, it raises the size again after
+// growAfter consecutive full chunks.
 type ContentWriter struct {
 	// Sum is an optional hash that receives every byte written. It must be set before the first
 	// write. The hash is updated in the background, so the caller must not use it until Start or
@@ -51,14 +51,14 @@ type ContentWriter struct {
 	fullChunks int // number of consecutive full chunks that were sent; see growAfter
 	segs       []*segment
 	hashing    hashQueue
-	previous   hashQueue   // lets awaitHashing wait for the bytes that were queued up to the last sent chunk
+	previous   hashQueue   // a copy of the field "hashing" from when the previous chunk was sent; see awaitHashing
 	lastWrite  time.Time   // when the client last sent data
 	stallTimer *time.Timer // sends the buffered data if the client stalls; nil until needed
 	timerArmed bool
 	ended      bool
 
 	pending  sync.WaitGroup // counts the chunks that are not durable yet
-	starting sync.WaitGroup // counts the chunks that are still being sent, which a record must not reference yet
+	starting sync.WaitGroup // counts the chunks that are still being sent; a record must not reference them yet
 	flushed  bool           // true once Start or Flush has returned the content, so a record may reference it
 	errOnce  sync.Once
 	failed   chan struct{}
@@ -505,7 +505,7 @@ func (w *ContentWriter) Abandon() {
 	lost := format.TrashEntry{Content: format.Content{ID: w.base.ID, Extents: w.extents}, Paths: []string{w.name}}
 	select {
 	case <-w.failed:
-		lost.Removed = !w.flushed // if the content was never returned to the caller, no record can reference it
+		lost.Removed = !w.flushed // remove the chunks now, unless Start or Flush has returned them for use in a record
 	default:
 	}
 	if err := w.store.AddTrash(ctx, lost); err != nil {

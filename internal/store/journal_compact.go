@@ -68,10 +68,10 @@ func worthCompacting(before, after int) bool {
 // Compact passes the length in bytes before and after compaction to isWorthwhile. If the callback
 // returns true, Compact replaces the replica with its compacted form.
 //
-// The replacement is a compare-and-swap, so no concurrent append is lost. The remaining entries
-// keep their order and encoding. A Journal remembers the last entry that it has read, and that
-// entry's offset. If it still finds the entry at that offset, it has missed nothing. Otherwise it
-// reads the log again from the beginning.
+// The replacement is a compare-and-swap, so no concurrent append is lost. Compaction is also safe
+// for Journals that read the log incrementally, because the remaining entries keep their order and
+// encoding. A Journal that still finds its last-read entry at the same offset has therefore missed
+// nothing. Any other Journal reads the log again from the beginning.
 func (j *Journal[S]) Compact(ctx context.Context, isWorthwhile func(before, after int) bool) (length uint64, err error) {
 	gs := j.all.store.groups
 	logs, err := gs.ReadLog(ctx, j.key, len(gs.IDs))

@@ -8,8 +8,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// BulkReads is the number of records or lists that a report should read with one call. A node
-// answers such a long batch at a much lower cost per record than a short one.
+// BulkReads is the recommended batch size for jobs that read many records or lists, such as garbage
+// collection and usage reports. A node's cost per record is much lower in a batch of this size than
+// in a small batch.
 const BulkReads = 1024
 
 // ListAll reads several lists from a majority of the groups, with one batch for each group. It is

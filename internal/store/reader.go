@@ -56,14 +56,14 @@ type span struct {
 type fetched struct {
 	at    int64 // offset of this range in the content
 	cost  int64 // bytes of the shared memory budget that this range holds
-	free  bool  // true if this range is the one per Reader that is exempt from the memory budget
+	free  bool  // true if this is the Reader's one small window that does not count against the budget
 	done  chan struct{}
 	value kv.Value
 	data  []byte
 	table *format.ChunkTable
 	took  time.Duration // duration of the read from the storage
 	err   error
-	lost  span // the span that err refers to
+	lost  span // if err is set, the span that could not be read
 }
 
 // Reader streams the content of a record. It must be closed, although reaching the end also frees
@@ -88,7 +88,7 @@ type Reader struct {
 	next        int64      // offset in the content at which the next fetch begins
 	window      int
 	held        int64 // bytes of the shared memory budget that this Reader holds
-	exemptInUse bool  // true while the Reader holds its one buffer that is exempt from the budget
+	exemptInUse bool  // true while the Reader holds its one small window that does not count against the budget
 	queue       []*fetched
 	first       *fetched // the first fetch from the current chunk; later fetches reuse its checksum table
 	firstAt     span
@@ -354,8 +354,8 @@ func (r *Reader) advance() error {
 		r.mu.Unlock()
 		return nil
 	}
-	// This call cannot fail for lack of memory, because every Reader may use one small window
-	// beyond the budget, and that window is not in use while nothing is queued.
+	// The call of fill queues a window even if the memory budget is exhausted. Every Reader may use
+	// one small window beyond the budget, and that window is available whenever the queue is empty.
 	r.fill(1)
 	if len(r.queue) == 0 {
 		r.mu.Unlock()

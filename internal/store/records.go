@@ -17,7 +17,8 @@ import (
 // observed.
 func (s *Records) Now() format.Timestamp { return s.clock.Next() }
 
-// Read returns the newest version of a record, or nil if the record has never existed.
+// Read returns the newest version of a record, which may be a tombstone. It returns nil if no
+// version is stored.
 func (s *Records) Read(ctx context.Context, name string) (*format.Record, error) {
 	rec, err := s.groups.ReadRecord(ctx, name)
 	if err != nil {
@@ -77,8 +78,8 @@ func (s *Records) Unanimous(ctx context.Context, rec *format.Record) (bool, erro
 // Hours supports scans of data that is stored under separate keys for each hour, such as the trash.
 // It yields each hour in the interval [from, to] for which any of the keys from keysOfHour may
 // exist. Hours checks the keys in batches, because an old store has thousands of hours and nearly
-// all are empty. If a check fails, Hours yields the first unchecked hour together with the error,
-// and stops.
+// all are empty. At least minGroups groups must answer each batch. If a check fails, Hours yields
+// the first unchecked hour together with the error, and stops.
 func (s *Records) Hours(ctx context.Context, minGroups int, from, to int64, keysOfHour func(hour int64) []string) iter.Seq2[int64, error] {
 	const together = 256 // the number of keys in one batch
 	// If fewer keys than this remain, yield their hours without checking whether the keys exist.

@@ -9,12 +9,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Release removes the content of a deleted record without waiting for the grace period. The content
-// must already be in the trash. If the content's owner log (see format.Owners) names another
-// record, Release removes nothing, and EmptyTrash checks the content later.
+// Release removes the content of the deleted record with the given name, without waiting for the
+// grace period. The content must already be in the trash. If the content's owner log (see
+// format.Owners) names another record, Release removes nothing, and EmptyTrash checks the content
+// later.
 //
-// Code that takes over the content of another record must keep Release from removing that content.
-// It must first call Own, and then read the other record again, to check that the record was not
+// Code that moves content to a new record could race with a Release for the old record. To be safe,
+// it must first call Own, and then read the old record again, to check that the old record was not
 // deleted in the meantime.
 func (s *Records) Release(ctx context.Context, c format.Content, name string) error {
 	if c.Empty() {

@@ -8,8 +8,8 @@ import (
 
 // A process that crashes during an upload leaves chunks that no record references. To make such
 // chunks discoverable, a writer adds an entry to the trash before it sends the first chunk of an
-// extent. This entry is called an intent. When the entry's grace period has ended, the extent is
-// removed unless a record references it.
+// extent. This entry is called an intent. Once the intent is older than MinContentGrace, emptying
+// the trash removes the extent unless a record references it.
 
 const (
 	// firstIntentChunks is the number of chunks that the first trash entry for a new extent covers

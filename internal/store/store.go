@@ -34,7 +34,7 @@ type Options struct {
 	// background repairs; default 1 minute.
 	Timeout time.Duration
 	// AllGroups makes every operation require all groups instead of a majority. It is for tools
-	// that must not miss data that is stored only in an unreachable group.
+	// that must not miss data that only a minority of the groups has.
 	AllGroups bool
 	// IgnoreSyncStates treats every group as in sync. It is safe only together with AllGroups.
 	IgnoreSyncStates bool

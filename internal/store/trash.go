@@ -30,13 +30,14 @@ func (s *Records) AddTrash(ctx context.Context, e format.TrashEntry) error {
 	return s.groups.AppendLog(ctx, format.TrashKey(format.TrashHour(e.Timestamp)), format.FlagsTrash, e.Timestamp, e.Encode())
 }
 
-// trashAgain is how many hours before the trash cursor (see TrashCursor) TrashHours begins. The
-// trash of those hours was already emptied, but clock skew and delayed requests can add entries
-// afterwards.
+// trashAgain is the number of hours before the trash cursor (see TrashCursor) that a scan of the
+// trash visits again. The trash of those hours was already emptied, but clock skew and delayed
+// requests can add entries afterwards.
 const trashAgain = 3
 
-// TrashHours yields the hours that may have a trash log. It starts a few hours before the given
-// cursor, which is the result of TrashCursor, and ends with the hour "to".
+// TrashHours yields the hours that may have a trash log. It starts trashAgain hours before the
+// given cursor, which is the result of TrashCursor, and ends with the hour "to". At least minGroups
+// groups must answer when it checks which logs exist.
 func (s *Records) TrashHours(ctx context.Context, minGroups int, cursor, to int64) iter.Seq2[int64, error] {
 	from := max(cursor-trashAgain, format.FirstHour(s.trashHour()))
 	return s.Hours(ctx, minGroups, from, to, func(hour int64) []string { return []string{format.TrashKey(hour)} })

@@ -29,7 +29,7 @@ type disk struct {
 	old     map[uint64]*contents        // the synced contents of modified files, by inode
 	dropped map[uint64]map[int64][]byte // the on-disk content of blocks that a failed sync did not write, by inode
 	changes []change                    // unsynced directory changes, in order
-	kept    int                         // number of the next file in lost
+	kept    int                         // a counter that gives each file in the directory "lost" a unique name
 }
 
 // contents is the synced state of a file, which a power loss may restore.
@@ -109,7 +109,7 @@ func (d *disk) before(ino uint64, path string, off, n int64) {
 	}
 }
 
-// markSynced is called when a file is synced.
+// markSynced records that a file was synced, so that a power loss no longer reverts its changes.
 func (d *disk) markSynced(ino uint64) { delete(d.old, ino) }
 
 // drop is called when a sync fails. Like Linux, it marks the unwritten blocks as clean: they stay
@@ -181,7 +181,7 @@ func (d *disk) keep(path string) string {
 
 func (d *disk) note(c change) { d.changes = append(d.changes, c) }
 
-// moved is called when a file or directory is renamed.
+// moved updates the directory paths in the unsynced changes (d.changes) after a rename.
 func (d *disk) moved(from, to string) {
 	for i := range d.changes {
 		if c := &d.changes[i]; c.dir == from || strings.HasPrefix(c.dir, from+"/") {
@@ -207,7 +207,7 @@ func (d *disk) losePower(rng *rand.Rand) error {
 	share := []int{0, 100, rng.IntN(101)}[rng.IntN(3)] // the percentage of changes that survive
 	survives := func() bool { return rng.IntN(100) < share }
 	lost := make([]bool, len(d.changes))
-	hasLoss := make(map[string]bool) // by directory
+	hasLoss := make(map[string]bool) // the directories that have lost a change, and so lose all later changes too
 	for i, c := range d.changes {
 		lost[i] = hasLoss[c.dir] || !survives()
 		hasLoss[c.dir] = lost[i]
@@ -253,7 +253,8 @@ func (d *disk) undo(c change) error {
 	return os.Rename(c.kept, made)
 }
 
-// comeBack reverts a random part of a file's unsynced changes.
+// comeBack simulates the state in which a file comes back after a power loss, by reverting a random
+// part of the file's unsynced changes. size is the file's current size.
 func (c *contents) comeBack(path string, size int64, survives func() bool, rng *rand.Rand) error {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
@@ -267,7 +268,7 @@ func (c *contents) comeBack(path string, size int64, survives func() bool, rng *
 		}
 		if old == nil {
 			old = make([]byte, block)
-			if at < c.size { // the block that held the old end of the file was modified
+			if at < c.size { // this block holds the old end of the file, and was not modified
 				continue
 			}
 		}

@@ -15,7 +15,7 @@ type Scale struct {
 	Chunk   int64 // the size of each chunk of a chunked upload, in bytes
 	Range   int64 // the size of a range request, in bytes
 	Layer   int64 // the size of each of a small image's three layers, in bytes
-	Resumed int64 // size of an interrupted upload, in bytes
+	Resumed int64 // the size of each blob whose upload is interrupted and resumed, in bytes
 
 	Images       int // the number of small images
 	Tags         int // the number of tags that point to one manifest

@@ -11,8 +11,9 @@ import (
 	"math/rand/v2"
 )
 
-// period is the number of bytes after which content repeats. It is a prime number, so that the
-// verification fails if the content is shifted, or if a part of a common size is missing.
+// period is the number of bytes after which a Blob's content repeats. Verification cannot detect
+// that content is shifted by a multiple of the period. The period is therefore a prime number, so
+// that common chunk and buffer sizes are not multiples of it.
 const period = 1<<20 - 3
 
 // Blob is incompressible, reproducible content. Its memory use does not depend on the size of the

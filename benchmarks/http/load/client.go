@@ -313,8 +313,8 @@ func wrap(resp *http.Response, err error) error {
 	return nil
 }
 
-// Resume pushes a blob, interrupts the first PATCH after some bytes, and resumes at the offset that
-// the registry reports.
+// Resume pushes a blob, interrupts the first PATCH after sending cut bytes, and resumes at the
+// offset that the registry reports.
 func (c *Client) Resume(ctx context.Context, repo string, b *Blob, cut int64) error {
 	at, err := c.begin(ctx, repo)
 	if err != nil {

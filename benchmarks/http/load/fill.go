@@ -48,8 +48,8 @@ const tagsOfOne = 100
 // these names sort both before and after the names that the measured rows create.
 func spread(i int) string { return fmt.Sprintf("%02x-%08d", i%256, i) }
 
-// Run fills a registry with the objects that do not exist yet. If report is not nil, Run calls it
-// periodically with the progress.
+// Run fills a registry up to the counts in f. It skips the objects that an earlier run has created,
+// whose counts are in existing. If report is not nil, Run calls it periodically with the progress.
 func (f Fill) Run(ctx context.Context, c *Client, existing Fill, report func(what string, done int)) error {
 	b := &Bench{Client: c, Unique: "fill"}
 	base := NewImage("fill", 1, 100)

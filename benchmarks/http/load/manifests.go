@@ -138,8 +138,10 @@ func (c *Client) Missing(ctx context.Context, repo, reference string) error {
 
 var nextLink = regexp.MustCompile(`<([^>]*)>; *rel="?next"?`)
 
-// walk requests a paginated list at path, and returns the names from the JSON field key of each
-// page. The parameters last, size, and pages work like after, size, and pages in Tags.
+// walk requests the paginated list at path, and returns the names in it. Each page is a JSON object
+// whose field named by key holds the names. The list starts after the name last. A size of 0
+// selects the registry's default page size. walk reads the given number of pages, or all pages if
+// that number is 0.
 func (c *Client) walk(ctx context.Context, path, last string, size, pages int, key string) ([]string, error) {
 	q := url.Values{}
 	if size > 0 {

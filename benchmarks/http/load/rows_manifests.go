@@ -11,7 +11,7 @@ func number(n int) string { return fmt.Sprintf("%06d", n) }
 
 const layers = 3 // the number of layers of a small image
 
-// smallImages returns a different image for each push of a row.
+// smallImages returns n distinct small images.
 func (b *Bench) smallImages(n int) []*Image {
 	images := make([]*Image, n)
 	for i := range images {
@@ -85,7 +85,9 @@ func (b *Bench) tagged(ctx context.Context, n int) (repo string, i *Image, err e
 
 func (b *Bench) tagAll(ctx context.Context, repo string, i *Image, n int) error {
 	var failed error
-	for range 3 { // Retry rejected tags: a registry may accept them when fewer are pushed in parallel.
+	// Retry the tags that the registry has rejected. A retry pushes only the missing tags, so it
+	// may succeed where the full parallel load has failed.
+	for range 3 {
 		failed = all(ctx, n, func(ctx context.Context, n int) error {
 			if b.Client.HeadManifest(ctx, repo, b.tag(n), i) == nil {
 				return nil
@@ -116,7 +118,7 @@ func listPages(ctx context.Context, b *Bench) error { return b.listTags(ctx, b.S
 
 // listTags pushes tags and measures listing them in pages of the given size, where 0 means
 // unpaginated. If Bench.Grown names an existing large repository, the tags are pushed there, and
-// only their part of the list is read.
+// the listing covers only the new tags rather than the entire repository.
 func (b *Bench) listTags(ctx context.Context, size int) error {
 	repo, _, err := b.tagged(ctx, b.Scale.Listed)
 	if err != nil {

@@ -75,8 +75,7 @@ func (ex *Exporter) capture(ctx context.Context, dir string, earlier []string) (
 	return c, err
 }
 
-// retry calls the function that the caller passes, and repeats the call while the storage is
-// unavailable.
+// retry runs an operation, and repeats it for about a minute while the storage is unavailable.
 func (ex *Exporter) retry(ctx context.Context, try func() error) error {
 	return transfer.Retry(ctx, transfer.FirstPause, func(err error) bool { return !images.IsUnavailable(err) }, func() error {
 		err := try()

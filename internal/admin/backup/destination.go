@@ -198,8 +198,8 @@ func (d *destination) finish(moment time.Time, maxSnapshots int) (at string, rem
 			return at, removed, err
 		}
 	}
-	// Sync again, because the new export's final name must be durable before clear deletes the old
-	// exports.
+	// Sync again, because the new export must be durable under its final name before d.clear
+	// deletes the old exports.
 	if err := d.sync(); err != nil {
 		return at, removed, err
 	}

@@ -49,7 +49,8 @@ type ExportOptions struct {
 	Jobs int
 	// Rate limits reads from the registry, in bytes per second; 0 means no limit.
 	Rate int64
-	// Tokens calls f with the stored form of each token. If it is nil, no tokens are exported.
+	// Tokens supplies the access tokens to export, by calling f with the stored form of each token.
+	// If Tokens is nil, no tokens are exported.
 	Tokens func(ctx context.Context, f func(stored []byte) error) error
 }
 
@@ -131,8 +132,8 @@ func (ex *Exporter) toDirectory(ctx context.Context, name string) (err error) {
 	}
 	keep := ex.opt.Keep
 	if ex.opt.Outdated || ex.report.ProblemCount > 0 || ex.report.Manifests == 0 {
-		// Keep all older exports, because this export may lack data. An empty export is suspect
-		// too, because the registry's data may merely have been unreachable.
+		// Keep all older exports, because this export may lack data. That includes an export
+		// without any manifest, because the registry's data may merely have been unreachable.
 		keep = 0
 	}
 	done = true

@@ -22,8 +22,8 @@ type ExportReport struct {
 	Complete bool `json:"complete"` // false if the export failed or was interrupted, and is unusable
 	// Moment is the point in time that the export represents.
 	Moment time.Time `json:"moment"`
-	// Outdated means that the export may lack changes from before Moment; see
-	// ExportOptions.Outdated.
+	// Outdated means that the export was read from a copy of the data that may have been out of
+	// date, so it may lack changes from before Moment.
 	Outdated bool `json:"outdated,omitempty"`
 	// NewestTag is when the most recent of the exported tags was set.
 	NewestTag time.Time `json:"newest_tag,omitzero"`

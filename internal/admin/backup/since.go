@@ -31,9 +31,11 @@ type baseBlob struct {
 const unknownSize = -1
 
 // isWhole reports whether the blob's file in the earlier export is complete, by comparing the
-// file's size with ref.Size, the size that a manifest states. Old clients may omit the size, which
-// makes ref.Size 0, so a file that was truncated to nothing would match. An empty file therefore
-// counts as complete only if the blob's digest is the digest of empty content.
+// file's size with ref.Size, the size that a manifest states. A file of unknown size counts as
+// complete.
+//
+// An empty file counts as complete only if the blob's digest is that of empty content. Comparing
+// sizes is not enough in that case, because ref.Size is also 0 if an old client has omitted it.
 func (b baseBlob) isWhole(ref images.Reference) bool {
 	if b.size == 0 {
 		return ref.Digest == ref.Digest.Algorithm().FromBytes(nil)

@@ -29,8 +29,8 @@ const (
 type Config struct {
 	// HostsDirs are the directories in which containerd looks for hosts.toml.
 	HostsDirs []string
-	// Version2 is true if containerd is known to be version 2 or later. If it is false, hosts.toml
-	// must also be valid for containerd 1.6.
+	// Version2 is true if containerd is known to be version 2 or later. Otherwise, containerd may
+	// be as old as version 1.6, so hosts.toml is checked against the rules of that version too.
 	Version2 bool
 }
 

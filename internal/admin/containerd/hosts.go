@@ -114,8 +114,8 @@ type host struct {
 // readHosts returns the entries of a hosts.toml in the order in which containerd queries them. The
 // last entry represents the file's top-level "server" key.
 func readHosts(file string, version2 bool) ([]host, error) {
-	// The function ignored turns an error in the file into a message for the user. containerd only
-	// logs such an error, ignores the file, and pulls from the image's own registry.
+	// When containerd finds an error in the file, it only logs the error, ignores the file, and
+	// pulls from the image's own registry. This helper wraps such an error to tell the user so.
 	ignored := func(err error) error { return fmt.Errorf("containerd ignores %s: %w", file, err) }
 	text, err := os.ReadFile(file)
 	if err != nil {

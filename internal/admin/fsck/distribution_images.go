@@ -95,7 +95,8 @@ func (r *run) checkDistributionTag(ctx context.Context, repository, tag, dir str
 		if isMissing(err) {
 			err = nil
 		}
-		// The tag has changed concurrently, or could not be read again, so report no finding.
+		// Report no finding, because the second read of the tag has failed or shows that the tag
+		// has changed concurrently.
 		return err
 	}
 	r.report(check.Finding{Problem: "tag without manifest", Path: name, Detail: "manifest " + dgst.String() + " is not in the repository", Remedy: "push the tag again, or delete it"})
@@ -180,8 +181,9 @@ func (r *run) checkDistributionManifest(ctx context.Context, repository string, 
 	}
 	for _, d := range m.Manifests {
 		child, ok := distpath.ParseDigest(string(d.Digest))
-		// Skip a child with an invalid digest. Also skip the check if the registry's validation
-		// settings allow an index to lack some of its platforms.
+		// Skip a child with an invalid digest. Skip every child if the registry's validation
+		// settings allow an index to lack some of its platforms, because a missing child may then
+		// be intended.
 		if platforms := r.opt.Images.Validation.Platforms; !ok || platforms == "none" || platforms == "list" {
 			continue
 		}
@@ -204,7 +206,7 @@ func (r *run) checkDistributionManifest(ctx context.Context, repository string, 
 // recreates that file, unless this is a dry run.
 func (r *run) checkDistributionLayer(ctx context.Context, repository, name string, d v1.Descriptor) (*check.Finding, error) {
 	dgst, ok := distpath.ParseDigest(string(d.Digest))
-	if !ok || len(d.URLs) > 0 { // a foreign layer is stored elsewhere
+	if !ok || len(d.URLs) > 0 { // skip an invalid digest, and a layer that is served from external URLs
 		return nil, nil
 	}
 	size, there, err := r.exists(ctx, distpath.BlobData(dgst))

@@ -44,8 +44,9 @@ type evictedCheck struct {
 	bucket Bucket
 	// run.mu guards these fields.
 	failure error
-	// has reports whether the bucket's listing contains a blob with the given size. It is nil if
-	// the bucket has not been listed, or if a request to the bucket has failed.
+	// The function has reports whether the bucket's listing contains a blob with the given digest
+	// and size. It is nil if the bucket has not been listed, or if a request to the bucket has
+	// failed.
 	has func(d digest.Digest, size int64) bool
 }
 

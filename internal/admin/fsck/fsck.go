@@ -60,8 +60,8 @@ func Fsck(ctx context.Context, s *backend.Storage, opt Options) (*Report, error)
 	return r.runSteps(ctx, append(steps, r.evictedStep()))
 }
 
-// smallKinds lists all kinds of records except content chunks. Do not reorder it, because the step
-// "records" of Fsck selects its kinds as smallKinds[:3].
+// smallKinds lists all kinds of records except content chunks. Do not reorder it, because the Fsck
+// step named "records" prefetches only the first three kinds.
 var smallKinds = []format.RecordKind{
 	format.RecordFile, format.RecordUnlisted, format.RecordOwner,
 	format.RecordDir, format.RecordList, format.RecordTrash, format.RecordCursor, format.RecordBallot,

@@ -112,9 +112,9 @@ func (m *merger) mergeAll(ctx context.Context) error {
 	return nil
 }
 
-// releaseNode runs after the records of a leaving node have been moved away. If the node is now
-// empty, releaseNode notes in the report that the node can be stopped. Otherwise it adds a finding
-// for each group in which the node is still needed.
+// releaseNode checks whether a leaving node can be stopped, after its records have been moved away.
+// If the node is now empty, releaseNode notes that in the report. Otherwise it adds a finding for
+// each group in which the node is still needed.
 func (m *merger) releaseNode(ctx context.Context, p kv.Placer, remote string) error {
 	var holdings []kv.Holding
 	for pass := 1; ; pass++ {
@@ -264,7 +264,9 @@ var errBatchFull = errors.New("batch is full")
 func (m *merger) moveMisplaced(ctx context.Context, p kv.Placer, g uint32, last bool) (left, err error) {
 	failed := make(map[string]bool)
 	for {
-		var list []kv.Stray // stays empty in a dry run, which therefore needs only one search
+		// A dry run only counts the records and leaves this list empty, so it never reaches
+		// maxMisplaced and has to search only once.
+		var list []kv.Stray
 		found := 0
 		var mu sync.Mutex
 		name := fmt.Sprintf("group %d: searching", g)

@@ -52,16 +52,16 @@ func (r *run) showProgress(now bool) {
 // work estimates how long a run will take. Its unit is the time to read one record.
 type work struct {
 	all float64 // the estimated work of the entire run; 0 if unknown
-	// from is the estimated work of all earlier phases together, and now is that of the current
-	// phase.
+	// The field from is the estimated work of all earlier phases together. The field now is the
+	// estimated work of the current phase.
 	from, now float64
 
 	begun time.Time // when this process began its part of the run, which may be a resumed run
-	first float64   // the work that was already done at the time begun; -1 until it is known
+	first float64   // the work that was already done when this process began; -1 until it is known
 }
 
-// begin notes that a new phase of the run starts. from is the estimated work of all earlier phases,
-// and now is the estimated work of the new phase.
+// begin notes that a new phase of the run starts. It takes the estimated work of all earlier phases
+// (from) and of the new phase (now).
 func (w *work) begin(from, now float64) {
 	w.from, w.now = from, now
 	if w.begun.IsZero() {

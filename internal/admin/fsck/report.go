@@ -16,7 +16,7 @@ type Report struct {
 	Ended       time.Time       `json:"ended"`
 	Complete    bool            `json:"complete"`
 	Records     int             `json:"records"`
-	Bytes       uint64          `json:"bytes"` // the size of the records in one group
+	Bytes       uint64          `json:"bytes"` // total size of the records in the group that has the most records
 	Read        int64           `json:"read"`  // bytes read by this run
 	Unreachable []string        `json:"nodes_away,omitempty"`
 	Problems    map[string]int  `json:"problems"` // the number of findings for each kind of problem

@@ -14,8 +14,8 @@ import (
 // group, and restores missing and damaged replicas. After an error, the report contains the
 // findings so far.
 func Scrub(ctx context.Context, s *backend.Storage, opt Options) (*Report, error) {
-	// Scrub repairs a replica regardless of how recently it was written, so it needs no grace
-	// period.
+	// Setting Offline only turns off the grace period for recently written data. Scrub needs none,
+	// because it repairs a replica regardless of how recently the replica was written.
 	opt.Offline = true
 	r, err := newRun(ctx, s, "scrub", opt)
 	if err != nil {

@@ -17,8 +17,9 @@ import (
 // run resumes in the middle of the step that it had reached.
 type step struct {
 	name string
-	// checkRecord is called with the replicas of each record. The run divides the key space into
-	// equal slices, and finishes one slice before it begins the next.
+	// checkRecord is called once for each record, with all replicas of that record. The run divides
+	// the key space into equal ranges, and checks all records of one range before it begins the
+	// next.
 	checkRecord func(ctx context.Context, s *check.Copies) ([]check.Finding, error)
 	weight      func(s *check.Copies) int64 // returns how much a record adds to the progress
 	total       func(r *run) int64

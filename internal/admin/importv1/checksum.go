@@ -22,8 +22,8 @@ func newChecksum(img *v1.Image) hash.Hash {
 
 const payloadPrefix = "sha256:"
 
-// verifyChecksum compares a layer with its stored checksums. The result verified is true if a
-// checksum that covers the entire layer matches.
+// verifyChecksum compares h, the hash that was computed while reading a layer, with the layer's
+// stored checksums. verified is true if a checksum that covers the entire layer matches.
 func verifyChecksum(stored []string, h hash.Hash) (verified bool, warnings []string, err error) {
 	computed := payloadPrefix + hex.EncodeToString(h.Sum(nil))
 	var wrong []string

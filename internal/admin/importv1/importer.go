@@ -257,9 +257,9 @@ func permanent(err error) bool {
 	return errors.As(err, &damage) || errors.Is(err, v1.ErrNoIndexes) || errors.Is(err, images.ErrPurged)
 }
 
-// tooManyFailures adds a tag's error to the count of consecutive storage failures, unless the error
-// is permanent. It reports whether the count has reached maxStorageFailures, in which case the
-// import must stop.
+// tooManyFailures counts a failed tag, and reports whether the import must stop because
+// maxStorageFailures consecutive tags have failed. Only storage failures count, so a permanent
+// error, such as a damaged image, is ignored.
 func (im *Importer) tooManyFailures(err error) bool {
 	return !permanent(err) && im.failures.Add(1) >= maxStorageFailures
 }

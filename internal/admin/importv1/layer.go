@@ -30,8 +30,8 @@ type contents struct {
 	tarSize int64
 	entries int // number of entries in the tar
 	// files is the total size of the layer's files in bytes. most is the largest total that an
-	// image builder could have recorded for the same files. most exceeds files if the layer has
-	// hard or symbolic links, because some builders counted those too; see sizeFits.
+	// image builder could have recorded for the same files. The two differ if the layer has hard or
+	// symbolic links, because some builders counted those too; see sizeFits.
 	files, most int64
 }
 

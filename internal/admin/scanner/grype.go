@@ -28,7 +28,7 @@ type grypeOutput struct {
 		Name, Version string
 		DB            struct {
 			Status struct{ Built time.Time }
-			Built  time.Time // the database's date in schemas before 6, which lack Status.Built
+			Built  time.Time // the build date of a database with a schema version below 6, which lacks Status.Built
 		}
 	}
 }

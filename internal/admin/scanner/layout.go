@@ -28,7 +28,8 @@ type Source interface {
 // layoutName is the name of the OCI layout in the temporary directory of a scan.
 const layoutName = "image"
 
-// maxConfigBytes is the size of the largest image configuration that download keeps in memory.
+// maxConfigBytes is the size of the largest image configuration that download keeps in memory. The
+// copy in memory is needed only by withoutForeignLayers.
 const maxConfigBytes = 4 << 20
 
 // download copies an image from the source to an OCI layout. The layout's writer verifies all

@@ -66,9 +66,10 @@ const (
 	// list. The time is short because the new list may begin with images that were just pushed, and
 	// a pull rule may block these images until they are scanned.
 	listAge = 30 * time.Second
-	// maxIdleLists is how many times in a row Run asks again after the registry has listed no
-	// images to scan while it is still building its search index. The registry computes the list
-	// from that index, and waits up to 10 seconds for the index before each response.
+	// maxIdleLists limits how long Run waits for the registry to build its search index, from which
+	// the registry lists the images to scan. While the index is incomplete, Run retries after an
+	// empty list up to this many times in a row, and then fails. Each request waits up to 10
+	// seconds for the index.
 	maxIdleLists = 90
 )
 

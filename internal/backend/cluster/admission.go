@@ -74,8 +74,9 @@ func (c *Cluster) admit(g peers.Greeting) error {
 // stored. If the local log ends before that index, the data directory was rolled back.
 func (c *Cluster) checkAdmitted(ctx context.Context) (witnessed uint64, refusal error) {
 	own := c.identity()
-	// The probes do not carry this member's ID. If this member were a clone and sent its ID, a peer
-	// that runs an older release would refuse the original member from then on.
+	// Look for a running member with this member's ID, using probes that do not reveal that ID. If
+	// this process were a clone and sent the ID, a peer that runs an older release would accept the
+	// clone, and refuse the original member from then on.
 	answers := slices.DeleteFunc(c.probeAll(ctx, c.candidates()), func(a answer) bool {
 		return a.err != nil || a.process == c.process || a.hello.Cluster == 0 || a.hello.Cluster == own.Predecessor
 	})
@@ -85,10 +86,10 @@ func (c *Cluster) checkAdmitted(ctx context.Context) (witnessed uint64, refusal 
 				"or run \"cluster recover\" on a separate network to use the clone by itself", c.cfg.Dir, quote(a.address))
 		}
 	}
-	// Ignore the machines that belong to unrelated clusters, as long as they are at most half as
-	// many as this cluster has members. An example is a replacement machine that was started with a
-	// wrong list of names. Such a machine refuses this member, and would otherwise keep the
-	// majority from restarting.
+	// A machine of an unrelated cluster refuses this member, but a few such machines must not keep
+	// this cluster's majority from restarting. An example is a replacement machine that was started
+	// with a wrong list of names. So ignore the unrelated machines, unless their number exceeds
+	// half the size of this cluster.
 	unrelated := func(a answer) bool {
 		return a.hello.Cluster != own.Cluster && a.hello.Predecessor != own.Cluster && (own.Predecessor == 0 || a.hello.Predecessor != own.Predecessor)
 	}

@@ -191,8 +191,9 @@ func (s *Status) recoveryStep() (step Step, needed bool) {
 		return Step{ActionStart, silent[0], fmt.Sprintf("The quorum cannot return without cluster recover. First start %s, which may have the newest data. "+
 			"If that is impossible, see elliptics-registry cluster recover --help.", quoteAll(silent))}, true
 	}
-	// Choose the member to recover. Prefer an intact history to a diverged history, and then a
-	// longer history to a shorter history.
+	// Choose the member to recover. Prefer a member that still has its data directory, then a
+	// member that has not diverged and is not rejoining, and then the member that has applied the
+	// most log entries.
 	best := slices.MaxFunc(s.Machines, func(a, b State) int {
 		return cmp.Or(compareBool(!a.Replaced, !b.Replaced), compareBool(!a.isLost(), !b.isLost()), cmp.Compare(a.Applied, b.Applied))
 	})

@@ -80,8 +80,9 @@ type decision struct {
 // decide chooses how a machine gets into a cluster, given its own identity and the answers of the
 // seeds. If no cluster exists yet, the bootstrap member is, in order of preference: the machine
 // that already stores images, a machine that has begun to form the cluster, or the machine with the
-// lowest ID. All machines with the same seeds make the same choice, because only the chosen machine
-// changes its answer during the bootstrap.
+// lowest ID. All machines with the same seeds make the same choice, even if they probe at different
+// times: during the bootstrap, only the chosen machine's answer changes, and only in a way that
+// confirms the choice.
 func decide(own hello, answers []answer) decision {
 	var clusters, withImages, awaited []string
 	var cluster ID
@@ -191,8 +192,8 @@ type waiting struct {
 }
 
 // setWaiting records which machines startup is waiting for. An empty string means that startup is
-// not blocked. The wait is logged once it has lasted for logWaitAfter, and again when the reason
-// changes.
+// not blocked. setWaiting logs the reason if it differs from the last one logged, but not within
+// logWaitAfter of the start, and at most once every logWaitAgain.
 func (c *Cluster) setWaiting(awaited string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -202,8 +203,8 @@ func (c *Cluster) setWaiting(awaited string) {
 		return
 	}
 	w.nextLog = time.Now().Add(logWaitAgain)
-	// Call Config.Waits only while Open is still running, which is the case as long as c.Watched
-	// returns nil.
+	// Config.Waits may be called only while Open is running. A non-nil result of c.Watched shows
+	// that the start has finished.
 	if c.cfg.Waits != nil && c.Watched() == nil {
 		c.cfg.Waits()
 	}

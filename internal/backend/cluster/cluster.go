@@ -34,8 +34,9 @@ type Config struct {
 	Names []string
 	// Secret is the path of the file with the secret that all members share.
 	Secret string
-	// Listen is the address on which this member listens for the other members. By default, it
-	// listens on all interfaces, on the port of the entry of Names that sorts first.
+	// Listen is the address on which this member listens for the other members. By default, the
+	// member listens on all interfaces, and takes the port from the alphabetically first entry of
+	// Names.
 	Listen string
 	// Dir is the data directory. Group is the Elliptics group in that directory that the cluster
 	// replicates.
@@ -253,10 +254,10 @@ func (c *Cluster) start(ctx context.Context) error {
 	if err := c.store.Start(cfg); err != nil {
 		return err
 	}
-	// witnessed is the highest log index that the other members have seen this member store.
-	// RequireEntry checks that the local log still has that entry. The error can be ignored,
-	// because if the entry is missing, the Raft member stops before it can vote. It then rejoins
-	// the cluster if that loses no writes.
+	// Detect a disk rollback: the local log must still reach witnessed, the highest index that the
+	// other members have seen this member store. If it does not, RequireEntry stops the Raft member
+	// before it can vote, and the member then rejoins the cluster if that loses no writes. The
+	// error therefore needs no handling here.
 	_ = c.store.Member().RequireEntry(ctx, witnessed)
 	renamed := make(chan struct{})
 	c.tasks.Go(func() {

@@ -84,8 +84,8 @@ func (c *Cluster) needsDiscovery() bool {
 	if f.unprobed || len(f.predecessors)+len(f.successors)+len(f.siblings) > 0 || len(c.members.Members) == 0 || c.store.Member().Leaderless() > discoveryInterval {
 		return true
 	}
-	// If another member answers but cannot reach the rest of the cluster, it may not know this
-	// member's new address. Discovery announces that address to it.
+	// Run discovery if a member answers but cannot reach the rest of the cluster. The cause may be
+	// that this member has moved, in which case discovery tells the other member the new address.
 	if s := c.Watched(); s != nil && slices.ContainsFunc(s.Machines, func(m State) bool { return m.Error == "" && (m.Isolated || len(m.CannotReach) > 0) }) {
 		return true
 	}
@@ -152,10 +152,10 @@ func (c *Cluster) recordAnswers(answers []answer) (members, relatives []string) 
 		if slices.Contains(c.members.Removed, id) {
 			continue
 		}
-		// If the member still answers at its known address, keep that address, because any other
-		// process with the same ID is a clone. Do not return the clone's address, or the caller
-		// would fetch the membership from the clone. The clone's membership can be wrong, because
-		// the clone of a sole voter can commit its own address to the membership record.
+		// If the member still answers at its known address, keep that address, and return no other.
+		// A process with the same ID at another address is a clone, and the caller must not fetch
+		// the membership from a clone. The clone of a sole voter is a quorum by itself, so it may
+		// have committed a membership that names the clone's address.
 		address := c.addressOf(id)
 		if !slices.Contains(at, address) {
 			c.log.Info("found a machine of the cluster at a new address", "before", address, "address", at[0])
@@ -168,9 +168,9 @@ func (c *Cluster) recordAnswers(answers []answer) (members, relatives []string) 
 	return members, slices.Concat(predecessors, successors, siblings)
 }
 
-// recordPeerMembership queues the addresses in ms, the membership that a peer has sent, for
-// probing. The peer may have diverged, so this member adopts ms as its membership only if it has
-// not been able to read its own membership record.
+// recordPeerMembership handles a membership that a peer has sent. It queues the addresses in ms for
+// probing. It adopts ms only if this member has not been able to read its own membership record,
+// because the peer may have diverged.
 func (c *Cluster) recordPeerMembership(ms membership) {
 	if c.membership().Version == 0 && ms.find(c.identity().Member) != nil {
 		c.setMembership(membership{Version: provisionalVersion, Formed: ms.Formed, Members: ms.Members})

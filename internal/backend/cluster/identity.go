@@ -90,9 +90,9 @@ func loadIdentity(dir string) (id identity, err error) {
 	return id, nil
 }
 
-// checkLog returns an error if the Raft log in the data directory belongs to a different member
-// than the identity file names, unless a rejoin has been requested or is in progress. It also
-// returns an error if the only member of a cluster has lost its log.
+// checkLog checks that the Raft log and the identity file in the data directory belong to the same
+// member. A mismatch is an error, unless a rejoin has been requested or is in progress. checkLog
+// also returns an error if the only member of a cluster has lost its log.
 func (c *Cluster) checkLog() error {
 	id := c.identity()
 	owner := ID(c.store.LogOwner())
@@ -164,8 +164,8 @@ func (id *identity) save(dir string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// hasImages reports whether an Elliptics group has images. It ignores the few records that a
-// registry writes at every start, even if it is empty.
+// hasImages reports whether an Elliptics group has images. It ignores the few records that even an
+// empty registry writes at every start.
 func hasImages(ctx context.Context, n *node.Node, group uint32) (bool, error) {
 	return hasRecord(ctx, n, group, format.RecordChunk, format.RecordFile, format.RecordDir, format.RecordList)
 }

@@ -224,7 +224,7 @@ func (l *leadership) proveChunks(ctx context.Context, voters []ID, members []can
 		}
 		l.proof = &chunkProof{voters: voters, leaving: leaving, index: index, requested: map[ID]bool{}}
 	}
-	l.proof.leaving = leaving // forget cancelled removals, so that a repeated removal needs a new proof
+	l.proof.leaving = leaving // forget cancelled removals, so that requesting one again starts a new proof
 	var proofs []ID
 	proven = true
 	for _, m := range members {
@@ -233,11 +233,11 @@ func (l *leadership) proveChunks(ctx context.Context, voters []ID, members []can
 		case !l.proof.requested[m.id]:
 			l.proof.requested[m.id] = l.store.RequestBackfill(ctx, uint64(m.id)) == nil
 			proven = false
-		// Either condition shows that the member has finished a comparison since the announcement,
-		// and neither covers all members. A member that cannot keep up with steady pushes never
-		// reports Complete, but its ComparedIndex advances. An older release reports no
-		// ComparedIndex, but it reports Complete only after a comparison that began after
-		// RequestBackfill.
+		// Accept either of two proofs that the member has finished a comparison since the
+		// announcement. ComparedIndex is needed for a member that cannot keep up with steady
+		// pushes, and so never reports Complete. Complete is needed for an older release, which
+		// reports no ComparedIndex. Such a release reports Complete only after a comparison that
+		// began after RequestBackfill.
 		case s.ComparedIndex >= l.proof.index || s.Complete:
 			proofs = append(proofs, m.id)
 		default:

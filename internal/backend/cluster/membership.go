@@ -20,10 +20,10 @@ const (
 	membershipKey = "cluster:members"
 	// maxRemoved is the maximum number of IDs in membership.Removed.
 	maxRemoved = 1000
-	// provisionalVersion is the version that a member gives to a membership that it has copied from
-	// a peer because it could not read its own membership record. The number is low so that the
-	// record replaces the copy once it is readable. A record that lists more than the bootstrap
-	// member always has a higher version.
+	// provisionalVersion is the version number of a membership that was copied from a peer because
+	// the local membership record was unreadable. The number is low so that the record replaces the
+	// copy as soon as it is readable. The record's version is always higher once a second member
+	// has joined the cluster.
 	provisionalVersion = 1
 	// followInterval is how often a member reads the membership record.
 	followInterval = 200 * time.Millisecond
@@ -121,7 +121,8 @@ func (c *Cluster) memberIDs() (ids []uint64) {
 	return ids
 }
 
-// pendingRemoval reports whether other members are being removed. It implements
+// pendingRemoval describes the removal of other members that is in progress. It returns the zero
+// Removal if there is none, or if this member is itself leaving. It implements
 // replicated.Config.Removal. It prefers the stored membership record to the copy in memory, because
 // the copy is refreshed only every followInterval.
 func (c *Cluster) pendingRemoval(ctx context.Context) replicated.Removal {
@@ -137,9 +138,9 @@ func (c *Cluster) pendingRemoval(ctx context.Context) replicated.Removal {
 	return replicated.Removal{Version: ms.Version, Remaining: ms.staying()}
 }
 
-// followMembership periodically reads the local membership record, and adopts newer versions. While
-// the record is unreadable, runDiscovery provides the addresses that are needed to repair the
-// record.
+// followMembership periodically reads the local membership record, and adopts newer versions. A
+// damaged record must be repaired from a peer, but the peers' addresses are in that very record, so
+// runDiscovery finds the peers in the meantime.
 func (c *Cluster) followMembership() {
 	for sleep.For(c.ctx, followInterval) == nil {
 		if c.identity().Replaces != 0 {
@@ -296,7 +297,7 @@ func (c *Cluster) add(ctx context.Context, j joinRequest) error {
 	case j.Member == 0:
 		return errors.New("the request names no member")
 	case len(ms.Members) == 0 || len(ms.Members) == 1 && ms.Members[0].ID == j.Member:
-		return errStarting // refuse for now, because the response would contain no other member's address
+		return errStarting // this member knows no member but the sender yet, so its response would be useless
 	case c.store.Member().Err() != nil, c.store.Member().Leaderless() > callTimeout:
 		return errors.New("the machine has no quorum; run \"cluster status\" on that machine")
 	}

@@ -3,8 +3,8 @@ package cluster
 import "slices"
 
 // isExcluded reports whether this member is leaving or rejoining, or whether the cluster refuses it
-// as removed or as a clone. The cluster has stopped sending changes to such a member, or will stop
-// soon, so the member must not serve stale reads.
+// as removed or as a clone. Such a member must not fall back to stale reads of its local data when
+// it has no quorum, because the cluster has stopped sending it changes, or will stop soon.
 func (c *Cluster) isExcluded() bool {
 	self, watched := c.Self(), c.Watched()
 	return self.Leaving || self.Replaces != 0 || watched != nil && (watched.Removed || watched.Clone)

@@ -39,9 +39,9 @@ type plan struct {
 // a learner.
 func voterCount(n int) int { return max(0, n-(1-n%2)) }
 
-// planChange returns the next configuration on the way to the desired membership. An intermediate
-// configuration never lowers the fault tolerance below that of the final configuration. A leaving
-// member that is still running is removed only when all remaining members are usable.
+// planChange returns the next Raft configuration on the way to the desired membership. It chooses
+// an intermediate set of voters only if that set tolerates more failures than the current voters. A
+// leaving member that is still running is removed only when all remaining members are usable.
 func planChange(members []candidate) plan {
 	current, pool := make([]candidate, 0, 8), make([]candidate, 0, 8)
 	staying := 0

@@ -47,8 +47,9 @@ func Recover(ctx context.Context, n *node.Node, dir string, group uint32) (Recov
 	}
 	next := identity{Member: newID(), Cluster: newID(), Bootstrap: true, Predecessor: id.Cluster, Address: id.Address, Secret: id.Secret, Name: id.Name}
 	if id.Predecessor != 0 && len(id.Others) == 0 {
-		// No member has joined since the last recovery, so this recovery merely repeats it. Keep
-		// the original cluster as the predecessor, so that its members are still recognized.
+		// This cluster was itself created by a recovery, and no member has joined it since, so the
+		// new recovery merely repeats the old one. Keep the original cluster as the predecessor, so
+		// that its members are still recognized.
 		next.Predecessor = id.Predecessor
 	}
 	id.Recovering = true

@@ -145,9 +145,10 @@ func (c *Cluster) servePrefix(w http.ResponseWriter, r *http.Request) {
 }
 
 // rejoinWithoutLog rejoins the cluster when the data directory has no Raft log. The member has then
-// forgotten its votes and entries, so it must not continue under its old ID. It cannot rely on
-// checkAdmitted to detect the loss, because the running members may not know which entries it had
-// stored.
+// forgotten its votes and entries, so it must not continue under its old ID. The rollback check of
+// checkAdmitted could miss this loss, because the running members may not know which entries this
+// member had stored. rejoinWithoutLog fails if the directory still has images, which the cluster
+// may lack.
 func (c *Cluster) rejoinWithoutLog(ctx context.Context) error {
 	switch found, err := hasRecord(ctx, c.node, c.cfg.Group, format.RecordFile, format.RecordDir, format.RecordList); {
 	case err != nil:

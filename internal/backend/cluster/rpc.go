@@ -131,9 +131,9 @@ func (c *Cluster) whenReady(handler http.HandlerFunc) http.HandlerFunc {
 			return
 		}
 		message := errStarting.Error()
-		// Tell the caller which machines this member is waiting for, unless the caller wants to
-		// join. A joining machine includes this answer in its own description of what it is waiting
-		// for, so the descriptions would nest.
+		// Tell the caller which machines this member is waiting for, except in the answer to a join
+		// request. A joining machine quotes this answer in its own State.Waits, so machines that
+		// wait for each other would produce ever longer nested messages.
 		if awaited := c.Self().Waits; awaited != "" && r.URL.Path != joinPath {
 			message += "; it waits for " + awaited
 		}

@@ -40,8 +40,9 @@ type State struct {
 	Votes bool      `json:"votes,omitempty"`
 	Time  time.Time `json:"time"` // the current time on the member's clock
 
-	// Error says why the member does not take part in the cluster. If Error is set, but none of
-	// Failed, Diverged, Outdated, Replaced, and Replaces is, the member is unreachable.
+	// Error says why the member does not take part in the cluster. The fields Failed, Diverged,
+	// Outdated, Replaced, and Replaces classify the error. An error without any of them means that
+	// the member is unreachable.
 	Error    string `json:"error,omitempty"`
 	Failed   bool   `json:"failed,omitempty"`   // the member runs, but its storage has failed
 	Diverged bool   `json:"diverged,omitempty"` // the member's history contradicts the cluster's
@@ -88,18 +89,18 @@ type State struct {
 	// other member.
 	Comparison      *Comparison `json:"comparison,omitempty"`
 	RecordsCompared time.Time   `json:"recordsCompared,omitzero"`
-	// Missed lists the peers that failed to receive a chunk from this member, and have not yet been
-	// told that they lack it.
+	// Missed lists the peers to which this member has failed to send a chunk, and which it has not
+	// yet been able to tell that they lack the chunk.
 	Missed []ID `json:"missed,omitempty"`
 
-	Full       bool   `json:"full,omitempty"`       // the member's disk has refused a write
+	Full       bool   `json:"full,omitempty"`       // the member's disk has no space for writes
 	DiskFree   int64  `json:"diskFree,omitempty"`   // free space on the member's disk, in bytes
 	DiskSize   int64  `json:"diskSize,omitempty"`   // size of the member's disk in bytes; 0 if it is unknown
 	ReadErrors uint64 `json:"readErrors,omitempty"` // read errors of the member's disk since the start of the process
 
 	Leaving  bool `json:"leaving,omitempty"`  // the member's removal was requested
 	Draining bool `json:"draining,omitempty"` // the member is about to be removed, and its health check fails
-	Removed  bool `json:"removed,omitempty"`  // the removal has finished; only the removed member itself still reports this state
+	Removed  bool `json:"removed,omitempty"`  // the member has been removed; set only in a status that this member collected itself
 
 	// Clock says how far the member's clock is off, as in "2m0s behind the majority". It is empty
 	// if the difference is within maxSkew.
@@ -201,7 +202,7 @@ func (s *State) condition() string {
 	case s.isLost():
 		return s.Error
 	case strings.HasPrefix(s.Error, removedReason):
-		return removedReason // The advice in the error is for the removed machine, not for this peer.
+		return removedReason // Omit the error's advice, which is for the removed machine, not for the peer that refused it.
 	case s.Error != "":
 		return "unreachable: " + s.Error
 	case s.Waits != "":
@@ -401,9 +402,10 @@ func (c *Cluster) stateOf(ctx context.Context, id ID) State {
 		return State{Error: reason(err)}
 	case r.ID != id && r.Replaces != id:
 		c.reconnect()
-		// A different member has answered at this address. If the membership lists the answering
-		// member under another address, that member has merely moved here. The queried member may
-		// have moved too, so do not report the queried member as replaced.
+		// The wrong member has answered. That usually means that the queried member's data
+		// directory was replaced. But if the answer comes from a known member that is listed under
+		// another address, the members may merely have swapped addresses, so do not report a
+		// replacement.
 		if ms := c.membership(); ms.find(r.ID) != nil && ms.find(r.ID).Name != address {
 			return State{Error: "another member answers at its address"}
 		}

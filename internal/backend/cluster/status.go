@@ -132,9 +132,10 @@ func (s *Status) hasOtherParticipant() bool {
 	return slices.ContainsFunc(s.Machines, func(m State) bool { return m.ID != s.Self && m.participates() })
 }
 
-// tolerance returns how many more of the voters can fail, in the worst case. It counts the voters
-// for which State.isReliable is true. These voters all reach each other, so they can elect a leader
-// as long as they are a majority.
+// tolerance returns how many more of the voters can fail, in the worst case. The result is negative
+// if the running voters are not a quorum. Otherwise it is the number of reliable voters
+// (State.isReliable) beyond a quorum, or 0 if there are none to spare. Reliable voters all reach
+// each other, so they can elect a leader as long as they are a majority.
 func (s *Status) tolerance(voters []uint64) int {
 	running, reliable := 0, 0
 	for _, m := range s.Machines {

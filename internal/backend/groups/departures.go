@@ -217,10 +217,10 @@ func (p *placement) leave(ctx context.Context, remote string, leaving []string) 
 	return p.awaitPlaces(ctx, chosen)
 }
 
-// hasLeavingDisk reports whether the node at an address is connected with an id that Leave has
-// assigned to it, and so still has the records that must be moved away. Checking the address is not
-// enough, because the node may have returned with a new, empty disk, which has other ids. Called
-// with p.lock held.
+// hasLeavingDisk reports whether a leaving node is still connected at the given address with the
+// disk whose records must be moved away. It recognizes that disk by the id that Leave has assigned
+// to it. Checking the address is not enough, because the node may have returned with a new, empty
+// disk, which has other ids. Called with p.lock held.
 func (p *placement) hasLeavingDisk(places []elliptics.Place, remote string) bool {
 	return slices.ContainsFunc(places, func(pl elliptics.Place) bool {
 		id := p.log[idEntry(pl.ID)]

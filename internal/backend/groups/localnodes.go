@@ -98,7 +98,8 @@ type fileRange struct {
 	offset int64
 }
 
-// ReadAt implements io.ReaderAt; it does not wait for the disk.
+// ReadAt implements io.ReaderAt. It never waits for the disk, and fails with errNotCached unless
+// all of the data is in the page cache.
 func (r fileRange) ReadAt(p []byte, offset int64) (int, error) {
 	if !readCached(r.path, p, r.offset+offset) {
 		return 0, errNotCached

@@ -79,8 +79,8 @@ func (p *placement) isCurrent(e format.ListEntry) bool {
 }
 
 // findWiped returns the log entries that prove that a connected node was wiped. To save requests,
-// it does not read a disk marker again that it has already seen on the current connections. Called
-// with p.lock held.
+// it skips the disk markers that it has already found on their nodes, until the connections change.
+// Called with p.lock held.
 func (p *placement) findWiped(ctx context.Context, v *view) (proof []format.ListEntry, err error) {
 	markers, inSync := p.entriesByNode(v, markerPrefix), p.entriesByNode(v, inSyncPrefix+idPrefix, initialSyncPrefix+idPrefix)
 	for _, ref := range v.backends {
@@ -118,10 +118,12 @@ func (p *placement) missingMarkers(ctx context.Context, ref elliptics.BackendRef
 	return slices.DeleteFunc(listed, present), nil
 }
 
-// missingHistory detects the wipe of a node that has no disk marker because an older release marked
-// it as in sync. At that time, the node already had a copy of the topology log. So unless the node
-// was wiped, its copy contains some entry that is older than the in-sync entry. missingHistory
-// returns the entries of inSync for which the node has no such older entry; each of them proves a
+// missingHistory detects the wipe of a node that has no disk marker. Older releases marked nodes as
+// in sync without writing such markers. inSync holds the node's in-sync entries.
+//
+// A node already has a copy of the topology log when it is marked as in sync. Unless the node was
+// wiped, its copy therefore contains some entry that is older than the in-sync entry.
+// missingHistory returns the in-sync entries for which this is not true; each of them proves a
 // wipe.
 func (p *placement) missingHistory(ctx context.Context, ref elliptics.BackendRef, inSync []format.ListEntry) ([]format.ListEntry, error) {
 	hasHistory := func(mark format.ListEntry) bool {

@@ -80,8 +80,9 @@ func (s *KV) Sweep(ctx context.Context, group uint32) (n int, err error) {
 			if err != nil {
 				return n, err
 			}
-			// Remove only the empty records that Move has left. Keep even such a record if this
-			// node owns its key again, because the key may then be written at any time.
+			// Remove only the empty records that Move has left behind. Skip such a record if this
+			// node has become the owner of its key again, because the removal could then delete a
+			// concurrent write.
 			if owner, ok := v.routes.Owner(e.Key); !ok || owner == ref || !isMoved(&e) {
 				continue
 			}

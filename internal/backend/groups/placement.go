@@ -58,7 +58,7 @@ type placement struct {
 
 	started        bool      // whether the startup wait for connections (see startTimeout) is over
 	refreshedAt    time.Time // when the last read of all logs began
-	logsReadAt     time.Time // when the oldest of the cached logs in nodeLogs was read, or earlier
+	logsReadAt     time.Time // when nodeLogs was last refilled from scratch; no cached log was read earlier
 	moveLoggedAt   time.Time // when this process last logged that it is moving records (entryMoved)
 	appendFailedAt time.Time // when appending view.pending to the log last failed
 	appendErr      error     // why appending view.pending to the log last failed
@@ -163,10 +163,10 @@ func (p *placement) viewForWrite(ctx context.Context) (*view, error) {
 // entries announce new nodes and ring changes, which must be logged before a write. Called with
 // p.lock held.
 func (p *placement) recordPending(ctx context.Context) (*view, error) {
-	// Read the logs again before logging the ring change. What looks like a ring change may be a
-	// node with a new disk. In that case p.update logs a loss (entryLost), and no ring change must
-	// be logged. A loss voids only older entries, so a ring change that is logged after it would
-	// stay in effect.
+	// Read the logs again before logging the ring change, because what looks like a ring change may
+	// be a node with a new disk. In that case, p.update logs a loss of records (entryLost), which
+	// voids all older entries. The ring change must then not be logged: it would be newer than the
+	// loss, and would wrongly stay in effect.
 	v := p.update(ctx, true)
 	readErr := v.readErr
 	if p.isUnconfirmed(v, readErr) {
@@ -289,7 +289,7 @@ func (p *placement) evaluate(v *view, places []elliptics.Place) {
 	for i, pl := range places {
 		e, known := p.log[idEntry(pl.ID)]
 		if known && e.Dropped() && len(places) > 1 && isNext(pl.ID, places[(i+1)%len(places)].ID) {
-			continue // the node has left, and keeps only an id that covers a single key until it stops
+			continue // the node has left the group, and only keeps a placeholder id (see KV.Leave) until it stops
 		}
 		present = append(present, pl.ID)
 		if !known || e.Dropped() {
@@ -339,8 +339,8 @@ func (p *placement) evaluate(v *view, places []elliptics.Place) {
 		return
 	}
 	// Compute the age of the ring change from the timestamp of its log entry, which works even in a
-	// process that has just started. If the writer's clock was ahead, that age is too low, so use
-	// at least the time since this process first saw the entry.
+	// process that has just started. That age is too low if the writer's clock was ahead, so also
+	// measure the time since this process first saw the entry, and use the larger value.
 	if changed.Timestamp != p.lastChange {
 		p.lastChange, p.lastChangeSeenAt = changed.Timestamp, p.now()
 	}
@@ -369,7 +369,7 @@ func (p *placement) previousRing(v *view, places []elliptics.Place, balancedAt f
 		if i := slices.IndexFunc(places, func(pl elliptics.Place) bool { return pl.ID == id }); i >= 0 {
 			ring = append(ring, places[i])
 		} else if i := slices.IndexFunc(v.backends, func(ref elliptics.BackendRef) bool { return ref.Remote == string(e.Value) }); i >= 0 {
-			ring = append(ring, elliptics.Place{ID: id, Backend: v.backends[i]}) // a leaving node has given up this id, so it was found by its address
+			ring = append(ring, elliptics.Place{ID: id, Backend: v.backends[i]}) // the id's node is leaving and no longer announces the id, so it is matched by address
 		}
 	}
 	slices.SortFunc(ring, func(a, b elliptics.Place) int { return a.ID.Compare(b.ID) })

@@ -89,8 +89,8 @@ func (p *placement) ringHistory(v *view, present []wire.ID) (rings [][]wire.ID, 
 	return rings, false
 }
 
-// isNew reports whether all nodes of the group have joined at the same moment, so that no registry
-// can know an earlier ring.
+// isNew reports whether all nodes of the group have joined together (within creationWindow), so
+// that no registry can know an earlier ring.
 func (p *placement) isNew(v *view) bool {
 	list := p.members(v)
 	return len(list) < 2 || list[len(list)-1].joined.Time().Sub(list[0].joined.Time()) < creationWindow

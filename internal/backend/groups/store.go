@@ -107,8 +107,8 @@ func (s *KV) Read(ctx context.Context, group uint32, key string, offset, size ui
 }
 
 // Salvage is like Read, but for damaged records: it skips the node's checksums, and returns the
-// damaged bytes as they are, or as zeros. However, if the group is unbalanced, so that the record
-// may be on several nodes, the checksums are still verified.
+// damaged bytes as they are, or as zeros. The checksums are still verified if the read must go to
+// several nodes because the group is unbalanced.
 func (s *KV) Salvage(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error) {
 	return s.read(ctx, s.raw[group], group, key, offset, size)
 }
@@ -205,9 +205,9 @@ func request(ctx context.Context, w kv.Write) elliptics.Write {
 		Reclaim:    kv.Reclaims(ctx),
 	}
 	if w.Append {
-		// Disable the node's checksum for an append. Otherwise dnet_ioserv reads the whole journal
-		// at each append and computes a new checksum, which makes damaged entries look valid.
-		// Disabling it is safe because each entry has its own checksum.
+		// Disable the node's checksum for an append. Otherwise dnet_ioserv would read the whole
+		// journal at each append and compute a new checksum over it, which would hide any existing
+		// damage from the node. Disabling the checksum is safe because each entry has its own.
 		req.Flags |= wire.IOAppend | wire.IONoChecksum
 	}
 	if w.IfNotNewer {

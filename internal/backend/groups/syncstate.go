@@ -62,7 +62,7 @@ func (s *KV) MarkInSync(ctx context.Context, group uint32, lostAt format.Timesta
 // MarkBootstrap implements kv.SyncTracker.
 func (s *KV) MarkBootstrap(ctx context.Context, group uint32, lostAt format.Timestamp, count int) error {
 	err := s.placements[group].mark(ctx, lostAt, bootstrapMark, count)
-	s.Wrote(ctx, group, nil, err) // record whether the disk is full, because no later write would reveal that
+	s.Wrote(ctx, group, nil, err) // if the disk is full, record that now, because no later write would reveal it
 	return err
 }
 
@@ -106,9 +106,9 @@ func (p *placement) mark(ctx context.Context, lostAt format.Timestamp, m syncMar
 }
 
 // syncState derives the group's sync state from the logs of the connected nodes. If a node cannot
-// be read, syncState returns the previous state. If the connections have changed as well, it
-// returns the zero state instead, because a node that has reconnected may have been wiped. Called
-// with p.lock held.
+// be read, syncState returns the previous state, provided that the connections are unchanged. If
+// they have changed, it returns the zero state (not in sync), because a node that has reconnected
+// may have been wiped. Called with p.lock held.
 func (p *placement) syncState(v *view) (state kv.SyncState) {
 	if v.readErr != nil {
 		if last := p.current.Load(); last != nil && last.routes.Is(v.routes) {

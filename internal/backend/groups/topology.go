@@ -48,8 +48,8 @@ const (
 	// of the new ring. A process logs this entry before it writes with that ring.
 	entryChanged = "changed"
 	// ringPrefix starts the name of an entry for a ring with which a process has written records.
-	// The ring's fingerprint follows the prefix. The log therefore keeps one such entry for each
-	// ring, whereas it keeps only the newest entryChanged.
+	// The ring's fingerprint follows the prefix. These entries preserve the history of the rings,
+	// which entryChanged cannot do, because each ring change overwrites that entry.
 	ringPrefix = "ring:"
 	// entryMoved names the entry that records when records were last moved. A move leaves empty
 	// records behind, which must be removed later.
@@ -60,14 +60,17 @@ const (
 	// by idPrefix and one of the node's ids. The entry's value is the number of groups that the
 	// store had at that time (kv.SyncState.GroupCount).
 	inSyncPrefix = "whole:"
-	// initialSyncPrefix replaces inSyncPrefix while a new store is marking its groups as in sync
-	// for the first time. The number of groups is recorded only once all of them are marked.
+	// initialSyncPrefix is used instead of inSyncPrefix while a new store is marking its groups as
+	// in sync for the first time. Such an entry does not record the number of groups. Once all
+	// groups are marked, they are marked again with inSyncPrefix and that number (see syncMark).
 	initialSyncPrefix = "first:"
-	// bootstrapPrefix starts the name of an entry that sets kv.SyncState.Bootstrap, which means
-	// that a node's group was reachable at the first write to the store. The entry's value is the
-	// number of such groups. Until all of these groups have the flag, initialBootstrapPrefix is
-	// used instead. Both prefixes begin with initialSyncPrefix, so that older releases, which do
-	// not know them, also discard these entries after a wipe.
+	// bootstrapPrefix starts the name of an entry that sets kv.SyncState.Bootstrap. That flag means
+	// that the node's group was reachable at the first write to the store. The entry's value is the
+	// number of groups that were reachable then. initialBootstrapPrefix is used instead while these
+	// groups are still being marked (see syncMark).
+	//
+	// Both prefixes begin with initialSyncPrefix for the sake of older releases. Such a release
+	// does not know these entries, but discards all entries with initialSyncPrefix after a wipe.
 	bootstrapPrefix        = initialSyncPrefix + "bootstrap:"
 	initialBootstrapPrefix = initialSyncPrefix + "prepare:"
 	// entryGroupCount names the entry that preserves the number of groups (kv.SyncState.GroupCount)
@@ -119,7 +122,8 @@ func (p *placement) entry(name, note string) format.ListEntry {
 	return p.entryAt(p.now(), name, note)
 }
 
-// entryAt is like entry, but uses the given time instead of the current time.
+// entryAt is like entry, but bases the timestamp on the given time instead of the current time. The
+// timestamp is still later than that of all known entries.
 func (p *placement) entryAt(at time.Time, name, note string) format.ListEntry {
 	e := format.Add(name, max(format.Timestamp(at.UnixNano()), p.log.newest()+1))
 	e.Value = []byte(note)
@@ -140,9 +144,9 @@ func (p *placement) record(ctx context.Context, v *view, entries ...format.ListE
 	return p.update(ctx, true), context.Cause(ctx)
 }
 
-// replicateLog gives each node the entries that it lacks, such as the entries from before the node
-// joined. Otherwise, a process that starts while the older nodes are down would mistake a new node
-// for the entire group. Called with p.lock held.
+// replicateLog gives each node the topology log entries that it lacks, such as those from before
+// the node joined. Otherwise, a process that starts while the older nodes are down would read only
+// a new node's log, and would conclude that the group has no other node. Called with p.lock held.
 func (p *placement) replicateLog(ctx context.Context, backends []elliptics.BackendRef) {
 	if p.now().Sub(p.copyFailedAt) < refreshInterval {
 		return

@@ -76,8 +76,8 @@ func writeBoth(ctx context.Context, sess *elliptics.Session, nodes []elliptics.B
 }
 
 // errHalfWritten means that the previous owner of a key has accepted a write, but the current owner
-// has refused it (see writeBoth). It is not a wire.ErrConflict, which would imply that nothing was
-// written: readers may find the new version.
+// has refused it (see writeBoth). Readers may find the new version, so this error differs from
+// wire.ErrConflict, which promises that nothing was written.
 var errHalfWritten = errors.New("the record is being moved between two nodes, and only one accepted the write because of a concurrent write")
 
 // ownerIn returns the backend that owns a key on a ring.
@@ -242,8 +242,8 @@ func compare(a, b *elliptics.Record) int {
 	return format.CompareVersions(a.UserFlags, kv.TimestampOf(a.Timestamp), a.Data, kv.TimestampOf(b.Timestamp), b.Data)
 }
 
-// newest returns the index of the newest version, or -1 if there is none. Between two versions with
-// the same timestamp, it selects the version that quorum.Copy.Newer prefers.
+// newest returns the index of the newest version, or -1 if there is none. Versions with the same
+// timestamp are ordered by their bytes, so that the choice agrees with quorum.Copy.Newer.
 func newest(list []nodeRecord) int {
 	best := -1
 	for i, h := range list {
@@ -319,11 +319,13 @@ func readJournal(ctx context.Context, at *elliptics.Session, id wire.ID) (log []
 	}
 }
 
-// copyNewestTo copies the newest version of a record to a node before a conditional write to that
-// node. bySum is true if that write is conditional on the record's checksum. If the record is a
-// journal that is spread over several nodes, copyNewestTo fails with wire.ErrConflict. The write's
-// condition cannot hold then, because the caller has read the union of the copies, not any single
-// node's copy.
+// copyNewestTo prepares a conditional write: it copies the newest version of a record to the node
+// that will check the condition. bySum is true if the condition is the record's checksum. In that
+// case, copyNewestTo fails if a missing node may have the newest version.
+//
+// If the record is a journal with entries on a node other than its owner, copyNewestTo fails with
+// wire.ErrConflict. The write's condition cannot be checked then, because the caller has read the
+// union of all nodes' entries, not the owner's copy.
 func (p *placement) copyNewestTo(ctx context.Context, v *view, id wire.ID, to elliptics.BackendRef, bySum bool) error {
 	if err := p.checkReachable(v, id); bySum && err != nil {
 		return err

@@ -24,7 +24,7 @@ type view struct {
 	missing        []string           // addresses of the missing nodes: known nodes whose ids are not on any connected node
 	missingIDs     map[wire.ID]string // the ids of the missing nodes, with their addresses
 	ringHistory    [][]wire.ID        // rings used for writes since the last rebalancing; set only if nodes are missing
-	historyUnknown bool               // ringHistory could not be determined, so a missing node may have any key
+	historyUnknown bool               // the field ringHistory could not be determined, so any key may be on a missing node
 
 	balanced     bool              // every record is on its owner
 	propagating  time.Duration     // how much longer other registries may be unaware of the latest ring change

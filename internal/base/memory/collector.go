@@ -53,9 +53,9 @@ func (t *tuner) adjust() {
 		debug.SetMemoryLimit(limit)
 		t.limit = limit
 	}
-	// Allocate an unreferenced object, so that the next collection cycle frees it and thereby calls
-	// adjust again. The object holds a pointer, because the runtime packs tiny objects without
-	// pointers together, and frees them only all at once.
+	// Allocate an unreferenced object with a cleanup, so that adjust is called again after the next
+	// collection cycle. The object is a pointer, because the runtime packs tiny pointer-free
+	// objects into shared blocks, which could delay the cleanup indefinitely.
 	runtime.AddCleanup(new(*tuner), (*tuner).adjust, t)
 }
 
@@ -113,8 +113,8 @@ func (h heap) garbagePercent() int {
 
 // softLimit returns the GOMEMLIMIT value to use in a container of the given size. That is normally
 // three quarters of the container, which leaves the rest to the program's code, the sockets, and
-// the page cache. If the live heap needs more, softLimit returns a higher value. Otherwise, the
-// collector would run continuously without freeing anything.
+// the page cache. If the live heap needs more, softLimit returns a higher value, because a limit
+// that is too low would make the collector run continuously without freeing anything.
 func (h heap) softLimit(container int64) int64 {
 	if container == unlimited {
 		return unlimited

@@ -118,7 +118,8 @@ func NewStatus(problems []Problem, machines []Machine) Status {
 }
 
 func compare(a, b Problem) int {
-	// The string "critical" sorts before "warning".
+	// Comparing the severities as strings puts critical problems first, because "critical" sorts
+	// before "warning".
 	return cmp.Or(cmp.Compare(a.Severity, b.Severity), cmp.Compare(a.Code, b.Code), cmp.Compare(a.Cause, b.Cause), cmp.Compare(a.Remedy, b.Remedy))
 }
 

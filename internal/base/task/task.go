@@ -102,9 +102,11 @@ type Task struct {
 }
 
 // Report records the result of one attempt, where a nil error is a success. Operators see the text
-// of the error, so it must contain no secret. An error is ignored if ctx has ended, because a
-// shutdown is not a failure. ctx must therefore be the context of the task's loop. With a context
-// that has the attempt's deadline, timeouts would be ignored too.
+// of the error, so it must contain no secret.
+//
+// An error is ignored if ctx has ended, because a shutdown is not a failure. Pass the context of
+// the task's loop, not one with the attempt's deadline, or else a timeout would be mistaken for a
+// shutdown.
 func (t *Task) Report(ctx context.Context, err error) {
 	switch {
 	case err == nil:

@@ -64,7 +64,8 @@ type Cache struct {
 	// idleBytes is the total size of the entries in the list idle.
 	idleBytes int64
 	// promised is the total size of the entries whose download has started, but whose first block
-	// has not arrived. These entries are added to the field bytes only later, by admit.
+	// has not arrived. When that block arrives, the method admit moves the entry's size from
+	// promised to bytes.
 	promised int64
 	removed  []*os.File // the files of removed entries, which the method unlock deletes
 }
@@ -202,8 +203,8 @@ func (c *Cache) remove(e *entry) {
 	e.cancel()
 }
 
-// unlock releases the mutex before it deletes the files of removed entries, because deleting a
-// large file can take seconds.
+// unlock releases the mutex, and then deletes the files of the entries that were removed while it
+// was held. Deleting a large file can take seconds, which must not block other readers.
 func (c *Cache) unlock() {
 	files := c.removed
 	c.removed = nil

@@ -29,7 +29,9 @@ type entry struct {
 	size   int64
 	file   *os.File
 	cancel context.CancelFunc // stops the fetch
-	admit  func() error       // reserves space in the cache; must succeed before each write
+	// admit reserves the blob's space in the cache, and must succeed before any block is written to
+	// the file. Later calls return the result of the first call.
+	admit func() error
 
 	// The cache's mutex guards these fields.
 	users    int // the number of readers, plus one while the download runs

@@ -150,7 +150,7 @@ func (r *Reader) Close() error {
 		r.cache.release(r.entry)
 	}
 	if r.body != nil {
-		_ = r.body.Close() // Closing a response tells nothing about its content.
+		_ = r.body.Close() // An error from Close does not affect the bytes already read.
 	}
 	if r.buffer != nil {
 		blocks.Put(r.buffer)

@@ -5,9 +5,9 @@ import (
 	"io"
 )
 
-// A stream reads a blob without caching it. Each stream buffers parallelRanges ranges of
-// defaultPartSize bytes in memory. At most maxStreams streams run at once, so together they need at
-// most 96 MiB.
+// These constants limit the memory of streams, which read blobs without caching them. Each stream
+// buffers parallelRanges ranges of defaultPartSize bytes. At most maxStreams streams run at once,
+// so together they need at most 96 MiB.
 const (
 	defaultPartSize = 4 << 20
 	maxStreams      = 3

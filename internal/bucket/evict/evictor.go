@@ -21,9 +21,9 @@ const (
 	// evictBatch is how many blobs are evicted together. The keys that are marked for deletion are
 	// read from the bucket once for each batch.
 	evictBatch = 64
-	// recentlyUsed is the time after a blob's push or pull during which the evictor expects the
-	// blob to be backed up soon. During that time, the evictor waits until it can evict this blob,
-	// instead of evicting a more recently used blob in its place.
+	// recentlyUsed is how long after a blob's push or pull the evictor still expects the blob to be
+	// backed up. If such a blob is next in line for eviction, the evictor waits for the backup
+	// instead of evicting a more recently used blob.
 	recentlyUsed = time.Minute
 	// The pause between the evictor's requests for a backup round doubles from minRoundPause to
 	// maxRoundPause.
@@ -53,8 +53,8 @@ type Options struct {
 // Backup tells an Evictor which blobs the backup protects.
 type Backup interface {
 	// Inventory returns a function that reports whether the bucket has a blob with the given size
-	// in bytes. It returns nil until the backup has listed the bucket and then published a snapshot
-	// on the given branch.
+	// in bytes. The result is nil until the backup has listed the bucket and then published a
+	// snapshot on the given branch.
 	Inventory(branch string) (has func(d digest.Digest, size int64) bool)
 	// IsPublished reports whether a snapshot names a blob, and the blob has been uploaded.
 	IsPublished(d digest.Digest, size int64) bool
@@ -83,7 +83,7 @@ type Evictor struct {
 	surveyed  time.Time // the start of this process's last successful survey
 	tooLarge  bool      // the last survey found that the evicted blobs do not fit on the disk
 	sweeps    layout.Sweeps
-	condemned map[string]bool // the keys that the field sweeps marks for deletion
+	condemned map[string]bool // caches the keys that these sweeps have marked for deletion
 }
 
 // New returns an Evictor. It does no I/O.
@@ -188,10 +188,10 @@ func (e *Evictor) evictExcess(ctx context.Context, shortage int64) error {
 		case e.backup.IsPending(d):
 			excess -= size
 		case e.opt.Now().Sub(entry.Timestamp.Time()).Abs() < recentlyUsed:
-			// The blob was pushed or pulled a moment ago, so the next backup round will probably
-			// upload it. Wait for that upload. There is no point in waiting for a blob that was
-			// used longer ago: if that blob is still not backed up, no manifest in the backup
-			// refers to it.
+			// The blob is not backed up, but it was pushed or pulled a moment ago, so the next
+			// backup round will probably upload it. Wait for that upload. Blobs that were used
+			// longer ago get no such wait: if they are still not backed up, no manifest in the
+			// backup refers to them, so no round would upload them.
 			excess -= size
 			needsRound = true
 		}

@@ -62,9 +62,9 @@ func (o *Objects) Open(ctx context.Context, d digest.Digest, rec *format.Record,
 // compared with the bucket since the registry started its current branch. Second, no other registry
 // may have written to that branch, or superseded it.
 //
-// The second condition detects a disk that was rolled back, whose records may name objects that
-// have since been deleted. The snapshots that were written after the disk's state was saved are
-// unknown to such a registry, so they look like the writes of another registry.
+// The second condition also detects that this registry's disk was rolled back, in which case its
+// records may name objects that have since been deleted. A rollback makes the registry forget its
+// own latest snapshots, so they look like the writes of another registry.
 func (o *Objects) Check(ctx context.Context) error {
 	s, err := state.Load(ctx, o.store)
 	if err != nil {

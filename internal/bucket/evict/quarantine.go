@@ -11,7 +11,7 @@ import (
 )
 
 // LiftQuarantines makes quarantined blobs readable again if their objects have reappeared in the
-// bucket. The function has reports whether a listing of the bucket contains a blob with the given
+// bucket. The callback "has" reports whether a listing of the bucket contains a blob with the given
 // size in bytes. If any blob is quarantined, LiftQuarantines reads the records of all blobs. It
 // must not run during a Pass of the same Evictor.
 func (e *Evictor) LiftQuarantines(ctx context.Context, has func(d digest.Digest, size int64) bool) error {

@@ -44,10 +44,12 @@ func (s *survey) add(rec *format.Record) {
 	s.Bytes += rec.Size()
 }
 
-// survey checks that each evicted blob has an object in the bucket, according to the function has.
-// It also corrects the stored list of the large blobs that are on the disk (package resident), from
-// which the evictor chooses. Finally, it copies evicted blobs back to the disk if eviction is off,
-// or if they are too small to be evicted.
+// survey checks that each evicted blob has an object in the bucket. The callback "has" looks a blob
+// up in the backup's listing of the bucket.
+//
+// survey also corrects the stored list of the large blobs on the disk (package resident), from
+// which the evictor chooses the blobs to evict. Finally, it copies evicted blobs back to the disk:
+// all of them if eviction is off, and otherwise those of at most Options.MaxResident bytes.
 func (e *Evictor) survey(ctx context.Context, branch string, has func(d digest.Digest, size int64) bool) error {
 	onDisk, err := resident.List(ctx, e.store)
 	if err != nil {
@@ -143,9 +145,9 @@ func (e *Evictor) ensureObject(ctx context.Context, d digest.Digest) (*format.Re
 		case object != "":
 			_, err = e.store.SetObject(ctx, rec, object)
 		default:
-			// The blob has no usable object, so upload it again. The upload reads the blob from the
-			// object that its record names. If that object is marked for deletion but still exists,
-			// it is thus copied to a new key. If it is gone, the failed read quarantines the blob.
+			// The blob has no usable object, so try to upload it again, by copying the object that
+			// its record names to a new key. This saves an object that is marked for deletion but
+			// still exists. If the object is already gone, the failed read quarantines the blob.
 			err = e.backup.Upload(ctx, d, rec)
 		}
 		if err != nil && !errors.Is(err, images.ErrBlobUnknown) {
@@ -170,9 +172,9 @@ func Count(ctx context.Context, store *images.Store) (Counts, error) {
 	return last.Value.Counts, err
 }
 
-// Recount updates the stored number and total size of the evicted blobs. Without this call, only
-// the evictor's daily check against the bucket corrects these figures, and that check never runs in
-// a trial restore. If the registry evicts blobs, Recount reads the records of all blobs.
+// Recount updates the stored number and total size of the evicted blobs. Otherwise, these figures
+// are corrected only by the evictor's daily survey, which never runs in a drill (a read-only
+// restored copy). If the registry evicts blobs, Recount reads the records of all blobs.
 func Recount(ctx context.Context, store *images.Store) error {
 	saved, err := state.Load(ctx, store)
 	if err != nil || !saved.Value.Evicts {

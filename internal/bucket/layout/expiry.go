@@ -8,10 +8,10 @@ import (
 const (
 	// recentSnapshots is how many of the open branch's newest snapshots never expire.
 	recentSnapshots = 20
-	// recentOfOthers is how many snapshots of superseded branches are protected from expiry until
-	// they are a day old. The newest snapshots across all such branches are protected. The number
-	// is high for the sake of an operator who tries several restores in a row. Each restore that
-	// takes over the bucket supersedes a branch, whose snapshots the operator may want to try next.
+	// recentOfOthers is how many of the newest snapshots of superseded branches, counted across all
+	// of these branches, are kept until they are a day old. The number is high because an operator
+	// may try several restores in a row. Each restore that takes over the bucket supersedes a
+	// branch, whose snapshots the operator may want to try next.
 	recentOfOthers = 3 * recentSnapshots
 
 	day = 24 * time.Hour

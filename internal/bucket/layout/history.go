@@ -56,13 +56,14 @@ func (b *Bucket) History(ctx context.Context) (*History, error) {
 	return h, nil
 }
 
-// inheritedHead derives the head of a branch from the head of a newer branch, which saves reading a
-// snapshot from the bucket. name is the newest snapshot of the old branch, and later holds the
-// heads of the newer branches.
+// inheritedHead works out the ancestors of an old branch from the head of a newer branch, which
+// saves reading the old branch's newest snapshot from the bucket. name identifies that snapshot,
+// and later holds the heads of the newer branches.
 //
-// A newer branch qualifies if it both continues from the old branch and supersedes it, because it
-// then lists the old branch's ancestors too. inheritedHead returns nil if no branch qualifies. The
-// result's Supersedes list is empty, because the newer branch already lists the same entries.
+// This requires a newer branch that both continues from the old branch and supersedes it, because
+// such a branch also lists the old branch's ancestors. inheritedHead returns nil if there is none.
+// The result's Supersedes list is left empty, because the newer branch already lists every branch
+// that the old one superseded.
 func inheritedHead(later []*head, name Name) *head {
 	for _, l := range later {
 		i := slices.IndexFunc(l.Ancestors, name.leadsTo)
@@ -226,10 +227,12 @@ func (h *History) LastSequence() uint64 {
 	return h.Entries[len(h.Entries)-1].Sequence
 }
 
-// EachLine calls f concurrently for each catalog entry in the given snapshots, and returns the
-// parts (the objects that hold these entries) of each snapshot. Snapshots share parts, so it skips
-// the parts whose keys are in seen, and adds the keys of all other parts to seen. It ignores
-// snapshots that no longer exist. If f is nil, it does not read the parts.
+// EachLine reads the given snapshots, and calls f concurrently for each line of their parts. It
+// returns the list of parts of each snapshot, and ignores snapshots that no longer exist. If f is
+// nil, it does not read the parts.
+//
+// Snapshots share parts. To read each part only once, EachLine skips the parts whose keys are in
+// seen, and adds the keys of all other parts to seen.
 func (b *Bucket) EachLine(ctx context.Context, entries []Entry, seen map[string]bool, f func(part string, l *Line)) (map[Name][]Part, error) {
 	parts := make(map[Name][]Part)
 	for _, e := range entries {

@@ -20,7 +20,8 @@ type Part struct {
 	Fingerprint string `json:"fingerprint"`
 }
 
-// A part holds lines of the same form as the file _registry.jsonl of an export.
+// These types describe the lines of a part. They are aliases, because a part uses the same line
+// format as the file _registry.jsonl that the export command writes.
 type (
 	// Line is an entry of the catalog.
 	Line = statefile.Line

@@ -68,9 +68,11 @@ func (b *Bucket) readSweeps(ctx context.Context, sweeps Sweeps) (map[string]bool
 }
 
 // Condemn marks keys for deletion by writing a list of them, called a sweep object, to the bucket.
-// earlier holds the existing sweep objects, which the caller may delete afterwards. Condemn gives
-// the new object a key that sorts after theirs. S3 lists objects in key order, so a concurrent
-// listing that misses a deleted sweep object is certain to see the new one.
+// earlier holds the existing sweep objects, which the caller may delete afterwards.
+//
+// The new object's key sorts after the keys of the earlier objects, and S3 lists objects in key
+// order. If a concurrent listing misses an earlier object because the caller has just deleted it,
+// the listing is therefore certain to include the new object.
 func (b *Bucket) Condemn(ctx context.Context, earlier Sweeps, keys []string) error {
 	var sequence uint64
 	if len(earlier) > 0 {

@@ -130,10 +130,10 @@ func (s *Source) fallBack(t *tag, r, earlier *repository) (needed []*manifest, e
 	if err != nil {
 		return nil, err
 	}
-	// A tag's history has a limited length. If it has reached that limit, extend it with older
-	// entries from earlier snapshots. A shorter history has lost no entries, so it must not be
-	// extended: older entries would belong to a previous tag of the same name, which an earlier
-	// restore has left out.
+	// A tag's history has a limited length. If it has reached that limit, its oldest entries may
+	// have been dropped, so add them back from earlier snapshots. Do not extend a shorter history,
+	// which is already complete. Any older entries would come from a different tag with the same
+	// name, which a previous restore left out.
 	isTruncated := len(line.States) > images.MaxHistory
 	for _, old := range cmp.Or(earlier, &repository{}).tags {
 		if isTruncated && old.name == t.name {

@@ -23,13 +23,14 @@ import (
 // loadOptions configure a loader.
 type loadOptions struct {
 	// Jobs limits the number of concurrent transfers, and Rate limits the bytes per second. Tokens
-	// is called to restore each access token in the backup. If it is nil, tokens are skipped.
+	// is called to restore each access token in the backup. If Tokens is nil, no token is restored.
 	// Evicted selects the blobs that stay in the bucket instead of being copied.
 	Jobs    int
 	Rate    int64
 	Tokens  func(ctx context.Context, stored []byte) (restored bool, err error)
 	Evicted selector
-	// KeepTokens is Options.KeepTokens.
+	// KeepTokens, if not nil, revokes all tokens other than the given ones. See Options.KeepTokens
+	// for the reason.
 	KeepTokens func(ctx context.Context, saved [][]byte) error
 }
 
@@ -61,10 +62,10 @@ func newLoader(source *Source, store *images.Store, opt loadOptions) *loader {
 		source: source, records: store.NewLoader(), opt: opt, slots: semaphore.NewWeighted(int64(opt.Jobs)),
 		purged: make(map[string]bool), report: importer.Report{Repositories: []importer.RepositoryReport{}},
 	}
-	// Make the Copier copy content even if the store has a purge marker for it, which normally
-	// keeps erased content from returning. An interrupted earlier run may already have loaded
-	// markers, and a marker can be outdated (see readPurges). The loader therefore decides by
-	// itself, from l.purged, which content to leave out.
+	// The Copier normally refuses content that has a purge marker in the store, so that erased
+	// content cannot return. Turn that check off: an interrupted restore may already have loaded
+	// markers into the store, and they can be outdated (see readPurges). The loader uses l.purged
+	// instead to decide which content to leave out.
 	copying := transfer.Options{By: importer.Actor, Jobs: opt.Jobs, Rate: opt.Rate, Purged: transfer.CopyPurged}
 	l.copier = transfer.NewCopier(importer.Content(source), store, copying)
 	l.facts = factReader{Source: source, newest: source.newest(), report: l.problem}
@@ -199,7 +200,9 @@ func (r *repositoryLoad) loadManifests(ctx context.Context) error {
 	for waiting := r.contents.manifests; len(waiting) > 0; {
 		ready := slices.DeleteFunc(slices.Clone(waiting), isWaiting)
 		if len(ready) == 0 {
-			// The indexes form a cycle, which is possible only in a tampered backup.
+			// Every remaining index waits for a child that will not be loaded first, for example
+			// because the indexes of a tampered backup form a cycle. Examine them anyway, so that
+			// the loop ends.
 			ready = waiting
 		}
 		if err := concurrently(ctx, r.loader, ready, r.examine); err != nil {

@@ -58,8 +58,8 @@ func (r *Restore) Recover(ctx context.Context) (_ *Report, err error) {
 			return nil, err
 		}
 	}
-	// Check the free space only after the erasure, because the earlier load may have filled most of
-	// the disk.
+	// Check the free space only after an earlier attempt's data has been erased, because that data
+	// may have filled most of the disk.
 	if err := r.checkRoom(source); err != nil {
 		return nil, err
 	}
@@ -104,8 +104,8 @@ func (s *Source) leaveAll(condemned map[string]bool) selector {
 // checkIntact fails if the bucket has lost anything that the snapshot needs.
 func (r *Restore) checkIntact(ctx context.Context, source *Source) error {
 	if errors.Is(source.unreadable, layout.ErrExpired) {
-		// Only a running registry deletes expired snapshots, so the previous registry must still be
-		// running.
+		// The snapshot was deleted after it had been listed. Only a running registry deletes
+		// snapshots, so the previous registry must still be running.
 		return bucket.ErrOvertaken
 	}
 	if source.unreadable != nil {

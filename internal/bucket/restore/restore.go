@@ -52,7 +52,7 @@ type Options struct {
 	// the store holds an unfinished restore that cannot be continued.
 	Erase func(ctx context.Context, except string) error
 	// Jobs limits the number of concurrent transfers, and Rate limits the bytes per second. Tokens
-	// is called to restore each access token in the backup. If it is nil, tokens are skipped.
+	// is called to restore each access token in the backup. If Tokens is nil, no token is restored.
 	Jobs   int
 	Rate   int64
 	Tokens func(ctx context.Context, stored []byte) (restored bool, err error)

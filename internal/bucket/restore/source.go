@@ -39,8 +39,10 @@ type Source struct {
 	Bytes int64
 
 	bucket  *layout.Bucket
-	history *layout.History     // the listing from which the snapshot was chosen
-	objects map[string][]object // the objects of each blob, newest first, by db.PackDigest
+	history *layout.History // the listing from which the snapshot was chosen
+	// objects holds the bucket's objects for each blob, newest first. The map key is the blob's
+	// digest in the compact form of db.PackDigest.
+	objects map[string][]object
 	// unreadable is the error from reading the chosen snapshot, or nil. If it is set, the Source
 	// presents an earlier snapshot instead, or only the intact parts of a snapshot.
 	unreadable error

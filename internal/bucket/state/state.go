@@ -53,8 +53,9 @@ type State struct {
 	// that snapshot comes from another copy of the registry.
 	Reserved []layout.Name `json:"reserved,omitempty"`
 	Sequence uint64        `json:"sequence,omitempty"`
-	// HourBegan is when the current hour of running time began. Each such hour has its own range of
-	// layout.PerHour sequence numbers.
+	// HourBegan is when the registry's current hour of running time began. Each such hour has its
+	// own range of sequence numbers, from which expiry derives the age of a snapshot (see
+	// layout.PerHour).
 	HourBegan time.Time `json:"hour_began,omitzero"`
 
 	// Synced describes the last snapshot whose blobs have all been uploaded. Complete names the
@@ -63,7 +64,8 @@ type State struct {
 	Synced   Checkpoint  `json:"synced,omitzero"`
 	Complete layout.Name `json:"complete,omitzero"`
 
-	// Evicts is set before the first blob is evicted, and cleared when no evicted blob is left.
+	// Evicts is set before the first blob is evicted. It is cleared once eviction has been turned
+	// off and no evicted blob is left, or when an unfinished restore is erased.
 	Evicts bool `json:"evicts,omitempty"`
 
 	// Drill marks a restored copy that must never write to the bucket.
@@ -101,8 +103,9 @@ type Checkpoint struct {
 	// Request is the number of the last request for a sync (see RequestSync) that was made before
 	// Time. The checkpoint fulfills that request and all earlier ones.
 	Request uint64 `json:"request,omitempty"`
-	// Stop is the number of the last request for a final backup that a stopping process made before
-	// Time. The checkpoint fulfills that request and all earlier ones.
+	// Stop is the number of the last request for a final backup that was made before Time. A
+	// process makes such a request when it shuts down. The checkpoint fulfills that request and all
+	// earlier ones.
 	Stop uint64 `json:"stop,omitempty"`
 	// Problems lists the first few manifests, tags, or other data that were unreadable, and that
 	// the snapshot may therefore lack. ProblemCount is the total number of such problems.
@@ -134,8 +137,8 @@ func (s *State) StartBranch(branch string, h *layout.History) {
 }
 
 // forks returns the Ancestors list for a new branch that starts from the registry's current
-// content. For each earlier branch in the registry's history, the list has the last snapshot that
-// belongs to that history.
+// content. The list has one snapshot for each branch that led to this content: the last snapshot of
+// that branch whose changes the content includes.
 func (s *State) forks(h *layout.History) []layout.Name {
 	if !s.Origin.IsZero() {
 		return append(h.Ancestors(s.Origin.Branch), s.Origin)

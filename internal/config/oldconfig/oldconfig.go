@@ -343,8 +343,9 @@ func (o *oldFile) storage() (map[string]any, error) {
 // own family.
 const familyOption = "elliptics_addr_family"
 
-// nodes appends the address family to nodes that lack one. Files for versions of the Python driver
-// before 0.1 have such nodes, either as a list of host:port or as a mapping of hosts to ports.
+// nodes converts the old file's Elliptics nodes to a list of host:port:family, adding the address
+// family where it is missing. Before version 0.1, the Python driver took nodes without a family,
+// either as a list of host:port or as a mapping of hosts to ports.
 func (o *oldFile) nodes(v any) (any, error) {
 	family := "2"
 	if f, ok := o.settings[familyOption]; ok && f != nil {
@@ -526,8 +527,8 @@ func (o *oldFile) print(options map[string]any, ignored []string) []byte {
 	return b.Bytes()
 }
 
-// comment replaces line breaks and control characters, so that text from the old file cannot break
-// out of a YAML comment.
+// comment makes text from the old file safe for use in a YAML comment. It replaces line breaks and
+// control characters with spaces, so that the text cannot end the comment.
 func comment(s string) string {
 	return strings.Map(func(r rune) rune {
 		if r < ' ' || r == 0x85 || r == 0x2028 || r == 0x2029 {

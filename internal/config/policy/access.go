@@ -236,9 +236,9 @@ func CheckAccessRepositories(pattern string) error {
 var escaped = regexp.MustCompile(`\\.`)
 
 // ParseClient normalizes and validates an entry of AccessRule.Pull or one of the other client
-// lists. Entries are glob patterns, in which a backslash escapes the next character. However,
-// ParseClient makes a backslash before a letter literal, because Active Directory has names such as
-// ACME\ann.
+// lists. Entries are glob patterns, in which a backslash normally escapes the next character.
+// ParseClient treats a backslash as literal unless it precedes a glob metacharacter, because Active
+// Directory has names such as ACME\ann.
 func ParseClient(entry string) (string, error) {
 	entry = escaped.ReplaceAllStringFunc(Unspaced(entry), func(pair string) string {
 		if strings.Contains(`\*?[]{},!^-`, pair[1:]) {

@@ -230,10 +230,12 @@ func whyUnmatched(pattern, part, noun string) string {
 	return fmt.Sprintf("no %s name contains %q", noun, part)
 }
 
-// unmatched finds a part of a valid pattern that no name can match. Such a part is a literal
-// character or a character class that matches none of the given characters. Within braces, as in
-// {a,b}, a part is normally reported only if no alternative can match. If anyAlternative is true,
-// one alternative that cannot match is enough.
+// unmatched looks for a part of a valid pattern that can never match, because names consist only of
+// the given characters. The part is either a literal character or a character class.
+//
+// anyAlternative selects how alternatives, as in {a,b}, are treated. If it is false, they are
+// reported only if none of them can match. If it is true, a single alternative that cannot match is
+// reported.
 func unmatched(pattern, characters string, anyAlternative bool) (part string, found bool) {
 	for pattern != "" {
 		size := 1

@@ -16,9 +16,9 @@ type PullRule struct {
 	// Signers are names of trusted keys and CAs, one of which must have signed the image. If it is
 	// empty, no signature is required.
 	Signers []string
-	// Severity is the lowest severity at which a vulnerability violates the rule. Only
-	// vulnerabilities that have a fix count, and only once the period Grace has passed since the
-	// registry first saw that fix. If Severity is scan.Unknown, the rule ignores vulnerabilities.
+	// Severity is the lowest severity at which a vulnerability violates the rule. A vulnerability
+	// is ignored while it has no fix, and for the period Grace after the registry first sees a fix.
+	// If Severity is scan.Unknown, the rule ignores all vulnerabilities.
 	Severity scan.Severity
 	Grace    time.Duration
 	// MaxScanAge is the age after which a scan result no longer satisfies the rule. Zero means no

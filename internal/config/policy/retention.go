@@ -51,7 +51,8 @@ func Expire(rules []*Retention, tags []Tag, now time.Time) (expired []Expired) {
 			seen[i]++
 			imageRank := cmp.Or(imageRanks[i][t.Image], len(imageRanks[i])+1)
 			imageRanks[i][t.Image] = imageRank
-			period := max(r.Pushed, r.Pulled) // Pulled also keeps recently pushed tags.
+			// A push counts as a use of the tag, so the period Pulled also starts with each push.
+			period := max(r.Pushed, r.Pulled)
 			kept = kept || seen[i] <= r.Newest || imageRank <= r.NewestImages || period > 0 && now.Sub(t.Pushed) < period
 			pulled = max(pulled, r.Pulled)
 			names, why = append(names, r.Name), append(why, r.reason(seen[i], imageRank, now.Sub(t.Pushed)))

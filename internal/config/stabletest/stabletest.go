@@ -21,9 +21,10 @@ import (
 
 var update = flag.Bool("stable.update", false, "add new names to testdata/stable")
 
-// Check compares lines, which describe the current program, with the file testdata/stable/NAME.txt.
-// The test always fails if a line of the file is missing from lines. It also fails if lines has an
-// entry that the file lacks, unless -stable.update is set, which adds that entry to the file.
+// Check compares the program's current interface, given as lines, with the list in
+// testdata/stable/NAME.txt. The test always fails if a listed entry has disappeared from the
+// program. It also fails if the program has an entry that is not listed yet, unless the flag
+// -stable.update is set, which adds that entry to the file.
 func Check(t *testing.T, name string, lines []string) {
 	t.Helper()
 	file := filepath.Join(moduleRoot(t), "testdata", "stable", name+".txt")

@@ -30,10 +30,11 @@ func Nearest(name string, known []string) (string, bool) {
 	}
 	best := slices.MinFunc(known, func(a, b string) int { return distance(name, a) - distance(name, b) })
 	d := distance(name, best)
-	// Two names are similar only if at most half of the letters differ. Otherwise any two short
-	// names, such as ls and rm, would be similar. If the first letters match, the name counts as
-	// one letter longer. That makes "led" similar to "leads", while "foo" is still not similar to
-	// "log".
+	// Reject the best match if it needs too many edits to be a plausible typo. The limit is two
+	// edits, or a third of a long name's letters. Short names need a stricter limit, half of their
+	// letters, or else "ls" would be taken for a typo of "rm". Typos rarely change the first
+	// letter, so that limit is slightly looser if the first letters match: "led" is accepted as a
+	// typo of "leads", but "foo" is not accepted as a typo of "log".
 	letters := len(name)
 	if name != "" && strings.EqualFold(name[:1], best[:1]) {
 		letters++

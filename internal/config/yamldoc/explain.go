@@ -71,8 +71,8 @@ type level struct{ column, line int }
 // never closed. It returns line 0 if there is no such line.
 func misplaced(lines []string) (line int, why string) {
 	var levels []level
-	opens := true // the line above may start a section
-	plain := 0    // number of the previous line if it has no key, otherwise 0
+	opens := true // whether the previous line lets this line begin a nested section
+	plain := 0    // the previous line's number if that line lacks a key, otherwise 0
 	for i := 0; i < len(lines); i++ {
 		content := strings.TrimLeft(lines[i], " ")
 		column := len(lines[i]) - len(content)

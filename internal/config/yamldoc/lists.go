@@ -23,17 +23,21 @@ const (
 	Word     ItemSyntax = iota // contains no spaces, commas, or quotes
 	Pattern                    // may contain separators in braces, as in {a,b}/*
 	FreeText                   // may contain separators anywhere: paths, regular expressions
-	Client                     // a user or group; like FreeText, because an OIDC issuer's groups can have any name
-	// Claim is the value of an OIDC claim. A single string is split only if it is a YAML sequence,
-	// such as [a, b], or consists only of numbers.
+	// Client is a user or a group in an access rule. Like FreeText, it may contain separators,
+	// because an OIDC issuer's groups can have any name.
+	Client
+	// Claim is the value of an OIDC claim, which may contain separators. A string is therefore
+	// split only if its text is a YAML sequence, such as "[a, b]", or a list of numbers, such as
+	// "12, 34".
 	Claim
 )
 
 // Words reads a list of words.
 func Words(n *yaml.Node) ([]string, bool) { return List(n, Word) }
 
-// List reads a list from a YAML sequence or a scalar. It returns false if an item is not a scalar,
-// or if a sequence of Word or Pattern items has an empty item.
+// List reads a list from a YAML sequence, or from a scalar that it splits according to the given
+// syntax. It returns false if an item is not a scalar. For the syntaxes Word and Pattern, it also
+// returns false if a YAML sequence has an empty item.
 func List(n *yaml.Node, item ItemSyntax) (list []string, ok bool) {
 	if n.Kind != yaml.SequenceNode {
 		s, ok := Text(n)
@@ -139,9 +143,9 @@ func separates(s string, i int) bool {
 // "company:" in company:ann.
 var ofIssuer = regexp.MustCompile(`^[a-z0-9-]+:`)
 
-// separatesClients reports whether a comma that is not followed by a space separates two entries in
-// a list of users and groups. It is given the text on each side of the comma. A comma can also be
-// part of a name from an OIDC issuer, such as cn=admins,dc=example.
+// separatesClients reports whether a comma without a following space separates two entries in a
+// list of users and groups. Such a comma could instead be part of a name from an OIDC issuer, as in
+// cn=admins,dc=example. before and after are the text on each side of the comma.
 func separatesClients(before, after string) bool {
 	return !strings.Contains(before, ":") || strings.HasPrefix(strings.Trim(before, Separators), "robot:") || ofIssuer.MatchString(after)
 }

@@ -15,8 +15,9 @@ const (
 	Blobs        = "/docker/registry/v2/blobs"
 )
 
-// These are the fixed names that appear in paths. They cannot be confused with a repository's name,
-// which may have any number of components, but none that starts with an underscore.
+// These are the fixed names that appear in paths. A repository's name may have any number of
+// components, but none of them starts with an underscore. The first component that starts with one
+// therefore marks the end of the repository's name.
 const (
 	Layers    = "_layers"    // a repository's subdirectory with a link file for each layer
 	Manifests = "_manifests" // a repository's subdirectory with its manifests and tags
@@ -135,9 +136,10 @@ func Parse(p string) Path {
 	return Path{}
 }
 
-// ending completes the parsing of a path; rest holds the components after the object's directory.
-// If rest is empty, ending returns p. If rest is only the given file name, ending returns p with
-// File set. Otherwise it returns the zero Path.
+// ending finishes the parsing of a blob's or a link's path; rest holds the components after the
+// directory that is named after the digest. If the path is that directory itself, ending returns p.
+// If the path is the given file in that directory, ending returns p with File set. For any other
+// path, it returns the zero Path, whose kind is Other.
 func ending(p Path, rest []string, file string) Path {
 	switch {
 	case len(rest) == 0:

@@ -18,8 +18,9 @@ func (b *buffer) free() []byte { return b.b[b.header+b.n:] }
 
 func (b *buffer) data() []byte { return b.b[b.header : b.header+b.n] }
 
-// seal writes the chunk's header, and returns the header followed by the data. In the store, a
-// chunk also ends with the path of its file, which the result does not include.
+// seal writes the chunk's header, and returns the header followed by the data. A stored chunk
+// consists of the header, the data, and the path of its file, so the path must still be appended to
+// the result.
 func (b *buffer) seal(id, content format.ContentID, number int, path string) []byte {
 	start := b.header - format.ChunkDataAt(b.n)
 	format.SealChunk(b.b[start:b.header], id, content, number, path, b.data())

@@ -13,8 +13,8 @@ import (
 // CheckOptions configure a Checker.
 type CheckOptions struct {
 	check.Options
-	// Abandoned reports whether an unfinished file would stay forever unless the check removes it.
-	// By default, no file counts as abandoned.
+	// Abandoned reports whether a file is an upload that nothing else would ever clean up, so that
+	// a repair should remove it. If Abandoned is nil, no file counts as abandoned.
 	Abandoned func(path string, attrs map[string][]byte) bool
 	// Unique reports whether a path is never reused after its deletion. By default, any path may be
 	// reused.
@@ -52,8 +52,8 @@ func (o fileOverlay) Bury(ctx context.Context, rec *format.Record, ts format.Tim
 	return o.c.fs.writeTombstone(ctx, rec, ts, format.Content{})
 }
 
-// Outdated reports whether the file is missing from its directory, or the directory has an entry
-// for a newer version of the file.
+// Outdated reports whether rec was deleted or replaced, according to its directory: the directory
+// no longer lists the file, or has an entry that is newer than rec.
 func (o fileOverlay) Outdated(ctx context.Context, rec *format.Record) (bool, error) {
 	d := o.c.fs.dir(path.Dir(rec.Name))
 	if err := d.Refresh(ctx); err != nil {
@@ -122,9 +122,9 @@ func (c *Checker) checkListed(ctx context.Context, rec *format.Record) (*check.F
 		if err != nil || !now.Exists() {
 			return err
 		}
+		// Listing the file again cannot undo a concurrent deletion, because that deletion has a
+		// newer timestamp than the entry that relist appends.
 		if err := c.fs.relist(ctx, now, e.Timestamp); err != nil {
-			// The entry that relist appends cannot undo a concurrent deletion, because the deletion
-			// has a newer timestamp.
 			return err
 		}
 		_, err = c.checkLinked(ctx, d.path)

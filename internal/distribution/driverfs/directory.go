@@ -158,9 +158,9 @@ func (fs *FS) link(ctx context.Context, p string, kind format.Kind, size int64, 
 	return wrongKind(p, kind)
 }
 
-// relist appends an entry for rec to the journal of its directory. The argument "entry" is the
-// timestamp of an existing entry that the new entry must supersede, or 0 if there is none. An
-// interrupted overwrite may have left such an entry behind.
+// relist appends a LINK entry for rec to the journal of its directory. If the journal already has
+// an entry for the name that the new one must supersede, such as one left by an interrupted
+// overwrite, "entry" is that entry's timestamp. Otherwise "entry" is 0.
 func (fs *FS) relist(ctx context.Context, rec *format.Record, entry format.Timestamp) error {
 	ts := max(rec.Timestamp, entry+1) // add 1, because the existing entry may be an UNLINK, which would win a tie
 	return fs.appendLog(ctx, path.Dir(rec.Name), ts, format.LogEntry{Type: format.EntryLink, Timestamp: ts, Kind: rec.Kind(), Size: uint64(rec.Size()), Name: path.Base(rec.Name)})
@@ -176,8 +176,8 @@ func (fs *FS) linkDir(ctx context.Context, p string) error {
 	})
 }
 
-// hasOtherKind reports whether the name exists with the other kind: as a directory if kind says
-// file, or as a file if kind says directory.
+// hasOtherKind reports whether the name is listed as a directory although kind is a file, or as a
+// file although kind is a directory.
 func (d directory) hasOtherKind(name string, kind format.Kind) bool {
 	e, visible, _ := d.lookup(name)
 	return visible && (e.Kind == format.KindDir) != (kind == format.KindDir)
@@ -190,8 +190,8 @@ func wrongKind(p string, wanted format.Kind) error {
 	return pathError("create", p, ErrIsDir)
 }
 
-// unlink removes a name from its directory. The name's record must already have a tombstone with
-// the same timestamp.
+// unlink removes p from its directory by appending an UNLINK entry with the timestamp ts. If p has
+// a record, the caller must first replace it with a tombstone at ts.
 func (fs *FS) unlink(ctx context.Context, p string, ts format.Timestamp) error {
 	return fs.appendLog(ctx, path.Dir(p), ts, format.LogEntry{Type: format.EntryUnlink, Timestamp: ts, Name: path.Base(p)})
 }

@@ -48,10 +48,9 @@ func (fs *FS) Move(ctx context.Context, from, to string) error {
 		if err := fs.writeListed(ctx, dst); err != nil {
 			return err
 		}
-		// Give the source's tombstone a timestamp that supersedes exactly the moved version and its
-		// direct successor (format.Timestamp.Next). A concurrent update, such as Renew, writes that
-		// successor. If the update won over the tombstone, it would bring the source file back
-		// without a directory entry.
+		// Give the source's tombstone a timestamp that wins over the moved version, and over a
+		// concurrent update of that version, such as a Renew, but loses to a newly written file. If
+		// the update won, it would bring the source file back without a directory entry.
 		return fs.writeTombstone(ctx, src, src.Timestamp.Next().After(), format.Content{})
 	})
 }
@@ -189,7 +188,8 @@ func (fs *FS) deleteDir(ctx context.Context, p string, ts format.Timestamp) (rem
 			if err != nil {
 				return false, 0, err
 			}
-			// If the subdirectory was linked again after ts, the newer LINK wins over this UNLINK.
+			// Unlink the subdirectory only if it is now empty, and was not linked again after ts.
+			// An UNLINK at ts would lose to such a newer LINK.
 			dead[i] = !stays && e.Mtime <= ts
 			if dead[i] {
 				done = append(done, format.LogEntry{Type: format.EntryUnlink, Timestamp: ts, Name: e.Name})
@@ -200,11 +200,11 @@ func (fs *FS) deleteDir(ctx context.Context, p string, ts format.Timestamp) (rem
 	return remaining, newest, fs.appendLog(ctx, p, ts, done...)
 }
 
-// deleteChild deletes a file in a directory whose deletion began at the time ts. If the file's
-// directory entry e is newer than ts, the file was written again in the meantime. deleteChild then
-// deletes only the earlier version, and returns false so that the name stays listed. If only the
-// file's record is newer than ts, deleteChild returns kv.ErrStale, so that the deletion starts over
-// with a newer timestamp.
+// deleteChild deletes the file p as part of a directory deletion that began at the time ts. The
+// result dead is false if the name must stay listed. That happens if the file's directory entry e
+// is newer than ts: the file was written again in the meantime, so only its earlier version is
+// deleted. If the file's record is newer than ts but its entry is not, deleteChild returns
+// kv.ErrStale, so that the deletion starts over with a newer timestamp.
 func (fs *FS) deleteChild(ctx context.Context, p string, e Entry, ts format.Timestamp) (dead bool, err error) {
 	stays := e.Mtime > ts
 	if stays || e.Kind == format.KindOpen || e.Size > format.InlineLimit {

@@ -66,11 +66,10 @@ func (fs *FS) writeListed(ctx context.Context, rec *format.Record) error {
 	if err := fs.groups.WriteRecord(ctx, rec); err != nil || rec.Content.Empty() {
 		return err
 	}
-	// Check whether a concurrent writer is overwriting the file. Such a writer first adds its
-	// directory entry, and then reads the file's record to find the content that it must move to
-	// the trash. If it read the record before the write above, it has missed rec.Content, which
-	// would then leak. In that case its newer directory entry is visible by now, so move
-	// rec.Content to the trash here.
+	// Prevent rec.Content from leaking if another writer is overwriting the file concurrently. That
+	// writer trashes the content of the record that it reads, so it misses rec.Content if it read
+	// before the write above. But it adds its directory entry before it reads, so that entry is
+	// visible by now. If there is such a newer entry, move rec.Content to the trash here.
 	d := fs.dir(path.Dir(rec.Name))
 	if err := d.Refresh(ctx); err != nil {
 		return err
@@ -81,9 +80,9 @@ func (fs *FS) writeListed(ctx context.Context, rec *format.Record) error {
 	return nil
 }
 
-// precede returns kv.ErrStale unless ts is newer than the timestamp "read", which the caller has
-// found in a record or journal. When precede fails, it also advances the clock, so that a retry
-// gets a newer timestamp.
+// precede checks that "read", a timestamp that the caller has found in a record or journal,
+// precedes ts, the timestamp of the caller's write. If it does not, precede returns kv.ErrStale,
+// and advances the clock so that a retry gets a newer timestamp.
 func (fs *FS) precede(read, ts format.Timestamp, what string) error {
 	if read < ts {
 		return nil

@@ -10,9 +10,8 @@ import (
 
 // Renew updates the modification time of a finished file, so that DeleteOlder keeps the file.
 //
-// The renewed record gets the timestamp that directly follows that of the current version, so Renew
-// never overrides a concurrent write. It does override a concurrent DeleteOlder, and thereby
-// restores the file.
+// Renew loses to a concurrent write, because it increases the record's timestamp by only the
+// smallest step. It wins over a concurrent DeleteOlder, and thereby restores the file.
 func (fs *FS) Renew(ctx context.Context, p string) error {
 	ctx, cancel := fs.store.Detach(ctx)
 	defer cancel()

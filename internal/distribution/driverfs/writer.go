@@ -28,7 +28,7 @@ type Writer struct {
 	data    format.Content // the chunks that the file already had when the writer was opened
 	sent    format.Extent  // the chunks that this writer has sent
 	buf     *buffer
-	tail    int64 // the number of bytes that were in buf when it was released; Size needs it
+	tail    int64 // the length of buf's data when buf was returned to the pool; Size still counts it
 	attrs   map[string][]byte
 	dirty   bool // the writer has changes that are not in the stored record yet
 	state   writerState
@@ -101,8 +101,8 @@ func (fs *FS) Create(ctx context.Context, p string) (*Writer, error) {
 }
 
 // Resume returns a Writer that continues a file from where the last Writer closed it. It fails with
-// ErrNotExist if there is no such file. If the file was already finished, it becomes unfinished at
-// the next Close, and stays unfinished until Commit.
+// ErrNotExist if there is no such file. A finished file becomes unfinished again if the new Writer
+// writes data and is closed without Commit.
 func (fs *FS) Resume(ctx context.Context, p string) (*Writer, error) {
 	rec, err := fs.groups.ReadRecord(ctx, p)
 	if err == nil && !rec.Exists() {
@@ -114,9 +114,9 @@ func (fs *FS) Resume(ctx context.Context, p string) (*Writer, error) {
 	return fs.newWriter(p, rec), nil
 }
 
-// StageAttrs passes attributes to the writers in this process that have the path p open. These
-// writers store the attributes with their next write. StageAttrs reports whether there were any
-// such writers.
+// StageAttrs passes attributes to the writers in this process that have the path p open, and
+// reports whether there were any. Each writer stores the attributes when it next writes the file's
+// record, in Close or Commit.
 func (fs *FS) StageAttrs(p string, attrs map[string][]byte) (staged bool) {
 	fs.mu.Lock()
 	writers := slices.Clone(fs.writers[p])

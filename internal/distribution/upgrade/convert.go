@@ -175,9 +175,9 @@ func (c *Converter) run(ctx context.Context) error {
 	return errors.Join(c.tree.files.Unlist(ctx, "/"+top), c.tree.files.Unlist(ctx, "/"+mirrorState))
 }
 
-// requireAllGroups fails unless every group is reachable, and has each record on the node that owns
-// its key. All groups are needed, because a group that missed the removals would bring the old
-// records back.
+// requireAllGroups fails unless every group is reachable and balanced, which means that each record
+// is on the node that owns its key. Otherwise a copy of an old record could escape its removal, and
+// bring the record back later.
 func (c *Converter) requireAllGroups(ctx context.Context) error {
 	for _, p := range c.tree.store.Probe(ctx) {
 		if p.Err != nil {
@@ -255,7 +255,9 @@ func (c *Converter) adopt(ctx context.Context, r *repository) error {
 				return err
 			}
 			err = c.target.AdoptManifest(ctx, r.name, l.digest, blob, l.set)
-			if errors.Is(err, images.ErrManifestInvalid) { // keep the invalid manifest available as a blob for a few days
+			// Keep the content of an invalid manifest as a blob, so that it can still be downloaded
+			// until garbage collection removes it after a few days.
+			if errors.Is(err, images.ErrManifestInvalid) {
 				if err := c.target.AdoptBlob(ctx, r.name, l.digest, blob); err != nil {
 					return err
 				}
@@ -310,8 +312,8 @@ var (
 	errLost    = errors.New("its content is missing") // the item goes into Report.Problems
 )
 
-// refusals are the errors that are caused by the content being converted, rather than by a failure
-// of the storage.
+// refusals are the errors that mean that an item itself is invalid or lost, rather than that the
+// storage has failed. Such an error goes into Report.Problems, and the conversion continues.
 var refusals = []error{
 	errLost, io.ErrUnexpectedEOF, images.ErrManifestInvalid, images.ErrManifestUnknown, images.ErrDigestMismatch, images.ErrDigestInvalid,
 	images.ErrNameInvalid, images.ErrTagInvalid,
@@ -367,9 +369,9 @@ func (c *Converter) removeRepositories(ctx context.Context) (more bool, err erro
 	return some.Load(), err
 }
 
-// removeRepository removes the old records of a repository, after converting the repository again
-// if it has changed since its conversion. It removes each record before the records that it
-// references, so a crash leaves no dangling references.
+// removeRepository removes the old records of a repository; the result "some" is true if there were
+// any. If the repository has changed since its conversion, it is first converted again. Each record
+// is removed before the records that it refers to, so a crash leaves no dangling references.
 func (c *Converter) removeRepository(ctx context.Context, name string) (some bool, err error) {
 	for {
 		r, err := c.tree.read(ctx, name)

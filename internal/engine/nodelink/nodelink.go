@@ -46,8 +46,9 @@ type Replicator interface {
 	// ReadBarrier returns once this node has applied every write that was acknowledged before the
 	// call.
 	ReadBarrier(ctx context.Context) error
-	// Restore fetches a damaged or missing record from another node. It fails with wire.ErrNotFound
-	// or wire.ErrChecksum only if no node has an intact copy.
+	// Restore fetches a record from another node, because the local copy is damaged or, if
+	// "damaged" is false, missing. It fails with wire.ErrNotFound or wire.ErrChecksum only if the
+	// record was removed or no node has an intact copy.
 	Restore(ctx context.Context, id wire.ID, damaged bool) error
 }
 
@@ -62,8 +63,8 @@ type Records interface {
 	// appended to the record. Put returns as soon as the change is ordered before all later
 	// changes. The returned function blocks until the change is durable.
 	Put(ctx context.Context, id wire.ID, c engine.Change, appendData bool) (wait func(context.Context) error, err error)
-	// Erase removes a record entirely, without leaving the kind of tombstone that Record.Exists
-	// describes. The removal becomes durable with the next synced change.
+	// Erase removes a record entirely, so that Get and Scan no longer return even a tombstone for
+	// it. Erase does not wait for a sync; the removal becomes durable with the next one.
 	Erase(ctx context.Context, id wire.ID) error
 	// HasRoom reports whether the given number of bytes can be written without using the reserved
 	// disk space.

@@ -129,7 +129,9 @@ func AddCertificates(pool *x509.CertPool, path string) error {
 		return err
 	}
 	if !pool.AppendCertsFromPEM(text) {
-		if _, err = ReadCertificates(path); err == nil { // The file has changed since the first read.
+		// Read the file again to get a precise error. That read succeeds only if the file has
+		// changed in the meantime; fail with a general error then.
+		if _, err = ReadCertificates(path); err == nil {
 			err = fmt.Errorf("%s holds no certificate in PEM", path)
 		}
 	}

@@ -81,13 +81,13 @@ func Open(ctx context.Context, name string) (*Reader, error) {
 
 // Unnamed is the repository name of a layout that is directly in the root, and so has no directory
 // to take its name from. "docker save" can write images of several repositories into such a layout.
-// If their tags collide, the Reader presents each repository NAME from the images' annotations as
-// Unnamed + "/" + NAME.
+// If two of these images have the same tag, the Reader splits the layout into repositories called
+// Unnamed + "/" + NAME, where NAME is the repository name in an image's annotations.
 const Unnamed = "."
 
-// split replaces the repository Unnamed with separate repositories below it, one for each
-// repository name in the annotations. It does so only if tags collide and every tagged image has a
-// repository name.
+// split divides the layout in the root (Unnamed) into one repository for each repository name in
+// its images' annotations. It does so only if different images have the same tag, and every tagged
+// image has a repository name.
 func (r *Reader) split(ctx context.Context) {
 	tags := make(map[string]digest.Digest)
 	names := make(map[string]layout)

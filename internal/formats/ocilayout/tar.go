@@ -22,8 +22,8 @@ type tarFile struct {
 }
 
 // tarEntry locates a file in the archive. For an ordinary file, the field "sparse" is 0, and the
-// data begins at offset. A sparse file must instead be read with a tar.Reader that starts at
-// offset, and "sparse" is the number of Next calls that take the reader to the file.
+// data begins at offset. A sparse file can be read only through a tar.Reader, which fills in its
+// holes. To reach such a file, start a tar.Reader at offset, and call Next "sparse" times.
 type tarEntry struct {
 	offset, size int64
 	sparse       int
@@ -45,7 +45,7 @@ func openTar(ctx context.Context, name string) (_ *tarFile, err error) {
 	start := make([]byte, 8)
 	n, err := f.ReadAt(start, 0)
 	if err != nil && !errors.Is(err, io.EOF) {
-		return nil, err // a pipe, for example
+		return nil, err // the file does not support ReadAt if it is a pipe, for example
 	}
 	for magic, program := range compressed {
 		if bytes.HasPrefix(start[:n], []byte(magic)) {
@@ -96,8 +96,9 @@ func isSparse(h *tar.Header) bool {
 	return h.Typeflag == tar.TypeGNUSparse || h.PAXRecords["GNU.sparse.major"] != "" || h.PAXRecords["GNU.sparse.size"] != ""
 }
 
-// checkEnd returns an error if the archive is truncated after its last entry. Two zero blocks
-// should follow that entry, but some programs write only one block.
+// checkEnd returns an error if the archive's end marker is missing, which means that the archive is
+// truncated. The marker should be two zero blocks, but checkEnd accepts one, because some programs
+// write only one.
 func checkEnd(f *os.File, entryEnd int64) error {
 	if info, err := f.Stat(); err != nil || entryEnd == 0 || info.Size() >= entryEnd+tarBlock {
 		return err

@@ -77,7 +77,7 @@ func (d *decoder) nested(member func(name string) error) error {
 // handles all three formats, because the document may declare its format only after the package
 // list. That works because their member names do not conflict.
 func (d *decoder) onePackage() error {
-	if d.PeekKind() == 'n' { // Go programs write null for an empty list.
+	if d.PeekKind() == 'n' { // The list of packages itself may be null, which Go writes for a nil slice.
 		return d.SkipValue()
 	}
 	var e entry
@@ -112,9 +112,9 @@ func (d *decoder) onePackage() error {
 	return err
 }
 
-// packageURL reads a list of external references, and stores the package URL in *purl unless that
-// is already set. It looks for the first reference whose member typeKey has the value purlType, and
-// takes the URL from that reference's member valueKey.
+// packageURL reads a list of external references, and stores the first package URL (purl) among
+// them in *purl, unless *purl is already set. Each reference is a JSON object with its type in the
+// member typeKey and its value in the member valueKey. A package URL has the type purlType.
 func (d *decoder) packageURL(purl *string, typeKey, purlType, valueKey string) error {
 	return d.each(func() error {
 		var kind, value string

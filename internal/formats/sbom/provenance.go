@@ -9,8 +9,8 @@ type Provenance struct {
 	Builder string `json:"builder,omitempty"` // the URL of the build or of the build platform
 
 	// These unexported fields are fallbacks for Source and Commit. "source" and "commit" come from
-	// BuildKit's metadata for a build from a local directory. "dependency" is the build's first
-	// resolved dependency, which on GitHub Actions is the source repository.
+	// BuildKit's metadata for a build from a local directory. "dependency" is the Git commit of the
+	// build's first resolved dependency, which on GitHub Actions is the source repository.
 	source, commit, dependency string
 }
 

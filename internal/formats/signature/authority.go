@@ -91,9 +91,9 @@ func (a *authority) mistake(field, format string, args ...any) {
 	a.mistakes = append(a.mistakes, Mistake{field, fmt.Sprintf(format, args...)})
 }
 
-// regexpSyntax matches the parts of a regular expression that make no sense in a glob pattern. It
-// detects an identity that was written in the wrong syntax. It does not match "v1.*", which is a
-// common glob.
+// regexpSyntax detects an identity that was mistakenly written as a regular expression instead of a
+// glob pattern. It matches syntax that makes no sense in a glob, such as a leading "^". It does not
+// match "v1.*", which is a common glob.
 var regexpSyntax = regexp.MustCompile(`^\^|\$$|(^|[/@])\.[*+]|\(.*\|.*\)|\][+]|\\[dws]`)
 
 func load(source Source) (*authority, error) {

@@ -49,7 +49,8 @@ type timeSource func(*authority) (period, bool)
 // log entries.
 const maxTimeSources = 8
 
-// sigstoreTimestamp returns the time source for an RFC 3161 response.
+// sigstoreTimestamp returns the time source for a timestamp in a Sigstore signature, which is an
+// RFC 3161 response.
 func sigstoreTimestamp(der, signature []byte) timeSource {
 	return func(a *authority) (period, bool) {
 		var response tspclient.Response
@@ -71,7 +72,8 @@ func sigstoreTimestamp(der, signature []byte) timeSource {
 	}
 }
 
-// notationTimestamp returns the time source for an RFC 3161 token.
+// notationTimestamp returns the time source for the RFC 3161 timestamp token of a Notary Project
+// envelope.
 func notationTimestamp(der, signature []byte) timeSource {
 	return func(a *authority) (period, bool) {
 		token, err := tspclient.ParseSignedToken(der)
@@ -88,8 +90,9 @@ func notationTimestamp(der, signature []byte) timeSource {
 	}
 }
 
-// verifyTimestamp returns the timestamp and its certificate chain if this timestamp authority
-// issued the token for the signature, and nil otherwise.
+// verifyTimestamp checks that the timestamp authority ca issued the token for the given signature.
+// It returns the timestamp and its certificate chain, or nil if the check fails. The chain may use
+// the certificates in "extra" besides those in the token.
 func (ca *certificateAuthority) verifyTimestamp(token tspclient.SignedToken, signature []byte, extra []*x509.Certificate) (*tspclient.Timestamp, []*x509.Certificate) {
 	if len(token.Certificates) > maxChain || len(token.SignerInfos) > maxChain ||
 		slices.ContainsFunc(token.Certificates, func(c *x509.Certificate) bool { return isOversized(c.PublicKey) }) {

@@ -199,17 +199,17 @@ func (a *authority) checkIdentity(c *x509.Certificate) error {
 }
 
 // verify checks that the CA issued the certificate, and that the CA and the whole chain were valid
-// at every trusted signing time. If there is no trusted time, the CA and the chain must be valid
-// now, and the signature expires when they do.
+// at each of trustedTimes, the times of signing that timestamps or log entries prove. Without such
+// a time, the CA and the chain must be valid now, and the signature expires when they do.
 func (ca *certificateAuthority) verify(now time.Time, e *evidence, trustedTimes []period) (expires time.Time, err error) {
 	at := now
 	if len(trustedTimes) > 0 {
 		at = trustedTimes[0].start
 	}
 	var chain []*x509.Certificate
-	// Also look for a chain at the start and at the end of the certificate's validity period. This
-	// finds a chain that is trusted but has expired, so that the error can say so instead of being
-	// errUntrusted.
+	// Look for a chain at the time "at" and, failing that, at the start and at the end of the
+	// certificate's validity period. An expired chain to a trusted CA is then reported as expired,
+	// rather than as errUntrusted.
 	for _, t := range []time.Time{at, e.certificate.NotBefore, e.certificate.NotAfter} {
 		chain = e.chainTo(ca, t)
 		if chain != nil {

@@ -54,9 +54,9 @@ func (c *Catalog) describe(ctx context.Context, repository string, d digest.Dige
 	return line, sizes, nil
 }
 
-// isNeeded reports whether a restore needs the blob or child manifest ref, which the manifest in
-// the record parent refers to. A reference that is allowed to be missing, such as a foreign layer,
-// is needed only if the repository has it.
+// isNeeded reports whether a restore needs ref, which is a blob or child that a manifest refers to.
+// parent is the record of that manifest. A reference that is allowed to be missing, such as a
+// foreign layer, is needed only if the repository has it.
 func (c *Catalog) isNeeded(ctx context.Context, repository string, parent *format.Record, ref images.Reference) (bool, error) {
 	switch {
 	case db.ValidateDigest(ref.Digest) != nil:

@@ -36,8 +36,8 @@ type entry struct {
 	read func(context.Context) (statefile.Line, error)
 }
 
-// bytesPerEntry limits the size of parts that contain long lines: a line counts as one more entry
-// towards Options.PartSize for each bytesPerEntry bytes of its length.
+// bytesPerEntry keeps parts with long lines from growing too large. The size of a part is counted
+// in entries (Options.PartSize), and every bytesPerEntry bytes of a line count as one extra entry.
 const bytesPerEntry = 4 << 10
 
 // Parts divides the catalog into parts, each of which the backup stores as one object. The parts

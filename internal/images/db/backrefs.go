@@ -119,8 +119,9 @@ func (db *DB) LinkUses(ctx context.Context, d digest.Digest) (Uses, error) {
 }
 
 // TagsEverSet lists the tags in a manifest's back-references: the tags that ever pointed to the
-// manifest, and those of unfinished or failed pushes. Reading the back-references also advances the
-// logical clock, so all timestamps that this process issues afterwards are newer than they are.
+// manifest, and the tags of unfinished or failed pushes. As a side effect, it advances the logical
+// clock, so every timestamp that this process issues afterwards is newer than these
+// back-references.
 func (db *DB) TagsEverSet(ctx context.Context, repository string, d digest.Digest) (tags []string, err error) {
 	list, err := db.records.List(ctx, BackrefList(repository, d))
 	if err != nil {

@@ -62,7 +62,7 @@ const (
 	AttrRepository = "repository"
 	AttrDigest     = "digest"
 	AttrManifest   = "manifest"
-	AttrHash       = "hash:" // prefix, followed by an algorithm name; the value is the state of an upload's hash so far
+	AttrHash       = "hash:" // on an upload: the saved state of its hash; the algorithm's name follows the colon
 	AttrStarted    = "started"
 	AttrPurged     = "purged"   // on a tombstone: who removed the record without a grace period
 	AttrRefused    = "refused"  // on a manifest's tombstone: its push was refused, so it never existed

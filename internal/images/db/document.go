@@ -68,8 +68,8 @@ type Document struct {
 	Config    *v1.Descriptor
 	Layers    []v1.Descriptor
 	Manifests []v1.Descriptor
-	// ignored is the "blobs" field of a manifest that also has a config; the registry keeps these
-	// blobs, but clients ignore them.
+	// ignored holds the "blobs" field of a manifest that also has a config. Clients ignore the
+	// field in such a manifest, but the registry still keeps the blobs that it lists.
 	ignored []v1.Descriptor
 	index   bool
 }
@@ -113,8 +113,8 @@ func (db *DB) Parse(content []byte, contentType string, strict bool) (*Document,
 	return parse(content, contentType, strict, &db.opt.Validation)
 }
 
-// ParseDocument is DB.ParseManifest with the default Validation, for callers that only need the
-// descriptors.
+// ParseDocument is like DB.ParseManifest, but needs no DB, because it uses the default Validation
+// instead of the configured one. It is for callers that only need the manifest's descriptors.
 func ParseDocument(content []byte, contentType string) (*Document, error) {
 	return parse(content, contentType, false, &Validation{})
 }
@@ -131,7 +131,7 @@ func (m *Manifest) Document() *Document {
 // IsIndex reports whether the document is an index.
 func (d *Document) IsIndex() bool { return d.index }
 
-// Blobs returns the layers and the config.
+// Blobs returns the layers, the entries of the "blobs" field, and the config.
 func (d *Document) Blobs() []v1.Descriptor {
 	if d.Config == nil {
 		return slices.Clone(d.Layers)

@@ -10,7 +10,8 @@ import (
 	"github.com/opencontainers/go-digest"
 )
 
-// ToolStateKey returns the key of a value that a tool has stored.
+// ToolStateKey returns the key of a small named value that a tool keeps in the registry's storage,
+// such as the progress of an import.
 func ToolStateKey(name string) string { return "memory:" + name }
 
 // The functions below return the keys of records and lists. Repository names contain neither ":"
@@ -36,7 +37,7 @@ func ToolStateKey(name string) string { return "memory:" + name }
 //	catalog:                      repositories
 //	tags:R, manifests:R           tags and manifests of R
 //	referrers:R@M                 manifests whose subject is M
-//	review:HOUR:SHARD             reviews that are due in an hour
+//	review:HOUR:SHARD             reviews that are due in the hour HOUR
 //	ledger:SCOPE                  items that count towards a quota
 
 // BlobKey returns the key of a blob's record, which all repositories share.
@@ -91,8 +92,8 @@ func UnpackDigest(s string) (digest.Digest, error) {
 		d := digest.Digest(s[1:])
 		return d, d.Validate()
 	}
-	// Reports unpack millions of digests, so the usual algorithm needs no lookup in a map, and
-	// allocates only the result.
+	// This is a fast path for SHA-256, because building a report can unpack millions of digests. It
+	// avoids the loop over the map below, and allocates only the result.
 	if len(s) == 1+sha256.Size && s[0] == codeSHA256 {
 		text := append(make([]byte, 0, 80), "sha256:"...)
 		return digest.Digest(hex.AppendEncode(text, []byte(s[1:]))), nil
@@ -105,9 +106,9 @@ func UnpackDigest(s string) (digest.Digest, error) {
 	return "", fmt.Errorf("invalid digest in a list: %d bytes", len(s))
 }
 
-// These prefixes begin the names of the entries in a BackrefList. Each entry is a back-reference:
-// it names a manifest or a tag in the same repository that uses the list's object. The prefix tells
-// which of the two it names.
+// These prefixes begin the names of the entries in a BackrefList, which lists the back-references
+// of one blob or manifest in a repository. Each entry names a manifest or a tag that uses this
+// object. The prefix tells whether the entry names a manifest or a tag.
 const (
 	manifestBackrefPrefix = "m"
 	TagBackrefPrefix      = "t"

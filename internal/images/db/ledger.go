@@ -251,9 +251,9 @@ func (c *Claim) checkQuota(ctx context.Context, scope *policy.Scope) (*refusal, 
 		return nil, nil
 	}
 	// Compute the usage without this claim. Also leave out other requests' claims for the same
-	// blobs, manifests, or tags, so that these count as growth caused by this request. Otherwise,
-	// two requests that set the same new tag would each see the tag as already counted, and both
-	// would pass the quota.
+	// blobs, manifests, or tags, so that each new item counts as growth caused by this request.
+	// Otherwise, two requests that set the same new tag would each see the tag as already counted,
+	// and both would be accepted although the tag exceeds the quota.
 	mine := make(map[string]bool, len(c.Items))
 	for _, t := range c.Items {
 		mine[CountKey(t.Entry())] = true

@@ -16,7 +16,7 @@ type refusal struct {
 	scope        *policy.Scope
 	quota        *policy.Quota
 	used, wanted Tally // the usage of the scope without and with the claim
-	definitive   bool  // the claim would exceed the quota even if no other push had reserved any
+	definitive   bool  // the claim would exceed the quota even without the claims of other pushes
 }
 
 func (r *refusal) Error() string { return "quota exceeded" }

@@ -158,10 +158,10 @@ func ParseReview(s string) (c Review, ok bool) {
 	return c, true
 }
 
-// CurrentReviewList corrects the key of an hourly list of scheduled garbage collection checks
-// (reviews), if the key was computed with a clock that ran ahead. If the list is due later than any
-// correct clock could have chosen, the result is the key of the list that currently receives new
-// reviews. Otherwise, the key is returned unchanged.
+// CurrentReviewList repairs the key of a list of reviews (scheduled garbage collection checks) that
+// was chosen while a clock was wrongly far ahead. The key contains the hour in which the reviews
+// are due. If that hour is later than a correct clock could have chosen, the function returns the
+// key that a review scheduled now would get. It returns any other key unchanged.
 func CurrentReviewList(list string, now time.Time, grace time.Duration) string {
 	rest, ok := strings.CutPrefix(list, "review:")
 	if !ok {

@@ -196,8 +196,9 @@ func (db *DB) SetState(ctx context.Context, old *format.Record, state format.Sta
 }
 
 // WithState returns a copy of the record old with the given state, without writing it. The copy's
-// Mtime is the current time. Its timestamp is old.Timestamp.Step(offset), where offset is a
-// constant such as StepDeleted.
+// Mtime is the current time. Its timestamp is only just above that of the version that it changes,
+// so the state change overrides that version but loses to any newer version, such as a concurrent
+// push. offset is a constant such as StepDeleted, and orders the state changes of one version.
 func (db *DB) WithState(old *format.Record, state format.State, offset format.Timestamp) *format.Record {
 	next := *old
 	next.State = state

@@ -43,12 +43,13 @@ type TagChange struct {
 	Digest digest.Digest `json:"d,omitempty"`
 	Set    time.Time     `json:"t"`
 	By     string        `json:"b,omitempty"` // who set or deleted it; "" if unknown
-	With   digest.Digest `json:"w,omitempty"` // set if the tag was deleted as part of the deletion of this manifest
+	With   digest.Digest `json:"w,omitempty"` // the manifest whose deletion also deleted the tag, or ""
 	// Undeleted is true if an undelete set the tag. Earlier releases did not have this field, and
 	// marked an undelete by setting By to ByUndelete.
 	Undeleted bool `json:"u,omitempty"`
-	// Version is set if the tag was deleted together with a manifest (see With). It is the
-	// timestamp that identifies the deleted version of that manifest.
+	// Version is set if the tag was deleted together with the manifest named by With. It is the
+	// timestamp of the manifest's version that was deleted, and tells that deletion apart from
+	// other deletions of the same manifest.
 	Version format.Timestamp `json:"v,omitempty"`
 }
 
@@ -60,9 +61,9 @@ const MaxHistory = 50
 type tagValue struct {
 	TagChange
 	History []TagChange `json:"h,omitempty"`
-	// Rule tells which scheme for assigning timestamps the tag's writer used (see the constant
-	// rule). It is 0 if an earlier release wrote the tag. Such a release can undo the pushes of
-	// other registries on the same storage, so WarnOfOldRegistry checks this field.
+	// Rule is the version of the timestamp scheme that the tag's writer used (see the constant
+	// rule). It is 0 if the writer was an earlier release, which can undo the pushes of other
+	// registries on the same storage. WarnOfOldRegistry uses the field to detect such a writer.
 	Rule int `json:"r,omitempty"`
 }
 

@@ -6,10 +6,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
-// AllTagsExist reports, for each review (a scheduled check for garbage) of a manifest, whether
-// every tag that ever pointed to the manifest still exists. That is true of nearly all manifests,
-// so a search for deleted tags can rule them out with two batches of reads. After a failure, the
-// result is false, so that the caller examines the manifest by itself and gets the error there.
+// AllTagsExist reports, for each of several manifests, whether every tag that ever pointed to the
+// manifest still exists. The manifests are given as reviews (scheduled garbage collection checks).
+//
+// The result is true for nearly all manifests, so a search for deleted tags can rule them out with
+// just two batches of reads. If a read fails, all results are false. The caller then examines each
+// manifest individually, and gets the error from that examination.
 func (db *DB) AllTagsExist(ctx context.Context, reviews []Review) []bool {
 	lists := make([]string, len(reviews))
 	for i, review := range reviews {
@@ -50,6 +52,7 @@ func (db *DB) AllTagsExist(ctx context.Context, reviews []Review) []bool {
 	return exist
 }
 
-// maxTagsRead limits the memory of AllTagsExist. Its result is false for a manifest whose tags do
-// not fit any more.
+// maxTagsRead limits how many tags one call of AllTagsExist reads, to bound its memory. If the tags
+// of a manifest might exceed the limit, AllTagsExist reports false for that manifest without
+// reading them.
 const maxTagsRead = 4 * store.BulkReads

@@ -74,9 +74,10 @@ func (t Tag) Current() digest.Digest {
 }
 
 // Next returns the tag's new state, given what the mirror has just observed upstream. The tag
-// switches to the newest digest that has waited for the delay and that upstream still has. If the
-// tag serves no digest yet, or a blocked one, it switches without waiting. If o has no digest, the
-// tag never switches.
+// switches to the newest digest that has waited for the delay and that upstream still has. The
+// delay is skipped if the tag serves no digest yet, or if its current digest is blocked. The tag
+// never switches if o has no digest, that is, if the request to upstream has failed or upstream has
+// deleted the tag.
 func (t Tag) Next(o Observation, delay time.Duration) Tag {
 	t = t.observe(o)
 	t.Waiting = slices.DeleteFunc(slices.Clone(t.Waiting), func(c Candidate) bool { return o.IsBlocked(c.Digest) })

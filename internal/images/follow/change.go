@@ -146,9 +146,9 @@ func (f *Follower) apply(ctx context.Context, r *repository, reachable bool) (er
 		switch {
 		case c.held || c.to.Digest == "" && !f.opt.Deletions:
 			// The change is held back, or is a deletion while Options.Deletions is off. Do not
-			// apply it, but keep it in r.changes. An operator may already have confirmed the
-			// deletion, and Follower.admit forgets the confirmation of a change that is no longer
-			// planned, so the operator would be asked again.
+			// apply it, but keep it in r.changes. If it were dropped, Follower.admit would forget
+			// any confirmation that an operator has given for it, and the operator would be asked
+			// again.
 			return false
 		case c.to.Digest != "":
 			failed = f.setTag(ctx, r, c)

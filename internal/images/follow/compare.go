@@ -175,11 +175,11 @@ func (f *Follower) compare(ctx context.Context, r *repository) error {
 		// followed yet, because the follower never removes that mark.
 		return nil
 	}
-	// Owner.Via lists the IDs of the registries that the repository was copied through, and ends
-	// with the source's ID. If the source now reports a different ID, it was replaced, for example
-	// by a restore, and changes must be held back until an operator confirms them. Keep the old ID
-	// as the last entry of the stored list, so that the follower detects the replacement again
-	// after a restart.
+	// Detect whether the source was replaced, for example by a restore, in which case changes must
+	// be held back until an operator confirms them. The source was replaced if it now reports a
+	// different registry ID than the stored one. The stored ID is the last entry of Owner.Via,
+	// which lists the registries that the repository was copied through. Keep the old ID in that
+	// position, so that the follower detects the replacement again after a restart.
 	via := r.offered.Via
 	replaced := r.followed.Load() && len(via) > 0 && len(owner.Via) > 0 && via[len(via)-1] != owner.Via[len(owner.Via)-1]
 	if replaced {

@@ -116,8 +116,8 @@ func unmatched(coverage *transfer.Coverage) (list []difference) {
 }
 
 // report builds the Report after all repositories have been compared, and stores the differences
-// that were found. all lists the repositories, whose differences report collects itself.
-// differences holds those that the caller has found elsewhere, such as invalid repository names.
+// that were found. It collects the differences of each repository in all. The argument differences
+// supplies additional ones that the caller has found, such as invalid repository names.
 func (f *Follower) report(ctx context.Context, all []*repository, differences []difference) (report Report, err error) {
 	coverage := f.selection.Coverage()
 	for _, r := range all {
@@ -150,8 +150,9 @@ func (f *Follower) describe(r *repository, report *Report) {
 	}
 	if r.promoted && f.failedOver {
 		// A failover has promoted all repositories, so nothing follows the source any more. Count
-		// the repository directly instead of storing a difference for it. An operator could
-		// acknowledge a difference, and the status would then wrongly be "in sync".
+		// the repository directly instead of storing a difference for it. If it were stored as a
+		// difference, an operator could acknowledge it, and the status would wrongly become "in
+		// sync".
 		report.Promoted++
 	}
 	if !r.followed.Load() {

@@ -27,7 +27,8 @@ var errCopying = errors.New("the image is still being copied")
 // download is a background job that copies an image. It can outlast the pass that started it.
 type download struct {
 	deadline time.Time // no pass waits for the download beyond this time
-	// copies performs the copy. It belongs to the comparison that started this download.
+	// copies is the object that transfers the image from the source. It belongs to the comparison
+	// that started this download, which may have run in an earlier pass.
 	copies *transfer.Repository
 	cancel context.CancelFunc
 	done   chan struct{}

@@ -19,15 +19,16 @@ import (
 // Size field holds one of the following states.
 const (
 	admitted         = iota // the change was allowed, and counts towards Options.MaxChanged for guardWindow
-	heldByLimit             // the change exceeded Options.MaxChanged, so all other changes are held back too
+	heldByLimit             // the changes together exceed Options.MaxChanged, so all of them are held back
 	heldAsSuspicious        // only this change is held back, for the reason in change.suspicion
 	confirmed
 )
 
 const (
 	guardWindow = 24 * time.Hour
-	// minLimit is a lower bound for Options.MaxChanged, as a number of tags. Up to this many moves
-	// and deletions never exceed that limit, however few tags there are.
+	// minLimit is the number of moves and deletions that the limit on changes always allows. That
+	// limit is a percentage of all tags (Options.MaxChanged), so without a minimum, a registry with
+	// few tags would need a confirmation for every change.
 	minLimit = 5
 )
 

@@ -87,9 +87,10 @@ func (r *repository) noteOwner(owner *images.Owner, source string) {
 	r.promoted = owner.Promoted && owner.Source == source
 }
 
-// isDue reports whether a repository must be compared with the source. After the source's
-// fingerprint of the repository has changed, comparisons are due at doubling intervals, until
-// recheckWindow has passed. The last one is due at the end of that window.
+// isDue reports whether a repository must be compared with the source. A comparison is always due
+// if the source reports no fingerprint for the repository, or if the last comparison has left work
+// to do. Otherwise, comparisons are due only after the fingerprint has changed: they repeat at
+// doubling intervals, and the last one is due when recheckWindow has passed since the change.
 func (r *repository) isDue(now time.Time) bool {
 	if r.compared.IsZero() || r.offered.Fingerprint == "" || r.isUnsettled() || len(r.failures) > 0 || r.replaced {
 		return true
@@ -289,8 +290,9 @@ func (f *Follower) checkNotSelf(ctx context.Context, id string) error {
 	if _, err := f.source.summary(ctx, id); err != nil {
 		return err
 	}
-	// Read this registry's probe again. If another process has overwritten it in the meantime, the
-	// source's response proves nothing, so assume that the source is this registry.
+	// Read the stored probe value back. If another process has overwritten it in the meantime, a
+	// different value in the source's response does not prove that the source is another registry.
+	// To be safe, assume in that case that the source is this registry.
 	own, err := f.store.Summarize(ctx, nil, id)
 	if err == nil && (f.source.probe == probe || own.Probe != probe) {
 		return errSelf

@@ -23,8 +23,9 @@ const (
 	// smallResponse is the size limit, in bytes, for responses that are read concurrently.
 	// Repositories with longer tag lists are compared one at a time.
 	smallResponse = 1 << 20
-	// bytesPerValue bounds the memory for decoding a response. The maximum number of JSON values in
-	// a response is its size limit in bytes, divided by bytesPerValue.
+	// bytesPerValue bounds the memory for decoding a response that consists of many tiny JSON
+	// values. A response may contain at most one value for every bytesPerValue bytes of its size
+	// limit.
 	bytesPerValue = 32
 	maxVia        = 16 // the maximum number of registries in a chain of followers
 	maxID         = 64 // the maximum length of a registry ID or of a fingerprint, in bytes
@@ -157,8 +158,8 @@ func (s *source) inventory(ctx context.Context, repository string, limit int) (i
 	if err == nil && len(names) == 0 { // some registries list no tags instead of responding with 404
 		err = images.ErrNameUnknown
 	} else if maxTags := limit / bytesPerValue / 4; len(names) > maxTags {
-		// Accept only as many tags as an elliptics-registry could send. Its response may contain
-		// limit/bytesPerValue JSON values, and each tag takes four of them.
+		// Apply the same limit as to an elliptics-registry. Its response may contain at most
+		// limit/bytesPerValue JSON values, and it needs four values to describe one tag.
 		return inventory, fmt.Errorf("%w: the source lists more than %d tags", jsonlimit.ErrTooManyValues, maxTags)
 	}
 	tags := make([]remote.Tag, len(names))

@@ -75,9 +75,9 @@ func (c *comparison) syncTag(ctx context.Context, local *db.Tag) error {
 	switch err := c.copyWithAttachedTags(ctx, name, theirs.Digest); {
 	case err == nil:
 		if !c.source.extended {
-			// Remember the source's digest, in case a rate limit interrupts this pass. The next
-			// pass then skips the tag only if the local tag has that digest, so the tag is still
-			// retried if setting it fails.
+			// Remember the source's digest, so that the next pass need not ask for it again if a
+			// rate limit interrupts this pass. It is safe to do so before the local tag is set,
+			// because the next pass skips the tag only if the local tag has this digest.
 			c.noteVerified(theirs)
 		}
 		return c.submit(ctx, ch)

@@ -20,15 +20,15 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
-// EmptyTrash removes discarded content once its grace period has passed, and returns the number of
-// removed chunks. Every group must be reachable.
+// EmptyTrash removes the content that has been in the trash long enough for running downloads to
+// finish, and returns the number of removed chunks. Every group must be reachable.
 func (c *Collector) EmptyTrash(ctx context.Context) (chunks int, err error) {
 	r, err := c.records.EmptyTrash(ctx)
 	return r.Chunks, err
 }
 
-// EmptyTrashNow removes discarded content without waiting for the grace period that protects
-// current readers. It keeps the content of uploads, because they may be completing concurrently.
+// EmptyTrashNow removes the content in the trash without waiting for running downloads to finish.
+// It keeps the content of uploads, because they may be completing concurrently.
 func (c *Collector) EmptyTrashNow(ctx context.Context) (chunks int, err error) {
 	r, err := c.records.EmptyTrashNow(ctx, db.UploadKey(""))
 	return r.Chunks, err
@@ -284,8 +284,8 @@ func (c *Collector) runOnce(ctx context.Context) {
 		trash, err = c.records.EmptyTrash(ctx)
 		err = cmp.Or(err, skipped)
 	}
-	// When the garbage collection window ends, ctx is canceled, so Report does not count the
-	// interrupted run as a failure.
+	// Report ignores err if ctx is canceled, so a run that was interrupted by the end of the
+	// garbage collection window does not count as a failure.
 	c.task().Report(ctx, err)
 	chunks := trash.Chunks
 	if !errors.Is(err, context.Canceled) {

@@ -33,9 +33,10 @@ func (c *Collector) Garbage(ctx context.Context) (Garbage, error) {
 	return c.WeightedGarbage(ctx, countOnce)
 }
 
-// Weight is used to estimate garbage from a sample of the blobs. It returns how many blobs the blob
-// of the given review stands for. It returns 0 for a blob or manifest that need not be read,
-// because it is known to be in use or is not in the sample. All other manifests count once.
+// Weight lets the garbage be estimated from a sample of the blobs. For the review of a sampled
+// blob, it returns how many blobs that blob represents, such as 10 if every tenth blob is sampled.
+// A result of 0 skips the blob or manifest, because it is known to be in use or is not in the
+// sample. A manifest that is not skipped counts once, whatever its weight.
 type Weight func(db.Review) int
 
 func countOnce(db.Review) int { return 1 }

@@ -13,8 +13,9 @@ import (
 
 // collectNow immediately removes the garbage that would otherwise wait for the end of a grace
 // period: deleted manifests, and the data that only these manifests need. Every group must be
-// reachable. It keeps an object with a recent back-reference, because the reference may still be
-// written. It also keeps a recently pushed layer until a manifest has referred to the layer.
+// reachable. It keeps an object with a recent back-reference, because the push that added the
+// back-reference may still be in progress. It also keeps a recently pushed layer that no manifest
+// has referred to yet.
 //
 // A client that has just found a layer in this registry, but has not pushed its manifest yet, may
 // have to push the layer again.
@@ -23,9 +24,9 @@ import (
 // even if clients keep deleting manifests.
 func (r *collection) collectNow(ctx context.Context) error {
 	r.immediate = true
-	// Read the pending reviews only to advance the logical clock past their timestamps. Every
-	// deletion schedules a review, so r.start is then later than all earlier deletions, even those
-	// by a registry whose clock is ahead.
+	// r.start must be later than all earlier deletions, even those by a registry whose clock is
+	// ahead. Every deletion schedules a review, and reading a review advances the logical clock
+	// past its timestamp, so read all pending reviews first.
 	if err := r.eachPendingReview(ctx, nil, func(db.Review) error { return nil }); err != nil {
 		return err
 	}
@@ -198,10 +199,10 @@ func (r *collection) deletedMeanwhile(rec *format.Record) bool {
 	return rec.State == format.StateDeleted || rec.State == format.StateDeleting
 }
 
-// sparedTag reports whether the manifest d must be kept so that the tag t can be restored. That is
-// the case if t pointed to d until a retention rule deleted t, less than a grace period ago. The
-// manifest can still exist at that point, because a rule deletes only the tag if an index lists the
-// manifest.
+// sparedTag reports whether the manifest d must be kept so that its deleted tag t can be restored.
+// That is the case if r.sparesExpired is set, and a retention rule deleted t from d less than a
+// grace period ago. (A rule deletes a tag without its manifest if, for example, an index lists the
+// manifest.)
 func (r *collection) sparedTag(t *db.Tag, d digest.Digest) bool {
 	expired := t.Digest == "" && db.IsRuleActor(t.By) && len(t.History) > 0 && t.History[0].Digest == d
 	return r.sparesExpired && expired && t.Set.Add(r.opt.Grace).After(r.now)

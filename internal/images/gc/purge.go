@@ -137,8 +137,8 @@ type Eviction struct {
 // Evict permanently removes a mirrored manifest, and the blobs that only it needs. Unlike Purge, it
 // ignores the rules that protect tags, and never removes pushed content. It fails with ErrPushed if
 // a client has pushed the manifest, and with *images.InUseError while an index lists it. The caller
-// must have checked that no record still has to move to another node of its group
-// (store.Records.VerifyBalanced).
+// must first check with store.Records.VerifyBalanced that no records are being rebalanced between
+// nodes, because a misplaced record would look missing.
 func (c *Collector) Evict(ctx context.Context, e Eviction) error {
 	p := &purge{
 		collection: &collection{Collector: c, now: c.opt.Now()},
@@ -381,8 +381,8 @@ func (p *purge) markPurged(ctx context.Context, key string) error {
 
 // removeBlob removes a blob from the repository, and removes the blob's content if no other
 // repository has it. If the blob is still needed, it stays, and the result user names what needs
-// it. Unlike the method blob, removeBlob schedules no review, which would make garbage collection
-// finish an interrupted removal.
+// it. The caller must ensure that a review (a check for garbage) of the blob is scheduled, so that
+// garbage collection finishes the removal if it is interrupted.
 func (p *purge) removeBlob(ctx context.Context, d digest.Digest) (user string, err error) {
 	repository := p.request.Repository
 	user, err = p.condemnAndErase(ctx, db.LinkKey(repository, d), func() (db.Uses, error) {
@@ -416,9 +416,10 @@ func (p *purge) removeBlob(ctx context.Context, d digest.Digest) (user string, e
 	return "", p.removeContent(ctx, d)
 }
 
-// waitsForManifest reports whether a client has pushed a blob to the repository since the blob was
-// mirrored. An eviction from the cache keeps such a blob, and garbage collection removes it later
-// if no manifest follows.
+// waitsForManifest reports whether an eviction must keep a mirrored blob, because a client has
+// recently pushed the same blob to the repository and may still push a manifest for it. If no
+// manifest follows, garbage collection removes the blob later. The result is always false if the
+// purge is not an eviction.
 func (p *purge) waitsForManifest(ctx context.Context, d digest.Digest) (bool, error) {
 	if !p.evicts {
 		return false, nil
@@ -458,8 +459,9 @@ func (p *purge) removeContent(ctx context.Context, d digest.Digest) error {
 	return nil
 }
 
-// mayReturn reports whether an undelete may still restore a removed link, the record that makes a
-// blob part of a repository. If so, the blob must be kept.
+// mayReturn reports whether a blob's content must be kept because an undelete may still restore the
+// given removed link (the record that makes the blob part of a repository). Only evictions and
+// FreeQuota keep content for this reason, so in any other purge the result is false.
 func (p *purge) mayReturn(link *format.Record) bool {
 	return (p.evicts || p.only != nil) && link.Attrs[db.AttrPurged] == nil && p.db.RestorableUntil(link).After(p.now)
 }
@@ -473,9 +475,11 @@ func userName(user string) string {
 	return user
 }
 
-// currentUses reads an object's back-reference list from all groups, and sets u.Current to the
-// first entry that still needs the object. The callback needs looks up the record that an entry
-// names, and reports whether that record needs the object. u.Pending is set to a recent entry whose
+// currentUses finds out whether an object is in use, by reading its back-reference list from all
+// groups. Each entry of the list names a record. The callback needs reads that record, and reports
+// whether it needs the object.
+//
+// u.Current is the newest entry whose record needs the object. u.Pending is a recent entry whose
 // record may not have been written yet. An old entry without a record is ignored.
 func (p *purge) currentUses(ctx context.Context, list string, needs func(user string) (*format.Record, bool, error)) (u db.Uses, err error) {
 	l, err := p.records.ListEverywhere(ctx, list)
@@ -543,8 +547,8 @@ func (p *purge) condemnAndErase(ctx context.Context, key string, find func() (db
 }
 
 // erase replaces a record with a tombstone in all groups and removes its content. It first rereads
-// the record, and fails with db.ErrConflict if the record is missing, or if the callback "is"
-// reports that it is no longer the expected version.
+// the record, and passes it to the callback, which reports whether it is still the expected
+// version. erase fails with db.ErrConflict if the record is missing or is another version.
 func (p *purge) erase(ctx context.Context, key string, is func(rec *format.Record) bool) error {
 	rec, err := p.records.ReadEverywhere(ctx, key)
 	if err != nil {

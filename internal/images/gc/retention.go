@@ -80,8 +80,8 @@ func (c *Collector) retainEverywhere(ctx context.Context, report func(Expired)) 
 			return nil, err
 		}
 		list, err := c.records.ListEverywhere(ctx, name)
-		// This error means that every group has answered, but that one replica of the list is
-		// unreadable. Use the list as a majority of the groups has it.
+		// If every group has answered but a replica of the list is unreadable, fall back to a
+		// majority read.
 		if kv.IsUnreadable(err) {
 			return c.records.List(ctx, name)
 		}
@@ -203,9 +203,10 @@ func (r *retainer) readCandidates(ctx context.Context) error {
 
 func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
 
-// expiredTags returns the tags that no rule keeps, oldest first. An undeleted tag keeps its
-// original age, so that it does not push newer tags out of the number of tags that a rule keeps.
-// Whatever its age, such a tag does not expire for one grace period after the undelete.
+// expiredTags returns the tags that no rule keeps, oldest first. A tag that was restored by an
+// undelete keeps its original age, so that it does not displace newer tags under a rule that keeps
+// the newest N tags. Whatever its age, such a tag does not expire for one grace period after the
+// undelete.
 func (r *retainer) expiredTags(ctx context.Context) (expired []Expired, err error) {
 	if err := r.readCandidates(ctx); err != nil {
 		return nil, err
@@ -218,8 +219,8 @@ func (r *retainer) expiredTags(ctx context.Context) (expired []Expired, err erro
 	}
 	for _, e := range policy.Expire(r.rules, tags, r.now) {
 		c := r.tags[e.Name]
-		// Keep a tag that was set less than a grace period ago, and later than its last known push.
-		// Such a tag was undeleted, or has changed since the tag list was read.
+		// If a tag was set after its last known push, it was either undeleted or changed since the
+		// tag list was read. Keep such a tag for one grace period after it was set.
 		if c.Set.After(c.pushed) && r.now.Sub(c.Set) < r.opt.Grace {
 			continue
 		}
@@ -359,9 +360,9 @@ func (r *retainer) untag(ctx context.Context, e Expired) (deleted bool, err erro
 	return false, err
 }
 
-// deleteUnlessUsed deletes the manifest d, whose record was read as rec. It keeps the manifest if a
-// concurrent push has added an index or a tag that refers to it, or has pushed one of the tags in
-// expiring again.
+// deleteUnlessUsed deletes the manifest d, whose record was read as rec, together with its expired
+// tags (the set expiring). It keeps the manifest if a concurrent push has added an index or a tag
+// that refers to it, or has pushed one of the expired tags again.
 func (r *retainer) deleteUnlessUsed(
 	ctx context.Context, d digest.Digest, rec *format.Record, actor string, expiring map[string]bool,
 ) (deleted bool, err error) {
@@ -449,9 +450,9 @@ func (r *retainer) untaggedSince(ctx context.Context, d digest.Digest, rec *form
 		return since, err
 	}
 	// If the manifest is a child or attachment of an image that a user has deleted, leave it to
-	// garbage collection. That user may want to free the space at once, with a run that ignores
-	// grace periods. Such a run spares the manifests that a retention rule deleted, so it could not
-	// remove this manifest if the rule deleted it here.
+	// garbage collection. The user may want to free the image's space at once with an immediate run
+	// (RunOptions.Now). By default, such a run spares whatever a retention rule deleted, so
+	// deleting the manifest here would keep that run from freeing its space.
 	if slices.ContainsFunc(h.Parents, func(p images.Parent) bool { return db.Restorable(p.Record) && !db.Expired(p.Record) }) {
 		return since, nil
 	}

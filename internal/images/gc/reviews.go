@@ -38,10 +38,12 @@ func (r *collection) reviewRemoval(ctx context.Context, review db.Review) error 
 	return r.records.RemoveList(ctx, db.RemovedList(review.Repository, review.Name))
 }
 
-// usesEverywhere reads an object's back-reference list from all groups, and sets u.Current to the
-// newest entry that still needs the object. The callback lookUp returns the record that an entry
-// names, and reports whether that record needs the object. u.Pending is set to an entry whose
-// record may yet be written by a push in progress, or restored by an undelete.
+// usesEverywhere finds out whether an object is in use, by reading its back-reference list from all
+// groups. Each entry of the list names a record. The callback lookUp reads that record, and reports
+// whether it needs the object.
+//
+// u.Current is the newest entry whose record needs the object. u.Pending is an entry whose record
+// may yet be written by a push in progress, or restored by an undelete.
 func (r *collection) usesEverywhere(ctx context.Context, list string, lookUp func(user string) (*format.Record, bool, error)) (u db.Uses, err error) {
 	l, err := r.records.ListEverywhere(ctx, list)
 	if err != nil {
@@ -273,9 +275,9 @@ func (r *collection) manifestNeeded(ctx context.Context, review db.Review, rec *
 	return false, spared || r.withinGrace(rec.Mtime) || r.mayArrive(max(h.Announced, h.Repushed)), nil
 }
 
-// eraseDeleted removes the content of a manifest that was deleted a grace period ago. If a tag
-// still points to the manifest, the push that set the tag crashed before it could restore the
-// manifest, and eraseDeleted restores it instead.
+// eraseDeleted removes the content of a manifest that was deleted a grace period ago. However, if a
+// tag still points to the manifest, eraseDeleted restores the manifest instead. Such a tag was set
+// by a push that raced with the deletion, and crashed before it could restore the manifest.
 func (r *collection) eraseDeleted(ctx context.Context, review db.Review, rec *format.Record) error {
 	tags, err := r.db.CurrentTags(ctx, review.Repository, review.Digest)
 	if err != nil {

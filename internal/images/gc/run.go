@@ -114,14 +114,16 @@ type collection struct {
 
 // Run executes the reviews (scheduled checks of objects that may be garbage) that are due, and
 // removes unreferenced data. It is safe while clients push and pull, and on several registries
-// concurrently. It removes nothing unless every group answers, and no record still has to move to
-// another node of its group. The cost depends on the number of pushes and deletions, not on the
-// size of the registry.
+// concurrently. It removes nothing if a group does not answer, or if records are still being
+// rebalanced between the nodes of a group. The cost depends on the number of pushes and deletions,
+// not on the size of the registry.
 //
-// The reviews of an hour are executed when the hour is due, and again a grace period later to
-// include reviews that arrived late. Their lists are then removed. If a run is interrupted, the
-// next run continues its work. A review that needs an unreadable record is repeated a grace period
-// later. The run then finishes, and returns an error that wraps store.ErrSkipped.
+// Reviews are stored in lists, by the hour in which they are due. Each list is executed in that
+// hour, and again a grace period later to include reviews that arrived late. The list is then
+// removed. If a run is interrupted, the next run continues its work.
+//
+// If a review needs an unreadable record, it is postponed by a grace period. The run still executes
+// the other reviews, and then returns an error that wraps store.ErrSkipped.
 func (c *Collector) Run(ctx context.Context, opt RunOptions) (result Result, err error) {
 	if !opt.DryRun {
 		return c.run(ctx, opt)
@@ -194,7 +196,7 @@ func (c *Collector) run(ctx context.Context, opt RunOptions) (Result, error) {
 // reviewCursor records the progress of the collector. Reviews (scheduled checks for garbage) are
 // stored by the hour in which they are due, and each hour is processed twice: when it is due, and
 // again later to catch reviews that were added late. The field due is the last hour that has been
-// processed once. The field final is the first hour that has not been processed twice.
+// processed once. All hours before the field final have been processed twice.
 type reviewCursor struct {
 	due, final int64
 	// reset is true if the stored cursor has a timestamp in the future. An ordinary write would
@@ -227,9 +229,9 @@ func (r *collection) readCursor(ctx context.Context) (c reviewCursor, err error)
 	return reviewCursor{back, back, rec != nil && r.records.FromTheFuture(rec.Timestamp), r.notBeforePending(time.Time{})}, nil
 }
 
-// notBeforePending returns the later of two times: t, and the earliest time at which a review (a
-// check for garbage) that is still pending can have been scheduled. The second time lies one grace
-// period and one hour in the past.
+// notBeforePending limits how far back a search of the pending reviews (checks for garbage) goes. A
+// review becomes due at most one grace period and one hour after it was scheduled. If t lies
+// further in the past than that, the function returns that limit. Otherwise, it returns t.
 func (r *collection) notBeforePending(t time.Time) time.Time {
 	if oldest := r.now.Add(-r.opt.Grace - timescale.Hour); t.Before(oldest) {
 		return oldest
@@ -253,8 +255,8 @@ func (r *collection) writeCursor(ctx context.Context, c reviewCursor) error {
 	return err
 }
 
-// reviewHours yields the hours in the given range for which reviews (checks for garbage) are
-// scheduled.
+// reviewHours yields the hours in the given range for which reviews (checks for garbage) may be
+// scheduled. At least requiredGroups groups must answer.
 func (c *Collector) reviewHours(ctx context.Context, requiredGroups int, from, to int64) iter.Seq2[int64, error] {
 	return c.records.Hours(ctx, requiredGroups, max(from, format.FirstHour(db.HourOf(c.opt.Now()))), to, db.ReviewLists)
 }
@@ -353,8 +355,8 @@ func (r *collection) review(ctx context.Context, review db.Review) error {
 	return err
 }
 
-// postpone records in the run's result that an object is still needed, and schedules the object's
-// next review.
+// postpone counts an object as kept for now in the run's result, and schedules the object's next
+// review.
 func (r *collection) postpone(ctx context.Context, review db.Review) error {
 	r.Postponed++
 	// A run that ignores grace periods executes reviews before they are due. This review therefore
@@ -402,11 +404,12 @@ func (r *collection) reportDecision(done string, review db.Review, bytes int64, 
 	r.report(found)
 }
 
-// FreeBy returns the time by which the space of deleted images will have been reclaimed, given the
-// time at which the last scheduled check for garbage is due. Removal takes four grace periods: two
-// until the blob is removed from its repository, and two more until the blob itself is removed. The
-// first period ends at lastReviewDue, so FreeBy adds the other three, and the time that content
-// spends in the trash.
+// FreeBy returns the time by which the space of deleted images will have been reclaimed.
+// lastReviewDue is when the last pending review (scheduled check for garbage) is due.
+//
+// Removing a blob takes four reviews, a grace period apart: two to remove it from its repository,
+// and two more to remove the blob itself. The first of them is due by lastReviewDue, so FreeBy adds
+// the waits for the other three, and the time that content spends in the trash.
 func (c *Collector) FreeBy(lastReviewDue time.Time) time.Time {
 	return lastReviewDue.Add(3*(c.opt.Grace+timescale.Hour) + 2*timescale.Hour)
 }

@@ -59,8 +59,9 @@ func (c *Collector) unfinished(review db.Review, rec *format.Record) UnfinishedU
 }
 
 const (
-	// minUploadIdle is how long an upload must be idle to be removed early for lack of space. It
-	// allows for up to ten minutes of clock skew.
+	// minUploadIdle is how long an upload must be idle to be removed early for lack of space. It is
+	// long enough that an active upload does not look idle even if the registries' clocks differ by
+	// ten minutes.
 	minUploadIdle = timescale.Hour / 4
 	// minFreedBytes is the minimum number of bytes that freeSpace tries to reclaim. If a tenth of
 	// all upload data is more than this minimum, freeSpace reclaims that tenth.
@@ -113,9 +114,9 @@ func (c *Collector) freeSpace(ctx context.Context) (uploads int, bytes int64, er
 }
 
 // abandonUploadNow ends an upload, and removes its content immediately instead of leaving it in the
-// trash. A client may be finishing the upload concurrently. In that case, either the client's
-// request has already registered the new blob as an owner of the content, which is then kept, or
-// the request finds that the upload has ended and fails (see images.Store.checkNotEnded).
+// trash. This is safe even if a client is finishing the upload concurrently. If the client's
+// request has already recorded that the new blob owns the content, the content is kept. Otherwise,
+// the request finds that the upload has ended, and fails (see images.Store.checkNotEnded).
 func (r *collection) abandonUploadNow(ctx context.Context, rec *format.Record) error {
 	if err := r.abandonUpload(ctx, rec); err != nil {
 		return err

@@ -205,8 +205,9 @@ func CollectedUntil(t testing.TB, records *store.Records, now time.Time) {
 
 // StartEpochNow moves timescale.Epoch, the time before which no record can exist, to the present.
 // This speeds up tests: the first garbage collection of a store searches the hourly lists back to
-// that time, so it would get slower every year. After this call, the search covers only 40 days.
-// Call it from TestMain if the package's tests use no store that is older than the test run.
+// the epoch, so it would get slower every year. After this call, the search covers only its minimum
+// of 40 days (format.FirstHour). Call StartEpochNow from TestMain if the package's tests use no
+// store that is older than the test run.
 func StartEpochNow() { timescale.Epoch = time.Now() }
 
 // Advance moves the clock.

@@ -57,8 +57,9 @@ func (c *chain) add(l statefile.Line) {
 }
 
 // wasImported reports whether earlier imports have already copied all blobs of the image d to the
-// target. That is the case if the current export omits every blob, and refers for each to an
-// earlier export that is no newer than the last one imported into this repository.
+// target. For each blob that it omits, an incremental export names the earlier export that contains
+// the blob. The result is true if all of the image's blobs are omitted, and none of the named
+// exports is newer than the last export imported into this repository.
 func (r *repositoryImport) wasImported(ctx context.Context, d digest.Digest, mediaType string) bool {
 	imported, visited := r.chain.imported[r.name], map[digest.Digest]bool{d: true}
 	source, isFiles := r.source.(Source)

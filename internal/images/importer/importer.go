@@ -219,8 +219,9 @@ func (im *Importer) checkWritable(ctx context.Context, name string) error {
 
 // tagsInOrder is how many of a repository's newest tags are set one after the other, in the
 // source's order. The order matters to retention rules that keep the newest tags. Older tags are
-// set concurrently. To preserve their order too, they get artificial push times just before the
-// present. Because those times are recent, retention spares these tags for one grace period.
+// set concurrently, and keep their order through artificial push times just before the present. As
+// a side effect, retention treats these backdated tags like undeleted tags, and spares them for one
+// grace period.
 const tagsInOrder = 1000
 
 // tagAttempts limits the attempts to set a tag that clients are changing concurrently.

@@ -131,9 +131,9 @@ func (c *registryCatalog) sort(ctx context.Context, repository string, tags []re
 	remote.SortByPush(tags)
 }
 
-// cover records in im.coverage that the source has the given repository and tags, ignoring the tags
-// that the import does not select. The patterns that match these names are then not reported as
-// matching nothing.
+// cover records in im.coverage that the source has the given repository and tags, so that the
+// import does not report the requested patterns that match them as unmatched. It ignores the tags
+// that the import does not select, and records the repository only if it has a selected tag.
 func (im *Importer) cover(repository string, tags []string) {
 	im.mu.Lock()
 	defer im.mu.Unlock()
@@ -146,8 +146,8 @@ func (im *Importer) cover(repository string, tags []string) {
 }
 
 // missingAttachment returns the name of an attached tag, such as a cosign signature, that belongs
-// to the image of t and could not be imported. It returns "" if there is none. The caller then does
-// not set t, so that an image is never tagged without its signature.
+// to the image of t and could not be imported, or "" if there is none. If an attachment is missing,
+// the caller does not set t, so that an image is never tagged without its signature.
 func (r *repositoryImport) missingAttachment(t tag) string {
 	if r.fromFiles || images.AttachedTo(t.name) != "" {
 		// An image from files is tagged even if an attachment is missing, because the files may be

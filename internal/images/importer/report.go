@@ -115,8 +115,8 @@ func (im *Importer) hasFailed(repository, tag string) bool {
 func (im *Importer) reportUnmatched() {
 	repositories, tags := im.coverage.Unmatched()
 	if im.report.ProblemCount > 0 {
-		// Do not report unmatched tag patterns, because a repository that could not be listed may
-		// have matching tags.
+		// One of the problems may be that a repository could not be listed. That repository may
+		// have matching tags, so do not report any tag pattern as unmatched.
 		tags = nil
 	}
 	reason := "the source has no selected tags here, or does not show them to this login"

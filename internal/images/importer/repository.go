@@ -318,8 +318,9 @@ func (r *repositoryImport) setTag(ctx context.Context, t tag) error {
 // its image, such as a signature, could not be imported, or t points to an index whose images are
 // all missing. current is the tag's digest in the target, or "" if the tag is new.
 //
-// Files may be the last copy of a registry, so an import from files applies these checks only if t
-// would replace a different image.
+// Files may be the last copy of a registry, so an import from files is more lenient. It ignores
+// missing attachments, and refuses an index without images only if t would replace a different
+// image.
 func (r *repositoryImport) checkTag(t tag, current digest.Digest) error {
 	if r.fromFiles && (current == "" || current == t.digest) {
 		return nil

@@ -40,8 +40,9 @@ func (im *Importer) readState(ctx context.Context, presentRepositories []string)
 		}
 		if o := l.Omitted; o != nil {
 			im.omitted[o.Digest] = o.Export
-			// In an incremental export, a missing blob may still be in an earlier export. So refuse
-			// an index with an incomplete child, instead of storing the index without that child.
+			// This export is incremental, so a blob that it lacks may still be in an earlier
+			// export. Refuse an index if one of its children lacks a blob, instead of storing the
+			// index without that child.
 			im.salvage = false
 		}
 		if l.End != nil {

@@ -122,9 +122,10 @@ func (a *analysis) whileUnchanged(ctx context.Context, key string, inspect func(
 	return err == nil && db.Visible(after) && after.Timestamp == before.Timestamp, err
 }
 
-// reportDanglingTag reports a tag whose manifest is missing. It ignores a manifest that is deleted
-// but restorable. That state means that a push crashed before restoring the manifest, and the next
-// pull of the tag, or garbage collection, will restore the manifest.
+// reportDanglingTag reports a tag whose manifest is missing. It ignores a tag whose manifest is
+// deleted but restorable. Such a tag was set by a push that raced with the deletion, and crashed
+// before it could restore the manifest. The next pull of the tag, or garbage collection, will
+// restore the manifest.
 func (a *analysis) reportDanglingTag(ctx context.Context, repository, tag string, d digest.Digest) error {
 	wrong, err := a.whileUnchanged(ctx, db.TagKey(repository, tag), func(rec *format.Record) (bool, error) {
 		if t, err := db.ParseTag(repository, tag, rec); err != nil || t.Digest != d {
@@ -141,11 +142,10 @@ func (a *analysis) reportDanglingTag(ctx context.Context, repository, tag string
 	return nil
 }
 
-// isManifest reports whether references to the manifest d count as intact. That is the case if the
-// manifest exists, or is only marked for deletion and can be revived. It is also the case if the
-// manifest is unreadable, because the check reports such a manifest separately. A deleted manifest
-// does not count, because a deletion removes the manifest's tags first, so no tag should point to
-// it.
+// isManifest reports whether the repository has d as a manifest, so that a reference to d is not
+// dangling. A manifest that is only marked for deletion counts, because it can be revived. An
+// unreadable manifest counts too, because the check reports it separately. A deleted manifest does
+// not count, even if it can still be restored.
 func (a *analysis) isManifest(ctx context.Context, repository string, d digest.Digest) (bool, error) {
 	rec, err := a.records.Read(ctx, db.ManifestKey(repository, d))
 	return db.Visible(rec) || db.Revivable(rec) || db.Unreadable(rec), err
@@ -193,9 +193,9 @@ func (a *analysis) reportMissingReference(ctx context.Context, repository string
 
 const remedyPushAgain = "push or import the image again, or delete this manifest"
 
-// remedy returns the advice for lost content in a repository. That is normally the argument
-// ordinary. A repository that follows another registry refuses pushes, imports, and deletions, so
-// for such a repository, remedy returns the advice to fetch the content from that registry again.
+// remedy returns the advice for lost content in a repository. Normally, it returns the given advice
+// unchanged. However, a repository that follows another registry refuses pushes, imports, and
+// deletions, so its advice is to fetch the content from that registry again.
 func (a *analysis) remedy(ctx context.Context, repository, ordinary string) string {
 	if owner, err := a.images.Owner(ctx, repository); err == nil && owner.Followed() {
 		return fmt.Sprintf(`run "follow resume %s %s" to fetch it again; if the source no longer has it, run "follow promote", "rm", and "follow failback"`, owner.Source, repository)

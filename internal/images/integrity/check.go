@@ -97,13 +97,13 @@ const (
 // These are the kinds of facts. A fact is a statement about a list, derived from the scan of all
 // records. It is encoded as one of these bytes, followed by a name.
 const (
-	// factExists states that an object exists. A letter after this byte says which object: 'b' for
-	// the blob and 'm' for the manifest whose back-references the list holds, or 'l' for the list
-	// itself.
+	// factExists states that an object exists. The letter after this byte says which object. In a
+	// fact about a back-reference list, 'b' or 'm' means the blob or manifest that the list belongs
+	// to. The letter 'l' means the list itself.
 	factExists = '0'
 	factListed = '1' // the list must contain the name that follows this byte
-	// factReferrer states that the manifest named after this byte is a referrer. Its subject is the
-	// manifest whose back-references the list holds.
+	// factReferrer is a fact about a manifest's back-reference list. It states that the manifest
+	// has a referrer, whose digest follows this byte.
 	factReferrer = '2'
 )
 
@@ -200,10 +200,12 @@ func (a *analysis) isDamaged(list string) bool {
 }
 
 // rewriteDamaged rewrites the damaged lists after the check has restored their entries, so that
-// they no longer count as damaged. If a record was unreadable or a repair failed, it only reports
-// the lists. The check cannot restore the lost entry of an unreadable manifest, but the manifest
-// may become readable again when a disk returns. A rewrite would hide that the entry is still
-// missing.
+// they no longer count as damaged.
+//
+// If a record was unreadable or a repair failed, some entries may still be missing, and a rewrite
+// would hide that. rewriteDamaged then only reports the lists. For example, the check cannot
+// restore the entry of an unreadable manifest, yet the manifest may become readable again when a
+// disk returns.
 func (a *analysis) rewriteDamaged(ctx context.Context) {
 	gaps := a.incomplete
 	for _, list := range slices.Sorted(maps.Keys(a.damaged)) {

@@ -39,8 +39,8 @@ func (a *analysis) checkLedger(ctx context.Context, listKey []byte, wantEntries 
 		open = open || e.Type == format.ListFence
 		others.add(e)
 	})
-	// A fence entry (format.ListFence) marks a quota's ledger as completely filled. A ledger
-	// without a fence needs no check, because the next push fills it from the records.
+	// A ledger is first filled from the records, and is then marked as complete with a fence entry
+	// (format.ListFence). A ledger without a fence needs no check, because the next push fills it.
 	if err != nil || !open {
 		return err
 	}

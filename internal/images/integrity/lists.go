@@ -32,8 +32,8 @@ func (a *analysis) unmatched(listKey []byte) *unmatched {
 
 func (u *unmatched) add(e *format.ListEntry) {
 	if e.Type == format.ListFence || !u.facts.belongs(fact{u.listKey, []byte(string(factListed) + e.Name)}) {
-		// A fence entry is only a timestamp marker, and has no record. An entry outside the range
-		// of facts that this pass has gathered is checked in another pass.
+		// Skip a fence, which is a marker in the list and names no record. Also skip an entry that
+		// is outside the range of the current pass, because another pass checks it.
 		return
 	}
 	m, known := u.names[e.Name]
@@ -61,11 +61,10 @@ func (u *unmatched) add(e *format.ListEntry) {
 func (u *unmatched) eachStable(f func(name string, m listEntry) error) error {
 	for _, name := range slices.Sorted(maps.Keys(u.names)) {
 		m := u.names[name]
+		// db.Announced returns the time at which the entry was added: the larger of its Timestamp
+		// and Size, because some entries store that time in Size. An entry whose Size really is a
+		// number of bytes does no harm, because that number is far smaller than any timestamp.
 		if m.present() && u.stable(db.Announced(&format.ListEntry{Timestamp: m.ts, Size: m.size})) {
-			// The condition above uses db.Announced to get the time at which the entry was added.
-			// Some entries store that time in their field Size, whereas others store a size in
-			// bytes there. db.Announced takes the larger of Size and Timestamp, which is safe
-			// because a size in bytes is far smaller than a timestamp.
 			if err := f(name, m); err != nil {
 				return err
 			}
@@ -130,10 +129,10 @@ func (a *analysis) checkList(ctx context.Context, listKey []byte, wantEntries []
 // reportUnlisted reports a record that is missing from its list. The repair adds an entry with the
 // record's timestamp, so that removing the record also removes the entry.
 //
-// If the list has a newer removal of the name, such an entry would lose to that removal, so the
-// repair first advances the record's timestamp past it. It does so only if the removal is older
-// than the grace period. All writes with a timestamp between the two have then finished, so the new
-// timestamp cannot override one that is still in flight.
+// The list may hold a removal of the name that is newer than the record, and would override the new
+// entry. The repair then first advances the record's timestamp past that removal. This could
+// override a write of the record that is still in flight, so the repair does it only if the removal
+// is older than the grace period, by which time all earlier writes have finished.
 func (a *analysis) reportUnlisted(ctx context.Context, k *listKind, name string, m listEntry) error {
 	rec, err := a.records.Read(ctx, k.key(name))
 	if err != nil || !db.Visible(rec) || !a.stable(rec.Timestamp) && !a.isDamaged(k.list) {
@@ -165,9 +164,9 @@ func (a *analysis) reportUnlisted(ctx context.Context, k *listKind, name string,
 }
 
 // removed reports whether the record with the given key is missing, or was deleted long enough ago
-// for the deletion to have finished. The argument listedAt is the timestamp of the record's list
-// entry. If listedAt is the timestamp immediately after the deletion, an undelete has added the
-// entry and may still be restoring the record, so removed returns false.
+// for the deletion to have finished. It returns false if an undelete may be restoring the record.
+// An undelete is recognized by listedAt, the timestamp of the record's list entry: the undelete
+// gives that entry the timestamp that directly follows the deletion's.
 func (a *analysis) removed(ctx context.Context, key string, listedAt format.Timestamp) (bool, error) {
 	rec, err := a.records.Read(ctx, key)
 	if err != nil || rec == nil {

@@ -40,9 +40,10 @@ func (a *analysis) checkSuspects(ctx context.Context) error {
 	a.suspects = make(map[string]bool)
 	a.mu.Unlock()
 	garbage := make(map[string]gc.Decision)
-	// An operation schedules the review (a check by garbage collection) before its object becomes
-	// garbage. However, it may have done both just after this function read the lists of reviews.
-	// So read these lists a second time before reporting a review as missing.
+	// An operation schedules a review (a check by garbage collection) before it makes an object
+	// garbage. Both steps can happen just after this function has read the lists of reviews, so
+	// that the garbage seems to have no review. So read these lists a second time before reporting
+	// a review as missing.
 	for range 2 {
 		if len(suspects) == 0 {
 			return nil
@@ -50,9 +51,9 @@ func (a *analysis) checkSuspects(ctx context.Context) error {
 		if err := a.eachScheduledReview(ctx, func(c db.Review) {
 			c.Content = format.ContentID{}
 			delete(suspects, c.Encode())
-			// This review checks whether a repository still needs a blob. If it removes the blob
-			// from the repository, it also schedules a review of the blob itself, so the blob needs
-			// no review of its own yet.
+			// A ReviewLink checks whether a repository still needs a blob. If it removes the blob
+			// from the repository, it then schedules a ReviewBlob, so a blob with a pending
+			// ReviewLink is no longer a suspect.
 			if c.Kind == db.ReviewLink {
 				blob := db.Review{Kind: db.ReviewBlob, Digest: c.Digest}
 				delete(suspects, blob.Encode())

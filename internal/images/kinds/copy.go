@@ -19,13 +19,14 @@ type suffixes func(ctx context.Context, from Source) ([]string, error)
 // single empty suffix.
 func once(context.Context, Source) ([]string, error) { return []string{""}, nil }
 
-// perRepository returns the names of all repositories. It serves the kinds that have one record or
-// list per repository, named by the kind's prefix followed by the repository's name.
+// perRepository is the suffixes function for a kind that has one record or list per repository,
+// named by the kind's prefix followed by the repository's name. It returns the names of all
+// repositories.
 func perRepository(_ context.Context, from Source) ([]string, error) { return from.Repositories, nil }
 
-// perSource returns the names of the registries from which this registry copies, or once copied,
-// repositories. It serves the kinds that have one record or list per such registry, named by the
-// kind's prefix followed by the registry's name.
+// perSource is the suffixes function for a kind that has one record or list per source registry,
+// named by the kind's prefix followed by the source's name. It returns the names of all sources,
+// which are the registries that this registry follows or once followed.
 func perSource(ctx context.Context, from Source) (sources []string, err error) {
 	err = eachFollowed(ctx, from, func(f *statefile.Followed) error {
 		sources = append(sources, f.Source)

@@ -8,8 +8,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/remote"
 )
 
-// minPause is the minimum backoff after a failure. During the backoff, the mirror sends no upstream
-// requests about cached content.
+// minPause is the minimum time for which upstream requests about cached content are suppressed
+// after such a request has failed.
 const minPause = 10 * time.Second
 
 // allKeys is a special key in upstream.backoffs. A backoff under this key suppresses upstream

@@ -134,8 +134,8 @@ func (m *Mirror) blockedManifest(ctx context.Context, repository, tag string, go
 }
 
 // checkBlocked returns an error if an operator has blocked d, the digest that a tag points to
-// upstream. It then remembers the tag for Options.CheckInterval, so that further pulls of the tag
-// are refused without a request to upstream.
+// upstream. In that case, it also remembers the tag for Options.CheckInterval, so that further
+// pulls of the tag are refused without a request to upstream.
 func (m *Mirror) checkBlocked(ctx context.Context, repository, tagOrDigest string, d digest.Digest) error {
 	err := m.blocked(ctx, repository, "", d)
 	if err != nil {

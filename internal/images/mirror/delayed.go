@@ -75,8 +75,8 @@ func (m *Mirror) checkServed(ctx context.Context, repository, tag string, now ad
 	case now.upstreamErr != nil && (!isRefused || served == ""):
 		return now.upstreamErr
 	case served == "":
-		// A new tag is served without a delay. If it has no digest to serve, an operator must have
-		// blocked its image.
+		// A tag that is seen for the first time is served without a delay. A tag can therefore lack
+		// a digest to serve only because an operator has blocked its image.
 		return m.checkBlocked(ctx, repository, tag, now.upstream)
 	case served == now.upstream:
 		return nil

@@ -41,8 +41,9 @@ func (m *Mirror) legacyManifest(ctx context.Context, repository string, d digest
 	return m.storeManifest(ctx, repository, have, nil, tags...)
 }
 
-// legacyTag copies a tag and its manifest from a legacy cache (see legacyCache). It returns nil if
-// the legacy cache does not have the tag.
+// legacyTag reuses a tag from the time when the storage cached only this upstream registry. It
+// copies the tag and its manifest from the old repository, such as library/alpine, to the
+// repository with the full name. It returns nil if the old repository does not have the tag.
 func (m *Mirror) legacyTag(ctx context.Context, repository, tag string) *images.Manifest {
 	f, ok := m.legacyCache(ctx)
 	if !ok {
@@ -68,8 +69,9 @@ func (m *Mirror) legacyTag(ctx context.Context, repository, tag string) *images.
 	return found
 }
 
-// legacyBlob links a blob from a legacy cache (see legacyCache). It returns nil if the legacy cache
-// does not have the blob.
+// legacyBlob reuses a blob from the time when the storage cached only this upstream registry. It
+// links the blob from its old repository, such as library/alpine, into the repository with the full
+// name. It returns nil if the old repository does not have the blob.
 func (m *Mirror) legacyBlob(ctx context.Context, repository string, d digest.Digest) *images.Blob {
 	f, ok := m.legacyCache(ctx)
 	if !ok {

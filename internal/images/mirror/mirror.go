@@ -32,8 +32,9 @@ type Options struct {
 	// docker.io/library/alpine. It is empty if the storage holds images of this upstream registry
 	// only.
 	Name string
-	// Private reports whether a repository may be served even though upstream refuses it to
-	// anonymous clients. If it is nil, all repositories may be served.
+	// Private selects the private repositories that the mirror may serve: it returns true for each
+	// allowed one. A repository is private if upstream refuses it to anonymous clients. If Private
+	// is nil, all private repositories may be served.
 	Private func(repository string) bool
 	// Dial and Lookup let tests replace the dialer and the DNS resolver.
 	Dial   func(ctx context.Context, network, address string) (net.Conn, error)
@@ -268,8 +269,9 @@ func (m *Mirror) storeManifest(ctx context.Context, repository string, received,
 		}
 	}
 	if slices.Contains(remote.ManifestTypes, received.MediaType) {
-		// Some registries send the content type application/json. In that case, the manifest's
-		// mediaType field is used instead.
+		// Use upstream's Content-Type only if it is a manifest type, because some registries send
+		// application/json. If put.MediaType stays empty, the manifest's own mediaType field is
+		// used.
 		put.MediaType = received.MediaType
 	}
 	kept, err := m.cache.putManifest(ctx, repository, put)

@@ -13,9 +13,10 @@ import (
 // succeeded.
 const publicTTL = 24 * time.Hour
 
-// checkPublic returns an error for a private repository, that is, one that upstream shows only with
-// the mirror's credentials. Options.Private can allow such a repository. The returned error wraps
-// the "not found" error that the caller passes, so that the repository appears not to exist.
+// checkPublic returns an error if a repository is private and Options.Private does not allow
+// serving it. A repository is private if upstream shows it only with the mirror's credentials. The
+// returned error wraps unknown, the caller's "not found" error, so that the repository appears not
+// to exist.
 func (m *Mirror) checkPublic(ctx context.Context, repository string, unknown error) error {
 	if m.anonymous == nil || m.opt.Private(repository) {
 		return nil

@@ -208,10 +208,10 @@ func (m *Mirror) newest(ctx context.Context, repository string, i Image) (resolv
 		return resolved{}, err
 	}
 	result, err := m.coalesce(ctx, newTagTimeout, "newest "+key, func(ctx context.Context) (any, error) {
-		// The request to upstream can be skipped only if this tag was recently compared with
-		// upstream successfully. Such a comparison leaves an entry with the value false in
-		// backoffs, so read that entry directly. isBackingOff would not do, because during an
-		// outage it returns true for every tag, even for a tag that was never compared.
+		// Skip the request to upstream only if this tag was recently compared with upstream
+		// successfully. In that case, backoffs has an entry for the tag that is not marked as
+		// failed. Do not use isBackingOff here, because during an outage it returns true for every
+		// tag, even for a tag that was never compared.
 		m.mu.Lock()
 		failed, checked := m.up.backoffs.Get(key)
 		isCurrent := checked && !failed && m.updates[key] == nil

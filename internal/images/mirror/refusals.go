@@ -96,15 +96,16 @@ func (m *Mirror) checkDigest(ctx context.Context, repository string, cached *ima
 		return err
 	}
 	var failed *remote.Error
-	// failed stays nil if upstream serves the image or has deleted it, because neither result is a
-	// *remote.Error. backOff then records the check as successful.
+	// If upstream serves the image or has deleted it, err is not a *remote.Error. In both cases,
+	// failed stays nil, so backOff records the check as successful.
 	errors.As(err, &failed)
 	m.up.backOff(key, m.opt.CheckInterval, failed)
 	return nil
 }
 
-// dropImage deletes a cached manifest and its tags. If the manifest is an index, dropImage also
-// deletes those of its children that no other index lists, down to the given depth.
+// dropImage deletes a cached manifest and its tags and, if it is an index, its children down to the
+// given depth. It keeps any of these manifests that a client has pushed, or that is still in use,
+// for example by another index. The children of a kept index stay too.
 func (m *Mirror) dropImage(ctx context.Context, repository string, image *images.Manifest, depth int) error {
 	if m.cache.isPushed(image) {
 		return nil

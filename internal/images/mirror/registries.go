@@ -102,8 +102,9 @@ func (r *Registries) FullName(ctx context.Context, repository string) string {
 	return repository
 }
 
-// find returns the mirror of a repository and the repository's name upstream. The mirror is nil for
-// repositories that hold pushed images.
+// find returns the mirror of the upstream registry that a repository belongs to, and the
+// repository's name upstream. It does not check whether the configuration excludes the repository
+// from mirroring. The mirror is nil if the repository belongs to no upstream registry.
 func (r *Registries) find(ctx context.Context, repository string) (*mirrored, string) {
 	m, _ := ctx.Value(requestedRegistry{}).(*mirrored)
 	if m != nil {
@@ -282,8 +283,9 @@ func (r *Registries) Finish(ctx context.Context, repository, id string, offset i
 	return r.Store.Finish(ctx, repository, id, offset, from, d, by)
 }
 
-// Mount links a blob from the repository from into repository. The name of repository must not
-// begin with the name of a mirrored registry, and the blob must not be blocked in from.
+// Mount links a blob into a repository from the source repository from, or from any repository if
+// from is "". It fails if the target's name begins with the name of a mirrored registry, or if an
+// operator has blocked the blob in the source.
 func (r *Registries) Mount(ctx context.Context, repository, from string, d digest.Digest, by string) (*images.Blob, error) {
 	if err := r.refuseMirrored(ctx, repository); err != nil {
 		return nil, err

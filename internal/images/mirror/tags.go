@@ -76,9 +76,9 @@ func (m *Mirror) tagged(ctx context.Context, repository, tag string) (*images.Ma
 }
 
 // choose selects the manifest to serve for a tag. Normally, that is now.manifest, which the tag was
-// just resolved to. However, if the tag has moved, its new image is still being downloaded, and
-// upstream appears unable to deliver the layers, choose returns the cached manifest instead,
-// provided that cached is not nil.
+// just resolved to. The exception is a moved tag whose new image is still being downloaded. If
+// upstream appears unable to deliver that image's layers, choose returns cached, the tag's previous
+// manifest, unless it is nil.
 func (m *Mirror) choose(ctx context.Context, cached *images.Manifest, now resolved) *images.Manifest {
 	if now.update == nil || cached == nil || m.isServable(ctx, now.update) {
 		return now.manifest
@@ -113,8 +113,8 @@ func (m *Mirror) reuse(last comparison, cached *images.Manifest) resolved {
 	return resolved{manifest: m.countCached(cached, last.failed)}
 }
 
-// countCached records in the statistics that the cached manifest have is being served, and returns
-// that manifest. It counts a hit or, if failed says that upstream has failed, a stale response.
+// countCached records in the statistics that a cached manifest is being served, and returns that
+// manifest. It counts a stale response if upstream has failed, and a hit otherwise.
 func (m *Mirror) countCached(have *images.Manifest, failed bool) *images.Manifest {
 	if failed {
 		m.counters.stale.Add(1)

@@ -81,9 +81,9 @@ func (m *Mirror) release(ctx context.Context, repository, tag string, d digest.D
 		if !old.Damaged || d != "" {
 			return "", ErrNotWaiting
 		}
-		// The tag has no digest to serve, because its delay state may have been lost through
-		// storage damage. A pull does not treat such a tag as new, because that would skip the
-		// delay. An operator is now releasing the tag, so serve upstream's current image.
+		// The tag has no digest to serve, and its stored delay state is damaged, so the digest may
+		// have been lost. Pulls do not treat such a tag as new, because that would skip the delay.
+		// A release by an operator may skip the delay, so serve upstream's current image.
 		if d, err = m.resolve(ctx, repository, tag); err != nil {
 			return "", err
 		}

@@ -116,8 +116,8 @@ func (c *Cache) Reserve(ctx context.Context, p Part) error {
 		return fmt.Errorf("%s: %w: the disk is nearly full", p.Digest, ErrNoSpace)
 	}
 	if c.limits.Space > 0 && !p.Manifest {
-		// Do not cache a layer if its manifest did not fit into the cache. Without the manifest,
-		// the layer would only waste space.
+		// Cache a layer only if a stored manifest refers to it. Otherwise, its manifest presumably
+		// did not fit into the cache, and the layer alone would only waste space.
 		u, err := c.db.ManifestUses(ctx, p.Repository, p.Digest)
 		if err == nil && u.Current == "" {
 			err = errSpaceUsed

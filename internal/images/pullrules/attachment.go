@@ -129,9 +129,9 @@ func (w *attachmentWalk) countRead() error {
 
 const chartConfigType = "application/vnd.cncf.helm.config.v1+json"
 
-// isChart reports whether a manifest is a Helm chart that no runtime can use as an image. Docker
-// 20.10 and containerd unpack an image whatever the type of its configuration, so the configuration
-// must also list no file system layers.
+// isChart reports whether a manifest is a Helm chart that no runtime can use as an image. Helm's
+// media type on the configuration is not enough, because Docker 20.10 and containerd unpack an
+// image regardless of that type. The configuration must therefore also list no file system layers.
 func (w *attachmentWalk) isChart(ctx context.Context, m *images.Manifest) (bool, error) {
 	var doc v1.Manifest
 	if m.MediaType != v1.MediaTypeImageManifest || !decodeStrictly(m.Content, &doc) || doc.Config.MediaType != chartConfigType {

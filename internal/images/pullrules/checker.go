@@ -155,7 +155,8 @@ type Pull struct {
 	Repository string
 	Tag        string // "" for a pull by digest
 	Manifest   *images.Manifest
-	// User is the client. The zero value stands for a client that no rule names as exempt.
+	// User identifies the client, for rules that exempt certain users. The zero value stands for a
+	// client that is not exempt from any rule.
 	User policy.User
 	// MayPush is true if the client may push to the repository. Such a client may pull any Helm
 	// chart by digest despite the rules, because "helm push" uploads a chart by digest and then

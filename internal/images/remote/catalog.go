@@ -25,10 +25,11 @@ const (
 // Repositories returns the registry's catalog, sorted but not validated.
 //
 // Many registries show their catalog only to administrators. Harbor and Google's registries can
-// still list the repositories below a name. Without a catalog, Repositories therefore returns the
-// repositories below the given parents, which must be valid repository names. If there are no
-// parents, or if a parent cannot be listed, it returns ErrNoCatalog together with the names that it
-// has found. If a parent could be listed only in part, the error is ErrPartialCatalog.
+// still list the repositories below a parent name, such as a project. If the catalog is unavailable
+// or empty, Repositories therefore returns the repositories below the given parents, which must be
+// valid repository names. If that is not possible, because there are no parents or a parent cannot
+// be listed, it returns ErrNoCatalog together with the names that it has found. If a parent could
+// be listed only in part, the error is ErrPartialCatalog.
 func (c *Client) Repositories(ctx context.Context, parents ...string) ([]string, error) {
 	names, noCatalog := c.catalog(ctx)
 	if len(names) > 0 || len(parents) == 0 || noCatalog != nil && !errors.Is(noCatalog, ErrNoCatalog) {

@@ -28,8 +28,8 @@ import (
 
 const (
 	// requestTimeout limits the duration of a request, excluding the transfer of a blob's content.
-	// It also limits each pause that a registry requests with Retry-After. listTimeout limits the
-	// time to read all pages of a catalog or a tag list.
+	// If a Retry-After header asks for a longer pause than requestTimeout, the request fails
+	// instead of waiting. listTimeout limits the time to read all pages of a catalog or a tag list.
 	requestTimeout = 2 * time.Minute
 	listTimeout    = 10 * time.Minute
 	// The pause between the attempts of a request doubles from firstRetryPause to maxRetryPause.
@@ -49,8 +49,9 @@ var (
 	// ErrPartialCatalog means that a registry has listed only some of its repositories. It wraps
 	// ErrNoCatalog.
 	ErrPartialCatalog = fmt.Errorf("%w completely", ErrNoCatalog)
-	// ErrUnavailable means that other requests to the registry would fail too. Use errors.Is to
-	// test whether an error from a Client matches ErrUnavailable.
+	// ErrUnavailable means that a request has failed for a reason that affects all requests to the
+	// registry, such as an outage or a rate limit. A Client wraps it, so test for it with
+	// errors.Is.
 	ErrUnavailable = errors.New("the registry is unavailable")
 	// ErrRateLimited means that a rate limit lasts longer than a Client is willing to wait. It
 	// wraps ErrUnavailable.
@@ -76,10 +77,10 @@ type ClientOptions struct {
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
-// Client reads from any registry without caching, and implements transfer.Source. It authenticates,
-// respects rate limits, and refuses redirects to private addresses by sending its requests through
-// an Endpoint. It also limits the duration and the size of every response. It is safe for
-// concurrent use.
+// Client reads from any registry without caching, and implements transfer.Source. It sends its
+// requests through an Endpoint, which authenticates, respects rate limits, and refuses redirects
+// from a public registry to private addresses. Client also limits the duration and the size of
+// every response. It is safe for concurrent use.
 type Client struct {
 	up       *Endpoint
 	attempts int
@@ -204,8 +205,8 @@ func (c *Client) Manifest(ctx context.Context, repository string, d digest.Diges
 }
 
 // manifest reads a manifest. Harbor sends the error code NOT_FOUND both for a missing manifest and
-// for a missing repository. To tell the two apart, manifest then tries to list the repository's
-// tags, and returns errManifestUnknown only if that succeeds.
+// for a missing repository. After that code, the method therefore tries to list the repository's
+// tags, and returns errManifestUnknown only if the listing succeeds.
 func (c *Client) manifest(ctx context.Context, repository, reference string) (*images.Manifest, error) {
 	m, err := c.up.Manifest(ctx, repository, reference, maxManifest)
 	if errors.Is(err, errHarborNotFound) {
@@ -255,8 +256,8 @@ func (c *Client) Size(ctx context.Context, repository string, blob images.Refere
 func (c *Client) Blob(ctx context.Context, repository string, blob images.Reference, offset int64) (io.ReadCloser, error) {
 	var content io.ReadCloser
 	err := c.call(ctx, requestTimeout, func(context.Context) (err error) {
-		// Ignore the context with the request timeout, because reading the blob may take longer.
-		// The returned reader detects stalls itself.
+		// Use the caller's ctx rather than the context that c.call passes, which ends when this
+		// function returns. The blob is read later, and the returned reader detects stalls itself.
 		content, err = c.up.Blob(ctx, repository, blob.Digest, offset, 0)
 		return err
 	})
@@ -295,9 +296,10 @@ func (c *Client) blobError(err error) error {
 	return c.unexplained(err)
 }
 
-// unexplained converts an error that a caller could mistake for proof that content is missing into
-// an error that matches neither ErrNotFound nor fs.ErrNotExist. An example is a 404 without a
-// registry's error code, which may come from a proxy.
+// unexplained keeps a caller from mistaking err for proof that content is missing. For example, a
+// 404 without a registry's error code may come from a proxy. If err matches ErrNotFound,
+// unexplained wraps it in an *Error, which stands for a failed request. If err matches
+// fs.ErrNotExist, only its text is kept. Other errors are returned unchanged.
 func (c *Client) unexplained(err error) error {
 	switch {
 	case errors.Is(err, ErrNotFound):
@@ -363,7 +365,9 @@ func (c *Client) call(ctx context.Context, timeout time.Duration, request func(c
 			return context.Cause(ctx)
 		case !errors.As(err, &failed) || failed.IsFinal():
 			return c.withLoginHint(err)
-		case errors.Is(err, http.ErrSchemeMismatch): // No retry and no other request can succeed.
+		case errors.Is(err, http.ErrSchemeMismatch):
+			// The server speaks plain HTTP although the URL has https, so neither a retry nor any
+			// other request can succeed.
 			return fmt.Errorf("%w: %w", ErrUnavailable, err)
 		}
 		var untrusted *tls.CertificateVerificationError

@@ -90,7 +90,8 @@ type Endpoint struct {
 	client *auth.Client    // caches bearer tokens
 }
 
-// Origin returns the canonical name of the registry at an address.
+// Origin returns the canonical name of the registry with the given URL: its host and path, without
+// a trailing /v2. It returns a URL that cannot be parsed unchanged.
 func Origin(address string) string {
 	u, err := parse(address)
 	if err != nil {
@@ -181,8 +182,8 @@ func (u *Endpoint) send(ctx context.Context, method, name string, target *url.UR
 	return resp, err
 }
 
-// sendNow is like send, but does not check the rate limits. An empty repository name means that the
-// request is for the catalog.
+// sendNow is like send, but does not check the rate limits. name is the repository that the request
+// is authorized to pull from. If it is empty, the request is authorized to list the catalog.
 func (u *Endpoint) sendNow(ctx context.Context, method, name string, target *url.URL, header http.Header) (*http.Response, error) {
 	scope := auth.ScopeRegistryCatalog
 	if name != "" {
@@ -201,7 +202,9 @@ func (u *Endpoint) sendNow(ctx context.Context, method, name string, target *url
 	}
 	resp, err := u.try(client, req)
 	var refused *Error
-	if errors.As(err, &refused) && refused.IsDenied() && !errors.Is(err, errRedirectTarget) && u.credentials != nil { // The password may have expired.
+	// If the registry has denied the request, the password may have expired. Obtain the credentials
+	// again, and retry once if they have changed.
+	if errors.As(err, &refused) && refused.IsDenied() && !errors.Is(err, errRedirectTarget) && u.credentials != nil {
 		if other, err := u.authorized(ctx, true); err == nil && other != client {
 			return u.try(other, req.Clone(ctx))
 		}
@@ -236,16 +239,16 @@ func (u *Endpoint) broken(ctx context.Context, err error, sent int64) error {
 	return e
 }
 
-// isRedirected reports whether a redirect has led a request out of upstream's API, such as to an
-// object store or a web page. The response then says nothing about upstream itself.
+// isRedirected reports whether r is the result of a redirect to a URL outside upstream's /v2/ API,
+// such as an object store or a web page. The response to r then says nothing about upstream itself.
 func (u *Endpoint) isRedirected(r *http.Request) bool {
 	api := strings.TrimSuffix(u.URL.Path, "/") + "/v2/"
 	return r.Response != nil && (HostName(r.URL.Host, r.URL.Scheme) != u.Names[0] || !strings.HasPrefix(r.URL.Path, api))
 }
 
-// retryAfterTransport records Retry-After headers, because the errors of package auth omit them. It
-// also wraps errRedirectTarget around a transport error that occurs after a redirect has led out of
-// upstream's API.
+// retryAfterTransport records the Retry-After headers of error responses, because the errors of
+// package auth do not include them. It also marks a transport error with errRedirectTarget if the
+// failed request was redirected out of upstream's API, for example to an object store.
 type retryAfterTransport struct {
 	*splitTransport
 	up *Endpoint
@@ -284,8 +287,9 @@ func errorMessage(resp *http.Response) (code, message string, known bool) {
 	return body.Errors[0].Code, body.Errors[0].Message, true
 }
 
-// NoResponse returns the error for a request that was sent at the time since and has timed out. The
-// error marks upstream as unreachable if no request has received a response after that time.
+// NoResponse returns the error for a request that has timed out. since is when the request was
+// sent. If upstream has not responded to any other request since then either, the error marks
+// upstream as unreachable.
 func (u *Endpoint) NoResponse(since time.Time) *Error {
 	e := u.Failed(context.DeadlineExceeded)
 	e.unreachable = u.lastResponse.Load() < since.UnixNano()

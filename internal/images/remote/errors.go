@@ -79,8 +79,8 @@ func (e *Error) Failure() (status int, message, retryAfter string) {
 	return http.StatusBadGateway, mirrored + " " + e.fault(), ""
 }
 
-// fault explains why there was no usable response. The result completes a sentence that begins with
-// the registry's name, as "cannot be reached" does.
+// fault explains why there was no usable response. It returns a phrase such as "cannot be reached",
+// which the caller appends to the registry's name.
 func (e *Error) fault() string {
 	var untrusted *tls.CertificateVerificationError
 	var broken *net.OpError
@@ -96,7 +96,7 @@ func (e *Error) fault() string {
 }
 
 // describeContent returns a phrase for an error message about unexpected content, such as "a web
-// page instead of a manifest". The argument instead names what was expected.
+// page instead of a manifest". In this example, the argument named instead is "a manifest".
 func describeContent(content []byte, instead string) string {
 	if text := bytes.TrimSpace(content); len(text) > 0 && text[0] == '<' { // such as a login or maintenance page
 		return "a web page instead of " + instead
@@ -104,7 +104,8 @@ func describeContent(content []byte, instead string) string {
 	return "something other than " + instead
 }
 
-// IsLimit reports whether the error is a rate limit imposed by the upstream registry itself.
+// IsLimit reports whether the upstream registry has refused the request because of its rate limit.
+// A 429 from a server to which upstream has redirected the request does not count.
 func (e *Error) IsLimit() bool {
 	return e.Status == http.StatusTooManyRequests && !errors.Is(e.Err, errRedirectTarget)
 }
@@ -113,7 +114,8 @@ func (e *Error) IsLimit() bool {
 // requests for other content would fail too.
 func (e *Error) IsUnavailable() bool { return e.unreachable || e.IsLimit() }
 
-// IsTransient reports whether a retry may succeed.
+// IsTransient reports whether the failure is of a kind that is often temporary: there was no valid
+// response, or the status was 5xx. A rate limit does not count (see IsLimit).
 func (e *Error) IsTransient() bool {
 	return e.Status == 0 || e.Status >= http.StatusInternalServerError
 }
@@ -149,8 +151,9 @@ func (u *Endpoint) Failed(err error) *Error {
 		if response.URL != nil {
 			e.RetryAfter, _ = u.retryAfter.Get(response.URL.Host + response.URL.Path)
 		}
-		// Redact the error codes now. They are printed in lower case, and redact would no longer
-		// recognize a secret in that form.
+		// Remove credentials from the error codes before the message is formatted. Formatting
+		// converts the codes to lower case, after which redact would not recognize a secret in
+		// them.
 		for i := range response.Errors {
 			response.Errors[i].Code = u.redact(response.Errors[i].Code, nil)
 		}

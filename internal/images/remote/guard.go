@@ -29,7 +29,8 @@ func (g *dialGuard) connect(ctx context.Context, network, address string) (net.C
 		return g.dial(ctx, network, address)
 	}
 	if proxy, err := http.ProxyFromEnvironment(&http.Request{URL: g.up.URL}); err != nil || proxy != nil {
-		// This connects to the HTTP proxy, not to a host that upstream chose.
+		// An HTTP proxy is configured, so address is the proxy's address. It needs no check,
+		// because upstream did not choose it.
 		return g.dial(ctx, network, address)
 	}
 	addresses, err := g.addresses(ctx, host)

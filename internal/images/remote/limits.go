@@ -23,15 +23,16 @@ const (
 
 // Limit is a registry's rate limit for pulls.
 type Limit struct {
-	Registry         string // the name of the registry; set by the caller, not by Endpoint
+	Registry         string // the registry's name; ReportedLimit leaves it empty for the caller to set
 	Total, Remaining int64
 }
 
-// requestKind is a class of requests that has its own rate limit.
+// requestKind is a class of requests. A rate limit can pause each class separately.
 type requestKind int
 
 const (
-	// tagRequest is a request for a tag or a list, which starts a pull.
+	// tagRequest is a request for a manifest by tag, which starts a pull, or for a list. It is the
+	// only kind that is paused when the registry reports that it allows no more pulls.
 	tagRequest requestKind = iota
 	// digestRequest is a request for a manifest by digest. It usually follows the request for an
 	// index, and Docker Hub counts the two as one pull, so it is sent even if the rate limit allows
@@ -77,9 +78,9 @@ func (l *limits) wait(kind requestKind) time.Duration {
 	return time.Until(l.until[kind])
 }
 
-// refused is called when a rate limit has refused a request of the given kind. It pauses such
-// requests for as long as the Retry-After value says. A refused manifest or list request pauses all
-// requests except those for blobs.
+// refused records that a rate limit has refused a request of the given kind, and pauses requests
+// for as long as retryAfter, the response's Retry-After header, says. A refused blob request pauses
+// only blob requests. Any other refused request pauses both tagRequest and digestRequest.
 func (l *limits) refused(kind requestKind, retryAfter string) {
 	pause, ok := ParseRetryAfter(retryAfter)
 	if !ok {

@@ -64,8 +64,8 @@ func (u *Endpoint) isAnonymous() bool {
 func (u *Endpoint) refusedNetworks(ctx context.Context) ([]netip.Prefix, error) {
 	refused := auth.DefaultBlockedRealmPrefixes()
 	if proxy, err := http.ProxyFromEnvironment(&http.Request{URL: u.URL}); err != nil || proxy != nil {
-		// Do not look up upstream's address to see whether it is on loopback, because the HTTP
-		// proxy may be the only host that can resolve the name.
+		// Requests go through an HTTP proxy, which may be the only host that can resolve upstream's
+		// name. So skip the DNS lookup, and assume that upstream is not on loopback.
 		return refused, nil
 	}
 	sent := time.Now().UnixNano()
@@ -81,8 +81,8 @@ func (u *Endpoint) refusedNetworks(ctx context.Context) ([]netip.Prefix, error) 
 	return slices.DeleteFunc(refused, func(p netip.Prefix) bool { return p.Addr().IsLoopback() }), nil
 }
 
-// authorization matches the value of an Authorization header, but not prose such as "basic
-// authentication".
+// authorization matches the value of an Authorization header, so that redact can remove it from an
+// error message. It does not match prose such as "basic authentication".
 var authorization = regexp.MustCompile(`\b(Basic|Bearer) [\w.~+/=-]{16,}`)
 
 // redact prepares text from upstream for an error message. It joins the lines, and removes the

@@ -97,9 +97,9 @@ func (u *Endpoint) resumePages(ctx context.Context, repository, path string, at 
 		if err != nil {
 			return u.Failed(err)
 		}
-		// The next request uses only the link's query, and ignores its host and path, because a
-		// registry behind a proxy may not know its public address. An unchanged query would
-		// therefore request the same page again.
+		// Only the link's query is used for the next request. Its host and path are ignored,
+		// because a registry behind a proxy may not know its public address. If the query has not
+		// changed, fail instead of requesting the same page again.
 		if link.RawQuery == at.query {
 			return &Error{Upstream: u.URL.Host, Sent: "an incomplete list", Err: fmt.Errorf(
 				"the Link header on page %d of %s does not lead to another page; check that no proxy removes the query from URLs", page, list)}
@@ -109,9 +109,10 @@ func (u *Endpoint) resumePages(ctx context.Context, repository, path string, at 
 	return &Error{Upstream: u.URL.Host, Sent: "too long a list", Err: fmt.Errorf("%s has more than %d pages", list, maxPages)}
 }
 
-// withoutManifests reads a tag list, and returns it without its JSON field "manifest", in which
-// Google's registries describe every manifest of the repository. limit is the maximum size in bytes
-// of the result, and of each single description that is skipped.
+// withoutManifests reads a tag list, and returns it without its JSON field "manifest". Google's
+// registries describe every manifest of the repository in that field, so it can be very large. The
+// argument limit bounds the size in bytes of the result, and of each skipped manifest description,
+// but not of the skipped field as a whole.
 func withoutManifests(r io.Reader, limit int64) ([]byte, error) {
 	limited := &io.LimitedReader{R: r, N: limit}
 	d, kept := json.NewDecoder(limited), make(map[string]json.RawMessage)
@@ -187,8 +188,8 @@ func parseTagList(content []byte) (tags []string, err error) {
 	return nil, nil
 }
 
-// Readable checks that a repository can be read, by requesting one of its tags. If the response is
-// not JSON, such as a proxy's login page, Readable returns ErrProxyNotFound.
+// Readable checks that a repository can be read, by requesting a tag list with at most one entry.
+// If the response is not JSON, such as a proxy's login page, Readable returns ErrProxyNotFound.
 func (u *Endpoint) Readable(ctx context.Context, repository string) error {
 	resp, err := u.do(ctx, "GET", repository, "tags/list", map[string][]string{"n": {"1"}}, nil)
 	if err != nil {

@@ -118,7 +118,8 @@ func (u *Endpoint) Size(ctx context.Context, repository string, d digest.Digest)
 	// Request only the first byte. If upstream ignores the range, the body is not read.
 	resp, err = u.do(ctx, http.MethodGet, repository, "blobs/"+d.String(), nil, http.Header{"Range": {"bytes=0-0"}})
 	var refused *Error
-	if errors.As(err, &refused) && refused.Status == http.StatusRequestedRangeNotSatisfiable { // The blob may be empty.
+	// If even the first byte is out of range, the blob may be empty. Report its size as unknown.
+	if errors.As(err, &refused) && refused.Status == http.StatusRequestedRangeNotSatisfiable {
 		return -1, nil
 	}
 	if err != nil {
@@ -168,7 +169,8 @@ func (u *Endpoint) Blob(ctx context.Context, repository string, d digest.Digest,
 		}
 		skip = 0
 	}
-	if _, err := io.CopyN(io.Discard, b, skip); err != nil { // Upstream may have ignored the range.
+	// If upstream has ignored the range and sends the whole blob, discard the bytes before offset.
+	if _, err := io.CopyN(io.Discard, b, skip); err != nil {
 		_ = b.Close()
 		if errors.Is(err, io.EOF) {
 			err = u.Failed(io.ErrUnexpectedEOF)
@@ -185,8 +187,10 @@ type body struct {
 	stop  context.CancelCauseFunc
 	timer *time.Timer // cancels the request if a Read stalls; stopped between Reads
 	up    *Endpoint
-	// The fields waited and received measure the time spent waiting for data and the number of
-	// bytes that have arrived. Both are reset whenever Endpoint.minProgress bytes have arrived.
+	// The fields waited and received detect a transfer that is too slow. waited is the time spent
+	// waiting for data, and received is the number of bytes that have arrived in that time. Both
+	// are reset when received reaches Endpoint.minProgress. The transfer fails if waited reaches
+	// Endpoint.StallTimeout first.
 	waited   time.Duration
 	received int
 }

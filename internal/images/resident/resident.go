@@ -33,9 +33,9 @@ const (
 type Recorder struct {
 	store     *images.Store
 	timestamp func() format.Timestamp
-	// maxResident is the size, in bytes, of the largest blob that is never evicted. Only larger
-	// blobs are recorded. background starts a write to the store, normally in another goroutine.
-	// For simulation tests, RecordUseNow replaces both fields.
+	// maxResident is a size in bytes. Blobs up to this size are never evicted, so only larger blobs
+	// are recorded. background runs a function that writes to the store, normally in another
+	// goroutine. For simulation tests, RecordUseNow replaces both fields.
 	maxResident int64
 	background  func(f func(context.Context))
 
@@ -83,8 +83,8 @@ func (r *Recorder) Used(d digest.Digest, size int64, pushed bool) {
 	}
 }
 
-// enqueue queues the use of a blob for writing, and reports whether the caller must start the
-// writer.
+// enqueue adds a push or a pull of a blob to the queue of entries to write. It returns true if no
+// writer is running, in which case the caller must start r.write.
 func (r *Recorder) enqueue(d digest.Digest, size int64, pushed bool) (start bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -25,7 +25,8 @@ type EnvironmentList struct {
 	Environments []Environment `json:"environments"`
 }
 
-// Release is the response to a request that confirms or removes an environment.
+// Release is the response to a request that releases images from protection, either by confirming
+// that they no longer run (Confirm) or by removing their environment (Remove).
 type Release struct {
 	Environment string `json:"environment"`
 	Images      int    `json:"images"` // the number of affected tags and digests

@@ -49,8 +49,8 @@ func (e entry) name() string {
 	return e.repository + separator + e.reference + separator + e.environment
 }
 
-// in encodes e as an entry of the stored list. The result has the state s instead of e's own state,
-// and the timestamp ts.
+// in returns the stored form of e in the state s, with the timestamp ts. It ignores e.state and
+// e.since.
 func (e entry) in(s state, ts format.Timestamp) format.ListEntry {
 	added := format.Add(e.name(), ts)
 	added.Size = uint64(s)
@@ -173,8 +173,8 @@ type Environment struct {
 	// Images is the number of references in the last report.
 	Images int `json:"images"`
 	// Unconfirmed is the number of tags and digests that a report has omitted, but that may still
-	// run. An omission is distrusted if the report was much shorter than the previous report, or if
-	// the reporter had lost the permission for the repository. These images count as running until
+	// run. This applies if the report was much shorter than the previous report, or if the reporter
+	// had lost the permission for the image's repository. These images count as running until
 	// Confirm is called.
 	Unconfirmed int `json:"unconfirmed"`
 	// Departed is the number of references that no longer run, but stay protected for
@@ -197,10 +197,10 @@ func (l *List) Environments() []Environment {
 	for e := range l.entries("") {
 		i, ok := positions[e.environment]
 		if !ok {
-			// The list is damaged, and has lost the environment's header, the entry that records
-			// the time and the user of the last report. The other entries still protect images.
-			// Show the environment as stale, which prompts an operator to report it again or remove
-			// it.
+			// This entry's environment has no header, the entry that records the time and the user
+			// of the last report. That means that the list is damaged. The environment's remaining
+			// entries still protect their images. Show the environment as stale, which prompts an
+			// operator to report it again or remove it.
 			i = len(all)
 			positions[e.environment] = i
 			all = append(all, Environment{Name: e.environment, Reported: e.since.Time().UTC().Truncate(time.Second), Stale: true})

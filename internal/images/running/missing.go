@@ -55,9 +55,9 @@ func FindMissing(ctx context.Context, s *images.Store, list []Image) (missing []
 	return slices.DeleteFunc(missing, func(m Missing) bool { return covered[m.Image] }), nil
 }
 
-// checkImage describes an image that is missing, or returns nil if the image exists. For a missing
-// image, it also returns the digest of the manifest that the image last had, or "" if none is
-// known.
+// checkImage returns nil if the image exists in the registry, and a description of the missing
+// image otherwise. The second result is then the digest of the missing image's manifest. For a tag,
+// that is the digest to which it last pointed, or "" if none is known.
 func checkImage(ctx context.Context, d *db.DB, image Image) (*Missing, digest.Digest, error) {
 	m, manifest := &Missing{Image: image.String()}, digest.Digest(image.Reference)
 	if !isDigest(image.Reference) {

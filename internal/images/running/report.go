@@ -148,9 +148,9 @@ func Replace(ctx context.Context, s *images.Store, r Report) error {
 	if err := l.checkRoom(string(header.Value), growth); err != nil {
 		return err
 	}
-	// The header entry holds the time of the environment's last report. Write it last, so that
-	// reports that keep failing halfway do not refresh that time, and the environment shows up as
-	// stale.
+	// Write the header entry last, because it holds the time of the environment's last report. A
+	// report that fails halfway then leaves that time unchanged, so an environment whose reports
+	// keep failing shows up as stale.
 	return l.write(ctx, append(changes, header))
 }
 
@@ -175,9 +175,10 @@ func (l *List) checkRoom(reporter string, growth int) error {
 	return nil
 }
 
-// hasShrunk reports whether a report has at most half as many repositories as the previous report,
-// or fewer than half as many references. Exactly half of the references is normal: during a
-// rollout, both the old and the new images run, and afterwards only the new images do.
+// hasShrunk reports whether a report is suspiciously shorter than the previous report. That is the
+// case if it has at most half as many repositories, or fewer than half as many tags and digests.
+// Losing exactly half of the tags and digests is normal: during a rollout, both the old and the new
+// images run, and afterwards only the new images do.
 func hasShrunk(old []entry, reported map[Image]bool) bool {
 	references, before, after := 0, make(map[string]bool), make(map[string]bool)
 	for _, e := range old {

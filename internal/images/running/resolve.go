@@ -22,9 +22,8 @@ func (l *List) Images(ctx context.Context, repository string) (map[digest.Digest
 	return l.resolve(ctx, repository, entry.runs)
 }
 
-// resolve maps manifests of a repository to the sorted environments that use them, as Images does.
-// Whereas Images starts from the running tags and digests, resolve starts from the entries for
-// which selected returns true.
+// resolve implements Images, but lets the caller choose the entries that count. It maps the
+// manifests of each entry for which selected returns true to the sorted environments that use them.
 func (l *List) resolve(ctx context.Context, repository string, selected func(entry) bool) (map[digest.Digest][]string, error) {
 	byReference := make(map[string][]string)
 	for e := range l.entries(repository + separator) {

@@ -53,8 +53,8 @@ func (s *Store) Save(ctx context.Context, repository string, attempt format.List
 	return saved, nil
 }
 
-// Load restores a scan status that Save has returned into the Loader's store. It does nothing if
-// that store lacks the scanned manifest.
+// Load restores a scan status, as returned by Save, to the store that l is loading. It does nothing
+// if that store lacks the scanned manifest.
 func Load(ctx context.Context, l *images.Loader, saved *Saved) error {
 	s := New(l.Store())
 	manifest, err := s.records.Read(ctx, db.ManifestKey(saved.Repository, saved.Digest))

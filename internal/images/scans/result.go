@@ -47,8 +47,9 @@ type Failure struct {
 // became known.
 type Report struct {
 	scan.Report
-	// FixSeen holds, by scan.Finding.ID, the time at which any scan in this registry first reported
-	// a fix for the vulnerability under any of its names. Every fixable finding has an entry.
+	// FixSeen maps the ID of each fixable finding to the time at which this registry first learned
+	// of a fix for that vulnerability. The scan of any image counts, and so does a finding under
+	// another of the vulnerability's names.
 	FixSeen map[string]time.Time `json:"fix_seen,omitempty"`
 }
 

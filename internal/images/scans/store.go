@@ -19,8 +19,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// Header is the HTTP header that marks the pulls of a scanner, which do not count for retention.
-// The header lets a registry without access rules recognize a scanner. It grants no permission.
+// Header is the HTTP header with which a scanner marks its pulls, so that they do not count as use
+// of an image for retention. A registry without access rules has no other way to recognize a
+// scanner. The header grants no permission.
 const Header = "Elliptics-Scanner"
 
 // ErrNotScannable means that a scan result was submitted for a manifest that needs no scan, such as
@@ -147,8 +148,9 @@ func (s *Store) newCritical(ctx context.Context, report *scan.Report, previous R
 }
 
 // recordFixes records in db.FixesList when a fix for each vulnerability was first seen, and returns
-// these times for Report.FixSeen. It never updates an existing entry. If two scans add the same
-// entry concurrently, the later timestamp wins, which moves the time only by seconds.
+// these times for Report.FixSeen. It never updates an existing entry. If two concurrent scans both
+// add an entry for a vulnerability, the later time is kept. That is harmless, because the two times
+// differ only by seconds.
 func (s *Store) recordFixes(ctx context.Context, findings []scan.Finding) (map[string]time.Time, error) {
 	known, err := s.records.List(ctx, db.FixesList)
 	if err != nil {

@@ -45,10 +45,10 @@ type DueImage struct {
 // true. Images that were never scanned come first, starting with the newest. They are followed by
 // the images whose last attempt is oldest.
 //
-// A scanned image is due again every day if the image, or an image index that lists it, is running,
-// or was pushed or pulled in the last 30 days. An image whose last scan failed is also due at least
-// daily. If maxAge is not zero, every image whose last scan attempt is older than maxAge is due
-// too.
+// A scanned image is due again every day while it is in use. An image is in use if it is running,
+// or was pushed or pulled in the last 30 days, or if the same is true of an image index that lists
+// it. An image whose last scan failed is also due at least daily. If maxAge is not zero, every
+// image whose last scan attempt is older than maxAge is due too.
 func (x *Index) Due(ctx context.Context, visible func(repository string) bool, maxAge time.Duration, limit int) (*DueImages, error) {
 	v, err := x.view(ctx, visible)
 	if err != nil {
@@ -86,8 +86,8 @@ func (a activity) runs(m *manifest) bool {
 	return a.running.Protects(a.repository, string(m.digest)) || slices.ContainsFunc(m.tags, func(t *tag) bool { return a.running.Protects(a.repository, t.name) })
 }
 
-// eachImage calls f for each single-platform container image in the view v. It also passes f the
-// information on which images of the same repository were pulled or are running.
+// eachImage calls f for each single-platform container image in the view v. The argument used tells
+// f which images of that repository were pulled or are running.
 func (x *Index) eachImage(ctx context.Context, v *view, f func(image found, used activity)) error {
 	environments, err := running.Read(ctx, x.images)
 	if err != nil {
@@ -113,9 +113,10 @@ func (x *Index) eachImage(ctx context.Context, v *view, f func(image found, used
 	return nil
 }
 
-// expiresSoon reports whether the last scan of an image is older than half the maximum scan age
-// that the pull rules allow. Such an image is rescanned even if nobody uses it, because a rule
-// would refuse the next pull once the scan result has exceeded the maximum age.
+// expiresSoon reports whether an image needs a rescan before its scan result becomes too old for a
+// pull rule. That is the case if the last attempt is older than both rescanInterval and half the
+// maximum scan age that the rules allow. Such an image is rescanned even if it is not in use,
+// because the rule would otherwise refuse its next pull.
 func (x *Index) expiresSoon(f found, now time.Time) bool {
 	waited := now.Sub(f.manifest.scan.attempted.Time())
 	if waited <= rescanInterval {

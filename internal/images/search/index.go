@@ -62,7 +62,9 @@ type Index struct {
 // entry is an indexed repository.
 type entry struct {
 	*repository
-	verified int // the sequence number (Index.updates) of the last update that found the entry current
+	// verified is the sequence number (see Index.updates) of the last update that has indexed the
+	// repository or found it unchanged.
+	verified int
 }
 
 // New returns an empty Index of the images in s. It does no I/O. The caller must call Close.
@@ -132,16 +134,18 @@ func (x *Index) view(ctx context.Context, visible func(repository string) bool) 
 
 type interactiveKey struct{}
 
-// Interactive returns a context for the query of a person. Such a query waits for the update of the
-// search index only for the given time, instead of Options.Wait. If the update takes longer, the
-// result of an update that has ended within the last minute counts as current. Otherwise, a
-// registry whose updates always take longer could never give a complete answer.
+// Interactive returns a context for a query that a person is waiting for. Such a query waits for
+// the update of the search index only for the given time, instead of Options.Wait. If the update
+// takes longer, the query accepts the previous update as current, provided that it ended within the
+// last minute. Without this tolerance, every answer would be marked as incomplete in a registry
+// whose updates always take longer than the wait.
 func Interactive(ctx context.Context, wait time.Duration) context.Context {
 	return context.WithValue(ctx, interactiveKey{}, wait)
 }
 
-// recentUpdate returns the sequence number of the last update, if it has ended within the last
-// minute. Otherwise it returns running.
+// recentUpdate returns the sequence number of the oldest update whose results an interactive query
+// accepts as current. That is the last finished update if it ended within the last minute.
+// Otherwise it is running, the number of the update that was in progress when the query began.
 func (x *Index) recentUpdate(running int) int {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -157,10 +161,9 @@ func (x *Index) catalog(ctx context.Context) ([]string, error) {
 	return names, err
 }
 
-// requestUpdate starts an update of the search index, or queues one if an update is already
-// running. The returned channel is closed when the requested update has ended. Concurrent callers
-// share the queued update. The second result is the sequence number of the update that is running
-// now.
+// requestUpdate starts an update of the search index. If an update is already running, it queues
+// one more update, which concurrent callers share. done is closed when the started or queued update
+// has ended. running is the sequence number of the update that is now in progress.
 func (x *Index) requestUpdate() (done <-chan struct{}, running int) {
 	x.mu.Lock()
 	defer x.mu.Unlock()

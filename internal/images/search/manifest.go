@@ -74,7 +74,8 @@ type scanState struct {
 	failed    bool             // the last attempt failed
 }
 
-// isIndexed reports whether the search index has the result of a scan.
+// isIndexed reports whether the image has a scan result, and that result was not left out of the
+// search index for lack of memory.
 func (s *scanState) isIndexed() bool { return s.succeeded != 0 && !s.omitted }
 
 // These constants limit the work for one manifest, because anyone who may push can make a manifest
@@ -132,11 +133,14 @@ func (u *update) readContent(ctx context.Context, repository string, d digest.Di
 	return c, u.readSBOMs(ctx, repository, doc, &c)
 }
 
-// readSBOMs reads the layers that are declared to be SBOMs, and sets c.sbom if there are any.
+// readSBOMs reads the layers of a manifest that are declared to be SBOMs. If they list any
+// packages, it stores these packages in c.sbom.
 func (u *update) readSBOMs(ctx context.Context, repository string, doc *db.Document, c *content) error {
 	var terms []term
 	complete, read := false, 0
-	for i, layer := range slices.Backward(doc.Layers) { // Go backward, because cosign appends newer attestations.
+	// At most maxSBOMs layers are read. Start with the last layer, because cosign appends new
+	// attestations at the end.
+	for i, layer := range slices.Backward(doc.Layers) {
 		declared := sbom.IsType(cmp.Or(signatures.PredicateType(doc.Annotations, &layer), layer.MediaType)) || i == 0 && sbom.IsType(doc.ArtifactType)
 		if !declared || read == maxSBOMs {
 			continue
@@ -199,9 +203,9 @@ func (u *update) readScan(ctx context.Context, repository string, m *manifest, a
 	return state, nil
 }
 
-// eachList calls f with each package list that describes the image m: the list from its scan, and
-// the lists from its SBOMs. An SBOM that is attached to an image index that lists m does not say
-// which platform it describes, so it counts for every image of that index.
+// eachList calls f with each package list that describes the image m: the list from its scan, the
+// lists from its own SBOMs, and the lists from the SBOMs of its parent indexes. An index's SBOM
+// counts for every image in the index, because it does not say which platform it describes.
 func (m *manifest) eachList(f func(list *packageList, source string)) {
 	f(&m.scan.packageList, SourceScan)
 	for _, s := range m.sboms {

@@ -70,24 +70,24 @@ func ParseQuery(text string) (Query, error) {
 	}
 	switch {
 	case len(words) == 1 && (len(others) == 1 || advisory.MatchString(words[0]) && !strings.Contains(words[0], "/")):
-		// Search for a single word in all kinds of names, even if it looks like a vulnerability ID,
-		// because a tag may be named after a vulnerability.
+		// The query is a single word, so match it against all kinds of names. Do so even if the
+		// word looks like a vulnerability ID, because a tag may be named after a vulnerability.
 		return parseName(words[0]), nil
 	case len(others) == 0:
 		return q, nil
 	case len(others) == len(words):
 		return parsePackage(words[0], words[1:])
 	case len(others) == len(words)-1 && others[0] != words[0] && len(q.packages) == 1 && len(q.packages[0].versions) == 0:
-		// The first word named a package without a version, for example as a package URL, so take
-		// the remaining words as the versions of that package.
+		// The first word is an identifier of a package without a version, such as pkg:npm/lodash.
+		// Treat the remaining words as versions of that package.
 		err := q.setVersions(&q.packages[0], others)
 		return q, err
 	}
 	return Query{}, queryError("%q cannot be combined with a vulnerability, a digest, or a version of another package; search for each separately", others[0])
 }
 
-// prose rewrites the notations of security advisories into the syntax that splitWords and
-// parseVersions expect.
+// prose holds the rules that rewrite the wording of security advisories, such as "prior to 2.15",
+// into the syntax that splitWords and parseVersions expect, such as "<2.15".
 var prose = []struct {
 	pattern     *regexp.Regexp
 	replacement string
@@ -151,7 +151,9 @@ func (q *Query) addIdentifier(word string) (known bool, err error) {
 	if strings.Contains(word, "://") || strings.HasPrefix(word, "cpe:2.3:") || strings.HasPrefix(word, "cpe:/") {
 		return false, queryError("%q names no vulnerability; give the name of a vulnerability or a package", word)
 	}
-	if at := strings.LastIndexByte(word, '@'); at > 0 { // The names of npm packages can begin with @.
+	// An @ separates the name from the version, unless it is the first character, as in the npm
+	// package @types/node.
+	if at := strings.LastIndexByte(word, '@'); at > 0 {
 		return true, q.addPackage(word[:at], word[at+1:])
 	}
 	return false, nil
@@ -205,8 +207,9 @@ func (q *Query) addPackage(name string, versions ...string) error {
 func (q *Query) setVersions(p *packageQuery, words []string) (err error) {
 	p.versions, err = parseVersions(words)
 	if err != nil && len(words) == 1 {
-		// Search for the word literally, because some packages have versions such as "latest". The
-		// parse error is reported only if the search finds nothing.
+		// The word is not a valid version or range. Treat it as a literal version anyway, because
+		// some packages have versions such as "latest". The parse error is reported only if the
+		// search finds nothing.
 		p.versions = versionSet{{prefix: words[0]}}
 		q.ifEmpty = err
 		return nil
@@ -235,8 +238,8 @@ func parseName(word string) Query {
 	if colon := strings.LastIndexByte(word, ':'); colon > strings.LastIndexByte(word, '/') {
 		q.tagRepository, q.tag = word[:colon], cmp.Or(word[colon+1:], "*")
 		if !strings.Contains(q.tagRepository, ".") {
-			// Without a dot before the colon, the word is more likely REPOSITORY:TAG than Maven's
-			// GROUP:ARTIFACT, so do not search for the artifact name alone.
+			// A Maven group usually contains a dot, so this word is more likely REPOSITORY:TAG than
+			// GROUP:ARTIFACT. Do not treat the part after the colon as a package name.
 			q.packages[0].artifact = ""
 		}
 	}

@@ -19,7 +19,8 @@ type Query struct {
 	digests            []string // prefixes of the hexadecimal part of a manifest's digest
 	packages           []packageQuery
 	vulnerabilities    []string // complete names, which may contain wildcards
-	severity           string   // the severity of a finding
+	// severity selects the findings of this severity. It is "critical", "high", or "".
+	severity string
 
 	// ifEmpty is the error that Search returns if it finds nothing. It is set if part of the text
 	// may be in an unsupported notation and was searched for literally, so that an empty result

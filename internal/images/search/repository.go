@@ -61,7 +61,9 @@ func (u *update) readRepository(ctx context.Context, name string, l lists, old *
 			continue
 		}
 		r.manifests = append(r.manifests, manifest{digest: d})
-		m := &r.manifests[len(r.manifests)-1] // The slice has enough capacity, so m stays valid.
+		// r.manifests was allocated with room for all manifests, so later appends do not invalidate
+		// m.
+		m := &r.manifests[len(r.manifests)-1]
 		if previous := old.find(d); previous != nil {
 			m.digest = previous.digest
 			m.content = previous.content

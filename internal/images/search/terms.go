@@ -10,10 +10,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 )
 
-// A term is a package or a finding, encoded as fields that are separated by NUL characters:
+// A term is a package or a finding (a vulnerability in a package), encoded as fields that are
+// separated by NUL characters. An empty first field marks a finding:
 //
 //	package:  name, version, type
-//	finding:  "", names separated by spaces, severity, package, version, fix
+//	finding:  "", space-separated IDs of the vulnerability, severity, package, version, fix
 //
 // No field contains a NUL character, because all text has passed through scan.CleanText.
 type term string
@@ -48,13 +49,16 @@ func (t term) finding() scan.Finding {
 	return scan.Finding{ID: names[0], Aliases: names[1:], Severity: severity, Package: fields[3], Version: fields[4], Fix: fields[5]}
 }
 
-// termList is an ascending list of term numbers, encoded as varint differences.
+// termList is an ascending list of term numbers. Each number is stored as a varint that holds its
+// difference from the previous number.
 type termList []byte
 
 // each calls f with each term number n in the list for which set[n] is true, until f returns false.
 func (l termList) each(set []bool, f func(number int) bool) {
 	for number := 0; len(l) > 0; {
-		if l[0] < 0x80 { // This is the inner loop of a search, and most differences fit into one byte.
+		// Decode a one-byte varint inline. Most differences between term numbers fit into one byte,
+		// and this is the inner loop of a search.
+		if l[0] < 0x80 {
 			number, l = number+int(l[0]), l[1:]
 		} else {
 			difference, n := binary.Uvarint(l)

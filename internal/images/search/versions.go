@@ -98,10 +98,9 @@ func (s versionSet) includes(version string) bool {
 	})
 }
 
-// admits reports whether a version may satisfy the bound. side is -1 for an upper bound, which
-// admits lower versions, and +1 for a lower bound. If the version cannot be ordered relative to the
-// bound, admits returns true, because missing an affected package is worse than listing an
-// unaffected one.
+// admits reports whether a version may satisfy the bound. side is -1 if b is an upper bound, and +1
+// if b is a lower bound. If the version cannot be ordered relative to the bound, admits returns
+// true, because missing an affected package is worse than listing an unaffected one.
 func (b bound) admits(version string, side int) bool {
 	if b.version == "" {
 		return true
@@ -143,7 +142,7 @@ func compareNumbers(a, b string) int {
 
 // hasVersionPrefix reports whether a version begins with prefix. It matches only whole numbers, so
 // 2.1 matches 2.1.3 and 2.1-r0, but not 2.14. The prefix may omit the version's epoch, such as
-// "1:", or its leading "v" or "go". The prefix may also have more trailing zeros than the version.
+// "1:", or its leading "v" or "go". Extra trailing zeros are ignored, so 2.1.0 also matches 2.1.
 func hasVersionPrefix(version, prefix string) bool {
 	_, withoutEpoch, _ := strings.Cut(version, ":")
 	want := strings.TrimPrefix(prefix, "v")

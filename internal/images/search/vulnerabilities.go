@@ -41,8 +41,8 @@ type Vulnerability struct {
 	// Environments lists, in sorted order, the environments (such as Kubernetes clusters) in which
 	// the affected images run.
 	Environments []string `json:"environments,omitempty"`
-	// Examples are up to 10 of the affected images that are running. Platform images that share a
-	// repository and a tag appear only once.
+	// Examples are up to 10 of the affected images that are running. If several platforms of a
+	// multi-platform tag are affected, the tag appears only once.
 	Examples []Example `json:"examples,omitempty"`
 	// Repositories are the sorted repositories of the affected images.
 	Repositories []string `json:"repositories"`
@@ -128,9 +128,9 @@ func (d *deployment) locate(list *running.List) {
 	}
 }
 
-// tally groups the findings in the dictionary by vulnerability. It decodes a finding only when a
-// counted image has it, because the dictionary also holds the findings of deleted images and of
-// images that the caller may not see.
+// tally counts the affected images for each vulnerability. It decodes a finding from the dictionary
+// only when it meets an image that has this finding. The dictionary also holds the findings of
+// deleted images and of images that the caller may not see, and these must not be listed.
 type tally struct {
 	terms     []term
 	isFinding []bool           // isFinding[n] is true if term n is a finding, not a package

@@ -93,7 +93,8 @@ type Artifact struct {
 	isCosignReferrer bool // the artifact type is TypeCosignReferrer, so cosign finds it among the referrers
 }
 
-// IsFinal reports whether reading the artifact again would give the same result.
+// IsFinal reports whether the result may be cached, because no signature was left unchecked by an
+// error that may be temporary. ErrTooLarge is the only error that counts as permanent.
 func (a *Artifact) IsFinal() bool {
 	return !slices.ContainsFunc(a.Signatures, func(s Signature) bool { return s.Err != nil && !errors.Is(s.Err, ErrTooLarge) })
 }
@@ -180,8 +181,9 @@ func (v *Verifier) Read(ctx context.Context, trust *signature.TrustStore, reposi
 		if s.Verified != "" && format != signature.FormatCosign && len(layers) > 1 {
 			s.Verified, s.Problem = "", "its manifest must have exactly one layer"
 		}
-		// Keep either only signatures or only attestations, whichever comes first, so that an
-		// attestation is never taken for a signature.
+		// An artifact's results must be all signatures or all attestations, so that an attestation
+		// is never taken for a signature. Skip this layer if it is of a different kind than the
+		// first result. Only an attestation has a Statement.
 		if len(a.Signatures) == 0 || (s.Statement == "") == (a.Signatures[0].Statement == "") {
 			a.Signatures = append(a.Signatures, Signature{*s, layer.Digest, err})
 		}

@@ -77,7 +77,7 @@ type cachedArtifact struct {
 // become valid later.
 const rereadAfter = 10 * time.Minute
 
-// Search looks for a signature of a manifest that the trust store accepts. It caches the results of
+// Search looks for a trusted signature of the manifest q.Subject. It caches the results of
 // verification, but always reads which signatures are attached, so a signature that is pushed or
 // deleted on any machine takes effect immediately. An error means that the storage has failed.
 func (v *Verifier) Search(ctx context.Context, q Query) (r Result, err error) {
@@ -92,8 +92,8 @@ func (v *Verifier) Search(ctx context.Context, q Query) (r Result, err error) {
 			continue
 		case errors.As(err, &limit):
 			r.Incomplete = err
-			// The search has used up Query.MaxReads. Continue anyway, because the remaining
-			// candidates can still be checked if their results are cached.
+			// The search has reached one of the limits in Query. Continue with any remaining
+			// candidates, because a candidate whose result is cached can be checked without a read.
 			continue
 		case err != nil:
 			return Result{}, err
@@ -134,8 +134,9 @@ func (r *Result) add(a *Artifact, verdicts []Signature) {
 		case s.Err == nil:
 			r.Problem = cmp.Or(r.Problem, s.Problem)
 		case !errors.Is(s.Err, images.ErrManifestUnknown):
-			// A signature that could not be checked makes the result incomplete. The exception is
-			// ErrManifestUnknown, which means that the signature is for another image.
+			// A signature that could not be checked makes the result incomplete, unless the error
+			// is ErrManifestUnknown. That error means that the signature names a manifest that does
+			// not exist, so it cannot be a signature of this image.
 			r.Incomplete = s.Err
 		}
 	}

@@ -48,9 +48,9 @@ func (l Line) Encode() ([]byte, error) {
 }
 
 // Mirrored records the upstream registry from which the pull-through cache has fetched a manifest.
-// After an import of the export, only the manifests with such a line are treated as mirrored. Only
-// these manifests may lack layers, because the cache stores just the layers that clients have
-// pulled.
+// An import treats a manifest as mirrored only if the state file has such a line for it. Unlike a
+// pushed manifest, a mirrored manifest may lack layers, because the cache stores only the layers
+// that clients have pulled.
 type Mirrored struct {
 	Repository string        `json:"repository"`
 	Digest     digest.Digest `json:"digest"`
@@ -82,8 +82,9 @@ type Tag struct {
 	// States holds the tag's current and earlier values, newest first. It is empty if the tag was
 	// deleted.
 	States []images.TagChange `json:"states,omitempty"`
-	// Deleted holds the history of a deleted tag, newest first. It is set only if the tag once
-	// pointed to an image that still exists, and only in a bucket, never in an export.
+	// Deleted holds the history of a deleted tag, newest first. It occurs only in a bucket, never
+	// in an export. Even there, it is set only if one of the images that the tag pointed to still
+	// exists.
 	Deleted []images.TagChange `json:"deleted,omitempty"`
 	images.TagTimes
 	// Immutable is the digest that an immutability rule has pinned the tag to.
@@ -96,9 +97,8 @@ type Manifest struct {
 	Digest     digest.Digest `json:"digest"`
 	MediaType  string        `json:"mediaType"`
 	images.ManifestTimes
-	// Blobs and Children list the blobs and child manifests that a restore needs. They omit
-	// references that are allowed to be missing and that the registry did not have, such as foreign
-	// layers.
+	// Blobs and Children list the blobs and child manifests that a restore needs. A reference is
+	// left out if it is optional, like a foreign layer, and the registry did not have its content.
 	Blobs    []digest.Digest `json:"blobs,omitempty"`
 	Children []digest.Digest `json:"children,omitempty"`
 	// Text holds the content. If the content is not valid UTF-8, Binary holds it instead.
@@ -153,7 +153,7 @@ type Record struct {
 }
 
 // LastPush returns when the tag was last pushed or, if the line has no push time, when it was last
-// set. The tag must not be deleted.
+// set. Do not call it for a deleted tag, whose States are empty.
 func (t *Tag) LastPush() time.Time {
 	if !t.Pushed.IsZero() {
 		return t.Pushed

@@ -80,8 +80,9 @@ func sourceError(d digest.Digest, err error) error {
 	return fmt.Errorf("the referenced blob %s %w: %w", d, errUnreadable, err)
 }
 
-// mount reports whether the target repository has a blob. If the repository lacks the blob, mount
-// first tries to mount it from another repository of the target.
+// mount makes a blob available in the target repository without downloading it, if possible. If the
+// repository lacks the blob, mount tries to mount it from another repository of the target. It
+// reports whether the repository then has the blob.
 func (r *Repository) mount(ctx context.Context, d digest.Digest) (there bool, err error) {
 	target, opt := r.copier.target, &r.copier.opt
 	_, err = target.Blob(ctx, r.to, d)
@@ -154,8 +155,9 @@ func (r *Repository) download(ctx context.Context, ref images.Reference) (err er
 			if ref.Size < resumableSize || added >= ref.Size {
 				return err
 			}
-			// The digest does not match. Retry, because the damage may be in the part that an
-			// earlier attempt stored.
+			// The digest does not match, but this attempt has only resumed an upload. The damage
+			// may be in the part that an earlier attempt stored, so download the blob again from
+			// the start.
 			interruptions++
 		case !errors.As(err, &broken):
 			return err
@@ -192,9 +194,10 @@ func (r *Repository) resume(ctx context.Context, ref images.Reference) (b *image
 	return b, added, err
 }
 
-// upload returns the upload for a blob. The upload's ID is derived from the repository and the
-// digest, so that another process can find the upload and resume it. An ID cannot be used again
-// after its upload has ended, so the method tries a sequence of such IDs.
+// upload returns the unfinished upload of a blob, or a new upload if there is none. The upload's ID
+// is derived from the repository and the digest, so that another process can find the upload and
+// resume it. An ID cannot be used again after its upload has ended, so a counter is mixed in, and
+// the method takes the first of the resulting IDs that is still usable.
 func (r *Repository) upload(ctx context.Context, d digest.Digest) (images.Upload, error) {
 	for i := range uploadIDs {
 		id := digest.FromString(fmt.Sprint("transfer ", r.to, "@", d, " ", i)).Encoded()[:32]

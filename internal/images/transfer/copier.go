@@ -58,20 +58,23 @@ type Options struct {
 	Rate int64
 	// DryRun makes the Copier only count what it would copy, without writing anything.
 	DryRun bool
-	// Verify makes the Copier also read and verify the content that the target already has.
+	// Verify makes the Copier read and verify the source's manifests and blobs even if the target
+	// already has them.
 	Verify bool
 	// Purged says whether the Copier copies content that an operator has purged from the target
 	// repository. By default, such content is refused.
 	Purged PurgedPolicy
-	// Reuse selects the repositories of the target from which existing blobs are mounted, instead
-	// of being copied from the source. If Reuse is nil, all repositories are selected. That
-	// requires a trusted source: by merely listing the digest of a private blob in a manifest, a
-	// source could make that blob readable in the repository that is being copied.
+	// Reuse selects the repositories of the target from which the Copier may mount an existing blob
+	// instead of downloading it. If Reuse is nil, all repositories are selected, which is safe only
+	// with a trusted source. An untrusted source could list the digest of a private blob in a
+	// manifest, and so make that blob readable in the repository that is being copied.
 	Reuse func(repository string) bool
 	// Room, if not nil, makes each image wait until the disk has room for it.
 	Room *Room
-	// Origin, if not nil, returns the upstream registry of a mirrored manifest, or "" for a
-	// manifest that was pushed. A mirrored manifest may lack blobs.
+	// Origin, if not nil, tells the Copier which of the source's manifests came from a pull-through
+	// cache. It returns the upstream registry of such a manifest, and "" for a manifest that was
+	// pushed. A cached manifest may lack blobs, because a cache stores only the blobs that were
+	// pulled.
 	Origin func(repository string, d digest.Digest) string
 }
 
@@ -172,10 +175,10 @@ func (r *Repository) IsSparse(d digest.Digest) bool {
 	return sparse
 }
 
-// CheckTag returns an error if a tag must not point to a manifest that Copy has stored, because the
-// manifest is an index whose images are all missing. Tags that are named after an image's digest,
-// such as the referrers fallback tag sha256-HEX, are never refused. The index under such a tag may
-// legitimately list only referrers that have been deleted.
+// CheckTag returns an error if the manifest d, which Copy has stored, must not be tagged because it
+// is an index whose images are all missing. A tag that is named after an image's digest, such as
+// the referrers fallback tag sha256-HEX, is never refused. The index under such a tag lists
+// referrers, and it is normal that all of them have been deleted.
 func (r *Repository) CheckTag(tag string, d digest.Digest) error {
 	if images.AttachedTo(tag) != "" {
 		return nil

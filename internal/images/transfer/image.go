@@ -114,8 +114,8 @@ func (im *image) store(ctx context.Context, d digest.Digest, mediaType string, d
 	if err := images.CheckDigest(d); err != nil {
 		return err
 	}
-	// The lock is held while the children are copied. This cannot deadlock, because verified
-	// digests cannot form a cycle.
+	// The lock on d is held while d's children are locked and copied. This cannot deadlock, because
+	// a manifest contains the digests of its children, and so cannot be its own descendant.
 	unlock, err := im.storing.Lock(ctx, d)
 	if err != nil {
 		return err
@@ -198,8 +198,8 @@ func (im *image) copyChildren(ctx context.Context, d digest.Digest, references [
 			return 0, fmt.Errorf("child %s: %w", ref.Digest, err)
 		}
 	}
-	// A mirrored index may lack children, because the mirror fetches them when they are pulled. So
-	// do not mark the index as incomplete.
+	// An index from a pull-through cache may lack children, because the cache fetches a child only
+	// when it is pulled. So do not record such an index as hollow or sparse.
 	if im.origin(d) != "" {
 		return absent, nil
 	}

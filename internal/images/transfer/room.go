@@ -18,8 +18,9 @@ import (
 type Room struct {
 	// Free returns how many more bytes the disk can hold.
 	Free func() int64
-	// Backlog reports the state of eviction. evicts is true if a running registry evicts blobs to
-	// the bucket. uploading is true if its backup still has blobs to upload.
+	// Backlog reports whether waiting can free disk space. evicts is true if a running registry
+	// evicts blobs from the disk to the bucket. uploading is true if that registry's backup still
+	// has blobs to upload.
 	Backlog func(ctx context.Context) (evicts, uploading bool)
 
 	mu       sync.Mutex

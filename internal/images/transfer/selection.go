@@ -24,9 +24,9 @@ func (s Selection) HasRepository(name string) bool {
 // HasTag reports whether a tag's name matches s.Tags. If s.Tags is empty, every name matches.
 func (s Selection) HasTag(name string) bool { return len(s.Tags) == 0 || s.Tags.Match(name) }
 
-// MayNeed reports whether a copy may need a tag. That is the case if the tag is selected, or if its
-// name attaches an artifact to an image, as cosign's sha256-HEX.sig does, because that image may be
-// selected.
+// MayNeed reports whether a copy may need a tag. That is true for a selected tag. It is also true
+// for a tag that attaches an artifact to an image, such as cosign's sha256-HEX.sig, because the
+// image may be selected even if the artifact's tag is not.
 func (s Selection) MayNeed(tag string) bool { return s.HasTag(tag) || images.AttachedTo(tag) != "" }
 
 // Coverage finds the patterns of a Selection that match nothing. Such a pattern either has a typo,
@@ -64,11 +64,12 @@ func alternatives(pattern string) (list []string) {
 	return list
 }
 
-// AddRepository records a repository in which the source has a selected tag.
+// AddRepository marks the repository patterns that match name as matched. Call it for each
+// repository in which the source has a selected tag.
 func (c *Coverage) AddRepository(name string) { c.repositories = unmatched(c.repositories, name) }
 
-// AddTag records a selected tag of the source. It reports whether the tag has matched a pattern for
-// the first time.
+// AddTag marks the tag patterns that match name, a selected tag of the source, as matched. It
+// reports whether any of these patterns had not matched before.
 func (c *Coverage) AddTag(name string) bool {
 	before := len(c.tags)
 	c.tags = unmatched(c.tags, name)

@@ -83,8 +83,9 @@ type deletedFinder struct {
 	removals map[string]bool
 }
 
-// result returns the deletions that were found. It omits an untagged child or referrer whose index
-// or subject was also deleted, because undeleting that index or subject restores it too.
+// result returns the deletions that were found. It omits an untagged manifest if an index that
+// lists the manifest, or the manifest's subject, was deleted too. Undeleting that index or subject
+// also restores the manifest.
 func (f *deletedFinder) result() []DeletedImage {
 	deleted := make(map[string]bool)
 	for _, d := range f.deleted {
@@ -95,8 +96,9 @@ func (f *deletedFinder) result() []DeletedImage {
 	})
 }
 
-// checkManifests calls checkManifest for the manifests that the reviews name. It skips the existing
-// manifests that have not lost a tag, which are nearly all.
+// checkManifests calls checkManifest for each manifest in a batch of garbage collection reviews. It
+// skips a manifest if neither the manifest nor any of its tags was deleted, which is true for
+// nearly all manifests.
 func (f *deletedFinder) checkManifests(ctx context.Context, reviews []db.Review) error {
 	keys := make([]string, len(reviews))
 	for i, review := range reviews {

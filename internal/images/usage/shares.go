@@ -7,9 +7,9 @@ import "context"
 type Shares struct {
 	List  []Space // sorted by name
 	Total Space
-	// Complete reports whether all sharing was recorded, which the method By requires. For each
-	// blob, Shares records the set of repositories that have the blob. Complete is false if there
-	// were more than maxSets distinct sets.
+	// Complete is true if it is known for every blob which repositories have that blob. It is false
+	// if the blobs are shared among more than maxSets distinct sets of repositories. The method By
+	// gives correct results only if Complete is true.
 	Complete bool
 
 	sets []set
@@ -23,9 +23,10 @@ type set struct {
 	// repository is the index in Shares.List of the repository that this node adds. It is -1 for a
 	// repository that the caller did not ask for.
 	repository int32
-	// bytes is initially the total size of the blobs that exactly this set of repositories has.
-	// newShares then adds the bytes of the node's descendants in the trie. After that, the field
-	// also includes the blobs that this set shares with repositories later in Shares.List.
+	// bytes is the total size of the blobs that belong to this set. During the measurement, it
+	// counts only the blobs that exactly these repositories have. newShares then adds the sizes of
+	// the node's descendants, so that bytes also counts the blobs that these repositories share
+	// with repositories later in Shares.List.
 	bytes int64
 }
 
@@ -48,8 +49,8 @@ type setTree struct {
 	// limit is the maximum number of sets in the trie. A set that has only one repository is added
 	// even if the limit has been reached.
 	limit int
-	// next caches the results of adding the repository that is being read to a set. It maps the
-	// index of the original set to the index of the extended set.
+	// next maps the index of a set to the index of the same set plus the repository that is
+	// currently being read. It is a cache for the method with, and is reset for each repository.
 	next map[int32]int32
 }
 
@@ -108,8 +109,9 @@ type Size struct {
 // The repositories of a group must be adjacent in s.List.
 func (s *Shares) By(groupOf []int, n int) []Size {
 	sizes := make([]Size, n)
-	// groups holds the first and the last group that the repositories of one set belong to, or -1
-	// if they belong to no group.
+	// The repositories of one set can belong to several groups. The type groups holds the numbers
+	// of the first and the last of these groups. Both are -1 if no repository of the set is in a
+	// group.
 	type groups struct{ first, last int32 }
 	of := make([]groups, len(s.sets))
 	of[emptySet] = groups{-1, -1}

@@ -30,10 +30,10 @@ type Space struct {
 	// Unique is the part of Bytes that no other repository shares; -1 if not requested.
 	Unique int64 `json:"unique"`
 	// Unused is the part of Bytes that belongs only to deleted images and unfinished pushes. It is
-	// set only in the total of a measurement, not in the entries for single repositories.
+	// set only in a total, not for a single repository.
 	Unused int64 `json:"unused,omitempty"`
 	// Estimated is true if Unused, and therefore Bytes, was extrapolated from a sample. It is set
-	// only in a total of several repositories.
+	// only in a total, not for a single repository.
 	Estimated bool `json:"-"`
 }
 
@@ -67,7 +67,10 @@ func (c *Reporter) SpaceAndGarbage(ctx context.Context, unique bool) (list []Spa
 	return list, total, garbage, err
 }
 
-// garbageWeight implements gc.Weight after a finished measurement.
+// garbageWeight implements gc.Weight with the results of the finished space measurement. It returns
+// 0 if the blob or manifest under review need not be read, because it is known to be in use or is
+// not in the sample. Otherwise it returns how many objects that blob or manifest stands for in the
+// estimate of garbage.
 func (m *spaceMeter) garbageWeight(review db.Review) int {
 	if review.Kind == db.ReviewManifest {
 		if m.manifests[manifestHash(review.Repository, review.Digest)] {
@@ -84,11 +87,14 @@ func (m *spaceMeter) garbageWeight(review db.Review) int {
 	return m.weight
 }
 
-// maxKnownManifests limits spaceMeter.manifests, whose entries take about 20 bytes each.
+// maxKnownManifests limits the number of entries in spaceMeter.manifests. Each entry takes about 20
+// bytes.
 const maxKnownManifests = 1_000_000
 
-// The maps of a measurement have 64-bit hashes as keys, which saves memory. These hashes are much
-// cheaper than db.ShortHashOf, but differ between runs, so they must not select the sample.
+// hashSeed is the seed for blobHash and manifestHash. To save memory, a measurement uses these
+// 64-bit hashes as map keys instead of digests. The hashes are much cheaper than db.ShortHashOf,
+// but differ between processes. They must not be used to choose which blobs are sampled, because
+// the estimate would then vary too.
 var hashSeed = maphash.MakeSeed()
 
 func blobHash(d digest.Digest) uint64 { return maphash.String(hashSeed, string(d)) }
@@ -128,15 +134,19 @@ type spaceMeter struct {
 	// for weight blobs. It is 1 if all unreferenced blobs are read.
 	weight int
 
-	// These sets only save work in the measurement of garbage. The set manifests has the hashes of
-	// the existing manifests, which need not be read again. The set sample has the sampled blobs
-	// that no manifest refers to, so that the other digests need not be hashed again. It is nil if
-	// all blobs are read, or if there are several partitions.
+	// The next two sets speed up the measurement of garbage, which follows the measurement of space
+	// (see garbageWeight).
+	//
+	// manifests holds the hashes of the manifests that were found to exist, so that they are not
+	// read again. sample holds the unreferenced blobs that are in the sample, so that a map lookup
+	// can rule out other blobs without hashing their digests. sample is nil if all blobs are read,
+	// or if there are several partitions.
 	manifests map[uint64]bool
 	sample    map[digest.Digest]bool
 }
 
-// holder describes which repositories have a blob.
+// holder is what a measurement knows about one blob: its size, which repositories have it, and
+// whether it has been counted.
 type holder struct {
 	set int32 // the set of repositories, as an index into spaceMeter.tree.sets
 	// last identifies the most recently read repository that has the blob, so that the blob counts
@@ -238,9 +248,9 @@ func (m *spaceMeter) register(repositories []string, part int) []int32 {
 	return indexes
 }
 
-// addRepositories measures the blobs of the given repositories whose hash falls into the partition
-// with the number part. It starts reading immediately, but does not touch the state of the
-// measurement until the channel turn is closed.
+// addRepositories measures the given repositories, counting only the blobs in the partition with
+// the number part. It starts reading immediately, but does not touch the state of the measurement
+// until the previous batch has finished and closed the channel turn.
 func (m *spaceMeter) addRepositories(ctx context.Context, repositories []string, part int, turn <-chan struct{}) error {
 	var indexes []int32
 	awaitTurn := sync.OnceFunc(func() {
@@ -285,9 +295,9 @@ func (m *spaceMeter) addRepositories(ctx context.Context, repositories []string,
 // to clients, or if it is marked for deletion but a push can still revive it.
 func exists(rec *format.Record) bool { return db.Visible(rec) || db.Revivable(rec) }
 
-// addUnused adds the blobs that no manifest refers to, within one partition, to the total. The only
-// way to find such blobs is through their pending reviews, the checks that garbage collection has
-// scheduled for them.
+// addUnused adds the sizes of the unreferenced blobs in one partition to the total. No manifest
+// refers to these blobs, so the only way to find them is through their pending reviews, the checks
+// that garbage collection has scheduled for them.
 func (m *spaceMeter) addUnused(ctx context.Context, part int) error {
 	if part == 0 {
 		if err := m.chooseSample(ctx); err != nil {
@@ -326,9 +336,9 @@ func (m *spaceMeter) addUnused(ctx context.Context, part int) error {
 	})
 }
 
-// uncounted reports whether the blob that review names may still have to be added to the total.
-// That is the case if the blob is in the given partition, belongs to a requested repository, and
-// has not been counted yet.
+// uncounted reports whether the blob of a pending garbage collection review is a candidate for the
+// total. That is the case if the blob is in the given partition, belongs to a requested repository,
+// and has not been counted yet.
 func (m *spaceMeter) uncounted(review db.Review, part int) bool {
 	return m.inPart(review.Digest, part) && m.requested(review.Repository) && !m.blobs[blobHash(review.Digest)].counted
 }
@@ -342,10 +352,10 @@ func (m *spaceMeter) inPart(d digest.Digest, part int) bool {
 	return in == part
 }
 
-// chooseSample chooses the sampling rate for unreferenced blobs, so that about m.sampleSize of them
-// are read. One in every m.weight blobs is then in the sample. To estimate how many unreferenced
-// blobs there are, it counts the blobs of the first partition that await garbage collection and
-// were not found in any manifest, and multiplies by the number of partitions.
+// chooseSample sets m.weight, so that reading one in every m.weight unreferenced blobs gives a
+// sample of about m.sampleSize blobs. For this purpose, it estimates the number of unreferenced
+// blobs. It counts the blobs in the first partition that await garbage collection and were not
+// found in any manifest, and multiplies that count by the number of partitions.
 func (m *spaceMeter) chooseSample(ctx context.Context) error {
 	m.weight = 1
 	if m.sampleSize == 0 {

@@ -31,8 +31,8 @@ const (
 )
 
 // Record is a line of the audit log. It describes an action that was performed or denied. No field
-// may contain a secret. That includes a user name that matches no known user, because it may be a
-// password that was typed into the wrong field.
+// may contain a secret. An unknown user name counts as a secret too, because it may be a password
+// that was typed into the wrong field.
 type Record struct {
 	Time   time.Time `json:"time"` // if zero, Audit.Write uses the current time
 	Action string    `json:"action"`
@@ -47,7 +47,7 @@ type Record struct {
 	// For is the user whose account the action has changed, or the owner of the token that the
 	// action has created or revoked.
 	For    string `json:"for,omitempty"`
-	Source string `json:"source,omitempty"` // the source registry of a "follow" command
+	Source string `json:"source,omitempty"` // the source registry of a "follow" command, or the branch of "bucket drop"
 	// Rule is the name of the rule in policy.access that permitted the action.
 	Rule    string `json:"rule,omitempty"`
 	Reason  string `json:"reason,omitempty"`  // why the action was denied or failed

@@ -8,9 +8,9 @@ import (
 	"syscall"
 )
 
-// openLog opens a log file for appending. If the process runs as root and creates the file, openLog
-// makes the directory's owner the owner of the file. The registry, which runs as another user, can
-// then write to the file too.
+// openLog opens a log file for appending. If a command that runs as root creates the file, openLog
+// gives the file to the owner of its directory. The registry, which runs as that user, can then
+// write to the file too.
 func openLog(path string) (*os.File, error) {
 	if os.Geteuid() == 0 {
 		// Create the file with O_EXCL, which does not follow symbolic links. The directory's owner

@@ -23,10 +23,10 @@ var (
 	ErrAuditLimit  = errors.New("only 8 MiB of the audit log were read")
 )
 
-// Backward reads the records that were written before the given time, newest first. It passes each
-// record to a callback, and stops when the callback returns false. The zero time means the end of
-// the log. Backward returns ErrAuditLimit if it stops after 8 MiB, and ErrNoAuditFile if the log is
-// not a file.
+// Backward passes the records that were written before the given time to a callback, newest first,
+// and stops when the callback returns false. If the time is zero, it starts at the end of the log.
+// It reads at most 8 MiB, and returns ErrAuditLimit if older records remain unread. It returns
+// ErrNoAuditFile if the log is not written to a file.
 func (a *Audit) Backward(before time.Time, each func(Record) bool) error {
 	if a == nil || a.out != nil {
 		return ErrNoAuditFile
@@ -76,9 +76,9 @@ func (a *Audit) Backward(before time.Time, each func(Record) bool) error {
 	return nil
 }
 
-// offsetOfTime finds, by binary search, an offset in the log f that comes after all records older
-// than before. It adds one block to the offset as a margin, because the records of different
-// processes may be slightly out of order.
+// offsetOfTime returns the offset in the log f from which to read backward to find all records that
+// are older than the time before. It uses binary search, and adds one block as a margin, because
+// the records of different processes may be slightly out of order.
 func offsetOfTime(f io.ReaderAt, size int64, before time.Time) int64 {
 	low, high := int64(0), size
 	for high-low > auditReadBlock {

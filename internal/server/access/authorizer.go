@@ -138,7 +138,7 @@ func (a *Authorizer) Manages(id Identity) []policy.RobotRule {
 type authentication struct {
 	Identity
 	header bool    // the request's Authorization header held credentials
-	token  bool    // the credentials were a bearer token from ServeHTTP
+	token  bool    // the credentials were a bearer token that Authorizer.ServeHTTP has issued
 	scopes []Scope // the token's scopes
 }
 
@@ -280,9 +280,9 @@ func (a *Authorizer) Authorize(r *http.Request, access []api.Access) (api.Grant,
 	for _, want := range access {
 		rule, ok := a.permits(s.Identity, want)
 		if !ok {
-			// The request may need several permissions for this repository. Name the last of them
-			// in the denial. For example, a push needs pull and then push, and its denial should
-			// say "push" even if the client also lacks pull.
+			// If the request needs several permissions for this repository, name the last of them
+			// in the denial. For example, a push needs the permissions pull and push, in this
+			// order. Its denial should say "push" even if the client also lacks pull.
 			for _, more := range access {
 				if more.Type == want.Type && more.Name == want.Name {
 					want = more
@@ -324,10 +324,10 @@ func (a *Authorizer) Challenge(r *http.Request, repository string) http.Header {
 // authorizeExternally verifies a token from the external token server.
 func (a *Authorizer) authorizeExternally(r *http.Request, access []api.Access) (s authentication, err error) {
 	s.header = true
-	// Without access rules, the token alone decides what is allowed. So check the token against the
-	// full repository names, which for a mirrored repository begin with the upstream registry.
-	// Otherwise a token for the local repository team/app would also give access to the repository
-	// team/app of a mirrored registry.
+	// Without access rules, the external token alone decides what is allowed. So check the token
+	// against the full repository names, such as docker.io/team/app for a mirrored repository.
+	// Otherwise a token for the local repository team/app would also give access to that mirrored
+	// repository.
 	if a.opt.Rules == nil {
 		access = slices.Clone(access)
 		for i := range access {
@@ -416,8 +416,8 @@ var (
 	errScheme = errors.New("authentication is required: log in with an account that has the required permission")
 	errScope  = errors.New("the token was requested for a different scope")
 	// errAnonymous denies access to a client whose bearer token was issued without a login. It has
-	// the same message as errScheme, but its WWW-Authenticate challenge includes an error code.
-	// Without that code, containerd would repeat the request.
+	// the same message as errScheme, but adds error="insufficient_scope" to the WWW-Authenticate
+	// challenge. Without that parameter, containerd would repeat the request.
 	errAnonymous = errors.New(errScheme.Error())
 )
 

@@ -121,11 +121,12 @@ func (p *Passwords) Credential(user string) (string, error) {
 // debounceDelay is how long a file must be unchanged before it is assumed to be completely written.
 const debounceDelay = time.Second
 
-// Removed reports whether a user has been removed from the htpasswd file. The argument since is a
-// time at which the user is known to have existed. A missing user does not count as removed if the
-// file has no users, or if the file's last change precedes that time, because the registry is then
-// probably reading the wrong file. The user also does not count as removed until the file has been
-// unchanged for debounceDelay.
+// Removed reports whether a user who existed at the time since has been removed from the htpasswd
+// file. To avoid false alarms, it returns false for a missing user in these cases:
+//
+//   - The file cannot be read, has no users, or has not changed after the time since. The registry
+//     is then probably reading the wrong file.
+//   - The file has changed within the last debounceDelay, and may be only partly written.
 func (p *Passwords) Removed(user string, since time.Time) bool {
 	users, err := p.current()
 	if err != nil || len(users) == 0 || users[user] != nil {

@@ -2,8 +2,8 @@ package access
 
 import "github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 
-// Permissions decide what a client may do. The API, the web pages, and "check-access" all use them,
-// so that they cannot disagree.
+// Permissions decide what a client may do. The API, the web pages, and the command "check-access"
+// all use this type, so that their decisions cannot disagree.
 type Permissions struct {
 	// Rules are nil if the configuration has no policy.access. Every user then has every
 	// permission, including admin.

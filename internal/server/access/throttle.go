@@ -29,11 +29,10 @@ var (
 )
 
 const (
-	// proxyFactor multiplies the limits on wrong passwords for an untrusted proxy, which is a
-	// sender that names its clients in forwarding headers but is not in http.trustedproxies. Each
-	// named client gets the normal limits. The proxy could invent any number of clients to evade
-	// these limits, so all of its clients together are also limited to proxyFactor times the normal
-	// limits.
+	// proxyFactor scales the limits on wrong passwords for an untrusted proxy, that is, a sender
+	// that sets forwarding headers but is not in http.trustedproxies. Each client that such a proxy
+	// names gets the normal limits. The proxy could invent clients to evade those limits, so all of
+	// its clients together are also limited to proxyFactor times the normal limits.
 	proxyFactor = 10
 	// refusalDelay is how long the refusal of a login takes. It is longer than a bcrypt comparison,
 	// so that response times do not reveal which users exist.
@@ -59,9 +58,9 @@ type throttle struct {
 	log      *slog.Logger
 	accepted *secretCache[struct{}]
 	users    attempts
-	// unknownUsers tracks login attempts with user names that do not exist. Its counters for
-	// perClient, the limit on all wrong passwords from one client, also include the wrong passwords
-	// of existing users.
+	// unknownUsers tracks login attempts with user names that do not exist, separately from those
+	// of existing users. One counter is shared: each client's total (see perClient) in unknownUsers
+	// also includes that client's wrong passwords for existing users.
 	unknownUsers     attempts
 	checks           chan struct{} // semaphore for bcrypt comparisons
 	lastProxyWarning atomic.Int64  // when warnOfProxy last logged, in Unix seconds
@@ -142,7 +141,7 @@ func (g *throttle) cachedResult(a attempt) (err error, known bool) {
 
 // verify compares a password with its hash, unless the client is throttled.
 func (g *throttle) verify(from origin, a attempt) error {
-	if err, known := g.cachedResult(a); known { // A concurrent request has verified it.
+	if err, known := g.cachedResult(a); known { // A concurrent request has just checked the same password.
 		return err
 	}
 	own := from.buckets("user "+a.user, perUser)
@@ -168,8 +167,8 @@ func (g *throttle) verify(from origin, a attempt) error {
 		of.wrong.put(a.sum, struct{}{})
 		return ErrRefused
 	case wrong && a.hash != nil:
-		// The password is wrong, and the client is throttled. The error wraps ErrRefused too,
-		// because only that error causes an audit record.
+		// The password is wrong, and the client is throttled. Wrap ErrRefused as well, because
+		// Authorizer.login writes an audit record only for that error.
 		return fmt.Errorf("%w; %w", ErrRefused, throttledError{wait})
 	}
 	return throttledError{wait}
@@ -250,9 +249,9 @@ const maxCounters = 20000
 // ready for use.
 type counters struct {
 	mu sync.Mutex
-	// To bound their memory, the counters are kept in two generations. When recent is full, it
-	// replaces older, and a new map becomes recent. This drops the counters that were only in
-	// older, which have not been increased since the previous replacement.
+	// recent and older are two generations of counters, which bound the memory use. Counters are
+	// written to recent. When recent is full, it replaces older, and a new recent starts empty. A
+	// counter is thus forgotten once it has not been increased for a whole generation.
 	recent, older map[bucketKey]counter
 }
 

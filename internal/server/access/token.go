@@ -73,7 +73,8 @@ type claims struct {
 	Delegated  bool     `json:"delegated,omitempty"`
 	Limits     *Limits  `json:"limits,omitempty"`
 	Credential string   `json:"credential,omitempty"`
-	// Ends holds Identity.Expires, the expiry of the identity. The token itself may expire earlier.
+	// Ends is when the client's identity expires (Identity.Expires). The token's own expiry, in the
+	// standard claim exp, may be earlier.
 	Ends          *jwt.NumericDate `json:"ends,omitempty"`
 	GroupsProblem string           `json:"groups_problem,omitempty"`
 }

@@ -222,8 +222,8 @@ func (c *call) refused(err error) error {
 	return p
 }
 
-// fail sends an error response. If the response has already begun, it aborts the connection
-// instead, because the client could mistake an error message for content.
+// fail sends an error response. If the response has already begun, it aborts the response instead,
+// because the client could mistake an error message for content.
 func (c *call) fail(err error) {
 	reading := c.r.Method == http.MethodGet || c.r.Method == http.MethodHead
 	if c.w.err != nil || c.body.cut() || c.r.Context().Err() != nil && (reading || errors.Is(err, context.Canceled)) {
@@ -231,9 +231,9 @@ func (c *call) fail(err error) {
 		case c.w.status == 0:
 			c.w.WriteHeader(statusClientGone)
 		case c.r.ProtoMajor >= 2:
-			panic(http.ErrAbortHandler) // ends the stream, but not the connection
+			panic(http.ErrAbortHandler) // In HTTP/2, this resets only this request's stream.
 		}
-		return // net/http closes the connection if the body is shorter than Content-Length.
+		return // In HTTP/1, net/http itself closes the connection after an incomplete body.
 	}
 	if c.w.status != 0 {
 		c.log().Error("incomplete response", "error", err)

@@ -41,9 +41,9 @@ func forwarded(h http.Header) origin {
 			o.host += ":" + o.port
 		}
 	}
-	// The scheme https with port 80 means that a second proxy, behind the proxy that terminates
-	// TLS, has reported its own port. The headers then do not reliably describe the client's URL,
-	// so treat the scheme as unknown.
+	// A scheme of https with port 80 suggests two proxies: the first terminates TLS, and the second
+	// has reported its own port. The headers then do not reliably describe the client's URL, so
+	// treat the scheme as unknown.
 	if o.scheme == "https" && o.port == "80" {
 		o.scheme = ""
 	}

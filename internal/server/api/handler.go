@@ -61,7 +61,7 @@ type call struct {
 	h      *Handler
 	w      *response
 	r      *http.Request
-	body   *body // nil until the request body is first read
+	body   *body // the wrapped request body; nil until call.read has been called
 	query  url.Values
 	route  route
 	digest digest.Digest // the digest in the URL path, or of the manifest that was read or stored
@@ -230,9 +230,9 @@ func (c *call) authorize() (err error) {
 	}
 	_, both := c.h.opt.Authorize(c.r, append(slices.Clone(access), c.named(Access{Type: "repository", Name: from, Action: "pull"})))
 	if err != nil {
-		// The request was refused. Prefer the error from the second Authorize call, which covered
-		// both the target and the source of the mount. The WWW-Authenticate challenge then asks for
-		// access to both repositories.
+		// The client may not push to the target repository. Prefer the error in both, which comes
+		// from authorizing the target and the mount's source together. Its WWW-Authenticate
+		// challenge asks for access to both repositories.
 		return c.refused(cmp.Or(both, err))
 	}
 	if both != nil {
@@ -241,7 +241,7 @@ func (c *call) authorize() (err error) {
 	return nil
 }
 
-// named returns the permission a, and sets its FullName if the access rules and the client use
+// named returns a copy of the permission with FullName set, if the access rules and the client use
 // different names for the repository. For example, the client may say alpine, whereas the rules say
 // docker.io/library/alpine.
 func (c *call) named(a Access) Access {
@@ -356,12 +356,12 @@ func (c *call) allowed(except ...string) string {
 	return strings.Join(append(list, http.MethodOptions), ", ")
 }
 
-// change returns a context that is not canceled when the client disconnects, for writes that must
-// run to completion.
+// change returns the context for a change to the store that must run to completion, such as a blob
+// upload. The context is not canceled when the client disconnects.
 //
-// Writes of tags and manifests do not use this context. They pass the request's context, so that
-// the store can see the disconnect and decide whether to finish the write. A write that finishes
-// late could overwrite a newer version that the client has pushed in the meantime.
+// Writes of tags and manifests use the request's own context instead, so that the store can see a
+// disconnect and decide whether to finish the write. If such a write finished late, it could
+// overwrite a newer version that the client has pushed in the meantime.
 func (c *call) change() context.Context { return context.WithoutCancel(c.r.Context()) }
 
 func (c *call) event(e Event) {

@@ -36,7 +36,8 @@ type Options struct {
 	// MaxManifest is the maximum size of a manifest in bytes; default 4 MiB.
 	MaxManifest int64
 	// TagsMax is the maximum page size that a client can request for a list of tags; default 10000.
-	// If the client requests no page size, the page size is max(10000, TagsMax).
+	// A client that requests no page size gets pages of 10000 tags, or of TagsMax if that is
+	// larger.
 	TagsMax int
 	// CatalogMax is the maximum page size of the catalog; default 10000.
 	CatalogMax int
@@ -69,10 +70,9 @@ type Options struct {
 	// repository is public.
 	Public func(repository string) bool
 	// PullsUnknown is true if the registry cannot tell which repositories a user may pull, because
-	// an external token server decides that. The repository summary that is sent to a follower
-	// registry may then name repositories that the follower must not pull. The summary therefore
-	// omits all fingerprints (hashes of a repository's contents), to reveal nothing more than the
-	// names.
+	// an external token server decides that. The list of repositories for a follower registry may
+	// then include some that the follower may not pull. To reveal nothing but their names, the list
+	// omits the fingerprints (content hashes) of all repositories.
 	PullsUnknown bool
 	// Followable serves the endpoints that follower registries query to replicate this registry. If
 	// it is nil, these endpoints respond with 404.
@@ -184,7 +184,8 @@ type Grant struct {
 	// repository. A scanner's pulls do not count as a use of the image for retention or eviction.
 	Scanner bool
 	// Pusher is true if the user has permission to push to the request's repository, even if the
-	// request's bearer token was issued only for pulls. It is set only in requests for manifests.
+	// request's bearer token was issued only for pulls. It is set only in requests for manifests,
+	// where it exempts the reads that are part of a push from the pull rules.
 	Pusher bool
 	// Groups lists the user's groups at an OIDC issuer.
 	Groups []string

@@ -49,7 +49,8 @@ func (c *call) tags() error {
 	page, more, err := c.h.store.Tags(c.r.Context(), c.route.name, c.query.Get("last"), n)
 	var incomplete Warning
 	if errors.As(err, &incomplete) {
-		// The OCI specification prescribes the code 299 and the agent "-" for warnings.
+		// The OCI specification requires a Warning header to have the warn-code 299 and the
+		// warn-agent "-".
 		c.w.Header().Set("Warning", `299 - `+string(appendText(nil, incomplete.Warning())))
 	} else if err != nil {
 		return err

@@ -47,7 +47,7 @@ func (c *call) putManifest() error {
 			put.Tags = append(put.Tags, tag)
 		}
 	}
-	if c.r.Header.Get("Content-Range") != "" { // RFC 9110, 14.4
+	if c.r.Header.Get("Content-Range") != "" { // A partial PUT must be refused (RFC 9110, 14.4).
 		return newProblem(http.StatusBadRequest, codeManifestInvalid, "a manifest cannot be pushed in parts: remove Content-Range", c.detail())
 	}
 	if err := c.putConditions(&put); err != nil {
@@ -59,7 +59,7 @@ func (c *call) putManifest() error {
 	}
 	defer release()
 	put.Content = content
-	tags := slices.Clone(put.Tags) // the store may sort its copy
+	tags := slices.Clone(put.Tags) // Keep the request's order, because PutManifest may sort put.Tags.
 	m, err := c.h.store.PutManifest(c.r.Context(), c.route.name, put)
 	if err != nil {
 		return err
@@ -73,7 +73,8 @@ func (c *call) putManifest() error {
 	}
 	accepted := slices.DeleteFunc(slices.Clone(tags), func(tag string) bool { return !slices.Contains(extra, tag) })
 	if len(accepted) > maxTagHeaders {
-		// One comma-separated header line is equivalent (RFC 9110, 5.3).
+		// To stay within the limit on header lines, send all tags in one comma-separated line,
+		// which is equivalent (RFC 9110, 5.3).
 		accepted = []string{strings.Join(accepted, ", ")}
 	}
 	for _, value := range accepted {
@@ -147,8 +148,8 @@ func conditionDigests(values []string, weakly bool) (digests []digest.Digest) {
 	return digests
 }
 
-// readManifest reads a manifest from the request body. It reserves memory for a large manifest,
-// which the caller must return by calling release.
+// readManifest reads a manifest from the request body. For a large manifest, it reserves a share of
+// the memory budget. The caller must call release to give that share back.
 func (c *call) readManifest() (content []byte, release func(), err error) {
 	limit, length := c.h.opt.MaxManifest, c.r.ContentLength
 	release = func() {}

@@ -27,7 +27,8 @@ func (c *call) referrers() error {
 	if err != nil {
 		return err
 	}
-	// Query decoding turns an unescaped "+" into a space, which no media type contains.
+	// Query decoding turns an unescaped "+", as in "+json", into a space. Turn it back, which is
+	// safe because no media type contains a space.
 	wanted := strings.ReplaceAll(c.query.Get("artifactType"), " ", "+")
 	var after digest.Digest
 	if last := c.query.Get("last"); last != "" {

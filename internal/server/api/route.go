@@ -38,7 +38,7 @@ var methods = map[kind][]string{
 // route is a parsed path. Its parts are not validated.
 type route struct {
 	kind kind
-	name string // repository
+	name string // the repository's name
 	ref  string // tag, digest, or ID of an upload
 }
 

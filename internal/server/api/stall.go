@@ -11,12 +11,11 @@ import (
 )
 
 // These constants limit how many bytes of a response are passed to one Write. The write deadline is
-// extended between writes, so small writes keep a slow client from timing out. A write normally has
-// at most 64 KiB (piece). A client therefore counts as stalled only if it reads less than about 64
-// KiB per StallTimeout.
+// extended between writes, so small writes keep a slow client from timing out.
 //
-// Larger writes are cheaper, so the limit rises to 256 KiB (largest) if the previous write was
-// fast, that is, if it completed within StallTimeout/fastShare.
+// piece is the normal limit, so a client counts as stalled only if it reads less than about 64 KiB
+// per StallTimeout. Larger writes are cheaper, so the limit rises to largest after a fast write. A
+// write is fast if it takes less than StallTimeout/fastShare.
 const (
 	piece     = 64 << 10
 	largest   = 4 * piece
@@ -31,7 +30,7 @@ type response struct {
 	set     time.Time // when the write deadline was last set
 	fast    bool      // the last write completed almost immediately
 	head    bool      // the request is a HEAD: no body is sent
-	first   int       // the status that the first Write sends; 0 means 200
+	first   int       // the pending status, which is sent with the first Write; 0 means 200
 	status  int       // the status that was sent; 0 if none was sent yet
 	err     error     // the error of the first write that failed
 }
@@ -116,9 +115,9 @@ type body struct {
 	until   time.Time // the read deadline is never extended past this time; zero means no such limit
 	set     time.Time // when the read deadline was last set; zero if it was never set
 	left    time.Time // when the last Read returned
-	// paused is an extension of the read deadline. It makes up for the time during which the
-	// registry did not read, and so kept the client from sending. It grows by the time between two
-	// calls of Read, and shrinks by the time spent in Read.
+	// paused is extra time that is added to the read deadline, because a client needs time to
+	// resume sending after the registry has stopped reading for a while. It grows by the time
+	// between two calls of Read, up to maxPaused, and shrinks by the time spent in Read.
 	paused time.Duration
 	size   int64 // the expected length in bytes; negative if any length is allowed
 	n      int64 // bytes read so far

@@ -63,8 +63,8 @@ func (c *call) uploadState(status int, id string, a digest.Algorithm, size int64
 	return c.empty(status)
 }
 
-// uploadRange returns the value of the Range header for an upload of the given size. By convention,
-// the value for an empty upload is "0-0", the same as for one byte.
+// uploadRange returns the Range header that reports how many bytes an upload has received, such as
+// "0-99" for 100 bytes. By convention, an empty upload is reported as "0-0", like one byte.
 func uploadRange(size int64) string { return fmt.Sprintf("0-%d", max(size, 1)-1) }
 
 // upload handles requests for an existing upload.

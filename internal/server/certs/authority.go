@@ -157,9 +157,9 @@ func finalize(ctx context.Context, client *acme.Client, order *acme.Order, csr [
 	if _, refused := errors.AsType[*acme.Error](err); err == nil || refused {
 		return chain, err
 	}
-	// The CA has not refused the request, so the error may come from waiting for the certificate.
-	// CreateOrderCert waits by polling the URL in the response's Location header, but RFC 8555 does
-	// not require the CA to send that header. Poll the order's own URL instead.
+	// The CA has not refused the request, so CreateOrderCert may have failed only while it waited
+	// for the certificate. It polls the URL in the response's Location header, which RFC 8555 does
+	// not require the CA to send. So try again by polling the order's own URL.
 	issued, waitErr := client.WaitOrder(ctx, order.URI)
 	if waitErr != nil {
 		return nil, waitErr

@@ -115,7 +115,7 @@ func (r *renewer) refresh(ctx context.Context) (*x509.Certificate, error) {
 		if cert, err = r.authority.obtain(ctx, r.name, r.rsa); err != nil {
 			return nil, err
 		}
-		r.setCertificate(cert) // It is served even if the cache cannot be written.
+		r.setCertificate(cert) // Serve the new certificate even if storing it in the cache fails below.
 		r.log.Info("obtained a certificate", "name", r.name, "expires", cert.Leaf.NotAfter.Format(time.RFC3339))
 	}
 	if !r.isFresh(cert) {
@@ -128,8 +128,8 @@ func (r *renewer) isFresh(cert *tls.Certificate) bool {
 	return cert != nil && cert.Leaf.VerifyHostname(r.name) == nil && r.untilRenewal(cert.Leaf) > 0
 }
 
-// untilRenewal returns the time until a certificate is due for renewal. A certificate is due when a
-// third of its lifetime is left, but no earlier than 30 days before it expires.
+// untilRenewal returns the time until a certificate is due for renewal. A certificate is due when
+// its remaining validity falls to a third of its lifetime or to 30 days, whichever is shorter.
 func (r *renewer) untilRenewal(leaf *x509.Certificate) time.Duration {
 	margin := min(leaf.NotAfter.Sub(leaf.NotBefore)/3, 30*24*time.Hour)
 	jitter := time.Duration(r.jitter * float64(margin/100))

@@ -48,17 +48,17 @@ type budget struct {
 type conn struct {
 	net.Conn
 	budget *budget
-	resume chan struct{} // wakes a paused Read when the field buffered shrinks or the connection closes
+	resume chan struct{} // wakes a paused Read when buffered bytes are released or the connection closes
 
 	in frameScanner // tracks the incoming frames; used only by Read
 
 	writing    sync.Mutex  // guards the fields below, and is held during writes
 	flushTimer *time.Timer // sends the delayed WINDOW_UPDATE frames; created on first use
 	out        frameScanner
-	// opening is the part of net/http's initial window increase, in bytes, that has not been sent
-	// yet. net/http enlarges the window of every new connection to its full size with a
-	// WINDOW_UPDATE frame. Unlike later WINDOW_UPDATE frames, that frame does not mean that
-	// buffered bytes were consumed.
+	// opening is the number of bytes of outgoing window credit that must not be counted as consumed
+	// data. net/http opens every connection with a WINDOW_UPDATE frame that only enlarges the
+	// window to its full size. opening starts at that frame's increment, and drops to 0 once it is
+	// sent.
 	opening    int
 	held       []byte // WINDOW_UPDATE frames that have not been sent yet
 	heldCredit int

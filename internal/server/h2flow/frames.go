@@ -6,7 +6,7 @@ import "encoding/binary"
 // and 6.
 const (
 	headerSize    = 9
-	incrementSize = 4 // the payload of a WINDOW_UPDATE frame
+	incrementSize = 4 // the size in bytes of a WINDOW_UPDATE frame's payload
 
 	typeData         = 0
 	typeWindowUpdate = 8

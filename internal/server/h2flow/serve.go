@@ -35,9 +35,9 @@ const (
 	// connections are paused.
 	bufferLimit = 32 << 20
 
-	// Large frames need less CPU time, but each connection keeps a buffer for the largest frame
-	// that it has read. The number of connections that may use large frames is therefore limited to
-	// largeFrameConnections.
+	// largeFrame and smallFrame are the two limits on the size of incoming frames. Large frames
+	// need less CPU time, but each connection keeps a buffer for the largest frame that it has
+	// read. At most largeFrameConnections connections therefore get the large limit.
 	largeFrame            = 256 << 10
 	smallFrame            = 16 << 10
 	largeFrameConnections = 64

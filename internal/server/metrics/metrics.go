@@ -34,7 +34,7 @@ type Sources struct {
 	Health          func() Health
 	Cluster         func() (Cluster, bool) // returns false while the status is unknown
 	Nodes           func() []elliptics.RemoteStatus
-	Missing         func() []uint32 // groups without a reachable node
+	Missing         func() []uint32 // the IDs of the Elliptics groups that have no reachable node
 	Storage         func() store.Stats
 	Stores          func() []node.StoreStatus // the stores of the embedded node
 	Garbage         func() gc.Stats
@@ -61,7 +61,7 @@ type Cluster struct {
 	MayFail                                 int // how many more machines can fail before the cluster stops
 	HasLeader, Split                        bool
 
-	// The remaining fields describe the member itself.
+	// The remaining fields describe the reporting member, rather than the whole cluster.
 	IsLeader                             bool
 	Term, Lag, MissingChunks, LostChunks uint64
 	// Compared is when this member last finished comparing its data with the other members. It is

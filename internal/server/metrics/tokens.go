@@ -20,8 +20,8 @@ type Token struct {
 	Created, Expires time.Time
 }
 
-// SetTokens sets the tokens whose creation and expiry times are exported. The caller should pass
-// the tokens that expire first.
+// SetTokens sets the tokens whose creation and expiry times are exported. The caller should pass at
+// most MaxTokens tokens, and choose those that expire soonest.
 func (m *Metrics) SetTokens(tokens []Token) {
 	m.repositories.mu.Lock()
 	defer m.repositories.mu.Unlock()

@@ -53,8 +53,8 @@ func MirroredRegistries(c *config.Config, space *mirrorcache.Cache, log *slog.Lo
 const (
 	// helperTimeout bounds how long a credential helper may run.
 	helperTimeout = 30 * time.Second
-	// helperRetryInterval is how long the registry waits before it runs a credential helper again
-	// because the upstream registry has rejected the helper's last password.
+	// helperRetryInterval is the minimum age at which a password that the upstream registry has
+	// rejected is replaced by running the credential helper again.
 	helperRetryInterval = 10 * time.Second
 )
 
@@ -94,15 +94,17 @@ func (h *credentialHelper) get(ctx context.Context, refused bool) (user, passwor
 	return h.user, h.password, nil
 }
 
-// ask runs the helper for each registry name until the helper returns a password. An empty password
-// means that no login is needed. If all names fail, ask returns the first error.
+// ask runs the helper with each of the upstream registry's names, and returns the first credentials
+// that have a password. If the helper succeeds only with an empty password, ask returns those
+// credentials, which mean that no login is needed. If the helper fails for every name, ask returns
+// the first error.
 func (h *credentialHelper) ask(ctx context.Context) (*credentials.Credentials, error) {
 	var first error
 	var empty *credentials.Credentials
 	for _, name := range h.names {
 		found, err := client.Get(func(args ...string) client.Program {
 			cmd := exec.CommandContext(ctx, h.command, args...)
-			cmd.WaitDelay = time.Second // The helper's child processes may keep its output open.
+			cmd.WaitDelay = time.Second // Do not wait long for child processes that keep the helper's output open.
 			cmd.Stderr = os.Stderr
 			return &helperProgram{cmd}
 		}, name)

@@ -64,8 +64,8 @@ func (c *client) Stop(context.Context) error {
 	return nil
 }
 
-// MarshalLog returns only the redacted URL, so that OpenTelemetry's own log does not show the
-// headers.
+// MarshalLog returns what OpenTelemetry's internal log shows for the client. That is only the
+// redacted URL, because the configured headers often contain secrets.
 func (c *client) MarshalLog() any { return c.url.Redacted() }
 
 // UploadTraces sends spans. It retries with exponential backoff if the collector is unreachable or

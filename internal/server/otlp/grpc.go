@@ -84,7 +84,9 @@ func (c *client) exportGRPC(ctx context.Context, body []byte) error {
 		return err
 	}
 	trailer := resp.Trailer
-	if resp.Header.Get("Grpc-Status") != "" { // a trailers-only response
+	// A response without a message may have its status in the headers, instead of in the trailers.
+	// gRPC calls this a trailers-only response.
+	if resp.Header.Get("Grpc-Status") != "" {
 		trailer = resp.Header
 	}
 	code := trailer.Get("Grpc-Status")
@@ -126,7 +128,8 @@ func retryDelay(details string) (delay time.Duration) {
 		if seconds <= uint64(maxElapsed/time.Second) && nanos < uint64(time.Second) {
 			return time.Duration(seconds)*time.Second + time.Duration(nanos)
 		}
-		// The requested delay is too long or negative. A result above maxElapsed ends the retries.
+		// The requested delay is negative or longer than maxElapsed. Return a delay that exceeds
+		// the total time for all attempts, so that the caller stops retrying.
 		return 2 * maxElapsed
 	}
 	return 0

@@ -35,9 +35,9 @@ type settings struct {
 	timeout time.Duration // the timeout for each attempt to send spans; 0 means no timeout
 }
 
-// readSettings reads the environment. As in the official exporters, an invalid value is reported
-// and ignored. An invalid value is an error only if it leaves the protocol or the use of TLS
-// ambiguous.
+// readSettings reads the exporter's settings from the environment variables. As in the official
+// exporters, most invalid values are reported and then ignored. readSettings fails only for an
+// unknown protocol, or if certificates are configured for an OTLP/HTTP endpoint without TLS.
 func readSettings() (settings, error) {
 	s := settings{url: url.URL{Scheme: "https", Host: "localhost:4318", Path: "/v1/traces"}, timeout: 10 * time.Second}
 	for _, name := range []string{forTraces + "PROTOCOL", general + "PROTOCOL"} {

@@ -55,7 +55,8 @@ type ManagedRobots struct {
 	MaxSeconds int64 `json:"max_seconds,omitempty"`
 }
 
-// Example returns an example of a robot name that the first pattern is likely to match.
+// Example returns a sample robot name for the page. It is the rule's first pattern with each
+// wildcard replaced by "ci", so the rule usually covers it.
 func (m ManagedRobots) Example() string {
 	return strings.NewReplacer("**", "ci", "*", "ci").Replace(m.Patterns[0])
 }
@@ -75,8 +76,8 @@ func (a *Access) Expiring() (n int) {
 	return n
 }
 
-// DefaultDays returns the token lifetime that the form preselects: 90 days, or less if the rule for
-// a robot that the viewer manages has a lower limit.
+// DefaultDays returns the token lifetime in days that the form preselects. That is 90 days, unless
+// a rule in policy.robots sets a lower limit for one of the viewer's robots.
 func (a *Access) DefaultDays() int {
 	days := 90
 	for _, m := range a.Robots {
@@ -144,9 +145,9 @@ type Tokens interface {
 	// audit record.
 	Create(r *http.Request, t Token, creator *Viewer) (NewToken, error)
 	Revoke(r *http.Request, id, user string) error
-	// Events passes every audit event that is older than before to the callback each, newest first,
-	// until the callback returns false. The error is access.ErrNoAuditFile if there is no audit log
-	// to read, and access.ErrAuditLimit if the search stopped at its size limit.
+	// Events calls each for every audit event that is older than the time before, newest first, and
+	// stops when each returns false. The error is access.ErrNoAuditFile if there is no audit log to
+	// read, and access.ErrAuditLimit if the search stopped at its size limit.
 	Events(before time.Time, each func(Event) bool) error
 }
 
@@ -248,9 +249,9 @@ func (h *Handler) readAudit(v *Access) error {
 	return nil
 }
 
-// isLocalName reports whether a user name has the form of a name in the htpasswd file, which cannot
-// contain a colon. Only such users create personal tokens on this page. The users of an OIDC
-// issuer, whose names have a colon, get a token when they sign in.
+// isLocalName reports whether a user name could come from the htpasswd file, that is, whether it
+// has no colon. Only such local users can create personal tokens on the access page. The names of
+// OIDC users have a colon, and these users get a token by signing in instead.
 func isLocalName(name string) bool { return !strings.Contains(name, ":") }
 
 var tokenParameters = parameters{

@@ -60,7 +60,7 @@ type DeleteResult struct {
 type RestoreResult struct {
 	Repository string          `json:"repository"`
 	Tags       []string        `json:"tags"`
-	Digests    []digest.Digest `json:"digests"` // the restored manifests, including the children of indexes and referrers
+	Digests    []digest.Digest `json:"digests"` // all restored manifests, including referrers and the children of indexes
 	// Skipped are the selected tags that were not restored, because a tag of that name exists.
 	Skipped []string `json:"skipped,omitempty"`
 	// Previous is set if the request has moved a tag back to an earlier image. It is the digest
@@ -95,7 +95,7 @@ func selection(r *request, form url.Values) (repository string, list []removal, 
 		return "", nil, forbidden(r, "delete from "+repository)
 	}
 	for i, selected := range slices.Concat(form["tag"], form["untag"]) {
-		tag, d, pinned := strings.Cut(selected, "@") // TAG@DIGEST pins the image that the user confirmed.
+		tag, d, pinned := strings.Cut(selected, "@") // In TAG@DIGEST, DIGEST is the image that the tag must still point to.
 		if images.CheckTag(tag) != nil || pinned && digest.Digest(d).Validate() != nil {
 			return "", nil, &Problem{http.StatusBadRequest, "There is no tag of this name."}
 		}
@@ -180,8 +180,9 @@ func (h *Handler) previewDeletion(r *request, scratch *images.Store, list []remo
 		if entry.Refused != "" {
 			continue
 		}
-		// Use the state after all of the deletions to decide whether a tag or an index still keeps
-		// the image. A later entry of the selection may have deleted the image's last tag.
+		// Find out whether a tag or an index still keeps the image once the entire selection has
+		// been deleted. The result of this entry's own deletion could be outdated, because a later
+		// entry may have deleted the image's last tag.
 		entry.Stays = finalUsers[entry.Digest]
 		deleted := entry.Digest
 		if entry.TagOnly || entry.Stays != "" {

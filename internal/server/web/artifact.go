@@ -59,7 +59,7 @@ type manifest struct {
 	Annotations map[string]string
 
 	isIndex bool
-	problem error // why the other fields could not be decoded, or nil
+	problem error // why the manifest's JSON could not be decoded completely, or nil
 }
 
 // readManifest reads and decodes a manifest.
@@ -97,10 +97,10 @@ func parse(m *images.Manifest) *manifest {
 	return parsed
 }
 
-// platformTest returns a function that reports whether an entry of an index should be listed as one
-// of its platforms. BuildKit attestations are never listed. If the index has container images, only
-// these are listed, and other artifacts such as SOCI indexes are not. If it has none, its artifacts
-// are listed, because such an index can have one artifact for each platform.
+// platformTest returns a function that reports whether an entry of an index should be listed as a
+// platform. BuildKit attestations are never listed. If the index contains container images, only
+// those images are listed, and artifacts such as SOCI (lazy loading) indexes are not. An index
+// without images may have one artifact for each platform, so its artifacts are listed.
 func platformTest(entries []v1.Descriptor) func(*v1.Descriptor) bool {
 	isAttestation := func(d *v1.Descriptor) bool {
 		return d.Annotations["vnd.docker.reference.type"] != "" || d.Platform != nil && d.Platform.OS == "unknown"
@@ -163,15 +163,16 @@ func (a *artifact) weight() int {
 	return a.Weight() + len(a.documents)/4 + (len(a.platforms)+len(a.scannable.digests)+len(a.scannable.absent))/8
 }
 
-// artifactKey identifies a cached artifact. It includes the trust store, so that signatures are
-// verified again after the trusted keys have changed.
+// artifactKey is the key in the cache of manifest summaries. It includes the trust store, so that
+// signatures are verified again after the trusted keys have changed.
 type artifactKey struct {
 	trust      *signature.TrustStore
 	repository string
 	digest     digest.Digest
 }
 
-// maxArtifacts limits the memory of the cache of artifacts, in units of about a kilobyte.
+// maxArtifacts limits the memory that the cache of manifest summaries uses, to about 30 MB. Its
+// unit is that of artifact.weight, about a kilobyte.
 const maxArtifacts = 30_000
 
 // maxChildren limits how many images of an index are read to summarize the index.

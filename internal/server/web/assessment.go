@@ -13,7 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 )
 
-// verdictAccepted is the verdict on an image without violations.
+// verdictAccepted is the value of Assessment.Verdict for an image that violates no pull rule.
 const verdictAccepted = "accepted"
 
 // Assessment says whether an image is signed, whether it has vulnerabilities, whether a pull rule
@@ -27,8 +27,9 @@ type Assessment struct {
 	// Scan is the combined vulnerability scan status of all platforms of the image. It is nil for
 	// an artifact. It is also nil if the registry has never scanned any image.
 	Scan *ScanStatus `json:"scan,omitempty"`
-	// Verdict is the result of the pull rules: "accepted", or else the status of the first entry in
-	// Violations. It is "" if the repository has no pull rules.
+	// Verdict summarizes the result of the pull rules. It is "accepted" if the image violates no
+	// rule, and otherwise the status of the first entry in Violations. It is "" if the repository
+	// has no pull rules.
 	Verdict string `json:"verdict,omitempty"`
 	// Violations lists the pull rules that the image violates now or will violate soon. It is
 	// computed for a client that is not exempt from the rules.

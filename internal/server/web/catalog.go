@@ -75,8 +75,8 @@ func (c *catalog) all(ctx context.Context) (names []string, err error) {
 	return names, nil
 }
 
-// refresh updates the cached rows of all repositories, and returns their names. It computes sizes
-// only for the repositories that have changed.
+// refresh updates the cached rows of all repositories, and returns their names. It computes a
+// repository's size only if no size is cached, or if the repository has changed.
 func (c *catalog) refresh(ctx context.Context) ([]string, error) {
 	names, err := c.all(ctx)
 	if err != nil {

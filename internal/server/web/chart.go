@@ -22,7 +22,8 @@ func (h *Handler) chartFields(ctx context.Context, repository string, config *v1
 		AppVersion string `json:"appVersion"`
 	}
 	err := h.decodeBlob(ctx, repository, config.Digest, &chart)
-	// Limit the length of the name, because the name is repeated for every layer.
+	// Limit the length of the file name. It comes from pushed content, and the page repeats it for
+	// every layer.
 	const maxFileName = 255
 	if name := chart.Name + "-" + chart.Version; chart.Name != "" && chart.Version != "" && len(name) <= maxFileName {
 		for i := range layers {

@@ -37,7 +37,7 @@ type Machine struct {
 	Up       bool      `json:"up"`
 	Complete bool      `json:"complete"`            // the member is in sync
 	State    string    `json:"state"`               // a human-readable description of the member's state
-	Lag      uint64    `json:"lag"`                 // Raft log entries behind the most advanced member; valid only if Up
+	Lag      uint64    `json:"lag"`                 // how many Raft log entries the member lags behind the most advanced one; valid only if Up
 	DiskFree int64     `json:"disk_free,omitempty"` // the free disk space in bytes
 	DiskSize int64     `json:"disk_size,omitempty"` // the disk's capacity in bytes; 0 if it is unknown
 	Compared time.Time `json:"compared,omitzero"`   // when the member last compared its data with the other members

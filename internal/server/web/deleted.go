@@ -21,7 +21,7 @@ type Deleted struct {
 	Reading bool      `json:"-"` // a refresh is in progress
 }
 
-// DeletedImage is a deleted image with its tags, or a whole repository.
+// DeletedImage describes one deletion: either of an image with its tags, or of a whole repository.
 type DeletedImage struct {
 	Repository string        `json:"repository"`
 	Tags       []string      `json:"tags,omitempty"`

@@ -27,8 +27,8 @@ type Document struct {
 const maxDocuments = 8
 
 // listDocuments finds the layers of a manifest that are declared to be SBOMs or provenance, and
-// stores them in a.documents. The artifact's signatures must already have been read, because a
-// signed attestation may declare its type only in the signed statement.
+// stores them in a.documents. Call it after readSignatures, because a signed attestation may
+// declare its type only inside the signed statement, which readSignatures decodes.
 func (a *artifact) listDocuments(m *images.Manifest, parsed *manifest) {
 	for i := range parsed.Layers {
 		layer := &parsed.Layers[i]
@@ -140,7 +140,7 @@ type Packages struct {
 	Repository string        `json:"repository"`
 	Tag        string        `json:"tag,omitempty"`
 	Digest     digest.Digest `json:"digest"`             // for an index, the digest of the selected platform's image
-	Platform   string        `json:"platform,omitempty"` // the image's platform
+	Platform   string        `json:"platform,omitempty"` // the selected platform of an index, or ""
 	Platforms  []Platform    `json:"platforms,omitempty"`
 	// SBOMs are all SBOMs of the image, and Selected is the one that is shown.
 	SBOMs    []Document    `json:"sboms"`

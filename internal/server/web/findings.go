@@ -35,7 +35,7 @@ var scanStates = []string{scanNoFindings, scanNoPackages, scanFindings, scanMiss
 type ScanStatus struct {
 	State string `json:"state"`
 	// Findings counts the findings of the last successful scan by severity, even if a later scan
-	// failed. For an index, each severity has the highest count of any platform.
+	// failed. For an index, the count for each severity is the maximum over the index's platforms.
 	Findings scan.Counts `json:"findings"`
 	// The remaining fields are set only for a single image, not for an index with several images.
 	Scanned  time.Time `json:"scanned,omitzero"` // the time of the last successful scan
@@ -138,7 +138,7 @@ func (h *Handler) combinedStatus(ctx context.Context, repository string, s scann
 // an index, or else the manifest itself.
 type scannable struct {
 	digests []digest.Digest
-	absent  []digest.Digest // entries of the index that the repository lacked when the index was read
+	absent  []digest.Digest // entries of the index whose manifests were missing when the index was read
 	partial bool            // the index has further entries, or nested indexes, that were not read
 }
 

@@ -141,7 +141,7 @@ func (t fieldType) mismatch(name string) error {
 
 // decodeForm parses and checks a URL-encoded form.
 func (p parameters) decodeForm(body string) (url.Values, error) {
-	if strings.HasPrefix(strings.TrimSpace(body), "{") { // curl -d labels every body as a form.
+	if strings.HasPrefix(strings.TrimSpace(body), "{") { // curl -d sends the Content-Type of a form even with a JSON body.
 		return nil, badRequest("The body looks like JSON. Send it with Content-Type: application/json.")
 	}
 	form, err := url.ParseQuery(body)
@@ -214,8 +214,8 @@ func (t fieldType) decode(d *json.Decoder) (list []string, err error) {
 	return list, err
 }
 
-// isBlank reports whether a value consists only of commas and white space. In a form field that
-// holds several names, these characters separate the names, so such a value names nothing.
+// isBlank reports whether a form value consists only of commas and white space. These characters
+// separate the names in a field that holds a list, so such a value is an empty list.
 func isBlank(s string) bool {
 	return strings.TrimFunc(s, func(r rune) bool { return r == ',' || unicode.IsSpace(r) }) == ""
 }

@@ -24,8 +24,8 @@ func gonePage(title string, deleted *DeletedImage, mayRestore bool) *page {
 	return &page{Title: title, Section: "repositories", template: "gone.html", view: v, status: http.StatusNotFound}
 }
 
-// goneTag returns the page that says when a tag was deleted. If the tag never existed, goneTag
-// returns errUnknown.
+// goneTag returns the page that says when a tag was deleted. If the tag never existed, it returns
+// the argument errUnknown, which is the caller's "not found" error.
 func (h *Handler) goneTag(r *request, repository, tag string, errUnknown error) (*page, error) {
 	versions, err := h.opt.Images.History(r.Context(), repository, tag)
 	if errors.Is(err, images.ErrTagUnknown) {
@@ -47,8 +47,8 @@ func (h *Handler) goneTag(r *request, repository, tag string, errUnknown error) 
 	return gonePage(repository+":"+tag, deleted, mayRestore), nil
 }
 
-// goneImage returns the page that says when an image was deleted. If the image never existed,
-// goneImage returns errUnknown.
+// goneImage returns the page that says when an image was deleted. If no deletion of the image is
+// known, it returns the argument errUnknown, which is the caller's "not found" error.
 func (h *Handler) goneImage(r *request, repository string, d digest.Digest, errUnknown error) (*page, error) {
 	deleted := &DeletedImage{Repository: repository, Digest: d, Images: 1}
 	plan, err := h.opt.Images.Undelete(r.Context(), images.Undelete{Repository: repository, Digest: d, DryRun: true})

@@ -32,7 +32,7 @@ type Image struct {
 	Pushed       time.Time     `json:"pushed"`
 	By           string        `json:"by,omitempty"`
 	Pulled       time.Time     `json:"pulled,omitzero"` // the time of the last pull; zero if none is recorded
-	Command      string        `json:"command"`         // the most common pull command, which is the first entry of Commands
+	Command      string        `json:"command"`         // the most commonly used pull command: the first entry of Commands
 	Commands     []PullCommand `json:"commands"`
 	// Platform is the platform of the displayed image, such as "linux/arm64", or "" if it is
 	// unknown.
@@ -94,7 +94,7 @@ func (v *Image) HasPackages() bool {
 	return v.Kind == kindSBOM || slices.ContainsFunc(v.Attached, func(a Attached) bool { return slices.ContainsFunc(a.Documents, isSBOM) })
 }
 
-// Platform is an image of an index.
+// Platform is an entry of an index: the image for one platform, such as linux/arm64.
 type Platform struct {
 	Name     string        `json:"name"`
 	Digest   digest.Digest `json:"digest"`
@@ -123,7 +123,7 @@ type Layer struct {
 type Field struct {
 	Name  string `json:"name"`
 	Value string `json:"value"`
-	Link  string `json:"-"` // the value, if it is a web URL
+	Link  string `json:"-"` // the URL that the value links to, or "" if the value is shown as plain text
 }
 
 // TagVersion is an entry in the history of a tag.
@@ -170,9 +170,9 @@ func (h *Handler) image(r *request) (*page, error) {
 	if subject := images.AttachedTo(t.tag); v.Subject == "" && subject != t.digest {
 		v.Subject = subject
 	}
-	// A legacy cosign signature has no subject field, and normally its tag names the signed image.
-	// If the user opens it by digest, there is no tag, so take the signed image from the
-	// signature's payload.
+	// A legacy cosign signature has no subject field, so the signed image is normally derived from
+	// the signature's tag. If the page was requested by digest, that tag is unknown, so take the
+	// signed image from the signature's payload instead.
 	if v.Subject == "" && len(a.Signatures) > 0 && len(a.Signatures[0].Images) > 0 {
 		v.Subject = a.Signatures[0].Images[0]
 	}
@@ -233,8 +233,8 @@ func (h *Handler) addAssessment(ctx context.Context, v *Image, t *target) error 
 	return h.addFindings(ctx, v, t)
 }
 
-// addSignatures verifies the signatures of the image t, and stores the results in v. a is the
-// cached summary of t's manifest.
+// addSignatures verifies the signatures of the image t, and stores the results in v. The argument a
+// is the cached summary of t's manifest.
 func (h *Handler) addSignatures(ctx context.Context, v *Image, t *target, a *artifact) (err error) {
 	v.SignsSubject = len(a.Signatures) > 0
 	if v.SignsSubject {
@@ -373,7 +373,8 @@ func dockerfileCommand(s string) string {
 	return s
 }
 
-// fields lists the default settings of the image's containers.
+// fields lists the settings in an image's configuration for display, such as the defaults for its
+// containers and its build time.
 func fields(config *v1.Image) (list []Field) {
 	add := func(name string, values ...string) {
 		if value := strings.Join(values, " "); value != "" {
@@ -418,8 +419,8 @@ func quoted(args []string) []string {
 	return list
 }
 
-// annotate merges annotations and labels, sorted by name. If a name occurs more than once, its
-// first value is used.
+// annotate merges maps of annotations or labels into one list, sorted by name. If several maps
+// contain the same name, the value from the earliest map is used.
 func annotate(maps ...map[string]string) (list []Field) {
 	seen := make(map[string]bool)
 	for _, m := range maps {

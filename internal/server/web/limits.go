@@ -36,12 +36,12 @@ const (
 // readers holds the semaphores that limit concurrent work on pushed content. To rule out deadlocks,
 // a goroutine must acquire them in the order of the fields.
 type readers struct {
-	imagePages, sbomPages *semaphore.Weighted // requests for image pages and SBOM pages
-	searches, scanUploads *semaphore.Weighted // requests that search, or that store a scan
-	artifacts             *semaphore.Weighted // manifests that are being summarized
-	documents             *semaphore.Weighted // SBOMs and provenance that are being parsed
-	blobBytes             *semaphore.Weighted // bytes of configuration blobs in memory
-	manifests             *semaphore.Weighted // manifests that are being decoded
+	imagePages, sbomPages *semaphore.Weighted // limit the concurrent requests for image pages and SBOM pages
+	searches, scanUploads *semaphore.Weighted // limit the concurrent searches and uploads of scan results
+	artifacts             *semaphore.Weighted // limits how many manifests are summarized at once
+	documents             *semaphore.Weighted // limits how many SBOMs and provenance files are parsed at once
+	blobBytes             *semaphore.Weighted // limits the bytes of configuration blobs in memory
+	manifests             *semaphore.Weighted // limits how many manifests are decoded at once
 }
 
 func newReaders() readers {
@@ -122,12 +122,14 @@ func isPermanent(err error) bool {
 		errors.Is(err, sbom.ErrInvalid) || errors.Is(err, sbom.ErrTooLarge) || errors.Is(err, sbom.ErrUnsupported)
 }
 
-// whyUnreadable turns the error of reading a blob into a clause that can be shown to the viewer.
+// whyUnreadable converts an error from reading a blob into a reason for the viewer, such as "it is
+// not stored in this registry". The reason is worded to follow "because".
 func whyUnreadable(err error) string {
 	switch {
 	case isPermanent(err):
 		return err.Error()
-	// A pull-through cache has only the blobs that clients have pulled.
+	// A blob can be missing because a pull-through cache stores only the blobs that clients have
+	// pulled.
 	case errors.Is(err, images.ErrBlobUnknown):
 		return "it is not stored in this registry"
 	case errors.Is(err, images.ErrManifestUnknown):

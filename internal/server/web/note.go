@@ -114,8 +114,8 @@ func (h *Handler) note(ctx context.Context, q url.Values) (n note) {
 func (h *Handler) restored(r *request, path, repository string, results []images.Undeleted, tagsSkipped bool) *page {
 	query, err := h.undoRestore(r.Context(), repository, results)
 	if err != nil {
-		// The image was deleted again after the restore. Confirm the restore anyway, but without
-		// offering to undo it.
+		// Building the undo failed, for example because a tag was deleted again right after the
+		// restore. Confirm the restore anyway, but without offering to undo it.
 		h.opt.Logger.Info("cannot offer to undo a restore", "repository", repository, "error", err)
 	}
 	if len(query.Encode()) > maxNote {

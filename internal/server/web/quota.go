@@ -15,7 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
 )
 
-// Quota is the usage of a quota.
+// Quota is a storage quota with its current usage, as the pages show it.
 type Quota struct {
 	usage.QuotaUsage
 	// MayFree reports whether the viewer may permanently remove deleted images to make room.
@@ -75,13 +75,14 @@ func visibleQuotas(all []usage.QuotaUsage, viewer *Viewer) (list []Quota) {
 	return list
 }
 
-// freeReport has the data from which a FreePlan is built.
+// freeReport holds the data for a FreePlan, the confirmation page for freeing space in a quota.
 type freeReport struct {
 	quotas    []usage.QuotaUsage
 	deletions map[string]int // the number of restorable deletions of images, by repository
 }
 
-// readFreeReport reads the quotas that apply to a repository or prefix, and counts all deletions.
+// readFreeReport reads the quotas that apply to within, which is a repository or a name prefix. It
+// also counts the restorable deletions of images in every repository of the registry.
 func (h *Handler) readFreeReport(ctx context.Context, within string) (report freeReport, err error) {
 	if report.quotas, err = h.opt.Usage.Quotas(ctx, within); err != nil {
 		return report, err
@@ -89,8 +90,8 @@ func (h *Handler) readFreeReport(ctx context.Context, within string) (report fre
 	deleted, err := h.opt.Usage.Deleted(ctx, math.MaxInt)
 	report.deletions = make(map[string]int)
 	for _, d := range deleted {
-		// Count only deletions of images. If only a tag was deleted, it can still be restored after
-		// the space has been freed.
+		// Skip an entry that deleted only a tag. Freeing space does not make such a deletion
+		// permanent, because the tag's image still exists.
 		if d.Manifests > 0 {
 			report.deletions[d.Repository]++
 		}
@@ -98,12 +99,13 @@ func (h *Handler) readFreeReport(ctx context.Context, within string) (report fre
 	return report, err
 }
 
-// freeReportAge is how long a browser has to fetch the freeReport that it has waited for.
+// freeReportAge is how long a freeReport stays usable after it was computed in the background. If
+// the waiting browser does not reload its page within this time, the report is computed again.
 const freeReportAge = 10 * time.Second
 
-// currentFreeReport returns a report that no page has shown before, because the viewer relies on
-// the page for a step that cannot be undone. For a browser, the report is read in the background,
-// and may not be ready yet.
+// currentFreeReport returns up-to-date data for the page that confirms a permanent removal. Because
+// the removal cannot be undone, a report is shown only once and is never reused. For a browser, the
+// report is computed in the background, and ready is false until it is complete.
 func (h *Handler) currentFreeReport(r *request, scope string) (report freeReport, ready bool, err error) {
 	if r.wantsJSON() {
 		report, err = h.readFreeReport(r.Context(), strings.TrimSuffix(scope, "/"))

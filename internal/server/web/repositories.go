@@ -25,7 +25,8 @@ type Repositories struct {
 	// Sort is "pushed" (newest first), "name", or "size" (largest first).
 	Sort  string `json:"sort"`
 	Total int    `json:"total"` // the number of matching repositories
-	// Namespaces are the name prefixes one level below Namespace, like subdirectories.
+	// Namespaces are the name prefixes one level below the prefix in the field Namespace, like the
+	// subdirectories of a directory.
 	Namespaces   []Namespace  `json:"namespaces,omitempty"`
 	Repositories []Repository `json:"repositories"`
 	// Letters is an alphabetical index, with a link to the first repository name for each initial
@@ -165,8 +166,8 @@ func (h *Handler) sort(names []string, order string) {
 	if order == "name" {
 		return
 	}
-	// Look up each repository once, and do not hold the lock during the sort, because every push
-	// needs that lock.
+	// Copy each repository's sort key out of the catalog first. The sort then does not need the
+	// catalog's lock, which every push needs too.
 	type row struct {
 		name string
 		key  int64
@@ -194,9 +195,9 @@ func (h *Handler) sort(names []string, order string) {
 	}
 }
 
-// letters returns the links of an alphabetical index for the sorted names. A name's letter is its
-// first character after the common prefix, which has prefixLength bytes. Each link leads to the
-// first name with that letter.
+// letters returns an alphabetical index for the sorted names: for each initial letter, a link to
+// the first name with that letter. All names share a prefix of prefixLength bytes, so the initial
+// letter is the character after that prefix. rows is the number of names per page.
 func letters(query url.Values, names []string, prefixLength, rows int) (list []Letter) {
 	for i, name := range names {
 		letter := name[prefixLength : prefixLength+1]
@@ -209,9 +210,9 @@ func letters(query url.Values, names []string, prefixLength, rows int) (list []L
 	return list
 }
 
-// namespaces groups the repository names by their first path component after the prefix within. It
-// returns each resulting namespace with its number of repositories, but omits a namespace that
-// contains all of the names.
+// namespaces returns the namespaces one level below the prefix within, each with its number of
+// repositories. For example, if within is "team/", the name "team/web/app" counts toward
+// "team/web/". A namespace that contains all of the names is omitted.
 func namespaces(names []string, within string) (list []Namespace) {
 	counts := make(map[string]int)
 	for _, name := range names {

@@ -55,8 +55,8 @@ type TagLine struct {
 	Partial   bool          `json:"partial,omitempty"`   // Platforms and Bytes cover only a part of a large index
 	Set       time.Time     `json:"set"`
 	By        string        `json:"by,omitempty"` // who set the tag
-	// Pushed and PushedBy say when and by whom the tag was pushed. Unlike Set and By, they do not
-	// change when a deleted tag is restored.
+	// Pushed and PushedBy say when and by whom the tag was pushed. Restoring a deleted tag leaves
+	// them unchanged, whereas it updates the fields Set and By.
 	Pushed   time.Time `json:"pushed"`
 	PushedBy string    `json:"pushed_by,omitempty"`
 	Also     []string  `json:"-"` // the other tags on this page that point to the same image
@@ -129,7 +129,8 @@ func (h *Handler) repository(r *request) (*page, error) {
 		// all images on the page, use the first image anyway.
 		newest := &v.Images[max(slices.IndexFunc(v.Images, func(l TagLine) bool { return !l.Blocked() }), 0)]
 		v.Blocked = newest.Blocked()
-		// An error means that the image has just been deleted. The page then shows no pull command.
+		// If the image cannot be read, for example because it has just been deleted, the page shows
+		// no pull command.
 		if t, err := h.target(r, name+"@"+string(newest.Digest), ""); err == nil {
 			v.Command = pullCommands(newest.Kind, t.parsed, h.host(r.Request)+"/"+name, newest.Tag, newest.Digest)[0].Command
 			config, _ := h.readConfig(r.Context(), name, t.image)
@@ -198,8 +199,8 @@ func (h *Handler) tagLines(ctx context.Context, repository string, tags []images
 	return slices.DeleteFunc(lines, func(l TagLine) bool { return l.Tag == "" }), err
 }
 
-// first moves the n smallest entries to the front with quickselect, and sorts them. It avoids a
-// full sort, because a page shows only 50 of up to 100,000 tags.
+// first partially sorts tags, so that tags[:n] holds the n smallest entries in order. It uses
+// quickselect instead of a full sort, because a page shows only 50 of up to 100,000 tags.
 func first(tags []images.TagEntry, n int, compare func(a, b images.TagEntry) int) {
 	n = min(n, len(tags))
 	// Invariant: the nth smallest entry is in tags[low:high], and all entries in tags[:low] are

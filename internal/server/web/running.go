@@ -22,9 +22,10 @@ type RunningOptions struct {
 	Store *images.Store
 	// Hosts lists the host names that the configuration gives for this registry.
 	Hosts []string
-	// Mirrored returns the name of the local repository that caches the upstream repository
-	// host/path, or "" if there is none. If host is "", path is a repository name in this registry.
-	// Mirrored is nil if the registry has no pull-through cache.
+	// Mirrored returns the name of the local repository that caches the repository path of the
+	// upstream registry host, or "" if there is no such cache. If host is "", path is instead a
+	// repository name as clients of this registry use it. Mirrored is nil if the registry has no
+	// pull-through cache.
 	Mirrored func(ctx context.Context, host, path string) string
 	// MixedVersions reports whether the members of a cluster run different versions of the program.
 	// If they do, the response to a report of running images includes a warning. The function may
@@ -199,9 +200,9 @@ func withoutPort(host string) string {
 }
 
 // release returns the handler for a request in which an administrator declares that images no
-// longer run in an environment. Running images are protected from deletion, so without such a
-// request an outdated report could protect an image indefinitely. The callback apply changes the
-// environment's list of running images. The audit log records the change under the name in action.
+// longer run in an environment. Running images are protected from deletion, so an outdated report
+// could otherwise protect an image indefinitely. The callback apply updates the environment's list
+// of running images, and action is the name of the change in the audit log.
 func (h *Handler) release(action string, apply func(context.Context, *images.Store, string) (int, error)) func(*request) (any, error) {
 	return func(r *request) (any, error) {
 		name := r.PostForm.Get("environment")

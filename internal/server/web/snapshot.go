@@ -18,12 +18,15 @@ type snapshot[T any] struct {
 	stop context.CancelFunc
 	wg   sync.WaitGroup
 
-	mu       sync.Mutex
-	value    T
-	at       time.Time     // when the value was read; zero if it was never read
-	took     time.Duration // the duration of the last refresh
-	changes  int           // how often the value has been invalidated
-	included int           // the value of the field changes at the start of the last successful refresh
+	mu      sync.Mutex
+	value   T
+	at      time.Time     // when the value was read; zero if it was never read
+	took    time.Duration // the duration of the last successful refresh
+	changes int           // how often the value has been invalidated
+	// included is the number of invalidations that the cached value already reflects: a copy of the
+	// field changes from the start of the last successful refresh. If it is less than changes, the
+	// value must be computed again.
+	included int
 	reading  chan struct{} // closed when the running refresh ends; nil if none is running
 	err      error         // the error of the last refresh
 }
@@ -113,8 +116,8 @@ func (s *snapshot[T]) changed() {
 	s.changes++
 }
 
-// expire invalidates the value if its refresh ended more than the given time ago, unless another
-// refresh is running.
+// expire invalidates the cached value if more than the given duration has passed since the value
+// finished computing. It does nothing while a refresh is running.
 func (s *snapshot[T]) expire(after time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -45,11 +45,11 @@ type SpaceTotal struct {
 	// limit on that size, or 0 if there is no limit.
 	Mirrored    int64 `json:"mirrored,omitempty"`
 	MirrorSpace int64 `json:"mirror_space,omitempty"`
-	// Evicted is the approximate part of Bytes that is only in the bucket.
+	// Evicted estimates how much of Bytes has left the disk, and is stored only in the S3 bucket.
 	Evicted int64 `json:"evicted,omitempty"`
 }
 
-// OnDisk returns the approximate part of Bytes that is not evicted.
+// OnDisk estimates how much of Bytes is on the disk, rather than only in the S3 bucket.
 func (t SpaceTotal) OnDisk() int64 { return max(0, t.Bytes-t.Evicted) }
 
 // SpaceLine is a table row with the storage usage of a repository or a namespace.
@@ -69,7 +69,8 @@ type spaceReport struct {
 	shares   *usage.Shares
 	freeBy   time.Time // when all currently unused space will have been freed
 	expiring []gc.Expired
-	// expiringCut is true if the preview of the retention rules stopped at maxExpiring.
+	// expiringCut is true if the list in expiring is incomplete, because the retention rules would
+	// remove more than maxExpiring images.
 	expiringCut bool
 }
 
@@ -214,7 +215,8 @@ func spaceLines(shares *usage.Shares, viewer *Viewer, notices *Notices) (namespa
 	return largest(namespaces, "namespaces", notices), largest(repositories, "repositories", notices)
 }
 
-// largest returns the largest lines, and adds a notice if it omits any.
+// largest sorts the rows by size, largest first, and returns the first shownSpace of them with
+// their field Share set. If it omits rows, it adds a notice that calls them by the plural noun.
 func largest(list []SpaceLine, noun string, notices *Notices) []SpaceLine {
 	slices.SortFunc(list, func(a, b SpaceLine) int {
 		return cmp.Or(cmp.Compare(b.Bytes, a.Bytes), strings.Compare(a.Name, b.Name))

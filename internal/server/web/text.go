@@ -68,7 +68,7 @@ func period(d time.Duration) string {
 
 // author returns the display name for the author of a tag version.
 func author(user string) string {
-	if user == "(undelete)" { // An anonymous user restored the tag.
+	if user == "(undelete)" { // Tag histories record this name for a restore by an anonymous user.
 		return "restored"
 	}
 	return user

@@ -22,10 +22,9 @@ type Viewer struct {
 	// ByToken is true if the viewer authenticated with a token. Such a viewer cannot create tokens,
 	// because a new token could have more permissions or last longer than the viewer's token.
 	ByToken bool
-	// MayRevoke is true if the viewer may revoke tokens despite having authenticated with a token.
-	// This requires the admin permission, and a robot must have been granted that permission by an
-	// access rule. The field Admin cannot serve this purpose, because it is true for every robot if
-	// the registry has no access rules.
+	// MayRevoke is true if the viewer may revoke tokens even when ByToken is set. It equals Admin,
+	// with one exception: in a registry without access rules, every user counts as an
+	// administrator, but robots still may not revoke tokens.
 	MayRevoke bool
 	// Users is true if the registry has authentication.
 	Users bool

@@ -70,11 +70,11 @@ type Usage interface {
 // Collector is the part of gc.Collector that the pages use.
 type Collector interface {
 	FreeQuota(ctx context.Context, repositories []string) (gc.Result, error)
-	// LastReviewDue returns the latest time at which a garbage collection review is due. A review
-	// is the delayed check of whether a deleted object can be removed.
+	// LastReviewDue returns the time at which the last of the pending garbage collection reviews is
+	// due. A review is the delayed check of whether a deleted object can be removed.
 	LastReviewDue(ctx context.Context) (time.Time, error)
 	// FreeBy returns the time by which garbage collection will have freed the space of all deleted
-	// objects. due is the result of LastReviewDue.
+	// objects. The caller passes the result of LastReviewDue as the argument due.
 	FreeBy(due time.Time) time.Time
 	// ApplyRetention is called as a dry run, to preview the retention rules.
 	ApplyRetention(ctx context.Context, dry bool, found func(gc.Expired)) error
@@ -290,7 +290,7 @@ type request struct {
 
 // maxWait returns how long a page waits for a value that is slow to compute. A browser waits only
 // for the given duration, because it can reload the page. A JSON client waits as long as possible,
-// because a script would mistake an empty result for the answer.
+// because a script would mistake a result that is not ready for one that is empty.
 func (r *request) maxWait(browser time.Duration) time.Duration {
 	if r.wantsJSON() {
 		return pageTimeout
@@ -312,7 +312,7 @@ type page struct {
 	template string
 	// Unfinished is true if the page lacks a part that is still being computed.
 	Unfinished bool
-	view       any          // sent to JSON clients; for a redirect, the result of the action
+	view       any          // the page's view model; for a redirect, the action's result for JSON clients
 	status     int          // default: 200
 	file       *images.Blob // if not nil, the response is a download of this file
 	redirect   string       // the path to redirect to, relative to /ui/
@@ -510,7 +510,8 @@ func (h *Handler) host(r *http.Request) string {
 //go:embed templates assets openapi.yaml
 var files embed.FS
 
-// templates are parsed on first use, because most commands serve no pages.
+// templates returns the HTML templates. They are parsed on first use, because most commands of the
+// program serve no pages.
 var templates = sync.OnceValue(func() *template.Template {
 	return template.Must(template.New("").Funcs(functions).ParseFS(files, "templates/*.html"))
 })

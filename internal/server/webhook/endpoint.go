@@ -211,7 +211,8 @@ func (s statusError) blamesReceiver() bool {
 
 // blamesEvent reports whether the status means that the receiver will never accept this event. That
 // is assumed for 4xx statuses other than 401, 403, and 404. These three also occur while a receiver
-// is being deployed, or while its secret is being replaced.
+// is being deployed, or while its secret is being replaced. Callers must check blamesReceiver
+// first, because it identifies 408 and 429 as temporary.
 func (s statusError) blamesEvent() bool {
 	return s/100 == 4 && s != http.StatusUnauthorized && s != http.StatusForbidden && s != http.StatusNotFound
 }

@@ -57,7 +57,7 @@ func (c *Checker) AcceptLoss(ctx context.Context) error {
 // records that are already present.
 func (c *Checker) Backfill(ctx context.Context) (backfilled []uint32, err error) {
 	all, err := c.groups.SyncStates(ctx)
-	if err == nil && !agreeOnGroupCount(all) { // the counts may be missing or differ only because the cached states are stale
+	if err == nil && !agreeOnGroupCount(all) { // the cached group counts may merely be stale
 		all, err = c.groups.RefreshSyncStates(ctx)
 	}
 	if err != nil {
@@ -232,7 +232,7 @@ func (c *Checker) backfillRecord(ctx context.Context, s *Copies, targets []uint3
 	case format.RecordBallot:
 		err := c.revote(ctx, s)
 		if kv.IsRejected(err) && c.othersAgree(s, targets) {
-			return nil // every majority includes a group that needs no backfill and has the newest ballot
+			return nil // no new vote is needed, because the other groups are a majority and all have the newest ballot
 		}
 		return err
 	case format.RecordDir:

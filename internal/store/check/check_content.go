@@ -110,8 +110,8 @@ func (c *Checker) CheckChunk(ctx context.Context, s *Copies) (*Finding, error) {
 	}
 	f := Finding{Problem: "orphaned content", Path: n.Path, Key: format.ChunkKey(n.Extent, 0), Detail: fmt.Sprintf("%d chunks that no record needs", count), Remedy: RemedyRepair}
 	f = c.Repair(f, func() error {
-		// The length of the extent is unknown, so describe the extent as having one byte per chunk.
-		// That gives the trash entry the right number of chunks.
+		// Only the number of the extent's chunks is known, not their size. Describing the extent as
+		// having one byte per chunk gives the trash entry the right number of chunks.
 		lost := format.Extent{ID: n.Extent, Chunk: 1, Size: uint64(count)}
 		return c.store.AddTrash(ctx, format.TrashEntry{Timestamp: c.groups.Clock.Next(), Content: format.Content{ID: n.Content, Extents: []format.Extent{lost}}, Paths: []string{n.Path}})
 	})

@@ -157,7 +157,7 @@ func (c *Checker) writeTombstone(ctx context.Context, rec *format.Record, ts for
 		return o.Bury(ctx, rec, ts)
 	}
 	err := c.groups.WriteRecord(ctx, &format.Record{State: format.StateTombstone, Timestamp: ts, Mtime: ts, Name: rec.Name})
-	if err == nil && len(rec.Attrs) > 0 { // only uploads have attributes, and their names are never reused
+	if err == nil && len(rec.Attrs) > 0 { // a move's source has attributes only if it is an upload, and upload names are never reused
 		err = c.store.ExpireTombstone(ctx, rec.Name)
 	}
 	return err

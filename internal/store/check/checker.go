@@ -278,8 +278,9 @@ func (c *Checker) eachGroup(ctx context.Context, f func(ctx context.Context, i i
 	return all.Wait()
 }
 
-// Slice divides the key space into equal parts, and lists the records of one part in the order of
-// their IDs. Every group must answer.
+// Slice divides the key space into equal parts, and lists the records of the part with the given
+// index, in the order of their IDs. Every group must answer, but the records on a group's
+// unreachable nodes are omitted.
 func (c *Checker) Slice(ctx context.Context, index, parts int) ([]*Copies, error) {
 	return c.list(ctx, Slices(index, parts), kv.SkipMissingNodes)
 }

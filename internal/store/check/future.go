@@ -101,8 +101,9 @@ type Rewriter struct {
 	// hour, and must be renamed if that time is in the future. rename returns all other names
 	// unchanged.
 	rename func(list string) string
-	// trash is held while a trash log is rewritten. Otherwise, entries that move into a log at that
-	// moment would look like the write of a running registry.
+	// trash is a lock that allows only one trash log to be rewritten at a time. A rewrite moves
+	// entries into other trash logs. A concurrent rewrite of such a log would mistake the new
+	// entries for the write of a running registry, and fail.
 	trash ctxlock.Mutex
 
 	mu     sync.Mutex
@@ -111,8 +112,9 @@ type Rewriter struct {
 	plan   *futurePlan
 }
 
-// futurePlan is the mapping from future timestamps to corrected timestamps. The timestamp at index
-// i of the field "versions" is mapped to i+1 microseconds after the field "base".
+// futurePlan is the mapping from future timestamps to corrected timestamps. To preserve their
+// order, the timestamps in the field "versions" are mapped to consecutive microseconds after the
+// field "base", which is the current time when the plan is computed.
 type futurePlan struct {
 	base     format.Timestamp
 	versions []format.Timestamp // the future timestamps to correct, in ascending order
@@ -287,9 +289,9 @@ func (r *Rewriter) rewrite(ctx context.Context, g uint32, n store.Name, at kv.Re
 	return store.Write(ctx, g, n.Key, kv.Write{Data: [][]byte{value}, Timestamp: ts, Flags: at.Flags, IfSum: &sum})
 }
 
-// moveTrash moves each entry of a trash log to the trash log for the hour of the entry's corrected
-// timestamp. It removes the log unless some entries stay in it, which happens if the clock was only
-// minutes ahead.
+// moveTrash corrects the timestamps in one group's replica of a trash log, and moves each entry to
+// the log for the hour of its corrected timestamp. It then removes the old log, unless some entries
+// still belong to that log's hour. That can happen if the clock was only minutes ahead.
 func (r *Rewriter) moveTrash(ctx context.Context, g uint32, key string, old []byte, flags uint64) error {
 	store := r.c.groups.Store
 	hours := make(map[int64][]byte)

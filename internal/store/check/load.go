@@ -89,7 +89,7 @@ func (l loadedRecord) ReadID(ctx context.Context, group uint32, id wire.ID, offs
 }
 
 // hasNoContent reports whether all replicas of a record were prefetched, are identical, and refer
-// to no content. Such a record needs no further checks.
+// to no chunks. Such a record needs no further checks.
 func (s *Copies) hasNoContent() bool {
 	if s.loaded == nil || s.loaded[0].Data == nil {
 		return false

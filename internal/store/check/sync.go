@@ -281,7 +281,8 @@ func (c *Checker) syncNamed(ctx context.Context, s *Copies, p string) (findings 
 		err := c.groups.Store.Write(ctx, g, format.RecordKey(p), w)
 		if kv.IsConflict(err) {
 			// The group has refused the write because its replica has a newer timestamp. If that
-			// replica is damaged, overwrite it anyway, because its write was never acknowledged.
+			// replica is damaged, overwrite it anyway. No valid replica has the newer version, so
+			// that version is treated as a write that was never acknowledged.
 			if _, again := c.groups.ReadCopy(ctx, g, p); kv.IsDamage(again) {
 				w.IfNotNewer = false
 				err = c.groups.Store.Write(ctx, g, format.RecordKey(p), w)

@@ -42,9 +42,9 @@ type ChunkTable struct {
 	sums []byte
 }
 
-// ParseChunk parses and verifies the header of chunk number n of the extent with the given id. The
-// header must match dataSize. The slice b must contain at least the entire header. The returned
-// table aliases b.
+// ParseChunk parses and verifies the header of chunk number n of the extent with the given id.
+// dataSize is the expected length of the chunk's data, and the header must state the same length.
+// The slice b must contain at least the entire header. The returned table aliases b.
 func ParseChunk(id ContentID, n, dataSize int, b []byte) (ChunkTable, error) {
 	if len(b) < ChunkDataAt(dataSize) {
 		return ChunkTable{}, fmt.Errorf("%w: chunk truncated to %d bytes", ErrDamaged, len(b))

@@ -30,22 +30,23 @@ const Tags = 1000
 const Stamps = 8
 
 // Processes is the number of clocks that can issue distinct timestamps in the same microsecond. The
-// values within a microsecond are divided into slots of Stamps consecutive timestamps. Each clock
-// uses one slot, and every other slot is kept free for Timestamp.Next.
+// values within a microsecond are divided into slots of Stamps consecutive timestamps. Clocks use
+// only the even-numbered slots, because the odd-numbered slots are reserved for Timestamp.Next.
 const Processes = Tags / Stamps / 2
 
 // After returns the last of the timestamps that are reserved for t's version of a record (see
 // Stamps). The result is newer than that version, and older than every later version.
 func (t Timestamp) After() Timestamp { return t - t%Stamps + Stamps - 1 }
 
-// Step returns the n-th of the timestamps that are reserved for t's version of a record (see
-// Stamps); n must be less than Stamps-1. Changes to a record's State use these timestamps, so that
-// they override the version itself but lose to any new version.
+// Step returns a timestamp for changing the State of the record version that has the timestamp t.
+// Such a change overrides that version, but loses to any new version. The result is number n,
+// counting from 0, of the timestamps that are reserved for the version (see Stamps). n must be less
+// than Stamps-1, because the last of these timestamps is the result of After.
 func (t Timestamp) Step(n Timestamp) Timestamp { return t - t%Stamps + n }
 
-// Next returns the timestamp for the version of a record that directly follows t. Conditional
-// writes, and writes that undo a deletion, use this timestamp, so that they lose to any concurrent
-// write whose timestamp comes from a Clock.
+// Next returns the timestamp for the direct successor of the record version that has the timestamp
+// t. Conditional writes, and writes that undo a deletion, use this timestamp, so that they lose to
+// any concurrent write whose timestamp comes from a Clock.
 //
 // A Clock never issues the returned timestamp. Each microsecond is divided into slots of 8
 // timestamps (see Stamps). Clocks use only the even slots, and Next skips those slots.

@@ -17,8 +17,8 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // intact data.
 var ErrDamaged = errors.New("damaged record")
 
-// formatVersion is the version of all encodings. It is stored in the byte that follows the
-// three-byte magic string.
+// formatVersion is the version that is stored after the three-byte magic string of an encoded
+// record or chunk. Only the records of evicted blobs have a different version (evictedVersion).
 const formatVersion = 1
 
 func beginFrame(magic string) []byte {

@@ -1,7 +1,7 @@
 package format
 
-// The Elliptics user flags of a record encode the record's kind, so that an iterator on the server
-// can sort records without reading their data.
+// The Elliptics user flags of a record encode the record's kind, so that a scan can tell the kinds
+// apart without reading the records' data.
 const (
 	flagsMagic    uint64 = 0x454c5247 << 32 // "ELRG"
 	FlagsFile            = flagsMagic | 1

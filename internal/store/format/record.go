@@ -26,7 +26,8 @@ const (
 	StateOpen      State = 2 // being written; resumable, not readable
 	StateTombstone State = 3 // deleted
 	// StateQuarantined marks a committed record that has lost part of its content in every group.
-	// The record reads as missing until it is written again.
+	// The record reads as missing until it is written again, or until the "scrub" command finds all
+	// of its content readable.
 	StateQuarantined State = 4
 	// These states are the stages in which package images deletes a record. StateCondemned means
 	// that a blob, or the record that links a blob to a repository, is scheduled for removal; a

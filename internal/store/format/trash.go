@@ -104,9 +104,10 @@ func TrashHour(ts Timestamp) int64 { return int64(ts / hour) }
 // StartOfHour returns the time at which hour number n, counted since 1970, begins.
 func StartOfHour(n int64) time.Time { return Timestamp(n * int64(hour)).Time() }
 
-// FirstHour returns the number of the earliest hour that can have a trash log. That is normally the
-// hour of timescale.Epoch. If the hour 40 days before currentHour is earlier, for example because
-// the clock is not set, FirstHour returns that hour instead.
+// FirstHour returns the earliest hour that a scan of the trash logs has to visit, counted since
+// 1970. That is normally the hour of timescale.Epoch, a fixed date that precedes all trash. The
+// result is always at least 40 days before currentHour, so that the scan also works if the clock is
+// not set and shows a time before that date.
 func FirstHour(currentHour int64) int64 {
 	return min(TrashHour(Timestamp(timescale.Epoch.UnixNano())), currentHour-40*24)
 }

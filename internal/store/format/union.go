@@ -57,10 +57,10 @@ func Lacking(flags uint64, have, other []byte) (b []byte) {
 // The union of a directory log or list ends with a sentinel entry that no replica contains. Its
 // timestamp is 0, so it does not change the log's state.
 //
-// The sentinel protects readers that read a log incrementally. Such a reader remembers its offset
-// and the entry that ends there, and continues from that offset only if it finds the same entry
-// again. An offset in a union is not valid in a single replica. Because no replica has the
-// sentinel, the reader notices the change and starts from the beginning.
+// The sentinel protects an incremental reader that receives a union in one read and a single
+// replica in the next, where the same offset means a different position. Such a reader continues
+// from its offset only if the entry that it read last still ends there. That entry is the sentinel,
+// which no replica has, so the reader starts again from the beginning.
 func Union(flags uint64, copies ...[]byte) []byte {
 	var all []byte
 	for _, c := range copies {

@@ -7,9 +7,9 @@ import (
 
 type asOfKey struct{}
 
-// maxAge limits how far in the past the result of ReadTime may be. A process that reads outdated
-// state sees the store as it was earlier than its clock says, so to other processes it looks as if
-// its clock were ahead. maxAge must therefore stay far below the tolerated clock skew
+// maxAge limits how far in the past the result of ReadTime may be. Reading outdated state has the
+// same effect as a clock that runs ahead: in both cases, a process sees a state that is older than
+// its clock suggests. maxAge must therefore stay far below the tolerated clock skew
 // (format.MaxAhead).
 const maxAge = time.Second
 

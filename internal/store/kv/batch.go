@@ -26,8 +26,8 @@ type Batcher interface {
 	Batch(ctx context.Context, group uint32, parts []Part)
 }
 
-// maxParallel limits the concurrent requests of SendEach, so that the long batches of a report do
-// not delay the requests of clients.
+// maxParallel limits the concurrent requests of SendEach, so that a large batch, such as one for a
+// usage report, does not delay the requests of clients.
 const maxParallel = 128
 
 // SendEach sends each part as a request of its own, in parallel, and waits for all answers.

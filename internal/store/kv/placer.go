@@ -74,7 +74,7 @@ type Scan struct {
 type Holding struct {
 	Group   uint32
 	Listed  bool  // true if this store uses the group, which means that Store.Groups lists it
-	Owner   bool  // true if the node owns keys of the group; the records are then not counted
+	Owner   bool  // true if the node owns keys of the group; the field Records is then not filled in
 	Records int64 // the number of records on the node, of all programs and namespaces
 }
 

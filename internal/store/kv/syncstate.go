@@ -30,7 +30,7 @@ type SyncTracker interface {
 // SyncState says whether a group's answers count toward a quorum. It is zero for a group whose
 // state was never recorded.
 type SyncState struct {
-	LostAt format.Timestamp // when a loss of records was last detected; 0 if never
+	LostAt format.Timestamp // when the group was last found to have lost records or to be a new, empty group; 0 if never
 	InSync bool             // the group has every write that it has acknowledged
 	// GroupCount is the number of groups that the store had when this group was marked as in sync.
 	// Readers derive the quorum size from it. In a new store, GroupCount stays 0 until every group

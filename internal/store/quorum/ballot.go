@@ -89,13 +89,13 @@ func (gs *Groups) Revote(ctx context.Context, key string) error {
 
 // Replace is a compare-and-swap on a record. It stores rec as the successor of the version "base",
 // which is nil if the record did not exist. If several calls try to replace the same version, one
-// succeeds and the others fail with ErrStale. An unconditional write always wins over Replace,
-// because the unconditional write has a newer timestamp.
+// succeeds and the others fail with ErrStale. A concurrent unconditional write always wins over
+// Replace, because Replace gives rec a timestamp just above that of "base".
 //
 // With several groups, a Paxos vote decides the next version. Every process that learns the result
 // writes the decided version, because the winning process may have crashed. Each vote decides only
-// one version, which is then stored in the record itself. Losing a ballot therefore does no more
-// harm than losing the record.
+// one version, which is then stored in the record itself. The loss of a stored ballot (the Paxos
+// state) therefore does no more harm than the loss of the record.
 func (gs *Groups) Replace(ctx context.Context, rec, base *format.Record) error {
 	next, version := *rec, format.Timestamp(0)
 	if base != nil {

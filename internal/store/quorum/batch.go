@@ -49,8 +49,8 @@ func (gs *Groups) majorityFor(name string) []int {
 	return append(first, last...)[:gs.Need]
 }
 
-// ReadRecords is like ReadRecord for several names. It sends each group one batch, and then rereads
-// individually each record whose replicas differ.
+// ReadRecords is like ReadRecord for several names. It sends one batch to each group that it
+// queries, and then rereads individually each record whose replicas differ.
 func (gs *Groups) ReadRecords(ctx context.Context, names ...string) ([]*format.Record, error) {
 	records := make([]*format.Record, len(names))
 	if len(names) == 1 || len(names) == 2 && len(gs.IDs) == 1 { // a batch would cost more than it saves

@@ -91,7 +91,7 @@ func (gs *Groups) ReadBlocks(ctx context.Context, id format.ContentID, n, dataSi
 	ask()
 	hedge := time.NewTimer(gs.health.hedgeAfter())
 	defer hedge.Stop()
-	hedged := 0 // how many groups at the front of the read order were too slow
+	hedged := 0 // the number of groups that had been queried before the latest hedged read was sent
 	var lost []uint32
 	for running > 0 {
 		select {

@@ -20,15 +20,16 @@ const (
 	MaxCompactions = 64
 
 	// These constants are the minimum times for which a log keeps the tombstone of a deleted name.
-	// With one group, a short time is enough: at worst, a delayed request adds the name to the log
-	// again although its record is gone. With several groups, the time is longer, because a group
-	// that has missed the deletion may come back online.
+	// With one group, a short time is enough. The only risk is that a delayed append arrives after
+	// the tombstone was dropped, so that the log lists a name whose record is gone. With several
+	// groups, the time is longer, because a group that has missed the deletion may come back
+	// online.
 	retainDeletedOneGroup   = 10 * time.Minute
 	retainDeletedReplicated = 24 * time.Hour
 )
 
 // ForgetBefore returns a cutoff time. The tombstone of a name that was deleted before this time may
-// be dropped from a log, provided that every group has the tombstone.
+// be dropped from a log, provided that no group's replica still lists the name as present.
 func (gs *Groups) ForgetBefore() format.Timestamp {
 	age := retainDeletedOneGroup
 	if len(gs.IDs) > 1 {

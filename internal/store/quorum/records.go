@@ -340,7 +340,7 @@ func (gs *Groups) Revive(ctx context.Context, rec, condemned *format.Record) err
 }
 
 // exchange performs a compare-and-swap in each group, replacing the version "base" with rec. It
-// waits for all groups, and returns the number of groups in which the swap succeeded.
+// waits for all groups, and returns the number of in-sync groups in which the swap succeeded.
 func (gs *Groups) exchange(ctx context.Context, rec, base *format.Record) (n int, err error) {
 	raw, sum := rec.Encode(), base.Sum()
 	if err := checkSize(raw); err != nil {

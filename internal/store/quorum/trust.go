@@ -36,9 +36,8 @@ func (t trust) counts(state kv.SyncState) bool {
 	return true
 }
 
-// needed returns how many of the groups that answer a read must count toward a quorum (see
-// trust.counts). With that many, every acknowledged write has reached at least one of them.
-// "configured" is the total number of groups.
+// needed returns how many trusted groups (see trust.counts) must answer a read, so that every
+// acknowledged write has reached at least one of them. "configured" is the total number of groups.
 func (t trust) needed(configured int) int {
 	n := configured
 	if t.groupCount > 0 {
@@ -60,9 +59,11 @@ func (t trust) enough(answering []kv.SyncState, configured int) bool {
 
 // majorityLost reports whether so many groups have lost records that an acknowledged write may be
 // gone from all groups. "known" holds the sync states that could be read; the other groups are
-// assumed to be intact. A group that started empty and lacks the kv.SyncState.Bootstrap flag is
-// treated as wiped, because it may have acknowledged writes while the intact groups were down, and
-// then have lost these writes.
+// assumed to be intact.
+//
+// A group that started empty and lacks the kv.SyncState.Bootstrap flag is treated as wiped. It may
+// merely be new, but it looks the same as a group that acknowledged writes while the intact groups
+// were down, and then lost its disk.
 func (t trust) majorityLost(known []kv.SyncState, configured int) bool {
 	intact := configured
 	for _, state := range known {

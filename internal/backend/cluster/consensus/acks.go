@@ -13,9 +13,10 @@ import pb "go.etcd.io/raft/v3/raftpb"
 // ack identifies a MsgAppResp that accepts entries.
 type ack struct{ to, term, index uint64 }
 
-// repeatsAck reports whether a response merely repeats the previous acknowledgement. The first
-// acknowledgement after a heartbeat never counts as a repetition. If repeatsAck returns false, the
-// caller must send the response.
+// repeatsAck reports whether a response merely repeats the previous acknowledgement, and can
+// therefore be dropped. The first acknowledgement after a heartbeat never counts as a repetition.
+// If repeatsAck returns false, the caller must send the response, because later calls assume that
+// it was sent.
 func (m *Member) repeatsAck(response *pb.Message) bool {
 	if response.GetType() != pb.MsgAppResp {
 		return false

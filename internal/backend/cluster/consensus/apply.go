@@ -32,8 +32,9 @@ func apply(records Records, index uint64, changes []Change) ([]Outcome, error) {
 		if err != nil {
 			return nil, &RecordError{c.Key, err}
 		}
-		// A change with the outcome Missing is still written: removing a missing record leaves a
-		// tombstone, so that a chunk with that key is not fetched later.
+		// Removing a record that does not exist (the outcome Missing) still writes a tombstone. The
+		// key may name a chunk that this member has not received yet, and the tombstone keeps the
+		// member from fetching that chunk later.
 		outcomes[i] = c.decide(index, &old)
 		if outcomes[i] != Done && outcomes[i] != Missing {
 			continue

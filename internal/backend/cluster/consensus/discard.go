@@ -17,9 +17,10 @@ func (r *Runner) DiscardEntries(ctx context.Context, upTo uint64) error {
 	return nil
 }
 
-// discard drops the applied entries up to the index upTo from the in-memory log. On disk, it visits
-// only the slots [firstSlot, endSlot), and erases every entry up to that index that it finds there.
-// This includes stale entries that a truncation or a snapshot has left behind.
+// discard drops the applied entries up to the index upTo from the in-memory log, and erases one
+// batch of them from the disk. The batch consists of the slots [firstSlot, endSlot). In these
+// slots, discard erases every entry up to upTo, including stale entries that a truncation or a
+// snapshot has left behind.
 func (l *log) discard(upTo, firstSlot, endSlot uint64) error {
 	upTo = min(upTo, l.applied.index)
 	if upTo >= l.first {

@@ -14,7 +14,7 @@ import (
 // A conflict does not show which side is in the minority: the sender may be a leader that was
 // suspended while the rest of the group was rolled back. So neither side stops at first. If a
 // leader keeps its quorum without the conflicting member, the leader sets the verdict flag in its
-// messages to that member. A member stops only when it receives that flag.
+// messages to that member. A conflicting summary stops a member only if it carries that flag.
 //
 // A rollback goes undetected if a leader resumes from a VM memory snapshot and continues its term,
 // because its epoch (history.go) does not change. Older versions of the program ignore epochs.
@@ -128,9 +128,9 @@ func (m *Member) admit(msg *pb.Message) (bool, error) {
 			return false, m.diverge(fmt.Sprintf("the leader has a different entry at the committed index %d", index))
 		}
 	case pb.MsgAppResp:
-		// This check is for a diverged follower that runs an older release, which does not compare
-		// logs. Such a follower acknowledges its own commit index, which can be beyond the end of
-		// this member's log. Drop that acknowledgement.
+		// Drop an acknowledgement of entries beyond the end of this member's log. It can come from
+		// a diverged follower that runs an older release: such a follower does not compare logs,
+		// and acknowledges its own commit index.
 		return msg.GetReject() || msg.GetIndex() <= m.log.last() || msg.GetTerm() > m.log.state.hard.GetTerm(), nil
 	}
 	return true, nil
@@ -191,7 +191,8 @@ func (m *Member) contradictsHorizon(leader *summary) bool {
 
 // checkOwnLeadership stops this member if it has become the leader with an incomplete log. The log
 // is incomplete if the member's records contain changes from a snapshot, and the entries for those
-// changes are not in the log. Such a member can be elected only by voters that were rolled back.
+// changes are not in the log. Those entries were committed, so Raft can elect such a member only if
+// the voters have lost the entries in a disk rollback.
 func (m *Member) checkOwnLeadership() error {
 	if own := m.summary(); m.contradictsHorizon(&own) {
 		return m.diverge(fmt.Sprintf("it has records up to entry %d from a snapshot, and the cluster has lost those entries", m.log.horizon.index))

@@ -13,9 +13,9 @@ var (
 	// Rejoining erases its records, which is safe only if Runner.Contains, called on another
 	// member, returns true for this member's Tip.
 	ErrLostEntries = errors.New("this member's disk has lost log entries that it had acknowledged")
-	// ErrUnknownFormat means that the member has met an entry or a snapshot that only a newer
-	// release can apply. Its text is worded as the end of a sentence that the wrapping error
-	// begins, as in "a snapshot in format 3 was written by a newer version of the registry; ...".
+	// ErrUnknownFormat means that the member has received an entry or a snapshot that only a newer
+	// release can apply. The error that wraps it must supply the start of the sentence, as in "a
+	// snapshot in format 3 was written by a newer version of the registry; ...".
 	ErrUnknownFormat = errors.New("written by a newer version of the registry; upgrade this member")
 )
 

@@ -28,9 +28,9 @@ const epochIDSize = 8
 
 // epochStartedBy returns the epoch whose first entry is e, or false if e does not begin an epoch.
 func epochStartedBy(e *pb.Entry, previousTerm uint64) (epoch, bool) {
-	// Normally an entry begins an epoch only if its term differs from the previous term. The
-	// group's very first entry always begins an epoch, because the position before it
-	// (bootstrapIndex) has a term but was not written by any leader.
+	// Normally an entry begins an epoch only if its term differs from the previous entry's term.
+	// The group's very first entry begins an epoch regardless of its term, because it has no
+	// previous entry: previousTerm is then only the initial term of the new log.
 	if e.GetTerm() == previousTerm && e.GetIndex() != bootstrapIndex+1 {
 		return epoch{}, false
 	}
@@ -136,7 +136,7 @@ func parseNumbers(b []byte, numbers ...*uint64) ([]byte, error) {
 
 // horizon identifies the newest log entry whose changes may have reached a member's records through
 // a snapshot. While the horizon is ahead of the applied index, the records depend on entries that
-// are not in the member's log.
+// the member has not applied, and that its log may not even contain yet.
 type horizon struct {
 	index uint64
 	epoch epoch // the epoch of the entry at that index; zero if unknown

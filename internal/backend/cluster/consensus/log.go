@@ -27,7 +27,7 @@ type log struct {
 	applied    position    // the last applied entry; at or after the checkpoint
 	first      uint64      // index of the oldest entry
 	terms      []uint64    // terms[0] is the term of entry first-1; the terms of all later entries follow
-	lastChange uint64      // no membership change in the log has a higher index than this
+	lastChange uint64      // upper bound for the index of the log's newest membership change
 	recent     []*pb.Entry // cache of the newest entries
 	recentSize int         // bytes of data in recent
 	failure    error       // the error that Entries has returned, if any; Raft panics on such an error
@@ -162,7 +162,9 @@ func (l *log) scan() error {
 // last returns the index of the last entry.
 func (l *log) last() uint64 { return l.first + uint64(len(l.terms)) - 2 }
 
-// committed returns the stored commit index.
+// committed returns the highest log index that the stored state shows to be committed. That is the
+// stored commit index or the checkpoint, whichever is higher, but at most the last index of the
+// log.
 func (l *log) committed() uint64 {
 	return min(max(l.state.hard.GetCommit(), l.state.applied.index), l.last())
 }
@@ -260,9 +262,9 @@ func (l *log) save() (Sync, error) {
 	return l.records.Put(stateKey, Record{Index: 1, Data: b})
 }
 
-// checkpoint moves the checkpoint to the last applied entry, which frees slots. No sync is needed:
-// an entry that reuses a slot is written after the checkpoint, so that entry cannot become durable
-// before the checkpoint does.
+// checkpoint moves the checkpoint to the last applied entry, so that the slots of the applied
+// entries can be reused. It needs no sync, because writes reach the disk in order: a later entry
+// that reuses a slot cannot become durable before the new checkpoint does.
 func (l *log) checkpoint() error {
 	l.state.applied = l.applied
 	return l.saveLazily()

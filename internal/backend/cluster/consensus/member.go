@@ -172,15 +172,15 @@ func (m *Member) step(msg *pb.Message) error {
 	switch msg.GetType() {
 	case pb.MsgProp:
 		if msg.Index != nil && !m.requests.detectsDuplicate(msg.GetTerm(), msg.GetIndex()) {
-			// Drop the proposal, because it may be a duplicate whose ID this leader has forgotten.
-			// The proposer catches up with the log, and repeats the proposal only if the log does
-			// not contain it.
+			// Drop the proposal. Its sender is so far behind that this leader may have accepted the
+			// proposal before, and forgotten its ID since. The sender will catch up with the log,
+			// and will repeat the proposal only if the log does not contain it.
 			return nil
 		}
 		for _, e := range msg.GetEntries() {
 			if m.peer(msg.GetFrom()).legacy && len(e.GetData()) > MaxPortableEntrySize {
-				// Skip the proposal. Its sender runs an older release, which might not be able to
-				// receive an entry of this size.
+				// Skip the proposal. The leader would replicate the entry back to the sender, which
+				// runs an older release and might not be able to receive an entry of this size.
 				continue
 			}
 			if err := m.accept(msg.GetTerm(), e.GetData()); err != nil {
@@ -319,8 +319,9 @@ func (m *Member) identifyEpoch(entries []*pb.Entry) {
 }
 
 // write persists the term, the vote, a snapshot position, new entries, and the commit index, in
-// that order. A crash can undo only the last writes of this sequence. So if the new commit index
-// survives, the new entries do too, and an entry that they replace never counts as committed.
+// that order. The order matters, because a crash can undo the last writes of the sequence. If the
+// commit index survived without the new entries, the old entries that they were meant to replace
+// would count as committed.
 func (m *Member) write(msg *pb.Message) (err error) {
 	w := Write{responses: msg.GetResponses()}
 	s := &m.log.state
@@ -437,8 +438,9 @@ type confChange interface {
 	pb.ConfChangeI
 }
 
-// applyMembership applies a log entry that changes the membership. The last argument receives the
-// decoded change, so it must be an empty message that matches the entry's type.
+// applyMembership applies a log entry that changes the membership. The caller supplies the empty
+// message to decode the entry into: a *pb.ConfChange or a *pb.ConfChangeV2, depending on the
+// entry's type.
 func (m *Member) applyMembership(e *pb.Entry, into confChange) error {
 	if err := proto.Unmarshal(e.GetData(), into); err != nil {
 		return fmt.Errorf("log entry %d: %w", e.GetIndex(), err)

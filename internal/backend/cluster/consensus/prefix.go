@@ -40,8 +40,8 @@ func (r *Runner) Tip() Tip {
 	return r.member.log.tip()
 }
 
-// Contains reports whether the log with the given tip is proved to be a prefix of the group's log.
-// It needs a quorum.
+// Contains reports whether the group's log is proved to contain the entry t, the tip of another
+// member's log. If so, that member's log is a prefix of the group's log. Contains needs a quorum.
 func (r *Runner) Contains(ctx context.Context, t Tip) (bool, error) {
 	if err := r.ReadBarrier(ctx); err != nil {
 		return false, err

@@ -108,8 +108,9 @@ func (r *recovery) readCheckpoint() (position, error) {
 	stored, err := r.log.records.Get(stateKey)
 	switch {
 	case err != nil && r.isDamage(err):
-		// The stored checkpoint is damaged, so derive it from the highest index of any record.
-		// Entries are applied in order, so only the entry with that index can be partly applied.
+		// The stored checkpoint is damaged, so derive one from r.highest, the index of the newest
+		// entry that has changed any record. That entry may be only partly applied, but all earlier
+		// entries are fully applied, because entries are applied in order.
 		return position{index: max(r.highest, 1) - 1}, nil
 	case err != nil:
 		return position{}, err
@@ -147,8 +148,8 @@ func (r *recovery) readLog(checkpoint position) (last uint64, err error) {
 	last = checkpoint.index
 	previous := checkpoint // the last readable entry
 	lose := func(upTo uint64) {
-		// Entries before r.highest, the highest index of any record, have already been applied.
-		// Count only the entries from that index on as lost.
+		// Count the unreadable entries from last+1 to upTo as lost. Leave out the entries before
+		// r.highest, the highest index of any record, because they have already been applied.
 		if from := max(last+1, r.highest); from <= upTo {
 			r.LostChanges += int(upTo - from + 1)
 		}

@@ -2,9 +2,9 @@ package consensus
 
 import "cmp"
 
-// RepairRecord replaces the damaged record with the key k with r, which is another member's copy of
-// that record. peerApplied is the other member's applied index. RepairRecord fails with
-// ErrCatchingUp if the other member is behind and r may therefore be outdated.
+// RepairRecord overwrites the damaged record under the key k. r is another member's copy of that
+// record, and peerApplied is that member's applied index. RepairRecord fails with ErrCatchingUp if
+// the other member is behind and r may therefore be outdated.
 func (m *Member) RepairRecord(k Key, r Record, peerApplied uint64) error {
 	if IsReserved(&k) {
 		return errReserved

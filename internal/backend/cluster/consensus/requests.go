@@ -164,9 +164,10 @@ func (r *requests) expire(tick int, last uint64) {
 	r.oldEnd, r.expiredEnd = last, r.oldEnd
 }
 
-// detectsDuplicate reports whether the leader of the given term still remembers enough proposal IDs
-// to recognize a duplicate from a proposer with the given applied index. A member never repeats a
-// proposal that it has applied, so the leader needs only the IDs of the proposals after that index.
+// detectsDuplicate reports whether this leader would recognize a repeated proposal of the given
+// term. applied is the proposer's applied index. A proposer never repeats a proposal that it has
+// applied, so the result is true unless the leader has forgotten the ID of a proposal after that
+// index.
 func (r *requests) detectsDuplicate(term, applied uint64) bool {
 	return r.term != term || applied >= r.expiredEnd
 }

@@ -265,7 +265,9 @@ func (r *Runner) InstallSnapshotPart(ctx context.Context, p SnapshotPart) error 
 	})
 }
 
-// RepairRecord waits until the member has stopped, and then calls Member.RepairRecord.
+// RepairRecord repairs a record of a member that has failed, for example on that very record. It
+// waits until the member has stopped, and then calls Member.RepairRecord. For a running member, use
+// Do to call Member.RepairRecord instead.
 func (r *Runner) RepairRecord(k Key, rec Record, index uint64) error {
 	r.goroutines.Wait()
 	return r.member.RepairRecord(k, rec, index)
@@ -391,8 +393,9 @@ func (r *Runner) handle(work Work) (more bool) {
 		case r.writes <- work.Writes[i]:
 			i++
 		case w := <-r.written:
-			// Keep receiving finished writes here. Otherwise this goroutine and the sync goroutine
-			// could deadlock.
+			// Receive finished writes while waiting for room in r.writes. Otherwise, with both
+			// channels full, this goroutine and the sync goroutine would wait for each other
+			// forever.
 			r.member.Written(w)
 			more = true
 		case <-r.ctx.Done():

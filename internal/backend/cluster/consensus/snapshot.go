@@ -23,9 +23,10 @@ type SnapshotPart struct {
 	// upper bound, and To is zero.
 	From, To Key
 	Last     bool
-	// Index is the leader's applied index before it read the records. The recipient removes each
-	// local record in the key range that is older than Index and is not included in the part. A
-	// part that contains only recently changed records has an Index of 0, so it removes nothing.
+	// Index tells the recipient which of its records the leader has removed. It is the leader's
+	// applied index before it read the records. The recipient removes each local record in the key
+	// range that the part omits and whose Record.Index is lower than Index. A part of a later pass
+	// omits the unchanged records too, so its Index is 0, and it removes nothing.
 	Index   uint64
 	Keys    []Key
 	Records []Record
@@ -168,8 +169,9 @@ func (m *Member) checkPart(p *SnapshotPart) (c partContext, err error) {
 	}
 	switch s := m.raft.BasicStatus(); {
 	case c.readAt < m.log.state.applied.index:
-		// Refuse a part that was read before this member's checkpoint. It could bring back a
-		// removed record whose tombstone this member has already erased.
+		// Refuse the part, because the leader read it at a log index below this member's
+		// checkpoint. Such an old part could bring back a removed record whose tombstone this
+		// member has already erased.
 		return refuse("it is older than this member's checkpoint")
 	case len(p.Context) == 0:
 	case c.leader != s.Lead || c.term != s.GetTerm() || c.term != m.log.state.hard.GetTerm() || m.peer(c.leader).contradicts:

@@ -72,10 +72,11 @@ func (s *summary) contradicts(other *summary) bool {
 	return s.epochs.at(index).differs(other.epochs.at(index)) || s.epochs.reusesTerm(other.epochs)
 }
 
-// bindingIndex returns the index up to which the log that s describes must agree with the committed
-// entries of the other log. That is normally the commit index of s. However, if s comes from the
-// leader of other.term or of a later term, it is the last index of s, because such a leader has
-// every committed entry (Leader Completeness; thesis, section 3.6.1).
+// bindingIndex returns the highest index at which the log that s describes is authoritative, so
+// that a different committed entry in the other log proves a contradiction. That is normally the
+// commit index of s, because uncommitted entries may still be replaced. However, if s comes from
+// the leader of other.term or of a later term, it is the last index of s. Such a leader has every
+// entry that the other log has committed (Leader Completeness; thesis, section 3.6.1).
 func (s *summary) bindingIndex(other *summary) uint64 {
 	if s.leads(other.term) {
 		return s.last

@@ -25,7 +25,7 @@ const (
 	// pass. If more records change during a pass, the next pass sends every record again.
 	maxChangedKeys = 1 << 18
 	// transferTicks is how long the leader waits for the recipient to catch up after all parts of a
-	// snapshot pass have been delivered.
+	// snapshot pass have been delivered. After that time, the leader aborts the transfer.
 	transferTicks = 30 * electionTicks
 )
 

@@ -26,7 +26,8 @@ func (w *watchdog) run(done <-chan struct{}) {
 		w.leaderless.Add(1)
 		w.busy.Add(1)
 		if n := w.syncing.Load(); n > 0 {
-			// If the disk sync has just ended, w.syncing is 0 again, and the swap leaves it at 0.
+			// Use CompareAndSwap instead of Add, because the disk sync may have ended since the
+			// Load. The counter must then stay at 0, which means that no sync is running.
 			w.syncing.CompareAndSwap(n, n+1)
 		}
 	}

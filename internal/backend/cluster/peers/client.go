@@ -15,14 +15,14 @@ import (
 )
 
 const (
-	// connectTimeout bounds the TLS handshake. Resolving the name and opening the TCP connection
+	// connectTimeout bounds the TLS handshake. The DNS lookup and the TCP connection setup together
 	// get twice that time, because the first name server may be unreachable.
 	connectTimeout = 5 * time.Second
 	// clientIdle is how long a client keeps an idle connection. It is shorter than stallTimeout and
 	// idleTimeout, so that the server never closes a connection that the client is about to reuse.
 	clientIdle   = 30 * time.Second
 	maxPerMember = 32       // maximum connections to one member; further calls wait
-	writeBuffer  = 64 << 10 // bytes in a connection's write buffer; also the largest batch of Raft messages
+	writeBuffer  = 64 << 10 // bytes in a connection's write buffer; has room for a batch of Raft messages
 	maxReason    = 500      // maximum bytes that are read from an error response
 )
 

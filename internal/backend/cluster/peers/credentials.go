@@ -74,9 +74,9 @@ func (r *tlsCredentials) equals(other *tlsCredentials) bool {
 func (r *tlsCredentials) verify(state tls.ConnectionState) error {
 	certs := state.PeerCertificates
 	for _, c := range certs[:min(len(certs), maxSecrets)] {
-		// Consider only certificates that have the same key as the first certificate. The TLS
-		// handshake proves that the peer owns that key, but not any other key, so the other
-		// certificates could have been copied.
+		// Consider only certificates that have the same key as the first certificate, because the
+		// TLS handshake proves only that the peer owns that key. A certificate with another key
+		// could have been copied from a real member.
 		if !bytes.Equal(c.RawSubjectPublicKeyInfo, certs[0].RawSubjectPublicKeyInfo) {
 			continue
 		}

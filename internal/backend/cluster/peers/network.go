@@ -21,8 +21,8 @@ import (
 const (
 	messagesPath     = "/consensus/messages"
 	snapshotPartPath = "/consensus/piece"
-	// contextParameter is the name of the URL query parameter that carries SnapshotPart.Context.
-	// Older releases ignore it.
+	// contextParameter is the name of the URL query parameter that identifies the transfer to which
+	// a snapshot part belongs (SnapshotPart.Context). Older releases ignore the parameter.
 	contextParameter = "context"
 
 	// maxQueue and maxQueueBytes limit the send queue of a message stream. The stream drops further
@@ -32,8 +32,8 @@ const (
 	// maxMessage is the size limit for a message, in bytes. It allows for the largest log entry and
 	// its framing.
 	maxMessage = consensus.MaxEntrySize + 2<<20
-	// largeMessage is the size in bytes above which a message would delay heartbeats on a slow
-	// link.
+	// largeMessage is the size in bytes above which a message is sent on a separate stream
+	// (member.bulk), because it would delay heartbeats on a slow link.
 	largeMessage = 2 << 20
 
 	// A message stream sends a keepalive every second, and is closed if the peer does not

@@ -68,9 +68,10 @@ func (s *Server) Serve(l net.Listener) error {
 		return l.Close()
 	}
 	defer s.conns.all.Done()
-	// Load the credentials before accepting connections. closeRevoked waits for these credentials
-	// to be replaced, so it cannot miss a change of the secrets that happens after a connection was
-	// accepted.
+	// Load the credentials before accepting connections, and pass them to closeRevoked, which
+	// watches for their replacement. If closeRevoked loaded them itself, it could start late and
+	// miss a change of the secrets. A connection that was accepted with a revoked secret would then
+	// stay open.
 	creds := s.Secrets.creds.Load()
 	s.conns.all.Go(func() { s.conns.closeRevoked(s.ctx, s.Secrets, creds) })
 	err := s.http.Serve(tls.NewListener(listener{l}, &tls.Config{

@@ -18,11 +18,11 @@ const (
 	// because a record is never split, and a record that holds a list can grow to any size through
 	// appends.
 	maxPart = math.MaxInt32
-	// partHeader is the length of an encoded part without records: From, To, Last, Index, and the
-	// checksum.
+	// partHeader is the number of bytes in an encoded snapshot part, not counting its records. It
+	// covers the fields From, To, Last, and Index, and the checksum.
 	partHeader = 64 + 64 + 1 + 8 + 4
-	// recordHeader is the length of a record without its data: key, Removed, Index, Timestamp,
-	// Flags, and the length of the data.
+	// recordHeader is the number of bytes in an encoded record, not counting its data. It covers
+	// the key, the fields Removed, Index, Timestamp, and Flags, and the length of the data.
 	recordHeader = 64 + 1 + 8 + 8 + 8 + 4
 )
 

@@ -96,7 +96,8 @@ func (b *backfill) reset() {
 type Progress struct {
 	// InSync is the result of KV.InSync.
 	InSync bool
-	// Done is the fraction of the running comparison that is finished, from 0 to 1.
+	// Done is the fraction of the running chunk comparison that is finished, from 0 to 1. It is 1
+	// while the member is in sync.
 	Done float64
 	// Left estimates the remaining time of the running chunk comparison. It is 0 if there is no
 	// estimate.
@@ -113,9 +114,9 @@ type Progress struct {
 
 	// Compared is when the last comparison finished, or the zero time if none has.
 	Compared time.Time
-	// ComparedIndex is this member's applied log index at the start of the last finished
-	// comparison. The member has every chunk that was acknowledged before the entry with that index
-	// was committed, except for the chunks that the field Lost counts.
+	// ComparedIndex is this member's applied log index at the start of the last finished chunk
+	// comparison. If a chunk was acknowledged before that log entry was committed, then this member
+	// has the chunk, or the field Lost counts it.
 	ComparedIndex uint64
 	// Lost is the number of chunks that this member lacks because every copy that the comparison
 	// found is damaged.

@@ -16,8 +16,8 @@ var (
 	_ kv.Watcher = (*KV)(nil)
 )
 
-// Properties implements kv.Store. Batches are ordered, because members apply the changes of an
-// entry in order.
+// Properties implements kv.Store. The writes of a batch take effect in order, because members apply
+// the changes of a log entry in order.
 func (s *KV) Properties() kv.Properties {
 	return kv.Properties{OrderedBatches: true, Repairs: s.Repairs}
 }

@@ -74,9 +74,9 @@ func (s *KV) awaitQuorum(ctx context.Context) error {
 	return s.Member().ReadBarrier(ctx)
 }
 
-// openLists reads the first page of chunk IDs from every member that answers. Each acknowledged
-// chunk is stored on a majority of the voters, so the lists are sufficient if the answering members
-// overlap with every possible majority.
+// openLists reads the first page of chunk IDs from every member that answers. It fails with
+// errTooFewLists if a majority of the voters does not answer. An acknowledged chunk may be stored
+// on only that majority, and would then be in none of the lists.
 func (s *KV) openLists(ctx context.Context, voters []uint64) ([]*chunkList, error) {
 	var lists []*chunkList
 	var silent []uint64
@@ -131,9 +131,10 @@ type listedChunk struct {
 	holders []uint64
 }
 
-// mergeLists merges the chunk IDs of all lists, and removes the merged IDs from the lists. It stops
-// when a list needs its next page, because that page could contain the next ID in order. more is
-// false when all lists have ended.
+// mergeLists merges the sorted chunk IDs that the lists have fetched so far, and removes the merged
+// IDs from the lists. It stops at the end of any list's current page, unless that list has ended,
+// because the list's next page could contain the next ID in order. more is false when all lists
+// have ended.
 func mergeLists(lists []*chunkList) (found []listedChunk, more bool) {
 	end := lastID
 	for _, l := range lists {
@@ -166,11 +167,13 @@ func mergeLists(lists []*chunkList) (found []listedChunk, more bool) {
 	}
 }
 
-// isAbandoned reports whether a majority of the voters is in sync and still lacks a chunk. holders
-// are the members that have the chunk. A true result suggests that the chunk was never
-// acknowledged, or was removed while its holders were unreachable. It is not a proof, because the
-// disks of the majority may have been rolled back. If the cluster has a single voter, no chunk is
-// considered abandoned.
+// isAbandoned reports whether a chunk is missing on a majority of the voters even though these
+// voters are in sync. This member (self) counts as in sync. holders are the members that have the
+// chunk.
+//
+// A true result suggests that the chunk was never acknowledged, or was removed while its holders
+// were unreachable. It is not a proof, because the disks of the majority may have been rolled back.
+// If the cluster has a single voter, no chunk is considered abandoned.
 func isAbandoned(holders []uint64, lists []*chunkList, self uint64, voters int) bool {
 	lack := 0
 	for _, l := range lists {

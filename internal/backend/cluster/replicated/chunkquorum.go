@@ -45,8 +45,9 @@ func (s *KV) AnnounceVoters(ctx context.Context, term uint64, voters []uint64) (
 	if err != nil && !lost {
 		return 0, err
 	}
-	// Check the leadership only after reading the record. If a newer leader makes an announcement
-	// after this check, the compare-and-swap below fails.
+	// Check the leadership only after reading the announcement record. The compare-and-swap below
+	// then fails if a newer leader makes an announcement after this check, so that announcement is
+	// never overwritten.
 	if status := s.Member().Status(); !status.IsLeader || status.AppliedTerm != term {
 		return 0, ErrChanged
 	}

@@ -114,8 +114,8 @@ func (s *KV) StoreChunk(ctx context.Context, id wire.ID, c Chunk) error {
 }
 
 // putChunk stores a chunk locally, and returns when the chunk is durable. If cold is true, the
-// chunk is dropped from the page cache. putChunk calls written after it has written the chunk and
-// before it waits for the sync.
+// chunk is dropped from the page cache. The callback written is called as soon as the data has been
+// written, before putChunk waits for the sync.
 func (s *KV) putChunk(ctx context.Context, id wire.ID, a Attributes, data [][]byte, cold bool, written func()) error {
 	old, err := s.records.Get(ctx, id, false)
 	if err != nil || !old.Exists && old.Index > 0 { // the chunk was removed in the meantime

@@ -55,9 +55,9 @@ func (s *KV) writeChunk(ctx context.Context, id wire.ID, a Attributes, data [][]
 	defer w.use()()
 	defer w.borrowed.end()
 	defer close(w.returned)
-	// This context limits how long a transfer waits for one of the maxSending slots of its
-	// destination. If no slot becomes free in time, the destination member backfills the chunk
-	// later.
+	// A transfer waits for a slot if maxSending chunks are already on their way to its destination.
+	// The context queued ends that wait when writeChunk returns. The destination member then
+	// backfills the chunk later.
 	queued, stop := context.WithCancel(ctx)
 	defer stop()
 	for confirmed := false; ; {
@@ -76,10 +76,11 @@ func (s *KV) writeChunk(ctx context.Context, id wire.ID, a Attributes, data [][]
 		if confirmed, err = w.await(ctx, q); err != nil {
 			return err
 		}
-		// The quorum q has stored the chunk, but this member may not know of a recent change of the
-		// voters yet. So wait for a read barrier, and check the quorum again in the next iteration.
-		// If the leader announces a change too late for the barrier, the chunk was already stored
-		// by then, so the future voters will fetch it in their chunk comparison.
+		// If the quorum q has stored the chunk, q may still be outdated, because this member may
+		// not know of a recent change of the voters yet. So wait for a read barrier, and check the
+		// quorum again in the next iteration. A change that the leader announces after the barrier
+		// is harmless: the chunk is already stored, so the future voters will fetch it in their
+		// chunk comparison.
 		if confirmed {
 			if err := s.Member().ReadBarrierAsOf(ctx, time.Now()); err != nil {
 				return statusOf(err)
@@ -190,8 +191,9 @@ func (w *chunkWrite) await(ctx context.Context, q chunkQuorum) (reached bool, er
 }
 
 // awaitsLearners reports whether the write also waits for learners. If the cluster has a single
-// voter, the learners store the only redundant copies, so the write waits for them. It does not
-// wait while any member has missed a chunk and could not be notified yet (KV.Missed).
+// voter, the learners store the only redundant copies, so the write waits for them. The exception
+// is a learner that appears to be unreachable, because it has missed a chunk and could not be
+// notified yet (KV.Missed). While there is such a learner, the write waits for none.
 func (w *chunkWrite) awaitsLearners(q chunkQuorum) bool {
 	return len(q.voters) == 1 && len(w.store.Missed()) == 0
 }

@@ -22,8 +22,8 @@ const (
 	// defaultCompareInterval is the pause between the comparisons of two ranges. At this pace, a
 	// pass over a million records takes about 40 minutes.
 	defaultCompareInterval = 5 * time.Second
-	// pauseAfterPass is the pause after a comparison of all records, as a multiple of
-	// Config.CompareInterval. The shorter pauseAfterPartialPass applies instead if some member
+	// pauseAfterPass and pauseAfterPartialPass set the pause after a comparison of all records, in
+	// multiples of Config.CompareInterval. The shorter pauseAfterPartialPass applies if some member
 	// could not be compared.
 	pauseAfterPartialPass, pauseAfterPass = 12, 120
 	// digestTimeout limits the time that members have to produce their digests of one range.
@@ -190,7 +190,7 @@ func (s *KV) compareOnce(ctx context.Context, first wire.ID) (_ verdict, absent 
 		}
 	}
 	status := s.Member().Status()
-	if len(status.Outgoing) > 0 { // During a joint configuration, no single majority exists, so no member is outvoted.
+	if len(status.Outgoing) > 0 { // While the voters are changing, there is no single majority, so pass no voters and outvote no member.
 		return judge(s.id(), digests, nil), absent, nil
 	}
 	return judge(s.id(), digests, status.Voters), absent, nil

@@ -37,9 +37,9 @@ type Digest struct {
 	Entries []DigestEntry
 }
 
-// DigestEntry identifies the version of one record. Index, Timestamp, and Flags describe only the
-// record's latest change. If two copies of a list record differ in the content of an earlier
-// append, only Sum reveals the difference.
+// DigestEntry identifies the version of one record. It includes a checksum (Sum), because Index,
+// Timestamp, and Flags describe only the record's latest change. They would not reveal that two
+// copies of a list record differ in an earlier append.
 type DigestEntry struct {
 	ID                     wire.ID
 	Index                  uint64 // log index of the entry that last changed the record
@@ -83,9 +83,10 @@ func (d *Digest) UnmarshalBinary(b []byte) error {
 	return err
 }
 
-// Digest describes this member's records, starting at the given ID. The range ends early at
-// maxDigestEntries, maxDigestData, or maxDigestTime; Digest.Last says where. The method fails if
-// the cluster has no quorum, or if the member is receiving a snapshot.
+// Digest describes this member's records, starting at the given ID. The range ends early when it
+// reaches one of the limits maxDigestEntries, maxDigestData, and maxDigestTime. Digest.Last is the
+// last ID that it covers. The method fails if the cluster has no quorum, or if the member is
+// receiving a snapshot.
 func (s *KV) Digest(ctx context.Context, first wire.ID) (*Digest, error) {
 	// Wait for a read barrier, so that the compared members are at nearly the same log index.
 	// Otherwise one member could already have erased the tombstone of a record that another member
@@ -109,9 +110,10 @@ func (s *KV) Digest(ctx context.Context, first wire.ID) (*Digest, error) {
 			return false
 		}
 		e := DigestEntry{ID: id, Index: max(r.Index, beforeLog)}
-		// Treat a record that ForgetID has emptied as removed. Another member may have a chunk
-		// under the same ID, and digests omit chunks. If this digest listed the empty record as
-		// live, the two members would appear to differ.
+		// Treat a record that ForgetID has emptied (format.FlagsMoved) as removed. If the record
+		// was a chunk, another member may still have that chunk, and its digest then has no entry
+		// for the ID, because digests omit chunks. Listing the empty record as live would make the
+		// two members appear to differ.
 		if r.Exists && r.UserFlags != format.FlagsMoved {
 			e.Live = true
 			e.Timestamp = uint64(kv.TimestampOf(r.Timestamp))

@@ -28,11 +28,12 @@ var (
 )
 
 // readErrors counts the read errors of a disk. An unreadable record is counted only once until the
-// record is replaced, no matter how many clients request it.
+// record is replaced, no matter how many clients request it. This holds for up to FailingDisk
+// records; each failed read of any further record is counted.
 type readErrors struct {
 	mu      sync.Mutex
 	count   uint64
-	records map[wire.ID]bool // counted records that are not repaired yet; holds at most FailingDisk IDs
+	records map[wire.ID]bool // IDs of the unreadable records that were already counted; holds at most FailingDisk IDs
 }
 
 func (e *readErrors) add(id wire.ID) {
@@ -82,7 +83,8 @@ func (s *KV) probe(id wire.ID) {
 	}
 }
 
-// ReadErrors returns the number of disk reads that have failed since the process started.
+// ReadErrors returns the number of disk read errors since the process started. Repeated errors for
+// the same record normally count as one (see readErrors).
 func (s *KV) ReadErrors() uint64 {
 	s.readErrors.mu.Lock()
 	defer s.readErrors.mu.Unlock()

@@ -44,8 +44,8 @@ func shortID(id format.ContentID) uint64 { return binary.BigEndian.Uint64(id[:])
 // records refer to.
 func (s *KV) namedExtents(ctx context.Context) (extents []uint64, err error) {
 	member := s.Member()
-	// A scan is not atomic, so it can miss both the old and the new name of a record that is being
-	// renamed. The second scan finds the new name.
+	// Scan twice, because a scan is not atomic. If a record is renamed during the first scan, that
+	// scan can miss both the old and the new name. The second scan then finds the new name.
 	for range 2 {
 		if err := s.awaitQuorum(ctx); err != nil {
 			return nil, err

@@ -148,7 +148,7 @@ func (s *KV) repairOrKeep(ctx context.Context, id wire.ID) error {
 	switch {
 	case state.Exists && s.isRebuildable(id):
 	case !state.Exists || format.RecordKindOf(state.UserFlags) == format.RecordForeign:
-		return err // The record is not known to have its own checksum, so rewriting it would hide the damage.
+		return err // Rewriting the record would hide the damage, because its content may have no checksum of its own.
 	default:
 		if v, err := s.own.ReadUnverified(ctx, id); err == nil {
 			defer v.Release()

@@ -93,8 +93,9 @@ func (s *KV) readChunk(ctx context.Context, key string, offset, size uint64) (kv
 	if failed != nil {
 		return v, failed
 	}
-	// Store the fetched chunk, unless the disk is slow or failing. On a failing disk, each partial
-	// read of a pull would write the entire chunk again.
+	// Store the fetched chunk, unless the disk is slow or failing. A pull reads a chunk in many
+	// parts. On a failing disk, each of these reads could fail again, and would then write the
+	// entire chunk again.
 	if !slow && s.ReadErrors() < FailingDisk && s.storeFetched(ctx, id, c, damaged) != nil {
 		s.Backfill() // Store the chunk later; this client is served from memory.
 	}
@@ -120,9 +121,9 @@ func (s *KV) storeFetched(ctx context.Context, id wire.ID, c Chunk, damaged bool
 	return err
 }
 
-// fetchChunk gets a chunk from another member. damaged is true if the local copy is damaged, and
-// false if the local copy is missing. If a member has not answered within the given delay,
-// fetchChunk also asks the next member.
+// fetchChunk gets a chunk from another member. If a member has not answered within the given delay,
+// fetchChunk also asks the next member. If no member has an intact copy, the error describes the
+// local copy: wire.ErrChecksum if damaged is true, and otherwise wire.ErrNotFound.
 func (s *KV) fetchChunk(ctx context.Context, id wire.ID, damaged bool, delay time.Duration) (Chunk, error) {
 	others := s.others()
 	rand.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
@@ -206,7 +207,8 @@ func (s *KV) repair(ctx context.Context, id wire.ID) error {
 		case member.Err() == nil:
 			err = member.Do(ctx, func(m *consensus.Member) error { return m.RepairRecord(consensus.Key(id), r, index) })
 		default:
-			// The local Raft member has stopped because of this record.
+			// The local Raft member has stopped because of this record, so call it directly instead
+			// of through Do.
 			err = member.RepairRecord(consensus.Key(id), r, index)
 		}
 		if err == nil {
@@ -214,8 +216,9 @@ func (s *KV) repair(ctx context.Context, id wire.ID) error {
 			s.recordRepair("replaced a damaged record with the copy of another machine", id)
 			return nil
 		}
-		// Unless the peer has reported its copy as damaged, an intact copy may exist, and the
-		// record is not lost.
+		// Remember every failure except the peer's report that its own copy is damaged. After any
+		// other failure, an intact copy may still exist, so the record must not be reported as
+		// lost.
 		if !kv.IsDamage(a.err) {
 			failed = err
 		}

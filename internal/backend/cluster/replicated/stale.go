@@ -23,8 +23,9 @@ const (
 	// leaderPollInterval is how often a read that permits stale data checks whether an election has
 	// ended.
 	leaderPollInterval = 10 * time.Millisecond
-	// localChunkTimeout is how long ReadLocal waits for a chunk from other members. It is shorter
-	// than the timeout of the tool that calls ReadLocal, so that the tool still gets an answer.
+	// localChunkTimeout is how long ReadLocal waits for a chunk from other members. ReadLocal
+	// serves the requests of tools, such as an export. This timeout is shorter than theirs, so that
+	// a tool gets an answer before it gives up.
 	localChunkTimeout = 20 * time.Second
 )
 
@@ -107,7 +108,8 @@ func (e clusterError) Unwrap() error { return e.error }
 func IsClusterError(err error) bool { return errors.As(err, &clusterError{}) }
 
 // explain wraps the error of a write or a read barrier so that IsClusterError recognizes it. If the
-// member has no leader, explain also adds a kv.NoQuorumError.
+// member is not hearing from a leader, explain also adds a kv.NoQuorumError, unless the error has a
+// local cause, such as a full disk or a canceled request.
 func (s *KV) explain(err error) error {
 	if err == nil || IsClusterError(err) {
 		return err
@@ -135,9 +137,12 @@ func refuseAfterStaleRead(ctx context.Context) error {
 func (s *KV) CheckQuorum(ctx context.Context) error { return s.readBarrier(ctx, "") }
 
 // ReadLocal is like Read, but does not wait for a read barrier, so the result may be out of date.
-// It also works on a member that has stopped or diverged. If only an unreachable member could have
-// a chunk, ReadLocal returns wire.ErrNotFound, so that an export can skip the chunk's image and
-// save the other images.
+// It also works on a member that has stopped or diverged.
+//
+// Like Read, it asks the other members for a chunk that is missing or damaged locally. If none of
+// them supplies the chunk and some do not answer, Read fails with a temporary error. ReadLocal
+// returns wire.ErrNotFound instead, so that an export can skip the chunk's image and save the other
+// images.
 func (s *KV) ReadLocal(ctx context.Context, key string, offset, size uint64) (kv.Value, error) {
 	if !format.IsChunk(key) {
 		return s.own.Read(ctx, s.group, key, offset, size)

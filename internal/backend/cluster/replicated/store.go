@@ -28,9 +28,9 @@ type Config struct {
 	// ID, LogCapacity, and Voters are passed to consensus.Config.
 	ID, LogCapacity uint64
 	Voters          []uint64
-	// Bootstrap means that the cluster started from the records that this member already had. The
-	// other members receive these records in a snapshot, and discard any records that they had
-	// before.
+	// Bootstrap means that the cluster was created from the records that this member already had,
+	// for example as a standalone registry. The other members receive these records in a Raft
+	// snapshot, and discard any records that they had before.
 	Bootstrap bool
 	Peers     Peers
 	Logger    *slog.Logger
@@ -53,7 +53,7 @@ type Config struct {
 	// OnlyMember reports whether the cluster has no other member. The function must not depend on
 	// the log, which may be damaged. If OnlyMember is nil, other members are assumed to exist.
 	OnlyMember func() bool
-	// Removal reports whether other members are being removed from the cluster, according to the
+	// Removal describes a pending removal of other members from the cluster, according to the
 	// membership that this member has applied. This field is optional.
 	Removal func(context.Context) Removal
 	// Rebuildable names the metadata records that the caller can recreate. The caller rewrites such
@@ -86,7 +86,7 @@ type KV struct {
 	log           *slog.Logger
 	tasks         *task.Runner
 	ready         chan struct{} // closed by Start
-	repairs       atomic.Bool   // whether repairLater is running
+	repairs       atomic.Bool   // whether a background repair that repairLater has started is running
 	refuses       atomic.Pointer[error]
 	ctx           context.Context
 	cancel        context.CancelFunc

@@ -12,9 +12,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
-// The tombstone of a record keeps a replayed log entry from restoring the record. The tombstone of
-// a chunk keeps a backfill from fetching the chunk from a member that missed the removal, so that
-// tombstone must last much longer.
+// Tombstones have two lifetimes. The tombstone of a record only has to keep a replayed log entry
+// from restoring the record. The tombstone of a chunk must last much longer, because it keeps a
+// backfill from fetching the chunk again from a member that missed the removal.
 const (
 	// firstSweep is the time from the start of the process until expired tombstones are first
 	// erased. It is short because a member that restarts often may never run for a whole

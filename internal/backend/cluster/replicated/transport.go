@@ -119,8 +119,8 @@ func (t Transport) Record(ctx context.Context, from uint64, id wire.ID) (r conse
 	return r, index, err
 }
 
-// record is the JSON response to Transport.Record: a record, and in the field Contains the applied
-// log index of the member that sends it.
+// record is the JSON response to Transport.Record. It holds the requested record and the sender's
+// applied log index, which is in the field Contains.
 type record struct {
 	*consensus.Record
 	Contains *uint64

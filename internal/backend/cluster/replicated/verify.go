@@ -22,9 +22,10 @@ import (
 // terabyte.
 const defaultVerifyInterval = 40 * time.Second
 
-// verify checks one slice of the ID space (see boundsOf) per interval, until the store is closed.
-// It derives the first slice from the clock, so no state needs to be stored. Slices that were due
-// while the member was down are skipped until their next turn.
+// verify checks this member's disk for damage until the store is closed, one slice of the ID space
+// (see boundsOf) per interval. The current time determines the slice to start with, so a restart
+// needs no stored position. Slices that were due while the member was down are skipped until the
+// next pass.
 func (s *KV) verify(interval time.Duration) {
 	ticks := time.NewTicker(interval)
 	defer ticks.Stop()

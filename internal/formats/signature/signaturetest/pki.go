@@ -86,7 +86,8 @@ func (p *pki) chain() []*x509.Certificate {
 	return []*x509.Certificate{p.ca, p.root}
 }
 
-// issue signs a certificate. The first certificate that it issues is the self-signed root.
+// issue signs a certificate with the CA's key. If there is no CA certificate yet, the result is
+// self-signed, to serve as the root.
 func (p *pki) issue(template *x509.Certificate, key crypto.PublicKey) *x509.Certificate {
 	serial, err := rand.Int(rand.Reader, big.NewInt(1<<62))
 	require.NoError(p.t, err)

@@ -14,8 +14,8 @@ import (
 type Product struct {
 	Name    string
 	Sources []string
-	// Unverified names the settings of this Product that the documents in Sources do not confirm.
-	// Settings that are left at their zero value are unconfirmed too, even if they are not named.
+	// Unverified names the fields of this Product whose values the documents in Sources do not
+	// confirm. A field that is left at its zero value is always unconfirmed, and is not named here.
 	Unverified string
 
 	BasicAuth bool // clients send the password with each request, instead of a bearer token
@@ -23,8 +23,8 @@ type Product struct {
 	// is limited to one project. 0 means that the catalog is served.
 	CatalogStatus int
 	PageSize      int // the default length of a page of a list; 0 means unlimited
-	// CursorName, if set, is the query parameter in which links to the next page carry an opaque
-	// cursor. These links are then absolute URLs.
+	// CursorName, if set, makes the product paginate lists with an opaque cursor. The link to the
+	// next page is then an absolute URL, and has the cursor in the query parameter of this name.
 	CursorName  string
 	MissingTag  string // the error code for a deleted tag, if it is not MANIFEST_UNKNOWN
 	NoReferrers bool   // there is no referrers API

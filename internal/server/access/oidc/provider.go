@@ -65,7 +65,8 @@ type metadata struct {
 func (p *provider) get(ctx context.Context, keyID string) (*metadata, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	// A fetch that was already running may have missed a new key, so allow a second fetch.
+	// Wait for up to two fetches. A fetch that was already running may have started before the
+	// issuer published the key, and a second fetch is then needed.
 	for range 2 {
 		underWay := p.done != nil
 		missing := p.known == nil || keyID != "" && !p.known.keyIDs[keyID]

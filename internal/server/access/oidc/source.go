@@ -103,9 +103,9 @@ func (s *Source) Login(ctx context.Context, _, password string) (access.Identity
 		if ierr == nil {
 			return id, nil
 		}
-		// Replace err only if it is a refusal. Any other error means that an earlier issuer in this
-		// loop was temporarily unable to check the token. That error must reach the client, because
-		// the earlier issuer might accept the token on a retry.
+		// Keep the error of an earlier issuer in this loop unless it was a refusal. Any other error
+		// means that the earlier issuer was temporarily unable to check the token. The client must
+		// see that error, because a retry might succeed.
 		if errors.Is(err, access.ErrRefused) {
 			err = ierr
 		}
@@ -134,7 +134,8 @@ func (i *issuer) identify(token *oidc.IDToken, c claims) (access.Identity, error
 	return id, err
 }
 
-// mayWarn limits the warnings about an issuer's tokens to one per minute.
+// mayWarn reports whether a warning about this issuer's tokens may be logged now. It returns true
+// at most once in each minute.
 func (i *issuer) mayWarn() bool {
 	minute := i.provider.now().Unix() / 60
 	return i.warned.Swap(minute) != minute

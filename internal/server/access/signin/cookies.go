@@ -15,7 +15,7 @@ const flowLifetime = 10 * time.Minute
 // pending is the state of a sign-in that has not finished yet.
 type pending struct {
 	oidc.Flow
-	Pages bool   `json:"pages,omitempty"` // sign in to the web pages, and issue no token
+	Pages bool   `json:"pages,omitempty"` // the user wants only a session on the web pages, and no token
 	Next  string `json:"next,omitempty"`  // the path of the web page to return to
 }
 
@@ -34,8 +34,8 @@ func (c cookies) name() string {
 func (c cookies) cookie(value string, age time.Duration) *http.Cookie {
 	return &http.Cookie{
 		Name: c.name(), Value: value, Path: "/", MaxAge: int(age / time.Second),
-		// With SameSite=Strict, the browser would not send the cookie when the issuer redirects it
-		// back to the registry.
+		// Use SameSite=Lax, because with Strict the browser would omit the cookie when the issuer
+		// redirects the user back to the registry.
 		Secure: c.secure, HttpOnly: true, SameSite: http.SameSiteLaxMode,
 	}
 }

@@ -40,7 +40,7 @@ type Handler struct {
 	opt       Options
 	mux       *http.ServeMux
 	cookies   cookies
-	finishing chan struct{} // semaphore for requests to issuers
+	finishing chan struct{} // limits the concurrent completions of sign-ins to maxFinishing
 }
 
 // maxFinishing limits how many sign-ins may be completed concurrently. Completing a sign-in sends a
@@ -169,7 +169,7 @@ func (h *Handler) callback(w http.ResponseWriter, r *http.Request) {
 		h.fail(w, r, err)
 		return
 	}
-	id.Expires = time.Time{} // The expiry of the ID token does not limit the sign-in.
+	id.Expires = time.Time{} // The session must not end when the issuer's short-lived ID token expires.
 	if err := h.opt.Session(w, r, id); err != nil {
 		h.fail(w, r, err)
 		return

@@ -32,8 +32,8 @@ func (s *Store) Save(ctx context.Context, f func(stored []byte) error) error {
 	return nil
 }
 
-// Restore stores a token from the output of Save, unless the token already exists or was revoked
-// after the backup. It fails with ErrInvalid if the data is invalid.
+// Restore stores a token from the output of Save, unless the token already exists or is known to
+// have been revoked. It fails with ErrInvalid if the data is invalid.
 func (s *Store) Restore(ctx context.Context, stored []byte) (restored bool, err error) {
 	rec := &format.Record{State: format.StateLive, Inline: stored}
 	t, err := parseToken("of a backup", rec)
@@ -51,8 +51,9 @@ func (s *Store) Restore(ctx context.Context, stored []byte) (restored bool, err 
 	if err != nil || old != nil {
 		return false, err
 	}
-	// The token has no record, but it may still have been revoked: a revocation leaves a tombstone,
-	// but tombstones expire. So check the list of revocations too.
+	// The token has no record, but it may still have been revoked, because the tombstone that a
+	// revocation leaves expires eventually. So also check revokedList, which remembers the revoked
+	// tokens of robots for longer.
 	if revoked, err := s.records.List(ctx, revokedList); err != nil || revoked.Has(id) {
 		return false, err
 	}
@@ -72,8 +73,8 @@ func (s *Store) Restore(ctx context.Context, stored []byte) (restored bool, err 
 	return err == nil, err
 }
 
-// KeepOnly revokes every token that is not among the given outputs of Save. It ignores invalid
-// entries, as these name no token.
+// KeepOnly revokes every token that is not in saved, which holds tokens in the encoding that Save
+// produces. Entries of saved that cannot be decoded are ignored.
 func (s *Store) KeepOnly(ctx context.Context, saved [][]byte) error {
 	keep := make(map[string]bool, len(saved))
 	for _, stored := range saved {

@@ -42,17 +42,18 @@ type storedToken struct {
 	Actions      []policy.Action `json:"actions,omitempty"`
 	Created      time.Time       `json:"created"`
 	By           string          `json:"by,omitempty"`
-	// Creator says whether an administrator or a manager of the robot has created this robot token.
-	// Older versions of the program ignore the field, and give the token all permissions of its
-	// robot.
+	// Creator says whether a robot's token was created by an administrator or by a manager of the
+	// robot. A manager's token never gets the rights that only administrators may grant (see
+	// policy.User.Delegated). Older versions of the program ignore this field, and so give the
+	// token all permissions of its robot.
 	Creator Role      `json:"creator,omitempty"`
 	Expires time.Time `json:"expires,omitzero"`
 	Name    string    `json:"name,omitempty"`
 }
 
-// dayOf returns the number of days from 1970 to t. The day of a token's last use is stored in this
-// form. It is kept in a separate list rather than in the token's record, because a delayed write to
-// that record could bring back a revoked token.
+// dayOf returns the number of days from 1970 to t, which is the form in which a token's last use is
+// stored. The last use is kept in usesList rather than in the token's record, because a delayed
+// write to that record could bring back a revoked token.
 func dayOf(t time.Time) uint64 { return uint64(t.Unix()) / secondsInDay }
 
 const secondsInDay = 24 * 3600
@@ -64,12 +65,12 @@ type storedSignIn struct {
 	At      time.Time `json:"at"`
 	Groups  []string  `json:"groups,omitempty"`
 	// Person identifies the person who has signed in, by the hash that access.PersonOf returns. A
-	// token stores the same hash in its OwnerCredential. Older versions of the program did not
-	// store the hash, so both fields are empty in their records.
+	// token belongs to this person if its OwnerCredential has the same hash. Person is empty in
+	// records that older versions of the program wrote.
 	Person string `json:"person,omitempty"`
-	// Earlier is true if the tokens of this user name that have no OwnerCredential are assumed to
-	// belong to the person who has signed in. Older versions of the program created such tokens,
-	// which record only the user name and not the person.
+	// Earlier is true if this person also owns the legacy tokens of this user name. A legacy token
+	// was created by an older version of the program, and has no OwnerCredential that would
+	// identify its owner.
 	Earlier bool `json:"earlier,omitempty"`
 }
 
@@ -79,7 +80,8 @@ var errUnreadable = errors.New("a stored token cannot be used")
 // committed reports whether a record exists and is not a tombstone.
 func committed(rec *format.Record) bool { return rec != nil && rec.State == format.StateLive }
 
-// known is a token that was read from the storage, together with the hash of its secret.
+// known is a token that is known to exist, because it was read from the storage. Unlike Token, it
+// includes the hash of the secret.
 type known struct {
 	Token
 	hash string

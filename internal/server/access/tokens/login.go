@@ -178,7 +178,7 @@ func (s *Store) readCached(ctx context.Context, id string) (*cachedToken, error)
 		return c, nil
 	}
 	read := s.reading.DoChan(id, func() (any, error) {
-		ctx, cancel := s.records.Detach(ctx) // Other requests may be waiting for the same read.
+		ctx, cancel := s.records.Detach(ctx) // Ignore cancellation, because other requests may share this read.
 		defer cancel()
 		c := &cachedToken{at: s.opt.Now()}
 		var err error

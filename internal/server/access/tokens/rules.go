@@ -70,9 +70,9 @@ func (t *Token) Warnings(all *policy.Rules) (warnings []string) {
 	return warnings
 }
 
-// mayBeDelegated reports whether a robot's token may have been created by a manager rather than by
-// an administrator. A manager is a user whom policy.robots lets manage the robot. The result can be
-// true only for tokens from older versions of the program, which did not store the creator's role.
+// mayBeDelegated reports whether a robot's token may have been created by a manager (see
+// policy.robots) rather than by an administrator. It is a guess for the tokens from older versions
+// of the program, which did not store the creator's role. It returns false if the role is stored.
 func (t *Token) mayBeDelegated(rules *policy.Access) bool {
 	_, isAdmin := rules.Allows(policy.User{Name: t.By}, "", policy.Admin)
 	return t.Creator == "" && t.By != "" && t.By != ByCommand && !isAdmin && rules.IsManaged(t.For.Name)

@@ -29,7 +29,8 @@ func (s *Store) SignedIn(ctx context.Context, person access.Identity) error {
 		now := storedSignIn{Version: version, At: s.opt.Now().UTC(), Groups: person.Groups, Person: person.Credential}
 		switch {
 		// No earlier sign-in is recorded under this name. Tokens can exist nevertheless, because a
-		// backup restores tokens but not sign-ins. Assume that such tokens belong to this person.
+		// backup restores tokens but not sign-ins. If such a token has no OwnerCredential, assume
+		// that it belongs to this person.
 		case last == nil:
 			now.Earlier = true
 		case last.Person == "":

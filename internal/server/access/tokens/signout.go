@@ -29,7 +29,7 @@ const maxSignOuts = 100
 
 // SignOut implements access.SignOuts.
 func (s *Store) SignOut(ctx context.Context, session access.Session) error {
-	ctx, cancel := s.records.Detach(kv.UseReserve(ctx)) // This must work even on a full disk.
+	ctx, cancel := s.records.Detach(kv.UseReserve(ctx)) // UseReserve lets a sign-out succeed on a full disk.
 	defer cancel()
 	name := signOutPrefix + session.User
 	return s.records.Retry(ctx, "sign out", name, func(ts format.Timestamp) error {

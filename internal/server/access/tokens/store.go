@@ -67,11 +67,12 @@ const (
 	Manager       Role = "manager" // a user whom policy.robots lets manage the robot
 )
 
-// SignInLifetime is how long a person's tokens work after the last sign-in.
+// SignInLifetime is how long a token with Token.SignIn set stays valid after its owner's last
+// sign-in with an OIDC issuer.
 const SignInLifetime = 30 * 24 * time.Hour
 
 var (
-	// ErrInvalid is returned for a token that cannot be created.
+	// ErrInvalid is returned if the data for a token or a sign-in is invalid, and cannot be stored.
 	ErrInvalid = errors.New("invalid token")
 	// ErrTokenUnknown is returned if no token has the requested ID or secret.
 	ErrTokenUnknown = errors.New("no such token")
@@ -292,7 +293,7 @@ func (s *Store) remove(ctx context.Context, id string) (removed *Token, err erro
 	if !isID(id) {
 		return nil, nil
 	}
-	ctx, cancel := s.records.Detach(kv.UseReserve(ctx)) // This must work even on a full disk.
+	ctx, cancel := s.records.Detach(kv.UseReserve(ctx)) // UseReserve lets a revocation succeed on a full disk.
 	defer cancel()
 	name := tokenPrefix + id
 	err = s.records.Retry(ctx, "revoke", name, func(format.Timestamp) error {
@@ -300,7 +301,7 @@ func (s *Store) remove(ctx context.Context, id string) (removed *Token, err erro
 		if err != nil || !committed(rec) {
 			return err
 		}
-		ts := s.records.Now() // This is later than the timestamp of rec.
+		ts := s.records.Now() // The tombstone wins, because this timestamp is later than that of rec.
 		removed = &Token{ID: id}
 		if t, err := parseToken(id, rec); err == nil { // even an unreadable token can be revoked
 			removed = &t.Token
@@ -314,8 +315,8 @@ func (s *Store) remove(ctx context.Context, id string) (removed *Token, err erro
 	if err != nil || removed == nil {
 		return nil, err
 	}
-	// The token is now revoked. The remaining steps are only cleanup. If they fail, removeExpired
-	// repeats them.
+	// The token is now revoked, and the remaining steps are only cleanup. If dropping the list
+	// entry fails, removeExpired drops it later.
 	if err := errors.Join(s.records.Append(ctx, tokensList, format.Drop(id, s.records.Now())), s.records.ExpireTombstone(ctx, name)); err != nil {
 		s.opt.Logger.Warn("cannot remove a revoked token from the list yet", "token", id, "error", err)
 	}

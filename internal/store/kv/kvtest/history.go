@@ -195,7 +195,8 @@ func checkPath(list []*Access) *Access {
 }
 
 // spread adds to the given set of states every state that can be reached by applying some of the
-// pending accesses.
+// pending accesses in "open". The bit set "once" marks the accesses that ended without an
+// acknowledgment, each of which can take effect at most one more time.
 func spread(states stateSet, open []*Access, once uint64) {
 	for queue := states.all(); len(queue) > 0; queue = queue[1:] {
 		s := queue[0]

@@ -324,8 +324,9 @@ func (s *Sim) Disturb() {
 	}
 }
 
-// spoil damages the faulty group (Faults.Bad) in a way that the system must tolerate in a minority
-// of the groups.
+// spoil injects a random fault into the faulty group (Faults.Bad). The group may go down or come
+// back up, lose keys, be rolled back, or have a bit flipped. The store must tolerate each of these
+// faults in a minority of the groups.
 func (s *Sim) spoil(g *Group) {
 	keys := make([]string, 0, len(g.Values))
 	for k := range g.Values {

@@ -15,7 +15,7 @@ import (
 // goleak.IgnoreCurrent.
 func UseLargeStacks() {
 	var started sync.WaitGroup
-	for range 200 { // enough to outweigh the goroutines of the tests
+	for range 200 { // enough goroutines to dominate the average stack usage
 		started.Add(1)
 		go blockOnDeepStack(&started)
 	}
