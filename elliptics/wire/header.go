@@ -84,14 +84,12 @@ const (
 
 // Header precedes every payload, in both directions.
 type Header struct {
-	ID     ID     // the object's id, which servers use for routing, for the per-key lock, and in conditional commands
-	Group  uint32 // destination group; copied into the reply
-	Status Status // replies: 0 or a negative errno
-	// Command is the command of the request. A reply repeats it, except that the replies for the
-	// individual keys of a BULK_READ have the command READ.
-	Command Command
-	Backend int32  // request with FlagDirectBackend: the backend to use; reply: the backend that replied, or -1
-	TraceID uint64 // correlation id for logs
+	ID      ID      // the object's id, which servers use for routing, for the per-key lock, and in conditional commands
+	Group   uint32  // destination group; copied into the reply
+	Status  Status  // replies: 0 or a negative errno
+	Command Command // copied into the reply, but the replies for the keys of a BULK_READ have the command READ
+	Backend int32   // request with FlagDirectBackend: the backend to use; reply: the backend that replied, or -1
+	TraceID uint64  // correlation id for logs
 	Flags   Flags
 	Trans   uint64 // transaction number chosen by the sender; copied into the reply
 	Size    uint64 // the payload length in bytes, as the sender claims it; Decode does not validate it

@@ -33,14 +33,15 @@ const (
 
 // IndexRequest is the payload of INDEXES_UPDATE and INDEXES_INTERNAL requests. The payload of
 // INDEXES_FIND is a sequence of IndexRequests; see IndexFind.
+//
+// Shard is the number of an index shard, and ShardCount is the number of shards per tag. They are
+// set only in INDEXES_INTERNAL, where they repeat the values in Entries.
 type IndexRequest struct {
 	// ID and Group identify the object whose tags are changed. In INDEXES_FIND, they instead
 	// identify the index shard of the first tag in Entries.
-	ID    ID
-	Group uint32 // 0 in INDEXES_INTERNAL
-	Flags IndexFlags
-	// Shard is the number of an index shard, and ShardCount is the number of shards per tag. They
-	// are set only in INDEXES_INTERNAL, where they repeat the values in Entries.
+	ID                ID
+	Group             uint32 // 0 in INDEXES_INTERNAL
+	Flags             IndexFlags
 	Shard, ShardCount uint32
 	Entries           []IndexEntry
 }

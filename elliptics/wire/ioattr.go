@@ -69,15 +69,19 @@ func (t Time) Compare(u Time) int {
 }
 
 // IOAttr starts the payload of READ, WRITE, DEL and BULK_READ requests and of READ replies.
+//
+// Num is the number of bytes to reserve if IOPrepare is set. It is the final size of the record if
+// both IOCommit and IOPlainWrite are set.
+//
+// Size is the number of bytes to read in a READ request, where 0 means up to the end of the record.
+// In a packet with data, it is the length of that data. Decode does not validate it.
 type IOAttr struct {
 	// Parent holds a SHA-512. In a WRITE with IOCompareAndSwap, it is the hash that the stored
 	// record must have. In the reply to a READ with IOChecksum, it is the hash of the returned
 	// data.
-	Parent [64]byte
-	ID     ID     // the record's id; in a WRITE, it must equal Header.ID
-	Start  uint64 // how long the record stays in the cache, in seconds, if IOCache is set
-	// Num is the number of bytes to reserve if IOPrepare is set. It is the final size of the record
-	// if both IOCommit and IOPlainWrite are set.
+	Parent      [64]byte
+	ID          ID     // the record's id; in a WRITE, it must equal Header.ID
+	Start       uint64 // how long the record stays in the cache, in seconds, if IOCache is set
 	Num         uint64
 	Timestamp   Time
 	UserFlags   uint64
@@ -85,9 +89,7 @@ type IOAttr struct {
 	RecordFlags uint64 // READ reply: the record's flags, such as RecordRemoved
 	Flags       IOFlags
 	Offset      uint64
-	// Size is the number of bytes to read in a READ request, where 0 means up to the end of the
-	// record. In a packet with data, it is the length of that data. Decode does not validate it.
-	Size uint64
+	Size        uint64
 }
 
 // Append writes the 208 bytes of a to dst.

@@ -49,19 +49,14 @@ var EndOfTime = Time{Sec: 1<<64 - 1, Nsec: 1<<64 - 1}
 
 // IteratorRequest is the payload of an ITERATOR request.
 type IteratorRequest struct {
-	Number uint64 // the iterator to pause, continue, or cancel; 0 to start one
-	Action IteratorAction
-	// Begin and End are the inclusive bounds for the records' timestamps, if the flag
-	// IteratorTimeRange is set.
-	Begin, End Time
-	Type       IteratorType
-	Flags      IteratorFlags
-	// SendTimeout is the timeout for copying one record, in seconds, if Type is IteratorServerSend.
-	SendTimeout uint32
-	// Ranges are the keys to visit, if the flag IteratorKeyRange is set.
-	Ranges []IDRange
-	// Groups are the groups to copy the records to, if Type is IteratorServerSend.
-	Groups []uint32
+	Number      uint64 // the iterator to pause, continue, or cancel; 0 to start one
+	Action      IteratorAction
+	Begin, End  Time // the inclusive bounds for the records' timestamps, if IteratorTimeRange is set
+	Type        IteratorType
+	Flags       IteratorFlags
+	SendTimeout uint32    // the timeout for copying one record, in seconds, if Type is IteratorServerSend
+	Ranges      []IDRange // the keys to visit, if IteratorKeyRange is set
+	Groups      []uint32  // the groups to copy the records to, if Type is IteratorServerSend
 }
 
 const (

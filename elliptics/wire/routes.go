@@ -47,11 +47,9 @@ func HandshakeOf(id ID) Handshake {
 
 // BackendIDs announces the ids of one backend: its positions on the ring of its group.
 type BackendIDs struct {
-	Backend uint32
-	Group   uint32
-	// Disabled means that the backend was disabled, in which case Group and IDs are empty. It is
-	// set only in UpdateIDs.
-	Disabled bool
+	Backend  uint32
+	Group    uint32
+	Disabled bool // set only in UpdateIDs; Group and IDs are then empty
 	IDs      []ID
 }
 
