@@ -262,9 +262,9 @@ func printCollection(w io.Writer, r *collectReport) {
 	printUnfinished(w, r.Unfinished)
 	if r.FreeBy != nil {
 		flags := "--now"
-		// If this run already had --now, suggesting --now alone would not explain the remaining
-		// space. That space belongs to images that retention rules have deleted, which also need
-		// --include-expired, or to images that were deleted during the run.
+		// After a run with --now, two kinds of images still take space. Those that retention rules
+		// have deleted need --include-expired. Those that were deleted during the run need another
+		// run.
 		if r.Now {
 			flags = "--now --include-expired, or only --now for images that were deleted during this run"
 		}

@@ -137,7 +137,8 @@ func (s *Store) childrenOfErased(
 	return children, nil
 }
 
-// dependents lists the children and the attachments of a manifest that is deleted or orphaned.
+// dependents lists the children and the attachments of a manifest that is deleted, or that belongs
+// only to deleted images.
 func (s *Store) dependents(ctx context.Context, repository string, d digest.Digest, tags *store.List) (list []digest.Digest, err error) {
 	rec, err := s.records.Read(ctx, db.ManifestKey(repository, d))
 	if err != nil || rec == nil {

@@ -50,10 +50,10 @@ type Store struct {
 	pulls       pulls
 	targets     directCache[digest.Digest] // caches the manifest that each tag last pointed to, by db.TagKey
 	links       directCache[bool]          // caches which repositories were seen to have which blobs, by db.LinkKey
-	// catalogued lets a repeated push skip the check that its repository is in the catalog. It maps
-	// the key of a manifest to the timestamp of the version that this process has added to the list
-	// of manifests. While that version exists, the repository is not empty, so it stays in the
-	// catalog.
+	// catalogued remembers the manifests that this process has stored, so that a repeated push can
+	// skip steps, such as adding the repository to the catalog. It maps a manifest's key to the
+	// timestamp of its record. While that record exists, the repository is not empty, so it stays
+	// in the catalog.
 	catalogued directCache[format.Timestamp]
 
 	fingerprinter *Fingerprinter

@@ -31,7 +31,8 @@ const (
 	changeTimeout = 10 * time.Second
 )
 
-// errUnchanged cancels a change of the membership that is not needed.
+// errUnchanged is returned by a callback of changeMembership that finds nothing to change, so that
+// the membership is not written.
 var errUnchanged = errors.New("the membership needs no change")
 
 // membership is the desired set of members, with their addresses. The leader changes Raft's

@@ -34,10 +34,11 @@ const (
 )
 
 // ringHistory returns the rings with which records may have been written since the group was last
-// balanced. The log stores only fingerprints of these rings, so ringHistory compares the
-// fingerprints with candidate rings. The candidates are the rings before and after each join, and
-// each of these rings with one node left out. unknown is true if the rings cannot be determined,
-// for example because a fingerprint matches no candidate. Called with p.lock held.
+// balanced. The topology log stores only a fingerprint of each ring, so ringHistory builds
+// candidate rings and looks for their fingerprints in the log. The candidates are the rings before
+// and after each join. Because a node may have been unreachable, every candidate is also tried
+// without each of its nodes. unknown is true if the rings cannot be determined, for example because
+// a fingerprint matches no candidate. The caller must hold p.lock.
 func (p *placement) ringHistory(v *view, present []wire.ID) (rings [][]wire.ID, unknown bool) {
 	balanced := p.log[entryBalanced].Timestamp
 	members := p.members(v)

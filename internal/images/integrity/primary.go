@@ -12,8 +12,8 @@ import (
 // primaryLists are the lists that hold the only copy of their data, so that lost entries cannot be
 // rebuilt from records. While such a list is damaged, the features that read it take the safe
 // choice: for example, retention treats every image as running. The repair rewrites the list, which
-// gives up the lost entries and makes these features work normally again. The field loss tells the
-// operator what giving them up means.
+// gives up the lost entries and makes these features work normally again. The text in loss tells
+// the operator the consequences of that repair.
 var primaryLists = []struct{ key, loss string }{
 	{db.RunningList, "once it is rewritten, a running image whose entry is lost is unprotected until it is reported again"},
 	{db.DelayedList, "once it is rewritten, a delayed tag whose entries are lost counts as new, unless it is cached"},
