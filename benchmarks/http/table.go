@@ -158,7 +158,7 @@ func (t *table) print(w io.Writer) {
 	}
 	fmt.Fprintln(w)
 	fmt.Fprintln(w, "Figures are medians, with the range of the rounds in parentheses. CPU is the server's processor time per")
-	fmt.Fprintln(w, "operation (a range, blob, image, request, or list). MiB is the server's peak RSS during the row.")
+	fmt.Fprintln(w, "operation (a range, blob, image, request, or list). MiB is the peak RSS of the server's largest process.")
 	t.openRanges(w)
 	t.printNotes(w)
 }

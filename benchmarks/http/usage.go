@@ -42,7 +42,8 @@ func (u *usage) End() {
 	u.err = errors.Join(u.err, err)
 }
 
-// counters returns the sum of the resource counters of all of the server's processes.
+// counters returns the sum of the resource counters of all of the server's processes. The peak is
+// that of the largest process, because the members of a cluster normally run on separate machines.
 func (s *server) counters() (sum counters, err error) {
 	for _, p := range s.processes {
 		c, e := processCounters(p.cmd.Process.Pid)
@@ -51,7 +52,7 @@ func (s *server) counters() (sum counters, err error) {
 		sum.read += c.read
 		sum.written += c.written
 		sum.resident += c.resident
-		sum.peak += c.peak
+		sum.peak = max(sum.peak, c.peak)
 	}
 	return sum, err
 }
