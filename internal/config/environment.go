@@ -77,7 +77,7 @@ func s3Variables(environ []string) *yaml.Node {
 }
 
 // misspelledPrefix detects an environment variable that is meant to set a configuration key, but
-// has a typo in its REGISTRY_ prefix, such as REGISTY_HTTP_ADDR. It returns the corrected name, or
+// has a typo in its REGISTRY_ prefix, such as REGSTRY_HTTP_ADDR. It returns the corrected name, or
 // "" for any other variable.
 func misspelledPrefix(name string) string {
 	prefix, rest, _ := strings.Cut(name, "_")

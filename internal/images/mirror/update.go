@@ -114,7 +114,8 @@ func (m *Mirror) runUpdate(ctx context.Context, repository, tag string, have, ne
 		}
 		err = m.fetchPlatforms(ctx, repository, next, fetched)
 		if errors.Is(err, images.ErrManifestUnknown) || errors.Is(err, images.ErrBlobUnknown) || errors.Is(err, remote.ErrNotFound) {
-			return &remote.Error{Upstream: m.up.URL.Host, Status: http.StatusNotFound, Err: fmt.Errorf("the new image of the tag is incomplete: %v", err)} //nolint:errorlint // err must not be wrapped: its "not found" would suggest that the tag is missing.
+			// Do not wrap err, because its "not found" would suggest that the tag is missing.
+			return &remote.Error{Upstream: m.up.URL.Host, Status: http.StatusNotFound, Err: fmt.Errorf("the new image of the tag is incomplete: %v", err)} //nolint:errorlint // see above
 		}
 		if err != nil {
 			return err
