@@ -2,7 +2,7 @@ package bucket_test
 
 import (
 	"context"
-	"errors"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -30,11 +30,21 @@ func TestContinuedRestoreDropsRevokedTokens(t *testing.T) {
 
 	target := c.openStore(c.newDisk().MemStore)
 	restored := c.tokensOf(target)
-	interruption := errors.New("interrupted after loading the tokens")
-	opt := restore.Options{TempDir: c.dir, Tokens: restored.Restore, KeepTokens: func(context.Context, [][]byte) error { return interruption }}
-	report, err := restore.New(target, c.checker, opt).Run(ctx)
-	require.ErrorIs(t, err, interruption)
-	require.Equal(t, len(secrets), report.Tokens)
+	interrupted, interrupt := context.WithCancel(ctx)
+	defer interrupt()
+	var loaded atomic.Int64
+	opt := restore.Options{TempDir: c.dir, KeepTokens: restored.KeepOnly}
+	opt.Tokens = func(ctx context.Context, stored []byte) (bool, error) {
+		added, err := restored.Restore(ctx, stored)
+		if loaded.Add(1) == int64(len(secrets)) {
+			interrupt()
+		}
+		return added, err
+	}
+	_, err := restore.New(target, c.checker, opt).Run(interrupted)
+	require.ErrorIs(t, err, context.Canceled)
+	_, err = restored.Login(ctx, "", secrets[1])
+	require.NoError(t, err)
 
 	c.advance(time.Minute)
 	for _, secret := range secrets[1:] {
@@ -42,7 +52,7 @@ func TestContinuedRestoreDropsRevokedTokens(t *testing.T) {
 		require.NoError(t, err)
 	}
 	settle(ctx, t, p)
-	opt.KeepTokens = restored.KeepOnly
+	opt.Tokens = restored.Restore
 	_, err = restore.New(target, c.checker, opt).Run(ctx)
 	require.NoError(t, err)
 	list, err := target.DB().Records().List(ctx, "tokens:")
