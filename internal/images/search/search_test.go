@@ -388,6 +388,9 @@ func TestInteractiveQueryAcceptsARecentUpdate(t *testing.T) {
 	defer close(release)
 	f.memory.SetFaults(func(_ uint32, _, key string) (before, after error) {
 		if strings.HasPrefix(key, "tags:") {
+			// The hook runs under the store's lock, which the query needs too.
+			f.memory.Unlock()
+			defer f.memory.Lock()
 			<-release
 		}
 		return nil, nil
