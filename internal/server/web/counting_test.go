@@ -89,7 +89,7 @@ func TestReloadedStatusPageWaitsForSlowChecks(t *testing.T) {
 }
 
 // A closed search index never completes, like an index with a repository that cannot be read.
-func TestVulnerabilitiesPageReloadsOnlyOnce(t *testing.T) {
+func TestPagesOfTheSearchIndexReloadOnlyOnce(t *testing.T) {
 	s := newSite(t)
 	s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("layer")}, "1")
 	s.handler.opt.Search.Close()
@@ -97,6 +97,11 @@ func TestVulnerabilitiesPageReloadsOnlyOnce(t *testing.T) {
 	require.Contains(t, body, `data-reload="wait"`)
 	_, body = s.get("/ui/vulnerabilities?wait=1")
 	require.Contains(t, body, "The list is incomplete")
+	require.NotContains(t, body, "data-reload")
+
+	_, body = s.get("/ui/search?q=app")
+	require.Contains(t, body, `data-reload="wait"`)
+	_, body = s.get("/ui/search?q=app&wait=1")
 	require.NotContains(t, body, "data-reload")
 }
 

@@ -48,6 +48,7 @@ func (h *Handler) search(r *request) (*page, error) {
 		return nil, err
 	}
 	v.Results, v.Paging = *results, pages(r.URL.Query(), from, results.HitCount, rows)
+	p.Unfinished = results.Coverage.PendingRepositories > 0 && !r.wantsFullResult()
 	return p, h.assessHits(r.Context(), v)
 }
 

@@ -83,9 +83,11 @@ prepare(document);
 
 if (document.querySelector("[data-reload=wait]")) {
   // Ask the server to wait for the missing part, because a plain reload would start the work again.
-  const url = new URL(location.href);
-  url.searchParams.set("wait", "1");
-  setTimeout(() => location.replace(url), 2000);
+  setTimeout(() => {
+    const url = new URL(location.href); // typing in the search form may have changed it
+    url.searchParams.set("wait", "1");
+    location.replace(url);
+  }, 2000);
 } else if (document.querySelector("[data-reload]")) setTimeout(() => location.reload(), 2000); // the server is still loading data
 
 document.addEventListener("keydown", (event) => {
