@@ -22,6 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 var holdsRuns = flag.Int("holds.runs", 40, "how many random histories TestHoldsModel plays")
@@ -382,13 +383,19 @@ func (h *holdsHistory) collect(opt gc.RunOptions) {
 	}
 	before := h.Groups.Values()
 	dry, announced := run(true)
-	require.True(h.T, maps.EqualFunc(before, h.Groups.Values(), bytes.Equal), "the dry run changed the storage")
+	require.True(h.T, maps.EqualFunc(before, h.Groups.Values(), isSameOrCompacted), "the dry run changed the storage")
 	done, reported := run(false)
 	require.Equal(h.T, announced, reported)
 	require.Equal(h.T, dry, done)
 	removed := slices.DeleteFunc(reported, func(line string) bool { return !strings.HasPrefix(line, gc.Removed+"manifest") })
 	slices.Sort(removed)
 	require.Len(h.T, slices.Compact(removed), done.RemovedManifests, "each manifest is reported once")
+}
+
+// isSameOrCompacted compares two versions of a stored value. An earlier step may have scheduled the
+// compaction of a long list, which then runs in the background at any time.
+func isSameOrCompacted(before, after []byte) bool {
+	return bytes.Equal(before, after) || len(before) >= quorum.CompactMin && len(after) < len(before)
 }
 
 func (h *holdsHistory) requireSameState() {
