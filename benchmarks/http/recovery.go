@@ -35,7 +35,7 @@ type recovery struct {
 // recoveryCosts holds the results of the recovery benchmark for one build of the registry.
 type recoveryCosts struct {
 	small, large       firstPull
-	backupMemory       int64 // what the first backup adds to the peak RSS, in bytes
+	backupMemory       int64 // the peak RSS during the first backup, in bytes
 	lag                time.Duration
 	idleDay, activeDay float64 // S3 requests in a day, without pushes and with one push per second
 }
@@ -86,7 +86,7 @@ func (b *buckets) printRecoveries(ctx context.Context, o options, out io.Writer)
 	if o.layer > smallLayer {
 		pullRows(fmt.Sprintf("layers of %d KiB", o.layer>>10), func(c recoveryCosts) firstPull { return c.large })
 	}
-	row("extra peak RSS of the first backup, MiB", func(c recoveryCosts) float64 { return float64(c.backupMemory >> 20) })
+	row("peak RSS during the first backup, MiB", func(c recoveryCosts) float64 { return float64(c.backupMemory >> 20) })
 	if o.period > 0 {
 		row("time until an isolated push is in the bucket, s", func(c recoveryCosts) float64 { return c.lag.Seconds() })
 		row("requests in a day, idle", func(c recoveryCosts) float64 { return c.idleDay })
@@ -124,35 +124,31 @@ func pushNumbered(ctx context.Context, c *load.Client, i int, layer int64) error
 }
 
 // backUp pushes images to a registry, restarts it with a bucket, and waits for the first backup. It
-// then calls use, and finally deletes the registry's data directory. It returns how many bytes the
-// first backup has added to the peak RSS.
-func (r *recovery) backUp(ctx context.Context, prefix string, layer int64, use func(*load.Client) error) (extra int64, err error) {
+// then calls use, and finally deletes the registry's data directory. It returns the registry's peak
+// RSS during the first backup, in bytes.
+func (r *recovery) backUp(ctx context.Context, prefix string, layer int64, use func(*load.Client) error) (peak int64, err error) {
 	dir, err := os.MkdirTemp(r.dir, "")
 	if err != nil {
 		return 0, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	r.say("%s: pushing %d images with layers of %d bytes", r.ours, r.images, layer)
-	var without, with counters
-	err = session(func() (*server, error) { return r.start(ctx, dir, "none", "", 0) }, func(s *server, c *load.Client) (err error) {
-		if err := inParallel(ctx, r.images, func(ctx context.Context, i int) error { return pushNumbered(ctx, c, i, layer) }); err != nil {
-			return err
-		}
-		without, err = s.counters()
-		return err
+	err = session(func() (*server, error) { return r.start(ctx, dir, "none", "", 0) }, func(_ *server, c *load.Client) error {
+		return inParallel(ctx, r.images, func(ctx context.Context, i int) error { return pushNumbered(ctx, c, i, layer) })
 	})
 	if err != nil {
 		return 0, err
 	}
 	r.say("backing up")
+	var used counters
 	err = session(func() (*server, error) { return r.start(ctx, dir, "none", prefix, 0) }, func(s *server, c *load.Client) (err error) {
 		if err := r.sync(ctx, dir); err != nil {
 			return err
 		}
-		with, err = s.counters()
+		used, err = s.counters()
 		return errors.Join(err, use(c), r.sync(ctx, dir))
 	})
-	return with.peak - without.resident, err
+	return used.peak, err
 }
 
 // measureRounds measures how many S3 requests the backup sends in a day, with and without pushes,
