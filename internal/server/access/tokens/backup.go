@@ -52,8 +52,8 @@ func (s *Store) Restore(ctx context.Context, stored []byte) (restored bool, err 
 		return false, err
 	}
 	// The token has no record, but it may still have been revoked, because the tombstone that a
-	// revocation leaves expires eventually. So also check revokedList, which remembers the revoked
-	// tokens of robots for longer.
+	// revocation leaves expires eventually. So also check revokedList, which remembers a revoked
+	// token until the token would have expired.
 	if revoked, err := s.records.List(ctx, revokedList); err != nil || revoked.Has(id) {
 		return false, err
 	}

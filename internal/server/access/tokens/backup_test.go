@@ -6,6 +6,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
@@ -52,5 +54,37 @@ func TestSaveAndRestore(t *testing.T) {
 	for _, bad := range []string{"", "{}", `{"version":99}`, `{"version":1,"hash":"../x","for":"robot:x"}`} {
 		_, err := s.Restore(ctx, []byte(bad))
 		require.ErrorIs(t, err, ErrInvalid, bad)
+	}
+}
+
+// A backup cannot bring back a revoked token, even after the token's tombstone has expired. Only
+// the revocations of robots' tokens are offered to followers.
+func TestRevocationOutlivesItsTombstone(t *testing.T) {
+	for _, owner := range []string{"robot:ci", "alice"} {
+		t.Run(owner, func(t *testing.T) {
+			ctx, groups := t.Context(), kvtest.NewMem(1)
+			list, _ := registries(t, groups, 1, Options{})
+			s := list[0]
+			token, secret, err := s.Create(ctx, Token{For: policy.User{Name: owner}})
+			require.NoError(t, err)
+			var saved []byte
+			require.NoError(t, s.Save(ctx, func(stored []byte) error {
+				saved = bytes.Clone(stored)
+				return nil
+			}))
+			_, err = s.Revoke(ctx, secret)
+			require.NoError(t, err)
+			require.NoError(t, groups.Remove(ctx, 1, format.RecordKey(tokenPrefix+token.ID)))
+			require.NoError(t, s.removeExpired(ctx))
+
+			restored, err := s.Restore(ctx, saved)
+			require.NoError(t, err)
+			require.False(t, restored)
+			_, err = s.Login(ctx, "", secret)
+			require.Error(t, err)
+			document, err := s.ExportRobots(ctx)
+			require.NoError(t, err)
+			require.Equal(t, IsRobot(owner), bytes.Contains(document, []byte(token.ID)))
+		})
 	}
 }

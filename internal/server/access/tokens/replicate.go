@@ -51,7 +51,7 @@ func (s *Store) ExportRobots(ctx context.Context) ([]byte, error) {
 		return nil, err
 	}
 	for e := range revoked.All() {
-		if !s.hasExpired(e.Size) {
+		if string(e.Value) != localRevocation && !s.hasExpired(e.Size) {
 			all.Revoked[e.Name] = e.Size
 		}
 	}
@@ -105,7 +105,7 @@ func (s *Store) mergeRevocations(ctx context.Context, revoked map[string]uint64,
 			// This registry does not have the token. Record the revocation anyway, because a third
 			// registry that follows this one may have the token.
 			if isID(id) && !lists[1].Has(id) && !s.hasExpired(expires) {
-				failed = cmp.Or(failed, s.appendRevocation(ctx, id, expires))
+				failed = cmp.Or(failed, s.appendRevocation(ctx, id, expires, nil))
 			}
 		}
 	}
@@ -118,7 +118,13 @@ func (s *Store) hasExpired(expires uint64) bool {
 	return expires != 0 && expires <= uint64(s.opt.Now().Unix())
 }
 
-// recordRevocation adds a robot's token to the list of revocations, which follower registries copy.
+// localRevocation is the value of an entry in revokedList whose token does not belong to a robot.
+// Follower registries copy neither such a token nor its revocation.
+const localRevocation = "local"
+
+// recordRevocation adds a token to the list of revocations, which keeps a backup from bringing the
+// token back. Follower registries copy the revocations of robots' tokens.
+//
 // Call it before writing the token's tombstone. In the opposite order, a crash between the two
 // writes would revoke the token here, but never on the followers.
 func (s *Store) recordRevocation(ctx context.Context, t *Token) error {
@@ -126,15 +132,20 @@ func (s *Store) recordRevocation(ctx context.Context, t *Token) error {
 	if !t.Expires.IsZero() {
 		expires = uint64(t.Expires.Unix())
 	}
-	if !IsRobot(t.For.Name) || s.hasExpired(expires) {
+	if s.hasExpired(expires) {
 		return nil
 	}
-	return s.appendRevocation(ctx, t.ID, expires)
+	var value []byte
+	if !IsRobot(t.For.Name) {
+		value = []byte(localRevocation)
+	}
+	return s.appendRevocation(ctx, t.ID, expires, value)
 }
 
-func (s *Store) appendRevocation(ctx context.Context, id string, expires uint64) error {
+func (s *Store) appendRevocation(ctx context.Context, id string, expires uint64, value []byte) error {
 	e := format.Add(id, s.records.Now())
 	e.Size = expires
+	e.Value = value
 	return s.records.Append(ctx, revokedList, e)
 }
 
