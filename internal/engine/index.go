@@ -169,9 +169,14 @@ func (s *DB) reportDamage(x *index) {
 
 // shrinks reports whether the index is about to release disk space, because pebble is compacting or
 // has obsolete tables to delete. A compaction that is itself waiting for disk space does not count.
-func (x *index) shrinks() bool {
+// If pebble panics, shrinks returns false, so that the caller does not wait for space.
+func (x *index) shrinks() (shrinks bool) {
 	blocked := x.fsys.delayed.Load() > 0 && !x.fsys.hasCompactionRoom()
-	return !blocked && x.db.compacting() || x.db.hasObsoleteTables()
+	err := guard(func() error {
+		shrinks = !blocked && x.db.compacting() || x.db.hasObsoleteTables()
+		return nil
+	})
+	return err == nil && shrinks
 }
 
 // indexCloseTimeout is the timeout for flushing the index when the store is closed or Open fails.
@@ -308,7 +313,8 @@ func (x *index) load() (live map[uint64]int64, records int64, err error) {
 	return live, records, err
 }
 
-// batch is an atomic change of the index.
+// batch is an atomic change of the index. Only its commit needs a guard, because pebble merely
+// appends to a buffer until then.
 type batch struct {
 	index   *index
 	b       writeBatch

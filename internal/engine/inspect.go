@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -15,32 +16,55 @@ func (s *DB) Iterate(ctx context.Context, from, to Key, f func(Key, *Snapshot) e
 	if err != nil {
 		return err
 	}
-	upper := append(recordKey(to), 0)
-	it, err := s.index.db.newIter(ctx, &pebble.IterOptions{LowerBound: recordKey(from), UpperBound: upper})
+	return s.index.scan(ctx, from, to, func(key Key, entry []byte) error {
+		snap, err := s.getListed(ctx, key, entry, indexed)
+		if errors.Is(err, ErrNotFound) {
+			return nil // the record was deleted in the meantime
+		}
+		if err != nil {
+			return err
+		}
+		defer snap.Close()
+		return f(key, snap)
+	})
+}
+
+// scan calls f with the encoded index entry of each record with from <= key <= to, in key order.
+// The entry is valid only until f returns. Each step of the iterator has its own guard, so that a
+// panic in f is not mistaken for a damaged index.
+func (x *index) scan(ctx context.Context, from, to Key, f func(key Key, entry []byte) error) (err error) {
+	var it iterator
+	err = guard(func() (err error) {
+		it, err = x.db.newIter(ctx, &pebble.IterOptions{LowerBound: recordKey(from), UpperBound: append(recordKey(to), 0)})
+		return err
+	})
 	if err != nil {
 		return err
 	}
-	defer func() { _ = it.Close() }() // the iterator's error is returned below
-	for it.First(); it.Valid(); it.Next() {
+	defer func() { err = cmp.Or(err, indexError(guard(it.Close))) }()
+	for move := iterator.First; ; move = iterator.Next {
+		var key Key
+		var entry []byte
+		var found bool
+		err := guard(func() error {
+			found = move(it)
+			if !found {
+				return indexError(it.Error())
+			}
+			copy(key[:], it.Key()[1:])
+			entry = it.Value()
+			return nil
+		})
+		if err != nil || !found {
+			return err
+		}
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		var key Key
-		copy(key[:], it.Key()[1:])
-		snap, err := s.getListed(ctx, key, it.Value(), indexed)
-		if errors.Is(err, ErrNotFound) {
-			continue // the record was deleted in the meantime
-		}
-		if err != nil {
-			return err
-		}
-		err = f(key, snap)
-		snap.Close()
-		if err != nil {
+		if err := f(key, entry); err != nil {
 			return err
 		}
 	}
-	return indexError(it.Error())
 }
 
 // Stats describes a store.
