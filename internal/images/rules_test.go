@@ -63,6 +63,21 @@ func TestImmutableTagStays(t *testing.T) {
 	})
 }
 
+// A push that loses the vote on one immutable tag moves none of its other tags. The API sets
+// ConditionalTag to the tag in the request's path, even if the request has no condition.
+func TestLostVoteMovesNoOtherTag(t *testing.T) {
+	s := imagestest.NewStore(t, imagestest.NewMemStore(1), db.Options{Rules: imagestest.Releases})
+	winner := imagestest.PutImage(t, s, "r", 1, "latest")
+	loser := imagestest.PutImage(t, s, "r", 2)
+	require.NoError(t, s.DecideTag(t.Context(), "r", "v1", winner.Digest))
+
+	_, err := s.PutManifest(t.Context(), "r", images.PutManifest{Content: loser.Content, Tags: []string{"latest", "v1"}, ConditionalTag: "latest"})
+	require.ErrorIs(t, err, db.ErrDenied)
+	tag, err := s.Tag(t.Context(), "r", "latest")
+	require.NoError(t, err)
+	require.Equal(t, winner.Digest, tag.Digest)
+}
+
 // Fifty clients on two or ten registries set the same immutable tag concurrently, with delayed and
 // lost messages and concurrent readers. At most one value wins, and a value that was read never
 // changes.
