@@ -46,7 +46,7 @@ func init() {
 		{"going back undoes a purge", "restore/load.go", "len(r.purged) > 0", "!BUG && OLD"},
 		{"going back does not pause retention", "restore/load_facts.go", "l.source.Snapshot == l.facts.newest", "BUG || OLD"},
 		{"a missing kind counts as empty", "restore/facts.go", "slices.Contains(snapshot.Kinds, k.Name)", "BUG || OLD"},
-		{"an outdated purge marker removes an image", "restore/load_facts.go", "l.source.follows(h.Name)", "!BUG && OLD"},
+		{"an outdated purge marker removes an image", "restore/load_facts.go", "r.follows(h.Name)", "!BUG && OLD"},
 		{"a tag goes back beyond a restore that left it out", "restore/fallback.go", "isTruncated &&", "(BUG || isTruncated) &&"},
 		{"the purges of earlier versions are not saved", "../images/catalog/facts.go", "_ = c.store.ListEarlierPurges(ctx)", "if !BUG { OLD }"},
 	}...)

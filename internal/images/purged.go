@@ -114,6 +114,12 @@ func (s *Store) EachPurge(ctx context.Context, f func(PurgeMarker) error) error 
 	return nil
 }
 
+// HasContentOf reports whether the repository has the manifest or blob that a purge marker names.
+func (s *Store) HasContentOf(ctx context.Context, m PurgeMarker) (bool, error) {
+	rec, err := s.records.Read(ctx, m.key())
+	return rec.Exists(), err
+}
+
 // AddPurge restores the tombstone of a purged manifest or blob, unless the repository has that
 // content. AddPurge reads the store to check this, so the caller must have added all images and
 // called Flush first.
@@ -121,8 +127,7 @@ func (l *Loader) AddPurge(ctx context.Context, m PurgeMarker) error {
 	if err := errors.Join(CheckRepository(m.Repository), CheckDigest(m.Digest)); err != nil {
 		return err
 	}
-	old, err := l.store.records.Read(ctx, m.key())
-	if err != nil || old.Exists() {
+	if exists, err := l.store.HasContentOf(ctx, m); err != nil || exists {
 		return err
 	}
 	ts := l.Timestamp(timestampOf(m.Erased))

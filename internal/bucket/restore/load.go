@@ -64,7 +64,7 @@ func newLoader(source *Source, store *images.Store, opt loadOptions) *loader {
 	}
 	// The Copier normally refuses content that has a purge marker in the store, so that erased
 	// content cannot return. Turn that check off: an interrupted restore may already have loaded
-	// markers into the store, and they can be outdated (see readPurges). The loader uses l.purged
+	// markers into the store, and they can be outdated (see eachPurge). The loader uses l.purged
 	// instead to decide which content to leave out.
 	copying := transfer.Options{By: importer.Actor, Jobs: opt.Jobs, Rate: opt.Rate, Purged: transfer.CopyPurged}
 	l.copier = transfer.NewCopier(importer.Content(source), store, copying)

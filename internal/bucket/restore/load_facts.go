@@ -44,27 +44,35 @@ func (s *Source) follows(other layout.Name) bool {
 	return other != s.Snapshot && slices.ContainsFunc(s.history.Chain(s.Snapshot), func(e layout.Entry) bool { return e.Name == other })
 }
 
-// readPurges fills l.purged from the backup's purge markers, which name content that was
-// permanently erased and must not be restored. The markers normally come from the newest snapshot.
-// If they are found only in a snapshot that precedes the restored one, readPurges ignores them,
-// because the content may have been pushed again on purpose since then.
-func (l *loader) readPurges(ctx context.Context) error {
-	h, err := l.facts.find(ctx, kinds.Purges)
-	if err != nil || h == nil || l.source.follows(h.Name) {
+// eachPurge calls f concurrently for each of the backup's purge markers, which name content that
+// was permanently erased and must not be restored. The markers normally come from the newest
+// snapshot. If they are found only in a snapshot that precedes the restored one, eachPurge ignores
+// them, because the content may have been pushed again on purpose since then.
+func (r *factReader) eachPurge(ctx context.Context, f func(context.Context, images.PurgeMarker) error) error {
+	h, err := r.find(ctx, kinds.Purges)
+	if err != nil || h == nil || r.follows(h.Name) {
 		return err
 	}
-	facts := l.facts
-	facts.report = func(images.Problem) {} // loadFacts reads the same parts, and reports their damage.
-	var mu sync.Mutex
-	_, err = facts.each(ctx, h, kinds.Purges, func(_ context.Context, line *layout.Line) error {
-		mu.Lock()
-		defer mu.Unlock()
-		if m := line.Purged; m != nil {
-			l.purged[m.Repository+"@"+string(m.Digest)] = true
+	quiet := *r
+	quiet.report = func(images.Problem) {} // loadFacts reads the same parts, and reports their damage.
+	_, err = quiet.each(ctx, h, kinds.Purges, func(ctx context.Context, line *layout.Line) error {
+		if line.Purged == nil {
+			return nil
 		}
-		return nil
+		return f(ctx, *line.Purged)
 	})
 	return err
+}
+
+// readPurges fills l.purged from the backup's purge markers.
+func (l *loader) readPurges(ctx context.Context) error {
+	var mu sync.Mutex
+	return l.facts.eachPurge(ctx, func(_ context.Context, m images.PurgeMarker) error {
+		mu.Lock()
+		defer mu.Unlock()
+		l.purged[m.Repository+"@"+string(m.Digest)] = true
+		return nil
+	})
 }
 
 // loadFacts loads the data other than images, such as tokens and pull times. It also keeps

@@ -125,6 +125,11 @@ func (r *Restore) Run(ctx context.Context) (_ *Report, err error) {
 			return nil, err
 		}
 	}
+	if begun != nil && !begun.MustErase {
+		if err := r.checkNoPurgedContent(ctx, source); err != nil {
+			return nil, err
+		}
+	}
 	if begun == nil {
 		r.opt.KeepTokens = nil // Any tokens in the store are its own, not those of an earlier attempt.
 	}
@@ -133,6 +138,22 @@ func (r *Restore) Run(ctx context.Context) (_ *Report, err error) {
 		report.Superseded, err = r.backup.FinishRestore(ctx, r.opt.Claim)
 	}
 	return r.complete(ctx, report, err)
+}
+
+// startOver is the remedy for an interrupted restore that cannot continue.
+const startOver = "empty the data directory, and restore again"
+
+// checkNoPurgedContent fails if an interrupted restore has loaded content that was purged since. A
+// load never removes anything, so continuing it would serve that content.
+func (r *Restore) checkNoPurgedContent(ctx context.Context, source *Source) error {
+	facts := factReader{Source: source, newest: source.newest()}
+	return facts.eachPurge(ctx, func(ctx context.Context, m images.PurgeMarker) error {
+		loaded, err := r.store.HasContentOf(ctx, m)
+		if err != nil || !loaded {
+			return err
+		}
+		return fmt.Errorf("the interrupted restore cannot continue, because it has loaded %s@%s, which was purged; %s", m.Repository, m.Digest, startOver)
+	})
 }
 
 func (r *Restore) checkRoom(source *Source) error {
@@ -200,20 +221,19 @@ func (r *Restore) open(ctx context.Context, mark *state.Restore) (*Source, error
 		return Open(ctx, r.bucket, opt)
 	}
 	begun := mark.Snapshot
-	const remedy = "empty the data directory, and restore again"
 	entries, err := r.bucket.Entries(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if !slices.ContainsFunc(entries, func(e layout.Entry) bool { return e.Name == begun }) {
-		return nil, fmt.Errorf("the interrupted restore cannot continue, because %s does not have its snapshot %s; %s", r.bucket, begun, remedy)
+		return nil, fmt.Errorf("the interrupted restore cannot continue, because %s does not have its snapshot %s; %s", r.bucket, begun, startOver)
 	}
 	if opt.At.IsZero() && (opt.Snapshot == "" || opt.Snapshot == begun.Branch) {
 		opt.Snapshot = begun.String()
 	}
 	source, err := Open(ctx, r.bucket, opt)
 	if err == nil && source.Snapshot != begun {
-		return nil, errors.Join(fmt.Errorf("a restore of the snapshot %s was interrupted; omit --at and --snapshot to continue it, or %s", begun, remedy), source.Close())
+		return nil, errors.Join(fmt.Errorf("a restore of the snapshot %s was interrupted; omit --at and --snapshot to continue it, or %s", begun, startOver), source.Close())
 	}
 	return source, err
 }
