@@ -6,8 +6,11 @@
 //
 //	go test -tags e2e ./e2e
 //
-// A test whose requirements are missing fails. The randomized tests are short by default. The
-// following command starts a long run of TestChaos, whose faults can be reproduced from the seed:
+// A test whose requirements are missing fails. The flag -program makes any test use an existing
+// binary.
+//
+// The randomized tests are short by default. The following command runs TestChaos for ten minutes
+// with a random seed. To repeat the faults of an earlier run, set E2E_CHAOS_SEED to its seed.
 //
 //	E2E_CHAOS=10m go test -tags e2e -timeout 30m -v -run 'TestChaos$' ./e2e
 //
@@ -16,9 +19,11 @@
 //
 //	E2E_DAMAGE=1000 E2E_DISK=200 go test -tags e2e -timeout 2h -v -run 'DamagedData|DiskThatFails' ./e2e
 //
-// E2E_EVICTION=1024 gives the disks of TestEvictionHoldsTenDisks that size in MiB.
-// E2E_RECOVERY=100 sets the number of disks that the tests TestDiskIsLost... destroy.
+// Other tests have their own variables:
 //
-// TestLife takes E2E_LIFE and E2E_LIFE_SEED in the same way. TestChaosGroups and TestChaosCluster
-// run separately, through "make chaos". The flag -program makes any test use an existing binary.
+//   - E2E_EVICTION=1024 sets the size of the disks in TestEvictionHoldsTenDisks to 1024 MiB.
+//   - E2E_RECOVERY=100 makes the tests whose names begin with TestDiskIsLost destroy 100 disks.
+//   - E2E_LIFE=10m runs TestLife for ten minutes, and E2E_LIFE_SEED repeats an earlier run.
+//
+// TestChaosGroups and TestChaosCluster run separately, through "make chaos".
 package e2e

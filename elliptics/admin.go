@@ -37,9 +37,9 @@ func (c *Client) SetStatus(ctx context.Context, remote string, status NodeStatus
 	return got, err
 }
 
-// Monitor asks a server for its statistics and decodes their JSON into v, as json.Unmarshal does: a
-// map, a structure, or a json.RawMessage. A server without a configured monitor returns
-// {"monitor_status":"disabled"}.
+// Monitor asks a server for its statistics, and decodes them into v with json.Unmarshal. For
+// example, v can point to a map, a structure, or a json.RawMessage. A server without a configured
+// monitor returns {"monitor_status":"disabled"}.
 func (c *Client) Monitor(ctx context.Context, remote string, categories MonitorCategories, v any) error {
 	req := wire.MonitorRequest{Categories: categories}
 	h := wire.Header{Command: wire.CmdMonitorStat, Flags: wire.FlagDirect | wire.FlagNoLock}
@@ -71,11 +71,13 @@ func (c *Client) BackendStatus(ctx context.Context, remote string) ([]BackendSta
 	return list.Backends, nil
 }
 
-// ControlBackend enables or disables a backend of a server, starts or stops its defragmentation,
-// changes its ids, makes it read-only or writable, or delays its requests. It returns the new
-// state. It fails with wire.ErrAlready if the backend is already in that state, with
-// wire.ErrInProgress or ErrAgain while the state is changing, and with ErrInvalid if there is no
-// such backend (ErrNotFound on dnet_ioserv 2.27.10).
+// ControlBackend changes a backend of a server, and returns the backend's new state. It can enable
+// or disable the backend, start or stop its defragmentation, change its ids, make it read-only or
+// writable, or delay its requests. It fails with these errors:
+//
+//   - wire.ErrAlready if the backend is already in the requested state.
+//   - wire.ErrInProgress or ErrAgain while the state is changing.
+//   - ErrInvalid if there is no such backend. dnet_ioserv 2.27.10 returns ErrNotFound instead.
 func (c *Client) ControlBackend(ctx context.Context, remote string, control BackendControl) (BackendStatus, error) {
 	h := wire.Header{ID: control.ControlID(), Command: wire.CmdBackendControl, Flags: wire.FlagDirect}
 	op := fmt.Sprintf("control of backend %d", control.Backend)

@@ -21,10 +21,10 @@ type Op struct {
 	Err    error
 }
 
-// Batch sends several operations to the backend that WithBackend has selected, and waits for all
-// replies. It is meant for small records, because it writes all requests to the socket together.
-// The server executes the operations independently, in any order. Batch stores the result of each
-// operation in its Op.
+// Batch sends several operations to the backend that WithBackend has selected, waits for all
+// replies, and stores the result of each operation in its Op. The server executes the operations
+// independently, in any order. Batch writes all requests to the socket together, so use it only for
+// small records.
 func (s *Session) Batch(ctx context.Context, ops []Op) {
 	if len(ops) == 0 {
 		return
@@ -95,15 +95,17 @@ func (s *Session) BulkBatch(ctx context.Context, ops []Op) {
 	}
 }
 
-// maxPipelined is the largest number of reads that BulkBatch sends as separate requests. The server
-// executes those in parallel, so that a short batch has a lower latency than a BULK_READ.
+// maxPipelined is the largest number of reads that BulkBatch sends as separate requests. For a
+// short batch, separate requests finish sooner than a BULK_READ, because the server executes them
+// in parallel.
 const maxPipelined = 256
 
-// readInBulk executes a batch of more than maxPipelined reads with BULK_READ, and reports whether
-// it has done so. It returns false if the batch is shorter, contains a write, or has no backend
-// selected. It also returns false if a read fails for a reason other than a missing record, because
-// the reply does not say which key failed. The caller must then send each operation as a separate
-// request.
+// readInBulk tries to execute a batch with BULK_READ. If it returns false, the caller must send
+// each operation as a separate request.
+//
+// BULK_READ is used only if the session has a backend, and the batch has more than maxPipelined
+// reads and no writes. readInBulk also returns false if a read fails with an error other than
+// ErrNotFound, because the reply does not say which key failed.
 func (s *Session) readInBulk(ctx context.Context, ops []Op) bool {
 	if len(ops) <= maxPipelined || s.backend == nil || slices.ContainsFunc(ops, func(op Op) bool { return op.Write != nil }) {
 		return false

@@ -6,10 +6,13 @@ import (
 	"sync"
 )
 
-// Reply payloads are read into pooled buffers of 1<<minPooled to 1<<maxPooled bytes. Buffers
-// outside that range are allocated on demand. There are four size classes per power of two, so at
-// most a fifth of a buffer is wasted. In particular, a payload just above a power of two, such as a
-// chunk plus its header, does not take twice its size.
+// Reply payloads are read into pooled buffers. minPooled and maxPooled are the base-2 logarithms of
+// the smallest and the largest buffer size. Tiny payloads, and payloads above the largest size,
+// bypass the pools.
+//
+// There are four size classes per power of two, so at most a fifth of a buffer is wasted. In
+// particular, a payload just above a power of two, such as a chunk plus its header, does not take
+// twice its size.
 const (
 	minPooled = 7  // 128 bytes
 	maxPooled = 23 // 8 MiB
@@ -30,8 +33,8 @@ func bufferClass(n int) (class, size int) {
 	return 4*(k-minPooled) + quarter + 1, 1<<k + (quarter+1)*step
 }
 
-// getBuffer returns a buffer b of n bytes, and a handle, pooled, that the caller passes to
-// putBuffer when it is done with b. The handle is nil if b is not from a pool.
+// getBuffer returns a buffer of n bytes, and a handle for it. The caller passes the handle to
+// putBuffer when it is done with the buffer. The handle is nil if the buffer is not from a pool.
 func getBuffer(n int) (b []byte, pooled *[]byte) {
 	if n <= 1<<(minPooled-1) || n > 1<<maxPooled {
 		return make([]byte, n), nil

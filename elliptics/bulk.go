@@ -15,9 +15,11 @@ import (
 const maxBulk = 1000
 
 // BulkRead reads the entire contents of many small records. The result has an entry for each record
-// that was found. The groups are tried in turn, and each group is asked only for the records that
-// are still missing. BulkRead returns an error if a request to a group has failed and some records
-// are still missing at the end. The result then contains the records that were found.
+// that was found, even if there is an error. BulkRead tries the groups in turn, and asks each group
+// only for the records that are still missing.
+//
+// A missing record alone is not an error. BulkRead returns an error if records are missing at the
+// end and a request to some group has failed.
 func (s *Session) BulkRead(ctx context.Context, keys []Key) (map[Key]*Record, error) {
 	found := make(map[Key]*Record, len(keys))
 	missing := slices.Clone(keys)
@@ -56,9 +58,9 @@ func (s *Session) bulkGroup(ctx context.Context, group uint32, keys []Key, found
 	return errors.Join(errs...)
 }
 
-// bulkPart reads records from one backend, and adds them to found. It takes the key of each record
-// from the payload of the reply packet, not from the packet's header. The header is unreliable: for
-// a key that the backend cannot read, it merely repeats the ID of the request.
+// bulkPart reads records from one backend, and adds them to found. It takes each record's key from
+// the wire.IOAttr of the reply packet, because the ID in the packet's header is unreliable. If the
+// backend cannot read a key, that header merely repeats the ID of the request.
 func (s *Session) bulkPart(ctx context.Context, group uint32, keys []Key, found map[Key]*Record) error {
 	attr := wire.IOAttr{Flags: s.ioFlags, Size: uint64(len(keys)) * wire.IOAttrSize}
 	list := make([]byte, 0, attr.Size)

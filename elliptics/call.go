@@ -23,8 +23,8 @@ type call struct {
 	bytes      int64 // total size of the reply packets
 	err        error
 
-	// buf is the initial backing array of the field head, and the array named one is that of the
-	// field packets. Both are large enough for nearly every request, which saves two allocations.
+	// These arrays are the initial storage for the slices head and packets, respectively. They are
+	// large enough for nearly every request, which saves two allocations.
 	buf [wire.HeaderSize + wire.IOAttrSize]byte
 	one [1]packet
 }
@@ -86,8 +86,8 @@ func (p *call) single() packet {
 	return first
 }
 
-// free returns a call to the pool once all its packets have been consumed or copied. It does not
-// release the buffers of the packets.
+// free returns a call to the pool. The caller must have consumed or copied the packets first. free
+// does not release the packets' buffers.
 func (p *call) free() {
 	clear(p.packets)
 	p.packets = p.one[:0]

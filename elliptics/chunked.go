@@ -12,11 +12,12 @@ import (
 // DefaultChunk is the default chunk size of WriteChunked, in bytes.
 const DefaultChunk = 4 << 20
 
-// WriteChunked writes one record of size bytes from r in requests of chunk bytes; 0 means
-// DefaultChunk. This way, neither side holds all data in memory. A record that fits into one chunk
-// is sent as an ordinary write. A larger record is sent in the steps of Prepare, PlainWrite, and
-// Commit. WriteChunked reads exactly size bytes; if r ends earlier, the error is
-// io.ErrUnexpectedEOF.
+// WriteChunked reads exactly size bytes from r, and writes them as one record. If r ends earlier,
+// the error is io.ErrUnexpectedEOF.
+//
+// The data is sent in chunks, so that neither the client nor the server holds all of it in memory.
+// chunk is their size in bytes, and 0 means DefaultChunk. A record that fits into one chunk is sent
+// as an ordinary write. A larger record is sent with Prepare, PlainWrite, and Commit.
 //
 // Groups that fail get no further chunks, and the write fails once too few are left for the
 // session's checker. The record is invisible from the first chunk until the commit, even if it

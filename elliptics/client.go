@@ -150,14 +150,15 @@ func (c *Client) spawn(f func()) {
 	}
 }
 
-// Wait returns when at least one node is connected and has announced its backends. If groups are
-// passed, Wait also waits until each of these groups has a backend, or until every known node has
-// been tried; an unreachable group is not an error. If ctx ends before a node is connected, the
-// error holds the cause for each remote.
+// Wait blocks until at least one node is connected and has announced its backends. If ctx ends
+// before that, the error says why each remote is not connected.
 //
-// When Wait returns, the client may still be connecting to other nodes. A write can then fail in
-// groups that were not named, or reach the wrong node of a group that has several. Call Settle
-// instead before the first write.
+// If groups are passed, Wait also waits until each of them has a backend. It stops waiting for the
+// groups once every known node has been tried, and an unreachable group is not an error.
+//
+// When Wait returns, the client may still be connecting to other nodes. A write can then fail in a
+// group that was not passed to Wait. In a group with several nodes, the write can also go to the
+// wrong node. To avoid both, call Settle instead of Wait before the first write.
 func (c *Client) Wait(ctx context.Context, groups ...uint32) error {
 	for {
 		c.mu.Lock()

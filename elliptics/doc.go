@@ -20,10 +20,11 @@
 // ids, which are its positions on the group's ring. The client discovers servers by asking a
 // connected server for its route list, which holds the addresses of all servers.
 //
-// A record has a key ([Session.Key] hashes a name), data, a timestamp that the writer's clock gives
-// it, and 64 bits of user flags. The name itself is not stored, so there are no directories and no
-// listing by name: [Session.Iterate] visits all records, and secondary indexes find tagged ones
-// ([Session.UpdateIndexes], [Session.FindAllIndexes]; not on servers of 3.0).
+// A record has a key, data, a timestamp from the writer's clock, and 64 bits of user flags.
+// [Session.Key] derives the key by hashing a name. The name itself is not stored, so there are no
+// directories and no listing by name. Instead, [Session.Iterate] visits all records, and secondary
+// indexes find records by their tags (see [Session.UpdateIndexes] and [Session.FindAllIndexes]).
+// Servers of version 3.0 have no secondary indexes.
 //
 // In secondary indexes, a tag is a label that is attached to a key, and has nothing to do with
 // image tags. The tagged key is called an object. The servers store indexes in records called
@@ -55,8 +56,8 @@
 //   - [ErrTooBig]: a read at or past the end of the record, or a [Session.PlainWrite] beyond the
 //     size that [Session.Prepare] has reserved.
 //   - [ErrTooLarge]: the reply is larger than Config.MaxReply.
-//   - [ErrNotSupported]: the server does not know the command, or has no backend for the
-//     group; [ErrNoIndexes]: it has no secondary indexes.
+//   - [ErrNotSupported]: the server does not know the command, or has no backend for the group.
+//   - [ErrNoIndexes]: the server has no secondary indexes.
 //   - [ErrClosed]: the Client was closed.
 //   - the context's error or cause, if the context ended first.
 //
@@ -65,10 +66,13 @@
 //
 // # What is safe to retry
 //
-// [Retry] classifies an error. Reads, lookups, and writes and removals with the same contents and
-// timestamp can be retried unless it returns [wire.RetryNever]. Retry a write that is not
-// idempotent (an append, a compare-and-swap) only after [wire.RetrySafe]; after
-// [wire.RetryIdempotent] read the record first, or use [Session.Update], which does that.
+// [Retry] classifies an error. What you may retry depends on the operation:
+//
+//   - Reads and lookups are idempotent. So are writes and removals that are repeated with the same
+//     contents and timestamp. Retry them unless the result is [wire.RetryNever].
+//   - Appends and compare-and-swaps are not idempotent. Retry them only if the result is
+//     [wire.RetrySafe]. If it is [wire.RetryIdempotent], the write may have been executed, so read
+//     the record first. [Session.Update] always reads before it writes.
 //
 // # Tuning
 //
@@ -76,20 +80,23 @@
 // so more goroutines increase throughput. A second connection helps when one core cannot keep up
 // with the socket. Requests for one key use one connection, and the server executes them in order.
 //
-// Config.MaxQueued bounds the unanswered bytes of each connection, and so the memory that writes
-// hold; further requests wait, up to the timeout. Payloads are sent without copying and must not
-// change before the call returns. Config.MaxReply bounds what a server can make the client allocate
-// for one reply. Read large records in parts of a few MiB, and return the buffers with
-// [Record.Release]; write them with [Session.WriteChunked].
+// Config.MaxQueued bounds the total size of the unanswered requests on each connection, which
+// limits the memory that writes hold. Further requests wait, up to the timeout. Payloads are sent
+// without copying and must not change before the call returns.
 //
-// Config.WaitTimeout bounds the wait for each packet of a reply, not the whole operation: a read
-// from three groups that hang takes three times as long. Bound the operation with the context.
-// Config.CheckTimeout determines how soon the client detects a frozen server or a new one.
+// Config.MaxReply bounds the memory that the client allocates for one reply. Read large records in
+// parts of a few MiB, and return the buffers with [Record.Release]. Write large records with
+// [Session.WriteChunked].
+//
+// Config.WaitTimeout bounds the wait for each packet of a reply, not the whole operation. For
+// example, if three groups all hang, a read waits out the timeout three times. Use the context to
+// bound the whole operation. Config.CheckTimeout determines how soon the client detects a frozen
+// server or a new one.
 //
 // # Differences from the C++ library
 //
-//   - A read that a later group answers writes nothing back to the earlier ones, unless
-//     [Session.WithWriteBack] is set, and never over a newer record.
+//   - A read does not repair the groups in which it failed, unless [Session.WithWriteBack] is set.
+//     Even then, it never overwrites a newer record.
 //   - When several groups fail, the error has the reason for each group. The C++ library reports
 //     only the first status, or -6 (ENXIO).
 //   - An update of tags succeeds in a group when all of its tables are written in that group. The

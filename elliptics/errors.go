@@ -116,9 +116,9 @@ func Missing(err error) bool {
 	return len(all.Groups) > 0
 }
 
-// GroupsError is returned when too few of several groups succeeded for the session's checker, or
-// when an operation that needs one group succeeded in none. errors.Is matches the errors of all
-// groups.
+// GroupsError is the error of a request to several groups. It means that fewer groups succeeded
+// than the operation needs. A write needs as many groups as the session's checker demands, whereas
+// Read needs only one. errors.Is matches the error of any of the groups.
 type GroupsError struct {
 	Op     string
 	Key    Key

@@ -18,13 +18,16 @@ type FoundObject struct {
 	Indexes []Index // the requested tags that the object has
 }
 
-// FindAllIndexes finds the objects that have all of the tags, in no particular order. A tag is
-// spread over shards. Each shard is read from the first group that has it, even if another group
-// has more entries. A returned object may no longer exist.
+// FindAllIndexes finds the objects that have all of the tags, in no particular order. A returned
+// object may no longer exist.
 //
-// If no group has a shard, but at least one group answered the request for it, the shard is treated
-// as empty. If no group answered for a shard, FindAllIndexes returns an error along with the
-// objects of the other shards. The result of a shard must fit into Config.MaxReply.
+// The objects of a tag are spread over several shards. FindAllIndexes reads each shard from the
+// first group that has it, without comparing the groups. The result for one shard must fit into
+// Config.MaxReply.
+//
+// If some groups report a shard as missing, and no group returns it, the shard counts as empty. If
+// no group answers at all for a shard, FindAllIndexes returns an error, along with the objects from
+// the other shards.
 func (s *Session) FindAllIndexes(ctx context.Context, tags []Key) ([]FoundObject, error) {
 	return s.find(ctx, "find all indexes", wire.IndexIntersect, tags)
 }

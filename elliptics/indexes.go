@@ -21,10 +21,12 @@ type Index struct {
 	Data []byte
 }
 
-// UpdateIndexes adds tags to an object, or changes their data. It succeeds in a group when the
-// table of the object and the tables of all tags are written. The tables are written in parallel
-// and independently, so some may be written even if others fail. The operation is idempotent. The
-// object need not exist.
+// UpdateIndexes adds tags to an object, or changes their data. The object need not exist, and the
+// operation is idempotent.
+//
+// In each group, UpdateIndexes writes the object's table and one shard of each tag. It succeeds in
+// a group if all of these writes succeed. The writes are parallel and independent, so some may take
+// effect even if others fail.
 func (s *Session) UpdateIndexes(ctx context.Context, key Key, indexes []Index) ([]GroupResult, error) {
 	return s.changeIndexes(ctx, "update indexes", key, indexes, wire.IndexAdd, wire.EntryInsert)
 }
@@ -39,8 +41,10 @@ func (s *Session) RemoveIndexes(ctx context.Context, key Key, tags []Key) ([]Gro
 }
 
 // SetIndexes replaces all tags of an object. The servers work out which tags to add and remove, and
-// update the tables of those tags without locking them. Updates can therefore get lost if
-// concurrent calls change different objects that have a tag in common. UpdateIndexes and
+// update the shards of those tags.
+//
+// dnet_ioserv does not lock the shards while it does so. If concurrent calls change two objects
+// that have a tag in common, one of the updates can therefore get lost. UpdateIndexes and
 // RemoveIndexes do not have this problem.
 func (s *Session) SetIndexes(ctx context.Context, key Key, indexes []Index) ([]GroupResult, error) {
 	return s.changeIndexes(ctx, "set indexes", key, indexes, 0, 0)
@@ -50,10 +54,13 @@ func (s *Session) SetIndexes(ctx context.Context, key Key, indexes []Index) ([]G
 // each group.
 const indexesParallel = 16
 
-// changeIndexes updates both directions of the secondary index, in each group. It changes the
-// object's table, which lists the object's tags. For each tag, it also applies action, such as
-// wire.EntryInsert, to the shard that lists the object under that tag. If action is 0,
-// changeIndexes sends no requests for the shards, and leaves their update to the server.
+// changeIndexes changes the tags of an object in each group. It sends two kinds of requests:
+//
+//   - One request changes the object's table, which lists its tags, as flags specifies.
+//   - One request for each tag changes the shard that lists the object, as action specifies. An
+//     example of an action is wire.EntryInsert.
+//
+// If action is 0, changeIndexes sends only the first request, and the server updates the shards.
 func (s *Session) changeIndexes(ctx context.Context, op string, key Key, indexes []Index, flags wire.IndexFlags, action uint64) ([]GroupResult, error) {
 	table := key.ObjectTable()
 	return s.inAllGroups(ctx, op, key, func(group uint32) (FileInfo, error) {
@@ -136,9 +143,10 @@ func (s *Session) shards(op string, key Key, group uint32) (uint32, error) {
 	return uint32(counts[0]), nil
 }
 
-// ListIndexes lists the tags of an object, sorted by key, from the group with the newest table. The
-// session's checker determines how many groups must have a table. It returns no tags and no error
-// for an object that never had any.
+// ListIndexes lists the tags of an object, sorted by key. It reads the object's table with
+// ReadLatest, so the newest table wins, and the table must exist in enough groups for the session's
+// checker. If no group has the table, the object has never had tags, and ListIndexes returns no
+// tags and no error.
 func (s *Session) ListIndexes(ctx context.Context, key Key) ([]Index, error) {
 	if len(s.groups) > 0 {
 		if _, err := s.shards("list indexes", key, s.groups[0]); errors.Is(err, ErrNoIndexes) {

@@ -78,17 +78,19 @@ func (c *Client) Backends(group uint32) []BackendRef {
 // Iterate visits all records of a group, one backend after the other. It ignores the groups of the
 // session.
 //
-// The records of a backend arrive in storage order and are not a snapshot: records written during
-// the iteration may be missing, and records moved during it may appear twice. If records cannot be
-// read, Iterate yields an error in their place and continues. One error can cover a single record,
-// the rest of a backend, or, with ErrNoRoute, the whole group. For a record that is too large for
-// Config.MaxReply, the Entry has its Key and Size. Iterate skips backends of nodes that are not
-// connected, see Client.Backends.
+// The records of a backend arrive in storage order, and are not a snapshot. A record that is
+// written during the iteration may be missing, and a record that is moved may appear twice. Iterate
+// skips the backends of nodes that are not connected (see Client.Backends).
 //
-// Each backend is read over a separate connection, one record per iteration of the loop. So the
-// server waits for a slow loop, and the client holds one record in memory. The session's timeout
-// bounds the wait for each record. Leaving the loop or canceling ctx closes the connection, which
-// stops the iterator on the server.
+// If records cannot be read, Iterate yields an error in their place and continues. One error can
+// stand for a single record, for the rest of a backend, or, if it is ErrNoRoute, for the whole
+// group. If a record exceeds Config.MaxReply, the error comes with an Entry that has the record's
+// Key and Size.
+//
+// Each backend is read over a separate connection. The client reads a record only when the caller's
+// loop asks for it, so it holds one record in memory, and a slow loop makes the server wait. The
+// session's timeout bounds the wait for each record. Leaving the loop or canceling ctx closes the
+// connection, which stops the iterator on the server.
 func (s *Session) Iterate(ctx context.Context, group uint32, it Iteration) iter.Seq2[Entry, error] {
 	return func(yield func(Entry, error) bool) {
 		backends := s.client.Backends(group)

@@ -7,10 +7,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// ReadLatest looks up the record in all groups and reads it from the group with the newest
-// timestamp or, if that fails, from the next newest. The session's checker determines how many
-// groups must have it. Timestamps come from the writers' clocks; sizes and contents are not
-// compared. An empty record counts as missing.
+// ReadLatest reads the newest version of a record. It looks up the record in all groups, and reads
+// from the group with the newest timestamp. If that read fails, it tries the next newest group. It
+// compares only the timestamps, which come from the writers' clocks, and not the sizes or contents.
+//
+// ReadLatest fails if too few groups have the record for the session's checker. An empty record
+// counts as missing.
 func (s *Session) ReadLatest(ctx context.Context, key Key, offset, size uint64) (*Record, error) {
 	results, err := s.LookupAll(ctx, key)
 	if err != nil {

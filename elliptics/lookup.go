@@ -42,9 +42,9 @@ func (s *Session) lookupGroup(ctx context.Context, group uint32, key Key, flags 
 	return p.fileInfo("lookup", group)
 }
 
-// LookupLatest looks up a record in all groups in parallel and returns the groups that have it,
-// newest timestamp first, and in the session's order where timestamps are equal. The checker
-// determines how many groups must have it. An empty record counts as missing.
+// LookupLatest looks up a record in all groups in parallel, and returns the groups that have it,
+// newest timestamp first. Groups with equal timestamps keep the session's order. LookupLatest fails
+// if too few groups have the record for the session's checker. An empty record counts as missing.
 func (s *Session) LookupLatest(ctx context.Context, key Key) ([]GroupResult, error) {
 	results, err := s.LookupAll(ctx, key)
 	if err != nil {

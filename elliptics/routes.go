@@ -94,8 +94,8 @@ func (t *routeTable) noRoute() error {
 	return fmt.Errorf("%w: the connected nodes have groups %v", wire.ErrNoRoute, groups)
 }
 
-// Routes is an immutable snapshot of which backend owns which keys in a group, as far as the client
-// knows.
+// Routes is an immutable snapshot of the client's routing table for one group. It maps keys to the
+// backends that own them.
 type Routes struct {
 	group uint32
 	table *routeTable

@@ -17,8 +17,9 @@ const (
 	socketBuffer = 32 << 10
 )
 
-// batchWriter holds the buffers with which a batch of requests is written to the connection. A
-// goroutine may use it only after conn.take has returned true, until that batch is written.
+// batchWriter holds the buffers for writing a batch of requests to the connection. It needs no
+// lock, because only one goroutine uses it at a time. A goroutine owns it from a successful
+// conn.take until the batch is written.
 type batchWriter struct {
 	socket   bool // the connection is an OS socket, which buffers writes
 	scratch  []byte
@@ -58,9 +59,11 @@ func (c *conn) wakeWriter() {
 	}
 }
 
-// fits reports whether all unanswered requests are known to fit into the socket buffer, so that a
-// write cannot block even if the node stops reading. It returns false while c.silent is set,
-// because an abandoned request may still occupy the buffer. Called with c.mu held.
+// fits reports whether all unanswered requests are known to fit into the socket buffer. If they do,
+// a write cannot block, even if the node stops reading. The caller must hold c.mu.
+//
+// c.silent means that a caller has abandoned its request. Such a request may still occupy the
+// buffer without being counted in c.waiting, so fits then returns false.
 func (c *conn) fits() bool { return c.out.socket && !c.silent && c.waiting <= socketBuffer }
 
 // take moves the oldest queued requests into the next batch, unless a batch is already being

@@ -162,8 +162,8 @@ func (s *Session) connection(group uint32, key Key) (route, *conn, error) {
 	return o, c, nil
 }
 
-// address fills in the fields of a request header that direct the request to the backend that owns
-// its key.
+// address fills in the header fields that direct a request to the backend o in a group. It also
+// adds the session's flags and trace ID.
 func (s *Session) address(h *wire.Header, group uint32, o route) {
 	if s.backend != nil {
 		h.Flags |= wire.FlagDirect | wire.FlagDirectBackend

@@ -25,10 +25,11 @@ const updateAttempts = 10
 // If change fails, Update returns that error. If change returns an existing record's contents
 // unmodified, nothing is written.
 //
-// The update is not atomic across groups. For example, two concurrent writers can each succeed in a
-// different group, and each then retries in the group where it had a conflict. A group without the
-// record accepts any write, because it has nothing to compare. The whole record is read into
-// memory.
+// The update is not atomic across groups. For example, writer A may win in group 1 while writer B
+// wins in group 2. A then retries in group 2, and B retries in group 1.
+//
+// If a group does not have the record, its compare-and-swap always succeeds, so Update detects no
+// conflict there. Update reads the whole record into memory.
 func (s *Session) Update(ctx context.Context, key Key, attempts int, change func(old []byte) ([]byte, error)) ([]GroupResult, error) {
 	if len(s.groups) == 0 {
 		return nil, s.noGroups("update", key)
@@ -56,8 +57,9 @@ func (s *Session) Update(ctx context.Context, key Key, attempts int, change func
 	}
 }
 
-// updateOnce makes one attempt to update the record in each group whose entry in results is
-// ErrConflict, and stores the new outcomes in results. It returns true if no conflict is left.
+// updateOnce makes one attempt of Update. In results, ErrConflict marks the groups that still need
+// the update. updateOnce tries those groups, and stores their new outcomes in results. It returns
+// true if no conflict is left.
 func (s *Session) updateOnce(ctx context.Context, key Key, change func([]byte) ([]byte, error), results []GroupResult) (done bool, err error) {
 	var open []uint32
 	at := make(map[uint32]*GroupResult)
@@ -92,8 +94,8 @@ func (s *Session) updateOnce(ctx context.Context, key Key, change func([]byte) (
 			return false, err
 		}
 		old = rec.Data
-		// The record may have changed since the lookup, so the checksum must be computed from the
-		// contents that were read.
+		// The record may have changed since the lookup, so replace this group's checksum with that
+		// of the contents that were read. The checksum of an empty record is zero.
 		checksums[rec.Group] = [64]byte{}
 		if len(old) > 0 {
 			checksums[rec.Group] = sha512.Sum512(old)

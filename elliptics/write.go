@@ -40,8 +40,8 @@ type Write struct {
 	// frees space, such as a deletion. dnet_ioserv ignores this field.
 	UseReserve bool
 	// Reclaim lets a write with UseReserve use more of the reserved disk space. Set it only if the
-	// write belongs to an operation that frees space as soon as it completes, rather than after a
-	// grace period.
+	// write is part of a permanent deletion, which frees space at once. A deletion that can still
+	// be undone does not qualify.
 	Reclaim bool
 }
 

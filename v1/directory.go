@@ -13,8 +13,9 @@ import (
 // maxParallel bounds the parallel requests of one List or Remove.
 const maxParallel = 16
 
-// List returns the full paths of the entries of a directory, sorted; "" is the root. A directory
-// whose last entry was removed still exists. Index entries without a record are skipped.
+// List returns the sorted full paths of the files and subdirectories in dir. The root directory is
+// "". A directory still exists after its last entry was removed. List skips a path that is in the
+// directory's secondary index but has no record.
 func (s *Store) List(ctx context.Context, dir string) ([]string, error) {
 	list, err := s.list(ctx, dir)
 	return list, inPath("list", dir, err)
@@ -62,8 +63,8 @@ func (s *Store) Remove(ctx context.Context, path string) error {
 	return inPath("remove", path, s.remove(ctx, path, maxParallel))
 }
 
-// remove removes a path recursively. It removes up to concurrency of a directory's direct entries
-// at a time, and the contents of each subdirectory sequentially.
+// remove removes a path recursively. "concurrency" limits how many of the directory's own entries
+// are removed in parallel. Within each subdirectory, entries are removed one at a time.
 func (s *Store) remove(ctx context.Context, path string, concurrency int) error {
 	info, err := s.stat(ctx, path)
 	if err == nil && !info.Dir {

@@ -1,21 +1,24 @@
-// Package v1 reads and writes the storage of docker-registry 0.9, the Python registry for images of
-// Docker's v1 format, as its Elliptics driver laid it out. Store is compatible with that driver, so
-// that both can use one cluster during a migration. Its methods for images and repositories
-// interpret the files.
+// Package v1 reads and writes the storage of docker-registry 0.9, the Python registry for images in
+// Docker's v1 format. The comments in this package call docker-registry 0.9 the old registry, and
+// its Elliptics driver the old driver.
 //
-// The comments in this package call docker-registry 0.9 the old registry, and its Elliptics driver
-// the old driver.
+// Store keeps files in the same layout as the old driver, so both can use one cluster during a
+// migration. Store also has methods that interpret these files as images and repositories.
 //
-// A file is one record whose key is its path, in the driver's namespace. Each file is in two of
-// Elliptics' secondary indexes: the index `docker`, and the index named after the path of its
-// directory. Both entries hold the file's path as their data, so the intersection of the two
-// indexes lists a directory. Each directory is a record with the content `DIRECTORY`, and is
-// indexed in the same way. An empty file has the content `EMPTY`.
+// A file is one record whose key is its path, in the driver's namespace. An empty file has the
+// content `EMPTY`, and a directory is a record with the content `DIRECTORY`. Every record is in two
+// of Elliptics' secondary indexes: the index `docker`, and the index named after the path of its
+// parent directory. Both index entries hold the record's path. To list a directory, Store queries
+// the intersection of the two indexes.
 //
-// Differences from the Python driver: a file's content may be exactly `EMPTY` or `DIRECTORY`;
-// removing a directory removes everything in it; unreachable storage is an error, not a missing
-// file; if PutStream fails, the incomplete file is removed; groups that missed a part of a streamed
-// file are not read; and listings merge all groups.
+// Store differs from the old driver in these ways:
+//
+//   - A file's content may be exactly `EMPTY` or `DIRECTORY`.
+//   - Removing a directory removes everything in it.
+//   - Unreachable storage is an error, not a missing file.
+//   - If PutStream fails, the incomplete file is removed.
+//   - Groups that missed a part of a streamed file are not read.
+//   - Listings merge all groups.
 //
 // This package does not convert images. It depends on neither Distribution nor package store, and
 // the storage of current images does not depend on it.

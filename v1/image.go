@@ -84,8 +84,10 @@ func (s *Store) Image(ctx context.Context, id string) (*Image, error) {
 }
 
 // Checksums returns the checksums that the old registry and its client stored for an image. An
-// image may have none. The prefix of each checksum names its method. `sha256:` is a hash of the
-// image's file "json", a newline, and the stored layer, and `tarsum…:` is Docker's TarSum.
+// image may have none. The prefix of a checksum names its method:
+//
+//   - `sha256:` is the hash of the image's file "json", followed by a newline and the stored layer.
+//   - `tarsum…:` is Docker's TarSum.
 func (s *Store) Checksums(ctx context.Context, id string) ([]string, error) {
 	b, err := s.description(ctx, checksumPath(id))
 	if errors.Is(err, ErrNotExist) {

@@ -15,8 +15,8 @@ import (
 // the index of its directory.
 const allFiles = "docker"
 
-// tag adds a path to two secondary indexes: the index of its directory, and allFiles. The name
-// refers to elliptics.Index.Tag, which identifies an index, and not to image tags.
+// tag adds a path to two secondary indexes: the index of its directory, and allFiles. Elliptics
+// calls the name of an index a tag (elliptics.Index.Tag); this has nothing to do with image tags.
 func (s *Store) tag(ctx context.Context, path string) error {
 	data := []byte(path)
 	_, err := s.write.UpdateIndexes(ctx, s.write.Key(path), []elliptics.Index{
@@ -72,10 +72,10 @@ func (s *Store) taggedIn(ctx context.Context, group uint32, dir string) ([]strin
 	return list, nil
 }
 
-// children takes the paths that are stored in the index of dir, and returns those that are valid
-// and directly below dir, sorted and without duplicates. The filter is needed because the old
-// driver listed the root as an entry of itself, and because a damaged index on a server must not
-// cause the removal of other files.
+// children filters the paths from the index of dir. It returns those that are valid and directly
+// below dir, sorted and without duplicates. An index can hold other paths for two reasons. The old
+// driver listed the root as an entry of itself. An index can also be damaged, and must not then
+// make Remove delete files outside dir.
 func children(dir string, data []string) []string {
 	list := slices.DeleteFunc(data, func(p string) bool { return checkPath(p) != nil || parent(p) != dir })
 	slices.Sort(list)

@@ -86,8 +86,8 @@ func quote(part string) string {
 	return url.QueryEscape(part)
 }
 
-// checkPath rejects a path that is empty or has an empty component, as in "a//b". The old registry
-// never used such paths, and such a path could be its own parent.
+// checkPath rejects a path that is empty or has an empty component, as in "a//b" or "/a". The old
+// registry never used such paths. The empty path is the root, which is its own parent.
 func checkPath(p string) error {
 	if p == "" {
 		return fmt.Errorf("%w: it is empty", ErrPath)

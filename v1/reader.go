@@ -30,8 +30,8 @@ func (s *Store) Open(ctx context.Context, path string, offset, length int64) (*R
 	return r, inPath("read", path, err)
 }
 
-// Copies returns the copies of a file, one for each group that has it, newest first and, among
-// equally new ones, longest first.
+// Copies returns the copies of a file, one for each group that has it. The newest copy comes first.
+// Among copies with the same timestamp, the longest comes first.
 func (s *Store) Copies(ctx context.Context, path string) ([]Copy, error) {
 	copies, err := s.copies(ctx, path)
 	return copies, inPath("read", path, err)

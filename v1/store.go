@@ -19,9 +19,9 @@ const (
 	directoryMark = "DIRECTORY"
 )
 
-// literal is the value of the Elliptics user flags for a file whose real content is emptyMark or
-// directoryMark. It tells decode not to treat that content as a marker. The old driver reads such
-// files correctly, but does not set the flag.
+// literal is the value of the Elliptics user flags for a file whose real content is "EMPTY" or
+// "DIRECTORY". It tells decode not to treat that content as a marker. The old driver never sets
+// this flag, but can read a file that has it.
 const literal uint64 = 0x4c495445524c0001
 
 // Errors of a Store. Methods return them wrapped, with the path.
@@ -58,9 +58,8 @@ type Info struct {
 	Modified time.Time
 }
 
-// Stat returns information about a path. It fails with ErrNotExist if no group has returned the
-// path and a majority of the groups has confirmed its absence. An unreachable group may still have
-// the path.
+// Stat returns information about a path. It fails with ErrNotExist if a majority of the groups has
+// answered, and no answering group has the path. Even then, an unreachable group may still have it.
 func (s *Store) Stat(ctx context.Context, path string) (Info, error) {
 	info, err := s.stat(ctx, path)
 	return info, inPath("stat", path, err)
@@ -86,8 +85,8 @@ func (s *Store) stat(ctx context.Context, path string) (Info, error) {
 	return info, nil
 }
 
-// decode interprets a record that was read completely. It returns the content of the file, or dir
-// == true if the record stands for a directory.
+// decode returns the content of the file that a record stores, or reports that the record stands
+// for a directory. The record must have been read completely.
 func decode(rec *elliptics.Record) (content []byte, dir bool) {
 	switch {
 	case rec.UserFlags == literal:

@@ -58,9 +58,9 @@ func (b *buckets) run(ctx context.Context, o options, out io.Writer) (err error)
 	return b.printSpeeds(ctx, out)
 }
 
-// storage returns the storage driver's settings and the bucket section for this registry's
-// configuration file. If prefix is empty, there is no bucket section. If local is not 0, it becomes
-// the setting bucket.local, which enables eviction.
+// storage returns the YAML that configures the storage driver and the bucket of this project's
+// registry. If prefix is empty, no bucket is configured. A positive value of local sets
+// bucket.local, which enables eviction.
 func (b *buckets) storage(dir, sync, prefix string, local int64) string {
 	storage := fmt.Sprintf("elliptics: {embedded: %s, sync: %s}\n", filepath.Join(dir, "data"), sync)
 	if prefix != "" {
@@ -182,8 +182,9 @@ func (b *buckets) costs(ctx context.Context, images, repositories int) (row []st
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return nil, err
 	}
-	// withRegistry starts the registry, calls f with a function that pushes image i, and stops the
-	// registry. It returns the resources that the registry had used when f returned.
+	// withRegistry starts the registry, calls f, and stops the registry. f receives a function
+	// push, which pushes image number i. withRegistry returns the registry's resource use from its
+	// start until f returns.
 	withRegistry := func(prefix string, f func(push func(ctx context.Context, i int) error) error) (used counters, err error) {
 		s, err := b.start(ctx, dir, "none", prefix, 0)
 		if err != nil {
@@ -223,8 +224,8 @@ func (b *buckets) costs(ctx context.Context, images, repositories int) (row []st
 		errors.Join(err, os.RemoveAll(dir))
 }
 
-// runBuckets runs the benchmarks of -bucket. It first builds the registries that are needed, unless
-// -ours or -distribution names an existing program.
+// runBuckets runs the benchmarks that the flag -bucket selects. It first compiles the registry
+// programs that they need, except for those that -ours or -distribution provides.
 func runBuckets(ctx context.Context, o options, c comparison) error {
 	if o.recovery && o.images < 1 {
 		return errors.New("-recovery needs -images")

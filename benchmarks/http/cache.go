@@ -69,10 +69,10 @@ func (w *slowWriter) Write(p []byte) (written int, err error) {
 	return written, err
 }
 
-// pulls holds the results of one cache in one round. The fields first and second are the durations
-// of the first and the second pull of an image, in seconds. The field named together is the time in
-// seconds that several concurrent clients take to pull an uncached image. The field sent is the
-// upstream registry's traffic during those concurrent pulls, as a multiple of the image size.
+// pulls holds the results of one cache in one round:
+//   - first and second are the durations of an image's first and second pull, in seconds.
+//   - together is the time in seconds for several clients to pull an uncached image at once.
+//   - sent is the upstream's traffic during those concurrent pulls, divided by the image's size.
 type pulls struct{ first, second, together, sent float64 }
 
 var cacheRows = []struct {

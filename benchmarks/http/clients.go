@@ -33,8 +33,9 @@ const linkRepository, linkTag = "bench/link", "1"
 
 func reference(addr string) string { return addr + "/" + linkRepository + ":" + linkTag }
 
-// loadClient is the client of package load. It transfers all layers concurrently over new
-// connections. It needs little CPU time, so it shows the limits of the registry.
+// loadClient implements the interface client with package load. It transfers all layers
+// concurrently over new connections. It needs little CPU time, so its results show the limits of
+// the registry rather than those of the client.
 type loadClient struct {
 	cert     *certificate
 	protocol load.Protocol

@@ -12,10 +12,10 @@ import (
 	"strings"
 )
 
-// clustered returns a kind that runs a cluster of this project's registry, whose members reach each
-// other over TCP with TLS. Requests go to the leader if toLeader is set. Otherwise they go to a
-// Raft follower, which needs an extra round trip to the leader for each write and each read
-// barrier.
+// clustered describes how to start a cluster of this project's registry. The members reach each
+// other over TCP with TLS. The benchmark sends its requests to the leader if toLeader is set, and
+// otherwise to a Raft follower. A follower needs an extra round trip to the leader for each write
+// and each read barrier.
 func clustered(name, binary string, members int, toLeader bool) kind {
 	return kind{name, func(ctx context.Context, with setup) (*server, error) {
 		if with != (setup{dir: with.dir}) {

@@ -46,9 +46,9 @@ type comparison struct {
 	say    func(format string, args ...any)
 }
 
-// run interleaves the registries. In each round, it runs a row once on every registry, and each
-// round starts with a different registry. For every run, the registry is restarted with an empty
-// store.
+// run measures each row for c.rounds rounds. In each round, the registries take turns running the
+// row once, and a different registry goes first. Every turn uses a newly started registry with an
+// empty store.
 func (c *comparison) run(ctx context.Context) ([]measurement, error) {
 	var all []measurement
 	for _, row := range c.rows {
@@ -109,17 +109,17 @@ func withServer(ctx context.Context, k kind, with setup, use func(*server) error
 	return errors.Join(use(server), server.stop())
 }
 
-// unique returns an ID for the names and contents that one run of a row creates. The ID starts with
-// "80", so that it sorts in the middle of the names that load.Fill creates, which start with "00"
-// to "ff".
+// unique returns a random ID, which keeps the names and blobs of one benchmark run apart from those
+// of other runs. The ID starts with "80" because load.Fill creates names with the prefixes "00" to
+// "ff". The run's names therefore sort in the middle of a filled registry's names.
 func unique() string {
 	b := make([]byte, 5)
 	_, _ = rand.Read(b) // never fails
 	return "80x" + hex.EncodeToString(b)
 }
 
-// measure runs a row on a server. An error of the server is recorded in the sample. measure returns
-// an error only if this program fails or is interrupted.
+// measure runs a row on a server. If the server fails the row, measure records that failure in the
+// sample. It returns an error only if the benchmark program itself fails or is interrupted.
 func measure(ctx context.Context, s *server, row load.Row, scale load.Scale, grown string) (sample, error) {
 	runtime.GC() // so that collecting the garbage of earlier rows does not slow down this row
 	limited, cancel := context.WithTimeout(ctx, rowTimeout)
@@ -137,9 +137,10 @@ func measure(ctx context.Context, s *server, row load.Row, scale load.Scale, gro
 	return got, errors.Join(u.err, ctx.Err())
 }
 
-// warmUp writes and removes a file of the given size, so that the memory for a row's page cache has
-// been used recently. On a virtual machine, the first access to memory that has been free for a
-// while is slow, which would penalize the first registry that runs after a pause.
+// warmUp writes and removes a file of the given size, in order to touch the memory that the page
+// cache will use in the next measurement. A virtual machine is slow to access memory that has been
+// free for a while. Without the warm-up, the first registry to run after a pause would bear that
+// cost.
 func warmUp(dir string, size int64) error {
 	f, err := os.Create(filepath.Join(dir, "warm"))
 	if err != nil {

@@ -11,7 +11,8 @@ import (
 )
 
 // crowd measures the peak memory of registries that receive many pushes at once. Each push has its
-// own TLS connection, which is the worst case for HTTP/2.
+// own TLS connection. That is the worst case for HTTP/2, because each connection has its own
+// flow-control window, which the server may have to buffer.
 type crowd struct {
 	kinds    []kind
 	pushes   int

@@ -70,8 +70,9 @@ func pullRows(size int64) []pullRow {
 // tagOf returns the tag under which an image is pushed and pulled.
 func tagOf(image *load.Image) string { return image.Manifest.Digest[len("sha256:"):] }
 
-// printPulls compares pulls from this registry with all layers evicted, from this registry without
-// a bucket, and from Distribution. Each round restarts the registries, which empties their caches.
+// printPulls compares pulls from three registries: this project's registry with all layers evicted
+// to the bucket, the same registry without a bucket, and Distribution with its S3 driver. Each
+// round restarts the registries, which empties their caches.
 func (b *buckets) printPulls(ctx context.Context, out io.Writer) error {
 	columns, prefix := []string{"evicted", "never evicted", "registry:3"}, unique()
 	evictedDir := filepath.Join(b.dir, "evicted")
@@ -183,9 +184,10 @@ func (b *buckets) pull(ctx context.Context, s *server, c *load.Client, row pullR
 	return pullCosts{elapsed.Seconds() * 1000, float64(b.proxy.downloaded.Load() - downloaded), float64(used.after.peak)}, errors.Join(err, used.err)
 }
 
-// printRestores compares the time to restore images from the bucket with the time to push the same
-// images. The restored registry has bucket.local set, and the registry that receives the pushes has
-// no bucket. Each image has a unique config blob and one unique layer of the given size.
+// printRestores compares two ways to fill an empty registry with the same images: pushing them, and
+// restoring them from the bucket. The pushes go to a registry without a bucket. The restore runs
+// with bucket.local set, so it can leave large layers in the bucket. Each image has a unique config
+// blob and one unique layer of the given size.
 func (b *buckets) printRestores(ctx context.Context, images int, layer int64, out io.Writer) error {
 	printHead(out, "repositories", []string{"push, s", "restore, s", "ratio"})
 	for _, repositories := range []int{1, images} {

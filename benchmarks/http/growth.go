@@ -84,7 +84,8 @@ func (g *growth) run(ctx context.Context) ([]measurement, error) {
 }
 
 // fillAll creates a repository with a few tags in the small registry, servers[0], and fills the
-// large registry, servers[1], to the requested size.
+// large registry, servers[1], to the requested size. note is the path of a file that records the
+// progress, so that an interrupted run can continue.
 func (g *growth) fillAll(ctx context.Context, servers [2]*server, note string) error {
 	const few = 100
 	c := load.NewClient(servers[0].url)

@@ -129,8 +129,9 @@ func transfer(ctx context.Context, f *fixture, r route, c client, k kind) (push,
 		return sample{Result: load.Result{Ops: 1, Rate: float64(f.size) / (1 << 20) / time.Since(began).Seconds()}}
 	}
 	with := setup{dir: f.dir, cert: f.cert}
-	// pushAndPull pushes the image to the address source, and pulls it from the registry under
-	// test. If source is "", the push goes to the registry under test too.
+	// pushAndPull pushes the image to the registry under test, and pulls it back. If that registry
+	// is a pull-through cache, source is the address of its upstream, and the push goes there
+	// instead. Otherwise, source is "".
 	pushAndPull := func(source string) error {
 		return withServer(ctx, k, with, func(s *server) (err error) {
 			addr := s.addr()

@@ -1,8 +1,9 @@
 // Command http compares registries over HTTP: this project's registry, CNCF Distribution with its
-// filesystem driver, an in-memory registry as the upper limit, and others by URL. Each benchmark,
-// called a row, verifies all transferred data. The rounds of the registries are interleaved, each
-// with an empty store. A round runs a row once on every registry. The result is a Markdown table on
-// standard output.
+// filesystem driver, an in-memory registry as the upper limit, and others by URL. It prints a
+// Markdown table with one row for each benchmark, so the code calls a benchmark a "row".
+//
+// Each benchmark runs for several rounds. In each round, the registries take turns running it once,
+// each with an empty store. All transferred data is verified.
 //
 //	go -C benchmarks/http run . [-rounds 3] [-rows push] [-servers elliptics] [-size 512MiB] [-zot PROGRAM]
 //	go -C benchmarks/http run . -growth tags=100000,repositories=100000,blobs=1000000 [-store DIR]

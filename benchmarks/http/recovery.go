@@ -25,8 +25,9 @@ const (
 // registry.
 type recovery struct {
 	buckets
-	// manual is set for a build whose command "serve" cannot restore a backup by itself. The
-	// benchmark then runs "restore", with bucket.local set, before it runs "serve".
+	// manual is true for a build in which "serve" cannot restore a backup automatically. The
+	// benchmark then runs "restore" before "serve". It sets bucket.local, so that the restore can
+	// leave large layers in the bucket.
 	manual bool
 	images int
 	period time.Duration // how long each measurement of the backup's S3 request rate lasts
@@ -124,8 +125,8 @@ func pushNumbered(ctx context.Context, c *load.Client, i int, layer int64) error
 }
 
 // backUp pushes images to a registry, restarts it with a bucket, and waits for the first backup. It
-// then calls use, and finally deletes the registry's data directory. It returns the registry's peak
-// RSS during the first backup, in bytes.
+// returns the registry's peak RSS during that backup, in bytes. Before it stops the registry and
+// deletes the data directory, it calls the function use with a client of the registry.
 func (r *recovery) backUp(ctx context.Context, prefix string, layer int64, use func(*load.Client) error) (peak int64, err error) {
 	dir, err := os.MkdirTemp(r.dir, "")
 	if err != nil {
@@ -151,10 +152,10 @@ func (r *recovery) backUp(ctx context.Context, prefix string, layer int64, use f
 	return used.peak, err
 }
 
-// measureRounds measures how many S3 requests the backup sends in a day, with and without pushes,
-// and how long a single push takes to reach the bucket. The daily figures are extrapolated from
-// r.period, so they omit the hourly snapshot and the daily cleanup unless those happen within the
-// period.
+// measureRounds measures how long a single push takes to reach the bucket, and how many S3 requests
+// the backup sends per day, both with and without pushes. The daily figures are extrapolated from a
+// measurement that lasts r.period. A short period can therefore miss the requests of the hourly
+// snapshot and of the daily cleanup.
 func (r *recovery) measureRounds(ctx context.Context, client *load.Client, c *recoveryCosts) (err error) {
 	if r.period == 0 {
 		return nil
@@ -186,9 +187,9 @@ func (r *recovery) measureRounds(ctx context.Context, client *load.Client, c *re
 	return err
 }
 
-// requestsPerDay estimates how many S3 requests the registry sends in a day, not counting uploads
-// of blobs, if f is called once a second. It calls f for one r.period to warm up, and extrapolates
-// from the requests in a second r.period.
+// requestsPerDay calls f once a second, and estimates how many S3 requests the registry would send
+// in a day under that load. Blob uploads are not counted. It runs for twice r.period, and measures
+// only the second half, because the first half is a warm-up.
 func (r *recovery) requestsPerDay(ctx context.Context, f func() error) (float64, error) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()

@@ -19,9 +19,9 @@ type changes struct {
 }
 
 const (
-	// minRounds is the minimum number of rounds for every benchmark row; -rounds can raise it. If
-	// the new program seems slower in a row after these rounds, that row is repeated until the
-	// slowdown disappears or the time limit (changes.limit) is reached.
+	// minRounds is the minimum number of rounds for every benchmark; -rounds can raise it. A
+	// benchmark in which the new program then seems slower gets further rounds, until the slowdown
+	// disappears or changes.limit is reached.
 	minRounds = 3
 	// slack is the factor by which the new program may be slower in a row without being reported.
 	slack = 1.1

@@ -46,9 +46,11 @@ type cost struct {
 	serverPeak int64   // peak RSS of the server, in bytes
 }
 
-// runReports measures the reports in interleaved rounds, and prints the medians. The programs take
-// turns on the same store. Each report gets a newly started server, so that no report profits from
-// the caches of another, or competes with the work that a page has started in the background.
+// runReports measures each report (a command or a web page) over several rounds, and prints the
+// medians. With -old, the old and the new program take turns on the same store.
+//
+// The server is restarted for every measurement. Otherwise, a report could benefit from caches that
+// an earlier report has filled, or compete with background work that an earlier page has started.
 func runReports(ctx context.Context, o options, reports []report, dir string) error {
 	if _, err := os.Stat(filepath.Join(o.store, "data")); o.store == "" || err != nil {
 		return errors.New("-reports needs -store with a directory that -growth has filled")

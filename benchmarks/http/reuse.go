@@ -6,9 +6,9 @@ import (
 	"os"
 )
 
-// reuse wraps the given kinds so that each registry is started only once, in a directory below dir.
-// It also returns a function that stops the registries. This saves time, because forming and
-// stopping a cluster takes longer than most rows.
+// reuse wraps the given kinds so that each registry starts only once and then serves all
+// measurements. This saves time, because forming and stopping a cluster takes longer than most
+// benchmarks. The registries keep their data below dir, and run until the caller calls stop.
 func reuse(kinds []kind, dir string) (reused []kind, stop func() error) {
 	started := make([]*server, len(kinds))
 	for i, k := range kinds {

@@ -74,8 +74,9 @@ func running(name, url string) kind {
 	}}
 }
 
-// ours returns the kind for this project's registry. For one group it uses an embedded node. For
-// several groups, or for nodes behind a link with latency, it uses one node process per group.
+// ours describes how to start this project's registry with the given number of Elliptics groups. A
+// single group normally uses an embedded node. If there are several groups, or if the setup asks
+// for latency between the registry and its nodes, each group gets its own node process.
 func ours(name, binary string, groups int) kind {
 	return kind{name, func(ctx context.Context, with setup) (*server, error) {
 		s := &server{}
@@ -125,9 +126,9 @@ func (s *server) behindLink(addr string, roundTrip time.Duration) (string, error
 	return link.Addr(), nil
 }
 
-// distribution returns the kind for CNCF Distribution with its unmodified filesystem driver. As in
-// the configuration of Distribution's official container image, tracing is off and blob descriptors
-// are cached in memory.
+// distribution describes how to start CNCF Distribution with its unmodified filesystem driver.
+// Tracing is off and blob descriptors are cached in memory, as in Distribution's official container
+// image.
 func distribution(binary string) kind {
 	return kind{"filesystem", func(ctx context.Context, with setup) (*server, error) {
 		if with.nodeRoundTrip > 0 {
@@ -139,8 +140,8 @@ func distribution(binary string) kind {
 	}}
 }
 
-// zot returns the kind for the zot registry with its local storage. zot is configured to sync
-// files, as this project's registry does.
+// zot describes how to start the zot registry with local storage. For a fair comparison, zot is
+// configured to fsync its files, as this project's registry does.
 func zot(binary string) kind {
 	return kind{"zot", func(ctx context.Context, with setup) (*server, error) {
 		if with.nodeRoundTrip > 0 || with.upstream != "" {
@@ -177,8 +178,8 @@ func zot(binary string) kind {
 // ceiling is the name of the in-memory registry, whose speed is the upper limit for the others.
 const ceiling = "memory"
 
-// inMemory returns the kind for the in-memory registry, which runs as a child process of this same
-// executable.
+// inMemory describes how to start the in-memory registry. The benchmark runs that registry by
+// starting its own executable as a child process (see memoryEnv).
 func inMemory() (kind, error) {
 	self, err := os.Executable()
 	return kind{ceiling, func(ctx context.Context, with setup) (*server, error) {
@@ -196,9 +197,9 @@ func inMemory() (kind, error) {
 	}}, err
 }
 
-// memoryEnv names an environment variable that holds an address. If the variable is set, this
-// program runs as an in-memory registry at that address. The program's optional arguments are then
-// the files of a TLS certificate and its key.
+// memoryEnv names the environment variable that makes this program run as the in-memory registry
+// instead of the benchmark. Its value is the address to listen on. To serve TLS, pass the
+// certificate file and the key file as the two command-line arguments.
 const memoryEnv = "BENCHMARKS_HTTP_MEMORY"
 
 // serveMemory runs the in-memory registry if memoryEnv is set. Otherwise it returns.

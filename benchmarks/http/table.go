@@ -104,8 +104,9 @@ func (t *table) rates(m measurement) string {
 	return fmt.Sprintf("%s [%d]", text, len(t.notes))
 }
 
-// ratio formats, for one row, the server's median divided by the baseline server's median. The
-// callback named "of" extracts the value to compare from each sample.
+// ratio returns a table cell that compares a server with the baseline server in one row: the
+// server's median divided by the baseline's median. The last argument selects the value to compare
+// from each sample.
 func (t *table) ratio(row, server string, of func(sample) float64) string {
 	a, b := median(t.of[[2]string{row, server}].values(of)), median(t.of[[2]string{row, t.baseline}].values(of))
 	if a == 0 || b == 0 {

@@ -42,8 +42,8 @@ func (u *usage) End() {
 	u.err = errors.Join(u.err, err)
 }
 
-// counters returns the sum of the resource counters of all of the server's processes. The peak is
-// that of the largest process, because the members of a cluster normally run on separate machines.
+// counters adds up the resource counters of the server's processes. For the peak RSS, it takes the
+// maximum instead of the sum, because in production each cluster member has its own machine.
 func (s *server) counters() (sum counters, err error) {
 	for _, p := range s.processes {
 		c, e := processCounters(p.cmd.Process.Pid)

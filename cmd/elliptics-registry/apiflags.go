@@ -22,8 +22,8 @@ import (
 type apiFlags struct {
 	tokenFile, ca string
 	// dockerOnly makes a command ignore the credentials from "podman login". The commands "scan"
-	// and "search" set it for compatibility: existing scripts may run them anonymously, and would
-	// fail if the command sent an outdated Podman login.
+	// and "search" set it so as not to break existing scripts that run them without a login. Such a
+	// script would fail if the command picked up an outdated Podman login.
 	dockerOnly bool
 }
 
@@ -83,8 +83,8 @@ func (f *apiFlags) readLogin(ctx context.Context, address string) (user, passwor
 	return "token", password, nil
 }
 
-// explainAPIError adds advice on how to fix the problem to a TLS or authentication error from the
-// API client. It returns other errors unchanged.
+// explainAPIError appends a suggested fix to TLS and authentication errors from the API client. It
+// returns other errors unchanged.
 func explainAPIError(err error) error {
 	var untrusted *tls.CertificateVerificationError
 	switch {

@@ -40,8 +40,8 @@ func openAudit(settings *config.Settings) (*access.Audit, error) {
 	return log, explainPermission(err)
 }
 
-// account returns the name of the system user who runs the command. The parentheses in the result
-// distinguish this name from the names of registry users.
+// account returns the name of the system user who runs the command, in parentheses, such as
+// "(root)". The parentheses distinguish it from the name of a registry user.
 func account() string {
 	u, err := user.Current()
 	if err != nil {

@@ -79,9 +79,8 @@ func (t *bucketTool) isAlone() bool { return t.storage.Node != nil && t.storage.
 
 var errNoBucket = cli.Usagef(`this registry has no bucket; start it with "serve --bucket s3://BUCKET/PREFIX", or give a --config with a bucket section`)
 
-// status returns the backup status that the registry has stored. That status has no bucket URL
-// until the registry has first connected to its bucket, so a missing URL is taken from the
-// configuration.
+// status returns the backup status that the registry has stored. If that status has no bucket URL,
+// because the registry has never connected to its bucket, the configured URL is filled in.
 func (t *bucketTool) status() (bucket.Status, error) {
 	s, err := bucket.ReadStatus(t.cmd.Context(), t.store)
 	s.URL = cmp.Or(s.URL, t.settings.Config.Bucket.URL)
@@ -109,9 +108,9 @@ func (t *bucketTool) open() (b *layout.Bucket, err error) {
 	return b, nil
 }
 
-// backup returns a Backup for the registry's bucket. This Backup does not expire snapshots or move
-// layers between the disk and the bucket, because the command may have been started without the
-// settings bucket.history and bucket.local that the running registry uses.
+// backup returns a Backup for the registry's bucket. This Backup never expires snapshots, and never
+// moves layers between the disk and the bucket. Those tasks depend on the settings bucket.history
+// and bucket.local, and the command may not have the same settings as the running registry.
 func (t *bucketTool) backup() (*bucket.Backup, error) {
 	b, err := t.open()
 	if err != nil {
@@ -171,8 +170,8 @@ func (t *bucketTool) finish(s bucket.Status, good bool) error {
 }
 
 // finishSync prints the backup status after a sync. It fails if some data cannot be backed up, or
-// if another copy of the registry still writes its own branch to the bucket. It succeeds even if
-// the backup is not "in sync", because pushes during a long upload can make the backup lag again.
+// if another copy of the registry also writes to the bucket. It does not require the state "in
+// sync", because images that were pushed during a long sync may not be backed up yet.
 func (t *bucketTool) finishSync(s bucket.Status, err error) error {
 	if err != nil {
 		return err
@@ -234,9 +233,9 @@ last found it. Any state other than "in sync" counts as a problem.`,
 		if err != nil {
 			return err
 		}
-		// If the stored status says that the backup is running, but no server is running on the
-		// data directory, then the server has crashed and its lease on the backup has not expired
-		// yet. Report the backup as stopped.
+		// The stored status can be out of date: after a server crashes, it still says "running"
+		// until the server's lease on the backup expires. If no server is running on the data
+		// directory, report the backup as stopped.
 		if t.isAlone() && s.Running {
 			s.Running = false
 			if s.ReadOnly == "" {

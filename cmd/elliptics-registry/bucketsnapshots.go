@@ -27,9 +27,9 @@ type snapshotEntry struct {
 	Name       string `json:"name"`
 	Branch     string `json:"branch"`
 	Superseded bool   `json:"superseded"`
-	// Inherited is true if the snapshot's branch was superseded by a newer branch, but the snapshot
-	// is still an ancestor of the bucket's newest snapshot. That happens if the newer branch was
-	// forked from this snapshot or from a later one.
+	// Inherited is true if the snapshot is in a superseded branch, but is still an ancestor of the
+	// bucket's newest snapshot. For example, if branch B was forked from the third snapshot of
+	// branch A and has superseded A, the first three snapshots of A are inherited.
 	Inherited bool      `json:"inherited"`
 	Time      time.Time `json:"time"`
 	Manifests int       `json:"manifests"`

@@ -23,8 +23,8 @@ type permission struct {
 	Action  policy.Action `json:"action"`
 	Allowed bool          `json:"allowed"`
 	Rules   []string      `json:"rules"`
-	// Violations lists the pull rules that refuse this user's pull of the image, now or within 14
-	// days. It is set only if the command line names an image.
+	// Violations lists the pull rules that refuse this user's pull of the image, or that will begin
+	// to refuse it within 14 days. It is set only if the command line names an image.
 	Violations []pullrules.Violation `json:"violations,omitempty"`
 	// Unscanned names the pull rules that accept the image only because it has not been scanned.
 	// These rules limit the severity of vulnerabilities, so they might refuse the image after a
@@ -156,8 +156,8 @@ func whyLoginFails(c *config.Config, user string) (string, error) {
 	return c.Auth.HTPasswd.Path + " has no valid line for this user", nil
 }
 
-// overridingSettings returns a note for each action in list that the access rules allow, but that
-// another setting, such as read-only mode, refuses.
+// overridingSettings finds the actions in list that will be refused although the access rules allow
+// them, for example because the registry is read-only. It returns an explanation for each.
 func overridingSettings(c *config.Config, mirrored bool, list []permission) (notes []string) {
 	for _, p := range list {
 		switch {

@@ -18,9 +18,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
 
-// checkImage applies the pull rules to a stored image. result is the user's permission to pull
-// according to the access rules, and checkImage updates it with the outcome of the pull rules. The
-// returned explanation has one line for each pull rule.
+// checkImage checks whether the pull rules let the user pull a stored image, and records the
+// outcome in result. The caller has already checked that the access rules allow the pull. The
+// returned text explains the decision of each pull rule.
 func checkImage(cmd *cobra.Command, s *config.Settings, user policy.User, image images.ImageRef, mirrored bool, result *permission) (explanation string, err error) {
 	rules := s.Policy.PullRules(image.Repository)
 	if len(rules) == 0 {

@@ -41,10 +41,10 @@ needs, on temporary objects. To check a running cluster, use "cluster status".
 Exit status: 0 the configuration is good, 1 it has errors, 2 wrong use of this
 command. "serve" exits with 2 for a bad configuration.`
 
-// singleGroupWarning is printed if the external Elliptics nodes have only one group. The warning
-// applies only to nodes that run dnet_ioserv, the original C++ server of Elliptics. The
-// configuration does not say which server the nodes run, so the warning is not an error even with
-// --strict.
+// singleGroupWarning is printed if the registry uses external Elliptics nodes with only one group.
+// That is risky only if the nodes run dnet_ioserv, the original C++ server of Elliptics. The
+// configuration does not say which server they run, so even --strict does not turn this warning
+// into an error.
 const singleGroupWarning = "there is only one group; if it runs dnet_ioserv, a crash of that server can lose an acknowledged write, so use three groups"
 
 // checkConfigFlags are the flags of "check-config".

@@ -36,10 +36,11 @@ type spaceReport struct {
 	// Mirrored describes the images that are cached from other registries. It is absent if there
 	// are no such images, or if "du" is limited to some repositories.
 	Mirrored *mirroredSpace `json:"mirrored,omitempty"`
-	// Evicted describes the blobs that have left the disk and are only in the bucket. It is absent
-	// if there are no such blobs. The figures come from the stored backup status, so they may be
-	// out of date, and they cover the whole registry even if "du" is limited to some repositories.
-	// All other sizes in this report include the evicted blobs.
+	// Evicted describes the blobs that are only in the bucket, and is absent if there are none.
+	// These blobs also count towards all other sizes in this report.
+	//
+	// The figures come from the stored backup status, so they may be out of date. They always cover
+	// the whole registry, even if "du" is limited to some repositories.
 	Evicted *evictedSpace `json:"evicted,omitempty"`
 	// Quotas are the quotas that apply to the listed repositories, the fullest first.
 	Quotas []usage.QuotaUsage `json:"quotas,omitempty"`

@@ -181,8 +181,8 @@ func (f *storeFlags) connectTo(remotes []string) (*target, error) {
 	return &target{client: n, close: n.Close}, nil
 }
 
-// openStorage opens a registry's storage. If the embedded node is not running, openStorage runs the
-// node until the command ends.
+// openStorage opens a registry's storage. If the storage is a data directory that no process is
+// serving, openStorage starts an embedded node on it for the duration of the command.
 func (f *storeFlags) openStorage(cmd *cobra.Command, settings *config.Settings, groups []uint32, namespace string) (*target, error) {
 	section := settings.Config.Log
 	// Suppress warnings about unreachable nodes, because the command's own error reports them.

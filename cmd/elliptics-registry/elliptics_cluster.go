@@ -61,8 +61,8 @@ in "statistics".`,
 	return cmd
 }
 
-// eachServer calls the given function for every connected server. The returned error also names the
-// servers that are not connected.
+// eachServer calls do for every connected Elliptics server. It returns the errors of these calls,
+// joined with one error for each server that is not connected.
 func eachServer(n *elliptics.Client, do func(elliptics.RemoteStatus) error) error {
 	var errs []error
 	for _, r := range n.Remotes() {
@@ -156,9 +156,10 @@ func (f *storeFlags) owners(cmd *cobra.Command, s *elliptics.Session, key ellipt
 	return errors.Join(append(errs, t.end())...)
 }
 
-// shareOfKeys returns, for each Elliptics backend (a storage unit of a node), the fraction of its
-// group's hash ring that it owns. A backend owns the range from each of its IDs up to the next ID
-// of any backend in the group.
+// shareOfKeys returns the fraction of its group's keys that each Elliptics backend owns. A backend
+// is a storage unit of a node. Each group is a hash ring, on which a backend has several positions
+// (its IDs). The backend owns the keys from each of its positions up to the next position on the
+// ring.
 func shareOfKeys(remotes []elliptics.RemoteStatus) map[elliptics.BackendRef]float64 {
 	type place struct {
 		id    elliptics.Key

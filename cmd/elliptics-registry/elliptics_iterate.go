@@ -109,8 +109,8 @@ func timeFlag(name, value string) (elliptics.Time, error) {
 	return elliptics.Time{Sec: sec}, nil
 }
 
-// rangeFlags parses flag values that each give a range of record IDs. If an ID is abbreviated, the
-// start of a range is padded with the hex digit 0, and the end with the hex digit f.
+// rangeFlags parses the values of --range, each of which is a range of hexadecimal record IDs.
+// Abbreviated IDs are padded to full length, so that "00-7f" means 0000…00 to 7fff…ff.
 func rangeFlags(values []string) (list []elliptics.KeyRange, err error) {
 	for _, v := range values {
 		first, last, ok := strings.Cut(v, "-")

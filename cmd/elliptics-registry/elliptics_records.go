@@ -288,8 +288,8 @@ has no tombstones. The command fails if a record exists in no group.`,
 	}
 }
 
-// removalErrors joins the errors of a removal in each group. It ignores groups that did not have
-// the record.
+// removalErrors returns an error for each group in which the record could not be removed, joined
+// into one. A group that did not have the record does not count as a failure.
 func removalErrors(key elliptics.Key, results []elliptics.GroupResult) error {
 	var errs []error
 	for _, r := range results {

@@ -18,8 +18,8 @@ import (
 var errNoBucketSection = errors.New("this command has no bucket; give it a --config with the registry's bucket section, or set REGISTRY_BUCKET_URL")
 
 // attachBucket connects the store to the configured bucket, so that a command can read blobs that
-// were evicted from the disk. Most commands never read such blobs. They ignore the error from
-// attachBucket, and therefore work without bucket credentials.
+// were evicted from the disk. Commands that never read such blobs ignore its error, so that they
+// work without bucket credentials.
 func attachBucket(settings *config.Settings, store *images.Store) (fsck.Bucket, error) {
 	b, err := options.Bucket(settings)
 	if err != nil {

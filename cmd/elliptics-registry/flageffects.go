@@ -13,20 +13,20 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 )
 
-// The code in this file warns about flags that have no effect on a command. These flags are not
-// rejected, because existing scripts may pass them. When you add a flag, make its command reject
-// any use that would have no effect, instead of adding a warning here.
+// The code in this file warns about flags that have no effect on a command. They cause only a
+// warning, not an error, because existing scripts may pass them. No script depends on a new flag,
+// so do not list new flags here. Make the command reject them wherever they have no effect.
 
 // unusedFlags describes when a command does not use some of its flags.
 type unusedFlags struct {
 	command string // the command's name; the entry also applies to its subcommands
 	flags   []string
-	// The following fields give the condition under which the flags are ignored. At most one of
-	// them is set. If none is set, the flags are always ignored.
+	// The following fields say when the flags are ignored. At most one of them is set:
+	//   - with: when the flag of that name is given.
+	//   - without: when the flag of that name is not given.
+	//   - withoutArgs: when the command has no arguments.
 	//
-	// If with is set, the flags are ignored when the flag of that name is given. If without is set,
-	// they are ignored when the flag of that name is missing. If withoutArgs is true, they are
-	// ignored when the command has no arguments.
+	// If none is set, the flags are always ignored.
 	with, without string // each is the name of another flag
 	withoutArgs   bool
 }
@@ -137,8 +137,9 @@ func warnOfIgnoredFlags(root *cobra.Command, commandLine []string) {
 	}
 }
 
-// warnWithoutEmbeddedNode warns that the given flags have no effect if the registry stores its
-// images on external Elliptics nodes, because the flags apply only to a local data directory.
+// warnWithoutEmbeddedNode takes the names of flags that apply only to a local data directory. If
+// the registry uses external Elliptics nodes instead, it warns about each of these flags that was
+// given.
 func warnWithoutEmbeddedNode(cmd *cobra.Command, storage *config.Parameters, flags ...string) {
 	for _, name := range flags {
 		if storage.Embedded == "" && isGiven(cmd.Flags(), name) {
@@ -147,9 +148,9 @@ func warnWithoutEmbeddedNode(cmd *cobra.Command, storage *config.Parameters, fla
 	}
 }
 
-// warnOfPatterns warns about repository patterns in which "**" is only a part of a path component,
-// as in "prod**". There it does not match slashes, so the pattern matches fewer repositories than
-// the user probably expects.
+// warnOfPatterns warns about repository patterns such as "prod**", in which "**" is not an entire
+// path component. The user probably expects that pattern to match "prod/app", but such a "**" does
+// not match slashes.
 func warnOfPatterns(cmd *cobra.Command, patterns []string) {
 	for _, pattern := range patterns {
 		if err := policy.CheckDoubleStar(pattern); err != nil {

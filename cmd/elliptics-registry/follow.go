@@ -32,13 +32,12 @@ type followStatusReport struct {
 type followChangeReport struct {
 	DryRun bool   `json:"dry_run"`
 	Source string `json:"source"`
-	// Names lists the items that the command has changed. They are tags for "follow confirm",
-	// differences between this registry and the source for "follow acknowledge" and "follow
-	// unacknowledge", and repositories for all other commands.
+	// Names lists the items that the command has changed. For most commands, these are
+	// repositories. For "follow confirm", they are tags. For "follow acknowledge" and "follow
+	// unacknowledge", they are differences between this registry and the source.
 	Names []string `json:"names"`
-	// LocalOnly lists the repositories that "follow failback" has left unchanged. That command
-	// makes local repositories follow the source, which is impossible for repositories that the
-	// source does not offer.
+	// LocalOnly is set only by "follow failback", which makes local repositories follow the source
+	// again. It lists the repositories that were skipped because the source does not offer them.
 	LocalOnly []string `json:"local_only,omitempty"`
 }
 
@@ -163,10 +162,12 @@ func checkPatterns(patterns []string) error {
 	return nil
 }
 
-// followChangeCommand adds flags and a RunE to cmd, a "follow" subcommand that does its work by
-// calling change. The command prints each name that change returns, preceded by done, which is a
-// verb such as "promoted". If change returns no names, the command fails with the error
-// fmt.Errorf(nothing, source), where source is the name of the followed registry.
+// followChangeCommand adds flags and a RunE to a "follow" subcommand. The function change does the
+// work, and returns the names of the changed items.
+//
+// done is the verb that is printed before each name, such as "promoted". nothing is the format
+// string of the error that the command returns if no item has changed. Its only argument is the
+// name of the source registry.
 func followChangeCommand(cmd *cobra.Command, done, nothing string, change func(context.Context, followRequest) ([]string, error)) *cobra.Command {
 	var flags settingsFlags
 	var report cli.ReportFlags

@@ -15,10 +15,11 @@ import (
 )
 
 // rewriteFuture implements "fsck --rewrite-future", which repairs records whose timestamps are in
-// the future because a clock was ahead. It refuses to run while a registry is running. A registry
-// with an embedded node counts as running if its data directory is in use. A registry on external
-// nodes counts as running if it has collected garbage in the last 40 minutes; --offline skips that
-// check.
+// the future because a clock was ahead.
+//
+// It refuses to run while a registry is running. With an embedded node, it checks whether the data
+// directory is in use. With external nodes, it checks whether any registry has collected garbage in
+// the last 40 minutes, unless --offline is given.
 func (f *repairFlags) rewriteFuture(cmd *cobra.Command, flags *settingsFlags) error {
 	settings, err := flags.loadExisting()
 	if err != nil {
@@ -38,9 +39,10 @@ func (f *repairFlags) rewriteFuture(cmd *cobra.Command, flags *settingsFlags) er
 	})
 }
 
-// requireStoppedRegistries returns an error if any registry that uses these Elliptics nodes has
-// recently collected garbage. Such a registry is probably still running, and would continue to
-// write timestamps from its wrong clock.
+// requireStoppedRegistries returns an error if a registry seems to be running on these Elliptics
+// nodes. A running registry collects garbage periodically, so a recent collection is taken as the
+// sign of one. If its clock is still ahead, such a registry would write more future timestamps
+// during the repair.
 func requireStoppedRegistries(ctx context.Context, s *backend.Storage) error {
 	records := s.Store()
 	store, err := images.New(records, images.Options{})

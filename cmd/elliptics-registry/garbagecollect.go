@@ -38,9 +38,8 @@ type collectReport struct {
 	Condemned   int       `json:"condemned"` // unreferenced objects, to be removed after a grace period
 	Young       int       `json:"young"`     // objects to be checked again later, because they are still needed or restorable
 
-	// RemovedManifests is the number of distinct manifests that this run has deleted (counted in
-	// Manifests) or made unrestorable (counted in Forgotten). It can be less than the sum of these
-	// two fields, because a run can do both to the same manifest.
+	// RemovedManifests is Manifests plus Forgotten, except that a manifest that this run has both
+	// deleted and made unrestorable counts only once.
 	RemovedManifests int `json:"removed_manifests"`
 
 	// Retention lists the images that retention rules deleted, up to maxExpired of them.
@@ -262,9 +261,9 @@ func printCollection(w io.Writer, r *collectReport) {
 	printUnfinished(w, r.Unfinished)
 	if r.FreeBy != nil {
 		flags := "--now"
-		// After a run with --now, two kinds of images still take space. Those that retention rules
-		// have deleted need --include-expired. Those that were deleted during the run need another
-		// run.
+		// Even after a run with --now, some deleted images can still take space. If retention rules
+		// deleted them, freeing the space needs --include-expired. If they were deleted while this
+		// run was in progress, it needs another run with --now.
 		if r.Now {
 			flags = "--now --include-expired, or only --now for images that were deleted during this run"
 		}

@@ -187,8 +187,8 @@ func scheme(c *config.HTTP) string {
 	return "http"
 }
 
-// selfAddress returns the network and the address at which this machine can reach the registry with
-// the given settings. It also returns base, the URL of the registry's /readyz endpoint.
+// selfAddress returns the network and the address to dial in order to reach the local registry. The
+// third result is the full URL of the registry's /readyz endpoint.
 func selfAddress(s *config.Settings) (network, address, base string, err error) {
 	c := s.Config.HTTP
 	const path = "/readyz" // not affected by http.prefix

@@ -80,8 +80,8 @@ The user is shown if the registry requires authentication. Names in parentheses,
 	return cmd
 }
 
-// versionsOf returns the versions in which the tag pointed to want.Digest, or all versions if
-// want.Digest is empty.
+// versionsOf filters a tag's history, and returns the entries in which the tag pointed to
+// want.Digest. That digest may be abbreviated. If it is empty, all entries are returned.
 func versionsOf(list []images.TagVersion, want images.ImageRef) ([]images.TagVersion, error) {
 	if want.Digest == "" {
 		return list, nil

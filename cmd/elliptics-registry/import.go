@@ -153,9 +153,9 @@ func (f *importFlags) run(cmd *cobra.Command, name string, repositories []string
 	if err != nil {
 		return explainPermission(err)
 	}
-	// If the source has no repository names, the user must supply one. Such a source lists only
-	// placeholder names (see importer.Unnamed). Placeholders sort before all real names, so it is
-	// enough to check the last name.
+	// The user must supply a repository name if the source has none, as with a single OCI layout.
+	// All names of such a source are placeholders (see importer.Unnamed). A placeholder begins with
+	// ".", which sorts before any real name. So if the last name is a placeholder, all of them are.
 	if len(names) > 0 && importer.IsUnnamed(names[len(names)-1]) {
 		if len(repositories) != 1 {
 			return cli.Usagef("%s is a single layout without a name; choose one: import %s team/app", name, name)
@@ -168,9 +168,9 @@ func (f *importFlags) run(cmd *cobra.Command, name string, repositories []string
 // importInto opens the registry's storage, and runs an importer on it.
 func (f *importFlags) importInto(cmd *cobra.Command, newImporter func(*images.Store) *importer.Importer) (err error) {
 	load := f.settings.loadExisting
-	// Normally the registry's store must already exist. An import may also fill a new registry from
-	// a backup, so accept a missing store if --data or --config says where to create it. A dry run
-	// needs no existing store either.
+	// Require an existing store, except in two cases. If --data or --config is given, the import
+	// may create the store there, as when it fills a new registry from a backup. A dry run can use
+	// a temporary store.
 	if f.settings.given("data") || f.settings.given("config") || f.options.DryRun {
 		f.settings.findInstalled()
 		load = f.settings.load
@@ -200,9 +200,9 @@ func (f *importFlags) importInto(cmd *cobra.Command, newImporter func(*images.St
 	})
 }
 
-// explainFullDisk adds advice to a "disk full" error from an import if bucket.local is set. With
-// that setting, the registry should have made room by evicting layers to the bucket. All other
-// errors are returned unchanged.
+// explainFullDisk adds advice to a "disk full" error from an import. It does so only if
+// bucket.local is set, because the user then expects the registry to make room by evicting layers
+// to the bucket. In all other cases, it returns err unchanged.
 func (f *importFlags) explainFullDisk(ctx context.Context, err error) error {
 	if !kv.IsNoSpace(err) || f.options.Room == nil {
 		return err
@@ -318,8 +318,8 @@ func printImported(w io.Writer, r *importer.Report, quiet bool) {
 	if n := r.ProblemCount - len(r.Problems); n > 0 {
 		fmt.Fprintln(w, "and", cli.Plural(n, "other problem"))
 	}
-	// Print the total, unless it would repeat the line of the only repository. An unchanged
-	// repository has no line of its own, so its numbers appear only in the total.
+	// Print the total, except if the source has only one repository and its line was printed above.
+	// The total would merely repeat that line.
 	if !quiet && (listed != 1 || len(r.Repositories) > 1) {
 		line("all", r.Total)
 	}

@@ -35,8 +35,9 @@ func (f *importFlags) isOwnStore(source string) bool {
 	return err == nil && os.SameFile(there, own)
 }
 
-// convert converts images in the registry's own storage from the format of CNCF Distribution, which
-// the first versions of this registry also used.
+// convert rewrites the images in the registry's own storage into the current format. It is needed
+// for storage that is still in the format of CNCF Distribution, which early versions of this
+// registry wrote.
 func (f *importFlags) convert(cmd *cobra.Command) error {
 	settings, err := f.settings.loadFor(&f.report)
 	if err != nil {

@@ -24,8 +24,9 @@ import (
 )
 
 const (
-	// importAttempts is the number of attempts for each request to the source registry. With the
-	// pauses between them, the attempts survive an outage of about eight seconds.
+	// importAttempts is the maximum number of attempts for each request to the source registry. The
+	// pauses between the attempts total about eight seconds, so an import survives an outage of
+	// that length.
 	importAttempts = 6
 )
 

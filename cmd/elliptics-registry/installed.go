@@ -21,9 +21,10 @@ const (
 	installedUnit = "/usr/lib/systemd/system/elliptics-registry.service"
 )
 
-// defaultConfigs lists the SHA-256 digests of the default configuration files of all released
-// packages and container images. "init" may overwrite these files, because they are unedited. Never
-// remove an entry, because an upgrade keeps the file that an earlier version has installed.
+// defaultConfigs holds the SHA-256 digest of every default configuration file that a released
+// package or container image has shipped. A file with one of these digests is unedited, so "init"
+// may overwrite it. Never remove an entry, because upgraded installations still have their old
+// file.
 var defaultConfigs = []string{
 	"46cfcafddd14b47b311552ff886f09b7d572beda49692daea932496b57dbda57", // the deb and RPM packages of commit b4c51f11
 	"141a975a6b962599e0653d70317ec46c6ac3db1c22474ba7cfd7bb6c8f1cf220", // later deb and RPM packages
@@ -51,8 +52,8 @@ func exists(path string) bool {
 func inContainer() bool { return exists("/.dockerenv") || exists("/run/.containerenv") }
 
 // createFile creates a file that must not exist yet. If secret is true, only the owner can read the
-// file. As an exception, a secret file that root creates in the directory of the installed
-// configuration is also readable by the service's group.
+// file, with one exception. If root creates the file in /etc/elliptics-registry, the group of the
+// systemd service can read it too.
 func createFile(path string, data []byte, secret bool) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {

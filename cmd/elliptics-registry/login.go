@@ -33,8 +33,8 @@ func dockerLogin(ctx context.Context, address string) (user, password string, er
 }
 
 // podmanLogin returns the credentials that "podman login" or "skopeo login" has stored for a
-// registry. An unreadable credentials file is treated as no login, because after "su" the
-// environment may still point to the previous user's file.
+// registry. It returns empty strings if the credentials file is unreadable. That is not an error,
+// because after "su" the environment may still point to the previous user's file.
 func podmanLogin(ctx context.Context, address string) (user, password string) {
 	store, err := docker.NewFileStore(podmanAuthFile())
 	if err != nil {

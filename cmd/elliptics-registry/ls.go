@@ -82,9 +82,10 @@ use.` + cli.ExitHelp,
 	return cmd
 }
 
-// listImages lists tags or repositories, depending on the argument within. If within names a
-// repository, it lists that repository's tags, or only onlyTag if that is set. Otherwise, it lists
-// the repositories below the prefix within, or all repositories if within is empty.
+// listImages returns the list that "ls" prints, which depends on the value of within:
+//   - For a repository name, it lists the repository's tags, or just onlyTag if that is set.
+//   - For any other name, such as "team", it lists the repositories that begin with "team/".
+//   - For "", it lists all repositories.
 func listImages(ctx context.Context, store *images.Store, within, onlyTag string) (*imageList, error) {
 	list := &imageList{}
 	if within != "" {

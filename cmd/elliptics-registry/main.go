@@ -25,10 +25,12 @@ func main() {
 	os.Exit(run(os.Args[1:]))
 }
 
-// setLocalTime sets time.Local from the TZ variable. Go normally does that itself on first use.
-// However, an imported TOML library uses the local zone during package initialization, before
-// time/tzdata has registered its zone database. The container image has no other zone database, so
-// the local zone would stay at UTC there.
+// setLocalTime sets time.Local from the TZ variable, which would otherwise have no effect in the
+// container image.
+//
+// Go loads the local zone only once, on first use. An imported TOML library triggers that load
+// during package initialization, before time/tzdata has registered its zone database. The container
+// image has no other zone database, so Go falls back to UTC.
 func setLocalTime() {
 	if name := os.Getenv("TZ"); name != "" {
 		if zone, err := time.LoadLocation(name); err == nil {

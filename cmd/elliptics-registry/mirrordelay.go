@@ -27,10 +27,9 @@ type releaseReport struct {
 	Digest digest.Digest `json:"digest"`
 }
 
-// withDelayedMirror opens the pull-through cache of a registry, which may be running, and passes
-// the cache to tool. It fails unless at least one upstream is configured with a delay. With a
-// delay, the cache keeps serving a tag's previous image for a while after the tag has moved
-// upstream.
+// withDelayedMirror is like withMirror, but fails unless at least one upstream has the setting
+// "delay". With that setting, the cache keeps serving a tag's previous image for a while after the
+// upstream has moved the tag.
 func withDelayedMirror(cmd *cobra.Command, settings *config.Settings, tool func(*mirror.Registries) error) error {
 	return withMirror(cmd, settings, func(_ *images.Store, cache mirror.Cache) error {
 		registries, ok := cache.(*mirror.Registries)

@@ -24,8 +24,8 @@ import (
 // nodeShutdownTimeout limits how long a stopping node takes to finish the requests in progress.
 const nodeShutdownTimeout = 8 * time.Second
 
-// nodeStartExtension is the amount by which a starting node asks systemd to extend the start
-// timeout, each time that the node reports its progress.
+// nodeStartExtension keeps systemd from timing out a slow start. Each time a starting node reports
+// progress, it asks systemd for this much more time.
 const nodeStartExtension = 2 * time.Minute
 
 func nodeCommand() *cobra.Command {
@@ -143,8 +143,8 @@ any one.`,
 // nodePort is the default TCP port of an Elliptics node.
 const nodePort = "1025"
 
-// nodeAddress completes the value of --listen. If the value is only a port, the host is localhost.
-// If it is only a host, the port is nodePort.
+// nodeAddress completes the value of --listen. A port alone gets the host 127.0.0.1. An IP address
+// or "localhost" alone gets the port nodePort.
 func nodeAddress(s string) (string, error) {
 	if s == "" {
 		return "", nil

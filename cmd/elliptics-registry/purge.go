@@ -31,8 +31,8 @@ type purgeReport struct {
 	Gone      []digest.Digest `json:"gone"`     // the entries of Blobs whose content was also removed from the storage
 	Bytes     int64           `json:"bytes"`    // the total size of the objects in Gone
 	Shared    []sharedBlob    `json:"shared"`   // blobs that were kept, because other images or repositories use them
-	// Evicted lists those blobs in Gone whose content was only in the bucket, and not on the disk.
-	// That content remains in the bucket, unless the field Bucket lists it as deleted.
+	// Evicted lists the blobs in Gone that had been evicted, so that their only copy was in the
+	// bucket. The bucket keeps these copies unless --backups deletes them (see the field Bucket).
 	Evicted []digest.Digest `json:"evicted,omitempty"`
 	// Bucket describes what --backups has deleted from the bucket.
 	Bucket *bucket.Purged `json:"bucket,omitempty"`
@@ -110,9 +110,9 @@ func purge(t *bucketTool, request gc.Purge, backups bool) (err error) {
 		if err != nil {
 			return err
 		}
-		// Abort the purge only if another registry also writes to the bucket. Ignore all other
-		// bucket errors here, because a purge is often urgent, as when an image has leaked a
-		// secret.
+		// Abort if another registry also writes to the bucket, because that registry may need the
+		// blobs. Other bucket errors must not delay the removal from this registry, which is often
+		// urgent, as when an image has leaked a secret.
 		if err := backup.CheckDeletion(t.cmd.Context()); errors.Is(err, bucket.ErrShared) {
 			return cli.ProblemsError{Err: fmt.Errorf("nothing was removed: %w, or omit --backups", err)}
 		}

@@ -12,10 +12,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 )
 
-// markerFile is the value of --remember: the path of a file that detects an unmounted data disk.
-// Without it, an empty mount point would look like a new data directory, and the program would
-// start with an empty store. The marker file is on another disk, and records the path of the data
-// directory once that directory holds a store.
+// markerFile is the value of --remember: the path of a file that is used to detect an unmounted
+// data disk. An empty mount point looks like a new data directory, so the program would otherwise
+// start with an empty store.
+//
+// The marker file lives on another disk. Once the data directory holds a store, the program writes
+// the directory's path to the marker file. It refuses to start if it later finds that directory
+// empty.
 type markerFile string
 
 func (m *markerFile) add(flags *pflag.FlagSet) {
@@ -42,7 +45,8 @@ func (m markerFile) check(dir string) error {
 	return fmt.Errorf("%s held a store before, but is now empty: mount its disk or restore it; for a new, empty store, remove %s", dir, m)
 }
 
-// write records the path of the data directory in the marker file. The directory must hold a store.
+// write records the path of the data directory in the marker file. Call it only after a store
+// exists in dir.
 func (m markerFile) write(dir string, log *slog.Logger) {
 	if m == "" || dir == "" {
 		return

@@ -120,17 +120,17 @@ func (f *restoreFlags) restore(t *bucketTool, b *layout.Bucket) error {
 		return cli.Usagef("a registry is running on %s; restore into an empty directory that no registry uses", t.settings.Storage.Embedded)
 	}
 	f.options.Erase = t.storage.Erase
-	// Detach the bucket from the image store, so that the store accepts manifests that refer to
-	// evicted blobs. With a bucket attached, the store refuses such manifests until it has verified
-	// that the bucket still has the evicted blobs. A new registry cannot do that verification,
-	// which needs a branch of snapshots. Skipping it is safe, because the restore lists the
+	// Detach the bucket, so that the image store accepts manifests whose blobs stay in the bucket.
+	// With a bucket attached, the store would first insist on verifying that the bucket has those
+	// blobs. That verification cannot succeed until the registry has written its own snapshot,
+	// which a new registry has not done. Skipping it is safe, because the restore lists the
 	// bucket's objects itself.
 	t.store.SetBucket(nil)
 	if t.storage.Node != nil {
 		for _, st := range t.storage.Node.Stores() {
-			// Count the bytes that are already stored as available space, in addition to the free
-			// disk space. Those bytes can only come from an interrupted attempt at this restore, so
-			// they need not be written again.
+			// The room for the restore is the free disk space plus the bytes already stored. Any
+			// stored bytes come from an interrupted attempt at this restore, which need not write
+			// them again.
 			if st.DiskBytes > 0 {
 				f.options.Room = func() int64 { return st.FreeBytes + st.Bytes }
 			}
@@ -186,8 +186,9 @@ func runRestore(t *bucketTool, r *restore.Restore) (*restore.Report, error) {
 	return report, asChoiceError(err)
 }
 
-// asChoiceError converts a restore error that different arguments would avoid, such as an unknown
-// snapshot or a non-empty destination, into a usage error. It returns other errors unchanged.
+// asChoiceError turns a restore error into a usage error if the user can fix it by changing the
+// arguments. Examples are an unknown snapshot and a destination that is not empty. It returns other
+// errors unchanged.
 func asChoiceError(err error) error {
 	if errors.Is(err, restore.ErrChoice) || errors.Is(err, restore.ErrNoBackup) || errors.Is(err, restore.ErrNoRoom) || errors.Is(err, bucket.ErrNotEmpty) {
 		return cli.UsageError{Err: err}

@@ -215,11 +215,12 @@ can use its name again. The login needs the admin permission.` + cli.ExitHelp,
 	return withRelease(cmd, (*apiclient.Client).RemoveEnvironment, "removed %s, which protected %s\n")
 }
 
-// withRelease adds flags and a RunE to cmd, which is "running confirm" or "running rm". The
-// registry protects the images that an environment, such as a Kubernetes cluster, has reported as
-// running. These two commands end that protection for some or all of the images, by calling
-// release. They then print message, a format string that takes the environment's name and a count
-// such as "3 references".
+// withRelease adds flags and a RunE to "running confirm" or "running rm". Both commands release
+// images that the registry protects because an environment, such as a Kubernetes cluster, has
+// reported them as running.
+//
+// The function release sends the API request. message is the format string for the command's
+// output. Its arguments are the environment's name and a count such as "3 references".
 func withRelease(cmd *cobra.Command, release func(*apiclient.Client, context.Context, string) (*running.Release, error), message string) *cobra.Command {
 	var flags runningFlags
 	flags.add(cmd)

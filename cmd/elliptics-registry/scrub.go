@@ -79,10 +79,9 @@ func comparisonFindings(c cluster.Comparison) (findings []check.Finding) {
 			Remedy: "run cluster rejoin --export DIRECTORY on that machine",
 		})
 	}
-	// c.Diverged names the members that differ from the majority, and c.Differing names the members
-	// that differ from this machine. If a diverged member agrees with this machine, this machine
-	// has diverged too. The members in c.Differing are then the healthy majority, so do not report
-	// them.
+	// The loop below reports the members that differ from this machine (c.Differing). Skip it if
+	// this machine has itself diverged, because it would then report the healthy members. This
+	// machine has diverged if it agrees with any member of c.Diverged, which may include itself.
 	if slices.ContainsFunc(c.Diverged, func(name string) bool { return !slices.Contains(c.Differing, name) }) {
 		return findings
 	}

@@ -49,9 +49,9 @@ Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configurati
 				}
 				return cli.Usagef("unexpected %q; did you mean %s %s? %s", args[0], flag, args[0], cli.SeeHelp(cmd))
 			}
-			// If the configuration is in a Kubernetes volume, record the volume's version before
-			// reading the file. In the opposite order, an update between the two steps would never
-			// cause a reload.
+			// If the configuration file is in a Kubernetes volume, the server reloads it whenever
+			// the volume's version changes. Record the version before reading the file, so that an
+			// update between these two steps still causes a reload.
 			volume := newProjectedVolume(flags.config)
 			settings, err := flags.load()
 			if err != nil {

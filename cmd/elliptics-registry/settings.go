@@ -45,9 +45,9 @@ func (f *settingsFlags) add(flags *pflag.FlagSet) {
 // their service. Tests change it.
 var installedConfig = "/etc/elliptics-registry/config.yml"
 
-// findInstalled falls back to the configuration of the installed package (installedConfig), if that
-// file exists. It does nothing if a flag or an environment variable already selects a store, or if
-// the default data directory holds a store.
+// findInstalled selects installedConfig as the configuration file if that file exists and no other
+// store is selected. Another store is selected if --config, --data, or an environment variable
+// names one, or if the default data directory holds one.
 func (f *settingsFlags) findInstalled() {
 	if f.given("config") || f.given("data") || os.Getenv(directoryVariable) != "" {
 		return
@@ -173,10 +173,9 @@ func explainPermission(err error) error {
 	return err
 }
 
-// explainFull adds advice to the error of a removal that failed because the disk is full. A removal
-// needs disk space, because it writes records about the deletion, and only a little space is
-// reserved for such records. It frees no space until garbage collection has removed the images'
-// data.
+// explainFull adds advice to the error of a removal that failed because the disk is full. Removing
+// an image first takes more space, because the deletion must be recorded, and the reserve for such
+// records is small. Space is freed only later, by garbage collection.
 func explainFull(err error) error {
 	if errors.Is(err, elliptics.ErrNoSpace) {
 		return fmt.Errorf("the disk is full: make room with \"garbage-collect --now\", and run the same command again: %w", err)
@@ -203,8 +202,8 @@ func withImages(cmd *cobra.Command, settings *config.Settings, tool func(*backen
 	return tool(s, all)
 }
 
-// openImages returns the image store on top of records. It fails if the stored data is not in the
-// current format.
+// openImages creates an image store that keeps its data in the given record store. It fails if the
+// stored data is not in the current format.
 func openImages(ctx context.Context, settings *config.Settings, records *store.Records, log *slog.Logger) (*images.Store, error) {
 	if err := upgrade.Check(ctx, records); err != nil {
 		return nil, err
@@ -236,9 +235,10 @@ func withStorage(cmd *cobra.Command, settings *config.Settings, tool func(*backe
 	return tool(s)
 }
 
-// reportUnreachable adds the list of unreachable nodes to err. If err is nil, it logs the list as a
-// warning and returns nil, because commands still work while a minority of the groups is
-// unreachable.
+// reportUnreachable tells the user about unreachable nodes at the end of a command whose result is
+// err. If the command failed because of those nodes, the returned error names them. If the command
+// succeeded, as it can while a minority of the groups is unreachable, the nodes are only logged as
+// a warning.
 func reportUnreachable(s *backend.Storage, log *slog.Logger, err error) error {
 	if err != nil {
 		return s.Explain(err)

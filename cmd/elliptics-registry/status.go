@@ -119,9 +119,9 @@ func localStatus(ctx context.Context, flags *settingsFlags, api *apiFlags) (stat
 	return completeStatus(ctx, client, status, err, "Read its log.")
 }
 
-// statusKey returns the secret that a running registry stores in its data directory, with which a
-// local command can request the status without logging in. It returns "" if there is no such
-// secret.
+// statusKey reads the secret that a running registry stores in its data directory. With that
+// secret, a local command can request the status without logging in. statusKey returns "" if there
+// is no such secret.
 func statusKey(settings *config.Settings) (string, error) {
 	dir := settings.Storage.Embedded
 	if dir == "" {
@@ -139,11 +139,11 @@ func statusKey(settings *config.Settings) (string, error) {
 	return key, nil
 }
 
-// completeStatus turns the result of a status request (status and err) into the status to print. If
-// the request failed with an HTTP error other than 403, completeStatus tries to build a status from
-// the health check /readyz, which needs no login and may explain the error. If the health check
-// reports that the registry is unavailable, the returned status includes remedy as advice for the
-// user.
+// completeStatus takes the result of a status request, and returns the status to print.
+//
+// If the request failed with an HTTP error other than 403, completeStatus queries /readyz, which
+// needs no login and may explain the failure. If /readyz says that the registry is unavailable, the
+// returned status reports that as a problem, with remedy as the advice for the user.
 func completeStatus(ctx context.Context, client *apiclient.Client, status problem.Status, err error, remedy string) (problem.Status, error) {
 	switch code := apiclient.Status(err); {
 	case err == nil && status.Verdict == "":

@@ -28,8 +28,9 @@ func checkTokenTarget(cmd *cobra.Command, hasURL bool) error {
 	return nil
 }
 
-// loadForTokens loads the settings of an existing local registry for a "token" command. If there is
-// no such registry, the error also suggests giving the URL of a remote one.
+// loadForTokens loads the settings of an existing local registry for a "token" command. If it finds
+// no registry, and neither --config nor --data was given, the error suggests passing the URL of a
+// remote registry.
 func (f *settingsFlags) loadForTokens() (*config.Settings, error) {
 	settings, err := f.loadExisting()
 	if errors.Is(err, fs.ErrNotExist) && !f.given("config") && !f.given("data") {

@@ -25,8 +25,8 @@ type undeleteReport struct {
 	Manifests []digest.Digest `json:"manifests"`        // restored manifests, including children and referrers
 	Tags      []string        `json:"tags"`             // restored tags
 	Digest    digest.Digest   `json:"digest,omitempty"` // the manifest that the requested tag now points to
-	// Until is the deadline that applied to this undelete: the earliest end of the restore period
-	// among the restored manifests.
+	// Until is the time at which the first of the restored manifests would have become impossible
+	// to restore, had it stayed deleted.
 	Until *time.Time `json:"until"`
 }
 
@@ -160,9 +160,9 @@ func undelete(cmd *cobra.Command, store *images.Store, want images.Undelete, dry
 	return errors.Join(asProblem(err), flags.Write(cmd.OutOrStdout(), report))
 }
 
-// asProblem wraps an error about a missing or protected image in a cli.ProblemsError, which gives
-// exit status 1. Such an error is a definite answer from the registry. Other errors, such as a
-// failure to read the storage, mean that the command did not finish, and are returned unchanged.
+// asProblem wraps err in a cli.ProblemsError, which gives exit status 1, if err says that an image
+// is missing or protected. It returns other errors unchanged, such as a failure to read the
+// storage. Scripts can thus tell a definite refusal from a command that could not finish.
 func asProblem(err error) error {
 	for _, e := range []error{
 		images.ErrTooLate, images.ErrNotDeleted, images.ErrManifestUnknown, images.ErrBlobUnknown, images.ErrTagUnknown,

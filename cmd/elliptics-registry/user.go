@@ -187,9 +187,9 @@ func (f *userFile) find() (err error) {
 // change calls edit, which modifies the named user in the htpasswd file. If a configuration was
 // loaded, it also records the action in the audit log.
 func (f *userFile) change(cmd *cobra.Command, action, name string, edit func() error) (err error) {
-	// Reject a name with a colon, which may be NAME:PASSWORD, without repeating it in the error or
-	// the audit log. Do not validate the name further with htpasswd.CheckName, because another
-	// program may have added a user whose name fails that check.
+	// A name with a colon may be NAME:PASSWORD, so reject it before it reaches an error message or
+	// the audit log. htpasswd.CheckName would be too strict here, because another program may have
+	// added a user whose name fails that check.
 	if strings.Contains(name, ":") {
 		return errors.New("a user name cannot contain a colon; give the name without a password")
 	}

@@ -34,8 +34,8 @@ func newProjectedVolume(file string) projectedVolume {
 	return projectedVolume{link, version}
 }
 
-// onUpdate calls f after each update of the volume, until the returned function is called. That
-// function waits for a call of f that is in progress.
+// onUpdate polls the volume in the background, and calls f after each update. The returned function
+// stops the polling. If f is running, stop waits for it to return.
 func (v projectedVolume) onUpdate(interval time.Duration, f func()) (stop func()) {
 	if v.version == "" {
 		return func() {}

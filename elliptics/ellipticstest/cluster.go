@@ -2,7 +2,7 @@
 // a temporary directory, and with fault injection for each kind of request.
 //
 //	c := ellipticstest.Start(t, 1, 2, 3) // a node for each of three groups
-//	client := elliptics.New(elliptics.Config{Remotes: c.Remotes()})
+//	client, err := elliptics.New(elliptics.Config{Remotes: c.Remotes()})
 //	c.Stop(0)                            // node 0 goes away
 //	c.Fail(1, wire.CmdWrite, 1, node.Fault{DropAnswer: true})
 //	c.Restart(0)                         // back on the same port with the same data

@@ -178,8 +178,9 @@ func (b *backend) announced() []wire.ID {
 	return b.ids
 }
 
-// backendFor acquires the backend for a request. That is the backend named in the header, or else
-// the one that owns the ID in the request's group.
+// backendFor selects the backend for a request, and acquires its store. A request with
+// wire.FlagDirectBackend names its backend in the header. Any other request goes to the backend
+// that owns the header's ID on the group's ring. Both results are nil if no backend is available.
 func (n *Node) backendFor(h *wire.Header) (*backend, *engine.DB) {
 	var b *backend
 	if h.Flags&wire.FlagDirectBackend != 0 {

@@ -9,9 +9,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// backendControl executes BACKEND_CONTROL and replies with the new state of the backend. If the
-// change is refused, an error packet follows that reply. A change of the backend's ring IDs is
-// stored on disk, and all other changes are lost in a restart.
+// backendControl executes BACKEND_CONTROL and replies with the resulting state of the backend. If
+// the change is refused, an error packet follows that reply. Only a change of the ring IDs survives
+// a restart of the node.
 func backendControl(r *request) wire.Status {
 	n := r.conn.node
 	var ask wire.BackendControl
@@ -46,9 +46,9 @@ func backendControl(r *request) wire.Status {
 	return s
 }
 
-// maxDelay limits the artificial delay that BACKEND_CONTROL can add to each request. A limit is
-// needed because disabling a backend waits for its delayed requests. The limit is longer than the
-// timeout of any client.
+// maxDelay limits the artificial delay that BACKEND_CONTROL can add to each request. Without a
+// limit, disabling a backend could take arbitrarily long, because it waits for the delayed
+// requests. One minute is still enough to make any client time out.
 const maxDelay = time.Minute
 
 // change executes a BACKEND_CONTROL command. The caller must hold b.control.

@@ -12,16 +12,18 @@ import (
 // after each step.
 const bulkStep = 256
 
-// bulkRead executes BULK_READ, which returns several records, one per packet. The request's payload
-// is one wire.IOAttr for the request as a whole, followed by one for each key. If a key cannot be
-// read, its packet has an error status, no payload, and the ID from the request's header.
+// bulkRead executes BULK_READ, which reads several records. The request's payload is one
+// wire.IOAttr for the request as a whole, followed by one for each key.
+//
+// The reply has one packet for each key. If a key cannot be read, its packet has an error status
+// and no payload. That packet does not name the key, but repeats the ID of the request's header.
 func bulkRead(r *request) wire.Status {
 	attrs := r.payload()
 	if len(attrs) < wire.IOAttrSize || len(attrs)%wire.IOAttrSize != 0 {
 		return wire.ErrInvalid
 	}
-	// Release the key lock early. It covers only the ID in the header, not the requested keys, and
-	// those are read from snapshots, which need no lock.
+	// The request holds the lock for the ID in its header, but does not need that lock. The records
+	// are read from snapshots.
 	r.unlock()
 	b := bulkReply{request: r}
 	for step := range slices.Chunk(attrs[wire.IOAttrSize:], bulkStep*wire.IOAttrSize) {
@@ -33,8 +35,9 @@ func bulkRead(r *request) wire.Status {
 			}
 			keys[i] = engine.Key(reads[i].ID)
 		}
-		// CPU slots keep some CPUs free for the registry that embeds this node. While that registry
-		// is idle, the read therefore needs no slot.
+		// An external request normally takes a CPU slot, which limits how many CPUs such requests
+		// use. The limit protects the registry that embeds this node, so skip it while that
+		// registry is idle.
 		connected := r.conn.node.isIdle() || r.acquireSlot()
 		if connected {
 			r.store.GetAll(r.conn.ctx, keys, func(i int, snap *engine.Snapshot, err error) bool {
@@ -58,8 +61,8 @@ type bulkReply struct {
 	encoded []byte // the packets that have not been sent yet
 }
 
-// add answers the read in b.io, given the result of looking up its key. It closes snap, and returns
-// false if the connection is broken.
+// add sends or buffers the reply packet for the current key, which is in b.io. snap and err are the
+// result of looking up that key. add closes snap, and returns false if the connection is broken.
 func (b *bulkReply) add(snap *engine.Snapshot, err error) bool {
 	if b.gather(snap, err) {
 		return len(b.encoded) < gatheredBytes || b.flush()
@@ -72,9 +75,10 @@ func (b *bulkReply) add(snap *engine.Snapshot, err error) bool {
 	return b.sendMore(p)
 }
 
-// gather adds the reply packet for a missing or short record to b.encoded. It returns false if the
-// caller must use the ordinary read path instead, for example because the record is long, or is
-// damaged and may have to be restored from another member. It always closes snap.
+// gather is the fast path of add. If the record is short or missing, gather appends the reply
+// packet to b.encoded and returns true. It returns false if the record needs the ordinary read
+// path, for example because it is long or damaged. (In a cluster, a damaged record may have to be
+// restored from another member.) gather always closes snap.
 func (b *bulkReply) gather(snap *engine.Snapshot, err error) bool {
 	if snap != nil {
 		defer snap.Close()

@@ -16,14 +16,14 @@ import (
 
 // Config configures a node. Only Backends is required.
 type Config struct {
-	// Socket is the path of a Unix socket for clients of the same user on this machine; paths of
-	// any length work. If it is empty, there is no socket, except that OpenDir creates one in the
-	// data directory.
+	// Socket is the path, of any length, of a Unix socket for clients that run as the same user. If
+	// Socket is empty, Open creates no socket, whereas OpenDir creates a socket in the data
+	// directory.
 	Socket string
 	// Listen is the TCP address, as `host:port` with a literal IP address or "localhost". Port 0
-	// selects a free port. The protocol does not authenticate clients, so every user of this
-	// machine can read, write, and remove everything through it. If it is empty, the node does not
-	// listen on TCP.
+	// selects a free port. If Listen is empty, the node does not listen on TCP. Beware that the
+	// protocol does not authenticate clients, so every user of this machine can read, write, and
+	// remove all records over TCP.
 	Listen string
 	// AllowRemote permits a Listen address that other machines can reach.
 	AllowRemote bool
@@ -36,28 +36,28 @@ type Config struct {
 	// Backends are the backends that Open opens. At least one is required.
 	Backends []Backend
 
-	// AcceptLoss lets a node start even if missing or truncated backend files have caused the loss
-	// of records that the node cannot identify. It also lets OpenDir recreate a missing group as
-	// empty. Without AcceptLoss, both situations are errors.
+	// AcceptLoss lets a node start even if backend files are missing or truncated, and the node
+	// cannot tell which records were lost. It also lets OpenDir replace a missing group with an
+	// empty one. Without AcceptLoss, both situations are errors.
 	AcceptLoss bool
-	// NoGaps prevents the node from starting if part of a backend's log is so corrupted that the
-	// node cannot tell which records that part changed. Without NoGaps, the node logs the
-	// corruption and starts with those records missing or stale. That is acceptable for a group
-	// that clients compare with other groups, but not for a replica that must be exact.
+	// NoGaps makes the node refuse to start if a backend's log has a gap: a part so corrupted that
+	// the node cannot tell which records it changed. By default, the node logs the gap and starts
+	// with those records missing or stale. The default suits a group that clients compare with
+	// other groups. Set NoGaps for a replica that must be exact.
 	NoGaps bool
 
-	// Sync selects when a write is acknowledged; default SyncAlways. If Sync is the mode
-	// SyncInterval, the field SyncInterval sets the time between syncs.
+	// Sync selects when a write is acknowledged, and defaults to SyncAlways. If the mode syncs
+	// periodically, the field SyncInterval sets the time between syncs.
 	Sync         SyncMode
 	SyncInterval time.Duration
 
-	// MinFree is the disk space, in bytes, that each backend reserves for operations that must work
-	// on a full disk, such as deletions. The default is about 1/500 of the file system, between 128
-	// MiB and 1 GiB. The reserve never exceeds 1/16 of the file system.
+	// MinFree is the disk space, in bytes, that each backend reserves so that deletions and similar
+	// operations work on a full disk. The default is about 1/500 of the file system, but at least
+	// 128 MiB and at most 1 GiB. Any value, even the default, is capped at 1/16 of the file system.
 	MinFree int64
 
-	// IndexShards is the number of records that each secondary index is spread over. It must never
-	// change once indexes were written. Default 16.
+	// IndexShards is the number of shards in which each tag of the secondary indexes lists its
+	// objects. It must never change after an index has been written. Default 16.
 	IndexShards int
 
 	// MaxRequest bounds the payload of one request, in bytes. If a client announces a larger
@@ -67,12 +67,12 @@ type Config struct {
 	// own process (see Dial). A request that would exceed this limit waits. The replies have a
 	// separate budget of the same size. Default 64 MiB, and at least MaxRequest.
 	MaxMemory int64
-	// MaxPeerMemory limits the payload memory, in bytes, of all external clients together. It is
-	// separate from MaxMemory so that external and in-process clients never wait for each other's
-	// memory. Memory is allocated as bytes arrive, and is reclaimed from a slow client while others
-	// wait. The node derives several smaller budgets from this limit, such as one for requests and
-	// one for replies. A payload that exceeds its entire budget waits until that budget is unused.
-	// Default 128 MiB, and at least 1 MiB.
+	// MaxPeerMemory sizes the payload memory, in bytes, that all external clients share. It is
+	// separate from MaxMemory, so external and in-process clients never wait for each other's
+	// memory. The node derives several smaller budgets from it, such as one for requests and one
+	// for replies. A payload that is larger than its budget waits until it has the budget to
+	// itself. Memory is allocated as bytes arrive, and a slow client loses its memory if others are
+	// waiting. The default is 128 MiB, and the minimum is 1 MiB.
 	MaxPeerMemory int64
 	// MaxRecord limits the length of a record in bytes, including gaps and reserved space. A write
 	// that exceeds it fails with wire.ErrInvalid. Default 1 TiB.
@@ -90,8 +90,8 @@ type Config struct {
 	// clients: see package ellipticstest.
 	Intercept func(wire.Header) Fault
 
-	// Starting is a context whose cancellation aborts Open and OpenDir, which take long if the
-	// engine must rebuild its index. By default, they have no time limit.
+	// Starting is a context that aborts Open or OpenDir when it is canceled. Opening can be slow if
+	// the engine must rebuild its index. By default, there is no time limit.
 	Starting context.Context
 	// Progress, if set, is called about once a second while Open or OpenDir replays the log of a
 	// group, with the bytes read and the total.

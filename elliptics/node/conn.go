@@ -20,9 +20,9 @@ const (
 	// receiveTimeout is how long a client may take to send each receiveStep bytes of a payload.
 	receiveTimeout = 60 * time.Second
 	receiveStep    = 64 << 10
-	// After an oversized request, the node reads and discards input before it closes the
-	// connection, because closing with unread input would discard the reply. These constants limit
-	// how long and how much it reads.
+	// drainTimeout and maxDrain limit how long and how many bytes conn.drain reads. The node drains
+	// a connection after it has rejected an oversized request, because closing a socket with unread
+	// input could discard the error reply.
 	drainTimeout = time.Second
 	maxDrain     = 1 << 20
 )
@@ -95,8 +95,8 @@ func nameOf(nc net.Conn) string {
 	return nc.RemoteAddr().String()
 }
 
-// serve reads requests until the client disconnects or sends invalid data, or until stopReading. It
-// returns after all requests have finished.
+// serve reads requests until the client disconnects, the client sends invalid data, or stopReading
+// is called. It returns after all requests have finished.
 func (c *conn) serve() {
 	err := c.read()
 	c.stop()

@@ -64,8 +64,8 @@ func (e *InUseError) Error() string {
 	return fmt.Sprintf("data directory %s is in use by process %d: stop it, or talk to its node at %s", e.Dir, e.PID, e.Remote)
 }
 
-// otherUserError is the error for a data directory that a node of another user has locked. It is
-// recognized by the lack of permission to read node.json, and wraps the InUseError.
+// otherUserError wraps an InUseError if the running node belongs to another user. This process
+// assumes so if it has no permission to read node.json.
 type otherUserError struct{ inUse *InUseError }
 
 func (e otherUserError) Error() string {
@@ -277,8 +277,8 @@ func (l dirLocks) tryLock(exclusive bool) (bool, error) {
 
 func (l dirLocks) close() {
 	for _, f := range l {
-		// Closing the file may not release the lock, because a child process that is being started
-		// holds a copy of the descriptor between fork and exec.
+		// Unlock explicitly, because closing is not always enough. If this process is starting a
+		// child, the child holds a copy of the descriptor, and thus the lock, until it calls exec.
 		unlock(f)
 		f.Close()
 	}
@@ -377,10 +377,11 @@ func readAnnouncement(dir string) (announcement, error) {
 	return a, nil
 }
 
-// Running finds the node that is running on the data directory dir, so that tools can work
-// alongside it. It returns the address for a client's Remotes. ok is false if no node is running or
-// the directory does not exist. If the node is unreachable or still starting, the error is an
-// *InUseError.
+// Running finds the node that is running on the data directory dir, and returns its address for a
+// client's Remotes. Tools use it to work alongside that node.
+//
+// If no node is running, or dir does not exist, ok is false and err is nil. If a node is running,
+// but is unreachable or still starting, ok is false and err is an *InUseError.
 func Running(dir string) (remote string, ok bool, err error) {
 	locks, err := openLocks(dir, os.O_RDONLY)
 	if errors.Is(err, fs.ErrNotExist) {

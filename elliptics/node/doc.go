@@ -4,9 +4,10 @@
 //
 // A [Node] has one or more backends. Each is a directory that belongs to one group. The embedding
 // process uses [Node.Read], [Node.Write], and [Node.Remove], or connects a client with [Node.Dial].
-// Other processes of the same user connect over a Unix socket or, if it is enabled, over TCP. The
-// protocol has no authentication. These external clients are isolated, so a slow, silent, or
-// hostile one hurts only itself.
+//
+// Other processes are called external clients. They connect over a Unix socket, if they run as the
+// same user, or over TCP, if it is enabled. The protocol has no authentication. External clients
+// are isolated from each other, so a slow, silent, or hostile one hurts only itself.
 //
 // The documentation of package elliptics explains the ring, and the objects, tags, tables, and
 // shards of secondary indexes. A large record can be written in steps: a prepare reserves its
@@ -14,8 +15,8 @@
 //
 // Requests for one key are executed in arrival order, unless they have the flag NOLOCK. In-process
 // calls are atomic, and all clients see them in the same order. A write is acknowledged when it is
-// as durable as the backend's sync mode requires. The requests queued after it do not wait for the
-// disk, so changes of one key share a sync.
+// as durable as the backend's sync mode requires. The next request for the key starts without
+// waiting for that acknowledgement, so several writes of one key can share a disk sync.
 //
 // # Differences from dnet_ioserv
 //
@@ -28,32 +29,33 @@
 // and then cannot read the record. The node never loses concurrent changes of an object's tags,
 // whereas dnet_ioserv can.
 //
-// A prepare whose data does not fit changes nothing. A prepared record keeps the bytes of its
-// previous version, but not its size. Further writes to it therefore report size 0, where
-// dnet_ioserv reports the old size, and an append begins at offset 0.
+// If the data of a prepare does not fit into the reserved space, the record stays unchanged. A
+// successful prepare of an existing record keeps the old bytes, but the node no longer reports the
+// old size. Until the commit, further writes report size 0, whereas dnet_ioserv reports the old
+// size. An append to a prepared record begins at offset 0.
 //
 // Otherwise, the node gives the same replies as real servers gave in the traffic that was recorded
 // for the tests. wire/testdata/vectors/README.md lists the exceptions.
 //
 // # Memory and slow clients
 //
-// Request payloads share a budget of 64 MiB, and reply payloads share another. When the budget is
-// used up, further requests wait in the socket. One connection has at most 8 MiB of payloads
-// waiting to be sent. External clients have separate budgets:
+// Request payloads share a budget of 64 MiB, and reply payloads share another. When the request
+// budget is used up, further requests wait in the socket. One connection has at most 8 MiB of
+// payloads waiting to be sent. External clients have separate budgets, with these rules:
 //
-//   - An announced payload uses no memory until its bytes arrive.
+//   - A header that announces a payload takes no memory until the payload's bytes arrive.
 //   - A client counts as new until it has proved to be fast, by sending a payload of more than 64
 //     KiB or by reading 16 MiB of replies. A new client gets the buffer for a large request only
 //     after it has sent the first 64 KiB. It reads large records in pieces of 256 KiB, and competes
 //     for memory only with other new clients.
-//   - While another request waits for memory, a client loses its buffer if it sends nothing for 250
-//     ms, or less than 256 KiB per second. Its request fails with ErrAgain. A client that does not
-//     read its replies is disconnected.
-//   - Otherwise, each part of a request has a timeout of one minute.
+//   - While another request waits for memory, a slow sender loses its buffer, and its request fails
+//     with ErrAgain. A sender is slow if it pauses for 250 ms, or sends less than 256 KiB per
+//     second. In the same situation, a client that does not read its replies is disconnected.
+//   - While no request waits for memory, a client has one minute to send each part of a request.
 //
 // Long reads (checksums, comparisons, iterators, and bulk reads) let other requests run after each
-// piece. While in-process requests are running, external clients pause for three times as long as
-// they worked.
+// piece. In-process requests have priority. While they are running, a long read of an external
+// client sleeps after each piece, for three times as long as that piece took.
 //
 // # Files
 //
@@ -67,6 +69,9 @@
 //   - one file for each command
 package node
 
-// Locks are taken in this order: backend.control, Node.mu, then conn.mu or outbox.mu. No other lock
-// is taken under keyShard.mu, backend.mu, iterators.mu, or iterator.mu. conn.notifying orders the
-// notifications to one client, and is the only lock that is held while a socket is used.
+// The rules for locks are:
+//
+//   - The lock order is backend.control, Node.mu, and then conn.mu or outbox.mu.
+//   - A goroutine that holds keyShard.mu, backend.mu, iterators.mu, or iterator.mu takes no other
+//     lock.
+//   - Only conn.notifying may be held during socket I/O. It orders the notifications to one client.

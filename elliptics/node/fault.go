@@ -9,7 +9,8 @@ import (
 )
 
 // Fault describes a fault to inject into a request, for tests of clients (see Config.Intercept).
-// The zero Fault does nothing. If fields conflict, the one declared first wins.
+// The zero Fault does nothing. Of two fields that exclude each other, such as Drop and Reset, the
+// one declared first wins.
 type Fault struct {
 	Delay time.Duration // how long to wait before executing; later requests for the key wait too
 

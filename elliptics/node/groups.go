@@ -60,9 +60,12 @@ func (e *MissingGroupError) Error() string {
 	return fmt.Sprintf("node: data directory %s: group %d is missing: its directory %s%d existed before. Restore it, or start once with --accept-loss", e.Dir, e.Group, groupDir, e.Group)
 }
 
-// check returns an error if a requested group would start empty by mistake. That is the case if the
-// group existed before and its directory is missing, or if the data directory has groups, but none
-// of the requested ones. If acceptLoss is set, check only logs a warning.
+// check returns an error if a requested group would start empty by mistake. It detects two cases:
+//
+//   - The group existed before, but its directory is missing.
+//   - The data directory holds only groups that were not requested.
+//
+// If acceptLoss is set, check logs a warning instead, and lets the group start empty.
 func (h groupList) check(dir string, asked []uint32, acceptLoss bool, log *slog.Logger) error {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
@@ -101,8 +104,8 @@ func (h groupList) check(dir string, asked []uint32, acceptLoss bool, log *slog.
 	return nil
 }
 
-// isDir reports whether path is a directory. It follows symbolic links, because a group may have
-// its own disk.
+// isDir reports whether path is a directory. It follows symbolic links, because a group's directory
+// may be a link to another disk.
 func isDir(path string) bool {
 	info, err := os.Stat(path)
 	return err == nil && info.IsDir()

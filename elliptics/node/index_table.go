@@ -55,7 +55,8 @@ func (n *Node) changeTable(store *engine.DB, key wire.ID, emptyTable wire.IndexT
 		if isTable(snap) {
 			size = int64(snap.Info().Size)
 		}
-		// The buffer must have room for both the old table and the new table.
+		// The new table takes at most need bytes. One buffer holds the old table and the new one,
+		// so it takes size+need bytes.
 		need := size + int64(maxAddedBytes) + tableRoom
 		if size > n.tables.limit || need+size > n.tables.limit {
 			return nil, fmt.Errorf("%w: the index table has %d bytes, which exceeds the memory limit for index tables", wire.ErrNoMemory, size)
@@ -89,9 +90,11 @@ func (n *Node) changeTable(store *engine.DB, key wire.ID, emptyTable wire.IndexT
 	})
 }
 
-// maxTables returns the maximum total size, in bytes, of the index tables that one search reads. It
-// is also the maximum size of a single table. It is only a quarter of the memory budget for tables,
-// because a search also needs room for its reply, which can be twice as long as the tables.
+// maxTables returns the maximum total size, in bytes, of the index tables that one search reads. No
+// single table may grow beyond this size either.
+//
+// The limit is a quarter of Config.MaxMemory, because a search holds both the tables and its reply
+// in memory, and the reply can be about twice as large as the tables.
 func (n *Node) maxTables() int64 { return n.tables.limit / 4 }
 
 // tableRoom is an upper bound for the encoded size of a table without its entries. entryRoom is an
@@ -115,9 +118,11 @@ type shardChange struct {
 	data   []byte
 }
 
-// changeShard changes an index shard. If an insertion with wire.EntryCapped exceeds the shard's
-// limit, changeShard evicts the oldest objects and appends them to results. Removing a shard that
-// does not exist is an error.
+// changeShard applies c to an index shard. Depending on c.flags, it inserts an object, removes an
+// object, or deletes the entire shard. Deleting a shard that does not exist is an error.
+//
+// With wire.EntryCapped, an insertion keeps at most c.limit objects in the shard. changeShard
+// evicts the oldest objects, and appends their IDs to results.
 func (n *Node) changeShard(store *engine.DB, shard wire.ID, number, count uint32, c *shardChange, results *[]wire.IndexResult) (*engine.Commit, error) {
 	if c.flags&wire.EntryDropAll != 0 {
 		return n.remove(store, shard)

@@ -8,8 +8,10 @@ import (
 )
 
 // indexesFind executes INDEXES_FIND, which returns the objects that have all, or any, of the given
-// tags. It sends one packet for each requested index shard that exists. It searches only the
-// backend that owns the header's ID.
+// tags. It searches only the backend that owns the header's ID.
+//
+// The request consists of blocks, one for each shard number to search. indexesFind sends one packet
+// for each block whose search succeeds.
 func indexesFind(r *request) wire.Status {
 	var ask wire.IndexFind
 	if err := ask.Decode(r.payload()); err != nil {
@@ -47,8 +49,8 @@ func indexesFind(r *request) wire.Status {
 	return failed
 }
 
-// findBlock searches the index shards that b names, and returns the reply packet. b is one of the
-// parts of an INDEXES_FIND request.
+// findBlock executes one block of an INDEXES_FIND request, and returns the reply packet. The block
+// names one index shard for each tag.
 func (r *request) findBlock(b *wire.IndexRequest) (p packet, s wire.Status) {
 	n := r.conn.node
 	intersect := b.Flags&wire.IndexIntersect != 0
@@ -82,10 +84,11 @@ func (r *request) findBlock(b *wire.IndexRequest) (p packet, s wire.Status) {
 	if len(shards) == 0 {
 		return p, wire.ErrNotFound
 	}
-	// One buffer holds the reply, followed by the tables that are searched. The reply can be a
-	// little more than twice as large as the tables: an entry takes at least 69 bytes in a table,
-	// and grows by at most 74 bytes when it is copied to the reply.
+	// Reserve room for the largest possible reply, which is a little more than twice the size of
+	// the tables. An entry takes at least 69 bytes in a table, and at most 74 bytes more in the
+	// reply.
 	room := 2*size + size/8 + tableRoom
+	// One buffer holds the reply, followed by the tables.
 	buf, err := r.allocate(room + size)
 	if err != nil {
 		return p, n.statusOf(r, err)

@@ -8,10 +8,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
-// indexesInternal executes INDEXES_INTERNAL, which adds an object to an index shard, removes an
-// object from a shard, or deletes entire shards. An addition or a removal applies to the shard with
-// the header's ID. A deletion may list several shards, so that one request can delete all of a
-// tag's shards on this backend.
+// indexesInternal executes INDEXES_INTERNAL, which changes index shards. Each entry of the request
+// adds an object to a shard, removes an object from a shard, or deletes an entire shard.
+//
+// An addition or a removal must name the same shard as the request's header. A deletion may name
+// any shard, so that one request can delete all of a tag's shards on this backend.
 func indexesInternal(r *request) wire.Status {
 	n := r.conn.node
 	var ask wire.IndexRequest

@@ -88,17 +88,18 @@ func (r *request) updateIndexes(ask *wire.IndexRequest, reply *wire.IndexReply) 
 	for _, tag := range gone {
 		change(tag, shardChange{flags: wire.EntryRemove})
 	}
-	// The object's key stays locked until this point, so that two concurrent replacements of its
-	// tags are applied in the same order to the object's table and to the shards.
+	// awaitAllDurable unlocks the object's key, so it must come after the changes of the shards.
+	// Otherwise, two concurrent requests could change the object's table in one order, and the
+	// shards in the opposite order.
 	if s := r.awaitAllDurable(commits); failed == wire.OK {
 		failed = s
 	}
 	return failed
 }
 
-// sortedTags converts entries to the sorted entries of an object's table. If a tag occurs twice,
-// the last entry wins. It also returns an upper bound for the encoded size of the entries, in
-// bytes.
+// sortedTags converts the tags of a request into table entries, sorted by ID. If a tag occurs
+// twice, the last occurrence wins. The second result is an upper bound for the encoded size of the
+// entries, in bytes.
 func sortedTags(entries []wire.IndexEntry) (given []wire.TableEntry, more int) {
 	given = make([]wire.TableEntry, 0, len(entries))
 	for _, e := range slices.Backward(entries) {
@@ -109,8 +110,7 @@ func sortedTags(entries []wire.IndexEntry) (given []wire.TableEntry, more int) {
 	return slices.CompactFunc(given, func(a, b wire.TableEntry) bool { return a.ID == b.ID }), more
 }
 
-// without returns the entries of the first table (old) whose tags do not appear in the second table
-// (given).
+// without returns the entries of old, except for the tags that also appear in given.
 func without(old, given []wire.TableEntry) []wire.TableEntry {
 	rest := make([]wire.TableEntry, 0, len(old))
 	for _, e := range old {
@@ -129,9 +129,9 @@ func union(old, given []wire.TableEntry) []wire.TableEntry {
 	return all
 }
 
-// storeOf returns the store that holds an index shard of the request's group, which may belong to
-// another backend. It returns nil if that backend is disabled. The store stays open until release
-// is called.
+// storeOf returns the store of the backend that owns an index shard. That backend is in the
+// request's group, but need not be the request's own backend. The store stays open until release is
+// called. It is nil if the backend is disabled.
 func (r *request) storeOf(shard *wire.ID) (store *engine.DB, release func()) {
 	owner := r.conn.node.ring.Load().owner(r.backend.group, shard)
 	if owner == nil || owner == r.backend {

@@ -33,9 +33,9 @@ func Groups(dir string) ([]uint32, error) {
 	return slices.Compact(groups), nil
 }
 
-// isGroupFolder reports whether dir, which contains a file named "ids", is a group directory that
-// this package has created. That file alone is no proof, because dnet_ioserv also has a file named
-// "ids", either beside its data files or in a separate directory.
+// isGroupFolder reports whether dir is a group directory of this package, rather than a directory
+// of dnet_ioserv. Both kinds can contain a file named "ids", so isGroupFolder looks for the name
+// prefix "group-" or for the engine's segment files.
 func isGroupFolder(dir string) bool {
 	abs, _ := filepath.Abs(dir) // If Abs fails, the check for segment files below still works.
 	files, _ := os.ReadDir(dir)

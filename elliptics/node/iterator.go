@@ -14,17 +14,18 @@ import (
 )
 
 const (
-	// iteratorBatch is how many records are read before the engine's iterator is closed and
-	// reopened, so that slow or paused clients pin no resources.
+	// iteratorBatch is the number of records after which the engine's iterator is closed and
+	// reopened. An open iterator pins resources of the engine, and a slow or paused client must not
+	// hold them for the entire iteration.
 	iteratorBatch = 4096
 	// keepAliveInterval is the longest time between two packets of a running iterator, so that
 	// clients do not time out.
 	keepAliveInterval = time.Second
 )
 
-// iterate executes ITERATOR. It either sends the matching records of a backend in key order, one
-// packet each, or pauses, continues, or cancels another iterator. Concurrent changes may or may not
-// be included.
+// iterate executes ITERATOR. A request that starts an iterator gets the matching records of a
+// backend in key order, one packet each. Concurrent changes may or may not be included. A request
+// can also pause, continue, or cancel an iterator that is already running.
 //
 // A corrupted record is sent with an error status and without data, whereas dnet_ioserv sends the
 // corrupted bytes.
@@ -63,8 +64,9 @@ func iterate(r *request) wire.Status {
 	return wire.OK
 }
 
-// keyRanges returns the key ranges of a request, sorted and merged. It returns false if a key range
-// or the time range ends before it begins.
+// keyRanges returns the key ranges of a request, sorted and merged. It returns false if the request
+// is invalid: it sets wire.IteratorKeyRange but lists no range, or a range of keys or times ends
+// before it begins.
 func keyRanges(ask *wire.IteratorRequest) ([]wire.IDRange, bool) {
 	if ask.Flags&wire.IteratorTimeRange != 0 && ask.Begin.Compare(ask.End) > 0 {
 		return nil, false
@@ -152,9 +154,11 @@ func (w *walk) sendBatch() (sent bool) {
 	return sent
 }
 
-// eachRecord calls f for the records in a range, in batches. f can end a batch early by returning
-// errBatchFull. The callback next is called before each batch. That callback may block, because no
-// engine iterator is open between batches.
+// eachRecord calls f for each record in a range. It reads the records in batches, and f can end a
+// batch early by returning errBatchFull.
+//
+// Before each batch, eachRecord calls next. It is safe for next to block, because no engine
+// iterator is open between batches.
 func eachRecord(ctx context.Context, store *engine.DB, rg wire.IDRange, next func() error, f func(engine.Key, *engine.Snapshot) error) error {
 	for {
 		if err := next(); err != nil {
@@ -231,10 +235,9 @@ func (w *walk) reply(status int32) wire.IteratorReply {
 	return wire.IteratorReply{Number: w.it.number, Status: status, Iterated: iterated, Total: max(w.total.Load(), iterated)}
 }
 
-// recordData returns a packet with the data of a record from offset, which must not be past the
-// record's end. For a long record, it takes a snapshot of its own, because the data is streamed
-// after the caller has closed snap. That snapshot may hold a newer version than snap, so the
-// returned info describes the version that is actually sent.
+// recordData returns a packet with a record's data, starting at offset. The offset must not be past
+// the record's end. The returned info describes the version of the record that the packet holds,
+// which may be newer than snap.
 func (r *request) recordData(key engine.Key, snap *engine.Snapshot, offset uint64) (p packet, info engine.Info, err error) {
 	info = snap.Info()
 	size := info.Size - offset
@@ -251,6 +254,8 @@ func (r *request) recordData(key engine.Key, snap *engine.Snapshot, offset uint6
 		}
 		return p, info, nil
 	}
+	// A long record is streamed after the caller has closed snap, so the stream needs its own
+	// snapshot.
 	own, err := r.store.Get(r.conn.ctx, key)
 	if err != nil {
 		return packet{}, info, err
@@ -268,9 +273,9 @@ func (r *request) recordData(key engine.Key, snap *engine.Snapshot, offset uint6
 	return packet{stream: s, streamed: info.Size - offset}, info, nil
 }
 
-// keepAlive starts sending a keep-alive packet whenever the iterator has sent nothing for a while.
-// That happens when the iterator skips records, or waits for the disk or for a CPU slot. No packet
-// is sent after the returned function end has been called.
+// keepAlive starts a timer that sends a keep-alive packet whenever the iterator has been silent for
+// a while. An iterator is silent while it skips records, or waits for the disk or for a CPU slot.
+// The returned function stops the keep-alive packets.
 func (w *walk) keepAlive() (end func()) {
 	if w.fault.affectsAnswer() {
 		return func() {}

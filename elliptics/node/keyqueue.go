@@ -8,7 +8,7 @@ import (
 )
 
 // keyQueue is a FIFO read-write lock for each key. Consecutive readers run concurrently. A waiting
-// request needs no goroutine, because the request that unlocks the key starts it.
+// request does not occupy a goroutine. It stays in the key's queue until unlock starts it.
 type keyQueue struct {
 	start  func(*request)
 	shards [64]keyShard
@@ -45,9 +45,9 @@ func newKeyQueue(start func(*request)) *keyQueue {
 }
 
 func (q *keyQueue) shard(key *wire.ID) *keyShard {
-	// Hash both the first and the last bytes of the key, so that the records of secondary indexes
-	// spread over all elements of q.shards. The IDs of one tag's records differ only in their first
-	// four bytes, and the IDs of different tags' records may differ only in their second half.
+	// Hash both ends of the key, because the keys of secondary-index tables can be nearly equal.
+	// The tables of one tag differ only in the first four bytes of their keys. The tables of two
+	// different tags may differ only in the second half.
 	h := binary.LittleEndian.Uint64(key[:]) ^ binary.LittleEndian.Uint64(key[56:])
 	h ^= h >> 32
 	return &q.shards[(h^h>>7)%uint64(len(q.shards))]

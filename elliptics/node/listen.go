@@ -113,8 +113,10 @@ func (n *Node) accept(l net.Listener) {
 	}
 }
 
-// addConn starts serving a connection. If the node is closing or has too many connections, it
-// closes nc and returns false.
+// addConn starts serving a connection. If the node is closing, addConn closes nc and returns false.
+//
+// At the limit of external connections, nc replaces the oldest connection that has never sent a
+// packet. If there is no such connection, addConn also closes nc and returns false.
 func (n *Node) addConn(nc net.Conn, addr wire.Addr) bool {
 	c := newConn(n, nc, addr)
 	n.mu.Lock()

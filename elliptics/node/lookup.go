@@ -50,8 +50,8 @@ func (r *request) describe(info engine.Info, position func() (file string, offse
 	}
 }
 
-// pieceSize is the size of the pieces in which a long record is read. externalPiece is the smaller
-// size for external clients, which let other requests run after each piece.
+// A long record is read in pieces of pieceSize bytes. Reads for external clients use the smaller
+// externalPiece, and let other requests run after each piece.
 const (
 	pieceSize     = 1 << 20
 	externalPiece = 256 << 10
@@ -85,9 +85,11 @@ func (c *conn) checksum(snap *engine.Snapshot) (sum [64]byte, err error) {
 	return sum, err
 }
 
-// eachPiece reads a range of a record piece by piece, and passes each piece to the function use. It
-// stops if the connection closes. If the range has several pieces and the client is external,
-// eachPiece first waits until the connection has no other such read in progress.
+// eachPiece reads a range of a record piece by piece, and calls use with each piece. It stops if
+// the connection closes.
+//
+// An external connection may run only one read of several pieces at a time. Further such reads wait
+// for their turn.
 func (c *conn) eachPiece(snap *engine.Snapshot, offset, size uint64, use func([]byte) error) error {
 	buffers, most := c.node.internalLane, uint64(pieceSize)
 	if c.external {

@@ -36,9 +36,9 @@ type buffer struct {
 	class  int
 	owner  *memory
 	holder *conn
-	// ahead is the per-connection budget for reply payloads (outbox.ahead) that this buffer is
-	// charged to, or nil if there is none. The field part is the number of bytes to give back to
-	// that budget when the buffer is freed; see outbox.allocate.
+	// A reply buffer also counts against its connection's budget (see outbox.allocate). The field
+	// ahead is that budget, and part is the number of bytes charged to it until the buffer is
+	// freed. For other buffers, ahead is nil.
 	ahead *semaphore.Weighted
 	part  int64
 }
@@ -48,9 +48,10 @@ func newMemory(limit int64) *memory {
 }
 
 // get waits until n bytes of the budget are free, and returns a buffer of that size. If n exceeds
-// the whole budget, get waits until all of the budget is free. holder is the external connection
-// that uses the buffer, and that must release it if the client is too slow. If holder is nil, the
-// buffer is never reclaimed.
+// the whole budget, get waits until all of the budget is free.
+//
+// holder is the external connection that will use the buffer. If its client is too slow, the buffer
+// can be reclaimed. With a nil holder, the buffer is never reclaimed.
 func (m *memory) get(ctx context.Context, n int64, holder *conn) (*buffer, error) {
 	_, capacity := classOf(n)
 	if part := min(capacity, m.limit); !m.inUse.TryAcquire(part) {
@@ -111,8 +112,8 @@ func (b *buffer) free() {
 // reclaimInterval is how often slow clients are checked while a request waits for memory.
 const reclaimInterval = 50 * time.Millisecond
 
-// wait adds n to the number of waiting requests, and schedules the method reclaim for as long as
-// any request is waiting.
+// wait counts the requests that are waiting for memory. n is 1 when a request begins to wait, and
+// -1 when it stops. While any request is waiting, m.reclaim runs every reclaimInterval.
 func (m *memory) wait(n int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -146,10 +147,11 @@ type budgets struct {
 	// The remaining budgets are only for external clients that have not yet proved to be fast, so
 	// that such clients compete only with each other.
 	//
-	// The budget "small" provides the buffer for the first firstStep bytes of a request, and the
-	// request holds no other memory while the node waits for those bytes. Once they have arrived, a
-	// longer payload moves to a full-size buffer. That buffer comes from "newRequests", or from
-	// "huge" if the payload is larger than hugeRequest. Buffers for replies come from "newReplies".
+	//   - small holds the beginning of a request payload, up to firstStep bytes. The request gets
+	//     no other memory until those bytes have arrived.
+	//   - newRequests then provides the full-size buffer, if the payload is longer.
+	//   - huge takes the place of newRequests for payloads of more than hugeRequest bytes.
+	//   - newReplies holds reply payloads.
 	small, newRequests, huge, newReplies *memory
 }
 

@@ -40,8 +40,8 @@ type Node struct {
 	readOnly atomic.Bool // set for the whole node by the STATUS command
 
 	internal, external *budgets // payload memory for in-process clients and for external clients
-	// tables is the memory budget for rewriting secondary-index tables. It is separate from the
-	// payload budgets, because a rewrite blocks other changes while it runs.
+	// tables is the memory budget for rewriting secondary-index tables. A rewrite blocks other
+	// changes, so it must not have to wait for payload memory, which clients may be holding.
 	tables       *memory
 	internalLane lane // buffers for long in-process reads
 	externalLane lane // buffers for long reads of external clients
@@ -207,8 +207,8 @@ func (n *Node) Dial(ctx context.Context, network, address string) (net.Conn, err
 }
 
 // Close stops the node immediately. It closes all connections, so running requests get no reply.
-// Acknowledged writes are as durable as the sync mode promises. Further calls wait for the first
-// one to finish.
+// Acknowledged writes are as durable as the sync mode promises. If Close is called again, it waits
+// for the first call to finish.
 func (n *Node) Close() error {
 	gone, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -273,8 +273,8 @@ func (n *Node) shutdown(ctx context.Context) error {
 func (n *Node) closeBackends() error {
 	var errs []error
 	for _, b := range n.backends {
-		// The lock waits for a running call of reopenDamaged to finish. A later call sees that the
-		// node is shutting down, and does nothing.
+		// Take b.control to wait for a reopenDamaged that is in progress. If reopenDamaged is
+		// called later, it sees that the node is shutting down, and does nothing.
 		b.control.Lock()
 		err := b.close()
 		b.control.Unlock()

@@ -45,9 +45,11 @@ func syncDir(path string) error {
 // unlock releases the lock of tryLock.
 func unlock(f *os.File) { _ = syscall.Flock(int(f.Fd()), syscall.LOCK_UN) }
 
-// withOwner adds two facts to a permission error: the user that runs this process, and the owner of
-// the file or of its nearest existing parent. If the error names no file, it uses dir. It prints
-// numeric IDs, because users in a container may have no names.
+// withOwner extends a permission error with the user that runs this process, and the owner of the
+// inaccessible file. It prints numeric IDs, because users in a container may have no names.
+//
+// If the error names no file, withOwner reports the owner of dir. If the file does not exist, it
+// reports the owner of the nearest parent that does.
 func withOwner(dir string, user int, err error) error {
 	if !errors.Is(err, fs.ErrPermission) || user == 0 {
 		return err

@@ -12,9 +12,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// outbox is the FIFO send queue of one connection. It has no goroutine of its own. A caller that
-// queues a packet while nothing is being sent becomes the sender, and also sends the packets that
-// others queue meanwhile, in batches (flat combining).
+// outbox is the FIFO send queue of one connection. It has no goroutine of its own, but uses flat
+// combining. If a goroutine queues a packet while nothing is being sent, that goroutine becomes the
+// sender. It sends its own packet, and then, in batches, the packets that other goroutines have
+// queued in the meantime.
 //
 // The size of the queue is limited by the method admit and by the memory budgets. A client that
 // does not read for sendTimeout is disconnected.
@@ -46,8 +47,8 @@ type outbox struct {
 	deadline time.Time
 }
 
-// batch is a sequence of packets to send. Small data is copied into one buffer, and large payloads
-// are inserted by reference.
+// batch is a sequence of packets to send. Headers and small payloads are copied into the buffer
+// inline. Large payloads are not copied, and are listed in parts instead.
 type batch struct {
 	inline   []byte
 	parts    []part
@@ -119,11 +120,14 @@ func (o *outbox) admit() bool {
 }
 
 // allocate waits for a buffer for a reply payload, and fails if the connection is broken. The
-// caller must queue or free the buffer. The buffers of one connection are limited to maxAhead bytes
-// in total, or to the smaller freshAhead until the client has proved to be fast.
+// caller must queue or free the buffer.
+//
+// The buffers of one connection share a budget of maxAhead bytes.
 func (o *outbox) allocate(ctx context.Context, m *memory, n int64, holder *conn) (*buffer, error) {
 	part := min(n, maxAhead)
 	if holder != nil && !holder.isFast() {
+		// Charge extra until the client has proved to be fast, so that buffers of only freshAhead
+		// bytes use up the entire budget.
 		part = min(n*(maxAhead/freshAhead), maxAhead)
 	}
 	if err := o.ahead.Acquire(ctx, part); err != nil {
@@ -233,9 +237,12 @@ func (o *outbox) queue(p packet) (send bool) {
 	return send
 }
 
-// putAnswers queues the already encoded final packets of n requests, and sends them unless another
-// goroutine is sending. If other goroutines queue packets meanwhile, a new goroutine sends those
-// packets, so that the caller does not block on them.
+// putAnswers queues packets that are already encoded. n is the number of requests that these
+// packets finish.
+//
+// If no goroutine is sending, the caller sends the packets. Unlike put, it does not go on to send
+// packets that others have queued in the meantime. It starts a new goroutine for those, so that
+// they do not delay the caller.
 func (o *outbox) putAnswers(row []byte, n int) {
 	o.mu.Lock()
 	if o.err != nil {
@@ -293,8 +300,8 @@ func (o *outbox) send() {
 	}
 }
 
-// sendQueued writes one batch. If the queue is empty, it returns false, and the calling goroutine
-// gives up its role as the sender to the next goroutine that queues a packet.
+// sendQueued writes one batch. It returns false if the queue is empty or the connection is broken.
+// The calling goroutine is then no longer the sender.
 func (o *outbox) sendQueued() bool {
 	o.mu.Lock()
 	if o.err != nil || (len(o.queued.inline) == 0 && len(o.queued.parts) == 0) {

@@ -7,8 +7,9 @@ import (
 
 const (
 	// paceRate is the minimum transfer rate of an external client, in bytes per second, and
-	// paceGrace is how long the client may pause. Both apply only while a request waits for memory.
-	// At other times, only the much longer receiveTimeout and sendTimeout apply.
+	// paceGrace is how long the client may pause. The node enforces both only while another request
+	// is waiting for memory. At other times, only the much longer receiveTimeout and sendTimeout
+	// apply.
 	paceRate  = 256 << 10
 	paceGrace = 250 * time.Millisecond
 )
@@ -32,9 +33,8 @@ func (p *pace) reset() { p.budget = paceGrace }
 // begins to wait for the client.
 func (p *pace) resume() { p.due.Store(clock() + int64(p.budget)) }
 
-// pause stops the countdown that resume has started. It rewards the client for the n bytes that
-// were transferred: the remaining waiting time grows by the time that n bytes take at paceRate, but
-// never beyond paceGrace.
+// pause stops the countdown, and credits the client for transferring n bytes. The client earns one
+// more second of waiting time for every paceRate bytes, but can save up at most paceGrace.
 func (p *pace) pause(n int) {
 	p.budget = max(time.Duration(p.due.Load()-clock()), -paceGrace)
 	p.budget = min(p.budget+time.Duration(n)*time.Second/paceRate, paceGrace)

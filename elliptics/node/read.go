@@ -86,10 +86,9 @@ func (r *request) readStored(io *wire.IOAttr) (packet, wire.Status) {
 		return packet{}, n.statusOf(r, err)
 	}
 	if io.Flags&wire.IOChecksum != 0 {
-		// For an empty record, send 64 zero bytes as the checksum. A client may pass this checksum
-		// back in a compare-and-swap, where dnet_ioserv expects zeros for an empty record. (In its
-		// own READ replies, dnet_ioserv instead sends the checksum of the bytes that happen to
-		// follow the empty record on disk.)
+		// Send zeros as the checksum of an empty record, so that a client can use the result in a
+		// compare-and-swap. dnet_ioserv expects zeros there, although its own READ reply hashes
+		// whatever follows the empty record on disk.
 		io.Parent = [64]byte{}
 		if size > 0 {
 			io.Parent = sha512.Sum512(p.data.b)
@@ -137,8 +136,9 @@ func (r *request) streamRecord(io *wire.IOAttr, snap *engine.Snapshot, offset ui
 	return packet{body: io, streamed: io.Size, stream: s}, wire.OK
 }
 
-// verifiedStream verifies a range of a record, hashes it into h unless h is nil, and returns a
-// stream that sends it. On success, it takes ownership of snap.
+// verifiedStream reads a range of a record once to verify its checksums, and returns a stream that
+// reads the range again to send it. If h is not nil, the first pass also writes the data to h. On
+// success, the stream owns snap.
 func (r *request) verifiedStream(snap *engine.Snapshot, offset, size uint64, h hash.Hash) (*recordStream, error) {
 	var err error
 	r.withoutSlot(func() {
@@ -164,8 +164,8 @@ func (r *request) verifiedStream(snap *engine.Snapshot, offset, size uint64, h h
 	return &recordStream{node: r.conn.node, backend: r.backend, snap: snap, buf: buf, offset: offset, size: size}, nil
 }
 
-// recordStream reads a range of a record while it is sent. Until it is freed, it holds a reference
-// to the backend and a buffer for one piece.
+// recordStream sends a range of a record to the client, reading one piece at a time. Until the
+// stream is freed, it keeps the backend open and holds the buffer for one piece.
 type recordStream struct {
 	node         *Node
 	backend      *backend

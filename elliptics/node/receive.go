@@ -9,15 +9,15 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// This file reads request payloads into memory. In-process connections allocate the entire buffer
-// at once. External clients get no memory until their first bytes arrive, which defends against
-// slowloris attacks.
+// This file reads request payloads into memory. An in-process connection gets its entire buffer at
+// once. For external clients, three rules defend against slowloris attacks:
 //
-// A client that has not proved to be fast first gets firstStep bytes from a separate budget, and
-// the full buffer only after it has filled those. A request therefore waits for more memory only
-// while it holds that small first buffer, and never while it holds a full-size one. While other
-// requests wait for memory, a slow client loses its buffer: its payload is skipped, and the request
-// fails with ErrAgain.
+//   - A client gets no memory until the first bytes of its payload have arrived.
+//   - A client that has not proved to be fast starts with a small buffer (firstStep), and must fill
+//     it to get the full-size buffer. The small buffers have their own budget, so requests that
+//     wait for a full-size buffer hold none of the memory that they are waiting for.
+//   - A slow client loses its buffer if other requests are waiting for memory. The node skips the
+//     payload, and the request fails with ErrAgain.
 
 // firstStep is the size of the first buffer of a client that has not proved to be fast.
 const firstStep = 64 << 10
@@ -121,9 +121,9 @@ func (c *conn) receiveSteps(r *request, size int64) error {
 	}
 }
 
-// endReceive clears the read deadline after a payload has been read. If reclaimMemory has meanwhile
-// asked the connection to release the payload's buffer, endReceive cancels that demand, because
-// only partly received requests have to give up their buffers.
+// endReceive clears the read deadline after a payload has been read. It also clears c.yielding, in
+// case reclaimMemory has just asked for the payload's buffer. A request that has arrived completely
+// keeps its buffer.
 func (c *conn) endReceive(extended bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -179,9 +179,8 @@ func (c *conn) extend() error {
 	return c.setReadDeadline(time.Now().Add(c.node.cfg.receiveTimeout))
 }
 
-// yielded reports whether err means that reclaimMemory has interrupted the read to take away the
-// request's buffer. In that case it also clears c.keepsUp, so that the client no longer counts as
-// fast for having sent large payloads earlier.
+// yielded reports whether a read has failed with err because reclaimMemory wants the request's
+// buffer back. If so, the client has been too slow, and yielded clears c.keepsUp.
 func (c *conn) yielded(err error) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

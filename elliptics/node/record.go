@@ -16,8 +16,10 @@ type Record struct {
 	snap    *engine.Snapshot
 }
 
-// OpenRecord looks up a record, and returns early if ctx ends. If OpenRecord or a later ReadAt
-// fails, fall back to [Node.Read], which either succeeds or reports the actual cause.
+// OpenRecord looks up a record and returns a handle for it. It returns early if ctx ends.
+//
+// An error from OpenRecord or [Record.ReadAt] does not mean that the record is unreadable. The
+// caller should then use [Node.Read], which either succeeds or reports the actual cause.
 func (n *Node) OpenRecord(ctx context.Context, group uint32, key wire.ID) (*Record, error) {
 	r, err := n.begin(wire.Header{Command: wire.CmdLookup, Group: group, ID: key})
 	if err != nil {
@@ -42,9 +44,9 @@ func (n *Node) OpenRecord(ctx context.Context, group uint32, key wire.ID) (*Reco
 	return record, nil
 }
 
-// ReadAt implements io.ReaderAt, and never waits for the disk. Like a READ with wire.IONoChecksum,
-// it does not verify checksums. It fails once compaction has moved the record or its backend has
-// closed; OpenRecord may then find the record again.
+// ReadAt implements io.ReaderAt. It fails rather than wait for the disk, and it does not verify
+// checksums. It also fails if the backend has been closed, or if compaction has moved the record.
+// In those two cases, a new handle from OpenRecord may work.
 func (r *Record) ReadAt(p []byte, offset int64) (int, error) {
 	store := r.backend.acquire()
 	if store == nil {

@@ -105,17 +105,16 @@ func (r *request) readAll(snap *engine.Snapshot) (*buffer, error) {
 	return buf, nil
 }
 
-// Write is the in-process equivalent of WRITE, and does not copy data. io.Flags selects the kind of
-// write, and io.Size is ignored. wire.FlagUseReserve and wire.FlagReclaim in flags let the write
-// use reserved disk space.
+// Write is the in-process equivalent of WRITE. io.Flags selects the kind of write, and io.Size is
+// ignored. To let the write use reserved disk space, pass wire.FlagUseReserve, and optionally
+// wire.FlagReclaim, in flags.
 //
-// Write returns once the write has its position in the log. If a power failure then loses this
-// write, it also loses all later writes to the group. The write is durable when the returned
-// function wait has returned nil.
+// Write returns once the write has its position in the log. To wait until the write is durable,
+// call the returned function. If a power failure loses a write, it also loses all later writes to
+// the group.
 //
-// The caller must not modify data until the callback done is called. That may happen after Write
-// has returned, because the data may still be on its way to the disk. done is always called, unless
-// the error is ErrNeedsRequest.
+// Write does not copy data, and may still be using it after returning. The caller must therefore
+// not modify data until done is called. done is always called, unless the error is ErrNeedsRequest.
 func (n *Node) Write(ctx context.Context, group uint32, flags wire.Flags, io wire.IOAttr, data [][]byte, done func()) (wait func(context.Context) error, err error) {
 	io.Size = 0
 	for _, d := range data {
@@ -238,8 +237,8 @@ func (r *request) finish(err error) error {
 	return s
 }
 
-// await runs the function do, which may block on the disk, on another goroutine and then finishes
-// the request. It returns early if ctx ends.
+// await calls do on another goroutine, because do may block on the disk. That goroutine then
+// finishes the request. await returns the result, or returns early if ctx ends.
 func (r *request) await(ctx context.Context, do func() error) error {
 	n := r.conn.node
 	ended := make(chan error, 1)

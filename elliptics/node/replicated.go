@@ -72,8 +72,8 @@ func recordOf(snap *engine.Snapshot, withData bool) (rec nodelink.Record, err er
 }
 
 func (r *records) Put(ctx context.Context, id wire.ID, c engine.Change, appendData bool) (wait func(context.Context) error, err error) {
-	// Count the write as an in-process request, so that pushes that arrive through other members
-	// also have priority over this node's external clients.
+	// Count the write as an in-process request, which throttles this node's external clients. A
+	// push then has priority over those clients even if another member has received it.
 	r.node.ownRequest.Store(clock())
 	err = r.use(func(store *engine.DB) error {
 		if r.backend.readOnly.Load() || r.node.readOnly.Load() {
@@ -197,14 +197,15 @@ func (r *request) replicated() (s wire.Status, done bool) {
 	return s, s != wire.OK
 }
 
-// readReplicated is like readStored, for a replicated group. It always verifies checksums, and
-// restores a corrupted record from another member.
+// readReplicated is like readStored, for a replicated group. It always verifies checksums. It
+// restores a corrupted record, or a missing chunk, from another member.
 //
-// It also restores a missing record, but only if that record may be a chunk. Chunks bypass the Raft
-// log, so they are the only records that this member can lack after a read barrier. A read of a
-// chunk is recognized by the flag wire.IONoChecksum, which the registry sets for chunks. Asking
-// other members for any other missing record would be wasted work, and tools look for thousands of
-// records that do not exist.
+// It does not restore other missing records. After a read barrier, this member can lack only
+// chunks, because only chunks bypass the Raft log. Asking for other records would be wasted work,
+// and tools look for thousands that do not exist.
+//
+// The registry sets wire.IONoChecksum when it reads a chunk, so readReplicated takes that flag to
+// mean that the record is a chunk.
 func (r *request) readReplicated(by nodelink.Replicator, io *wire.IOAttr) (packet, wire.Status) {
 	asked := *io
 	io.Flags &^= wire.IONoChecksum

@@ -84,8 +84,8 @@ func (r *request) allocate(n int64) (buf *buffer, err error) {
 // needAck reports whether the client asked for an acknowledgement.
 func (r *request) needAck() bool { return r.hdr.Flags&wire.FlagNeedAck != 0 }
 
-// unlock lets the next request for the key run. Commands call it early, as soon as their write is
-// ordered or their snapshot is taken.
+// unlock lets the next request for the key run. Commands call it as early as they can: a read as
+// soon as it has a snapshot of the record, and a write as soon as no later write can overtake it.
 func (r *request) unlock() {
 	if r.locked {
 		r.locked = false
@@ -116,8 +116,9 @@ func (r *request) answer() *wire.Header {
 	return &r.reply
 }
 
-// send queues the last packet of the reply. It releases the request's resources first, because this
-// goroutine may then spend a long time sending the queued packets of other requests too.
+// send queues the last packet of the reply. Queuing can take long, because this goroutine may have
+// to write the queued packets of other requests to the socket. send therefore releases the
+// request's resources first.
 func (r *request) send(p packet) {
 	r.release()
 	r.answered = true

@@ -19,8 +19,8 @@ type ringEntry struct {
 	backend *backend
 }
 
-// newRing builds the ring of the enabled backends. If two backends of a group have the same ID, the
-// first keeps it.
+// newRing builds the ring of the enabled backends. If two backends of a group claim the same
+// position on the ring, the first backend gets that position.
 func newRing(backends []*backend) *ring {
 	r := &ring{groups: make(map[uint32][]ringEntry)}
 	for _, b := range backends {
@@ -35,8 +35,9 @@ func newRing(backends []*backend) *ring {
 	return r
 }
 
-// owner returns the backend with the greatest ID that is not greater than key, wrapping around if
-// there is none. It returns nil for an unknown group.
+// owner returns the backend that owns key, which is the backend with the nearest ring ID at or
+// below key. A key below all ring IDs wraps around to the highest one. owner returns nil for an
+// unknown group.
 func (r *ring) owner(group uint32, key *wire.ID) *backend {
 	entries := r.groups[group]
 	if len(entries) == 0 {

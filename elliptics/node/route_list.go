@@ -24,8 +24,8 @@ func routeList(r *request) wire.Status {
 	return wire.OK
 }
 
-// isOwn reports whether a is an address of this node. Each node filters out its own addresses, so
-// that all nodes can use the same list of peers.
+// isOwn reports whether the address belongs to this node. Config.Peers may include the node itself,
+// so that all nodes can share one configuration.
 func (n *Node) isOwn(a wire.Addr) bool {
 	if a == n.addr {
 		return true

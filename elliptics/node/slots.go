@@ -55,10 +55,12 @@ const (
 	maxRest = int64(100 * time.Millisecond)
 )
 
-// yieldToOwn gives priority to in-process requests. If there was an in-process request recently,
-// yieldToOwn sleeps in proportion to workedNanos, the time for which the calling external request
-// has just worked. While it sleeps, the caller keeps its CPU slot or read buffer. All external
-// clients share those resources, so the pause throttles all of them.
+// yieldToOwn slows down external clients, to give priority to in-process requests. An external
+// request calls it after working for workedNanos. If there was an in-process request recently,
+// yieldToOwn sleeps in proportion to that work.
+//
+// The caller keeps its CPU slot or read buffer while it sleeps. Other external clients need the
+// same slots and buffers, so they are slowed down too.
 func (n *Node) yieldToOwn(workedNanos int64) {
 	if clock()-n.ownRequest.Load() > int64(ownPriorityTime) {
 		return
@@ -71,10 +73,12 @@ func (n *Node) yieldToOwn(workedNanos int64) {
 	n.pause(time.Duration(min(owed, maxRest)))
 }
 
-// isIdle reports whether the node is embedded in a registry that has made no request to it within
+// isIdle reports whether the registry that embeds this node has made no request for
 // ownPriorityTime. An external client, such as fsck, can then work at full speed without slowing
-// the registry down. A node that listens on TCP never counts as idle, because other machines may be
-// using it. Neither does a node that has never had an in-process request.
+// the registry down.
+//
+// A node is never idle if it listens on TCP, because other machines may be using it. Nor is it idle
+// before its first in-process request.
 func (n *Node) isIdle() bool {
 	last := n.ownRequest.Load()
 	return n.cfg.Listen == "" && last != 0 && clock()-last > int64(ownPriorityTime)

@@ -48,8 +48,8 @@ func write(r *request) wire.Status {
 	return wire.OK
 }
 
-// change writes data as the I/O attribute specifies. When it returns, the change is ordered before
-// all later changes of the record.
+// change writes data as the I/O attribute specifies. When it returns, the write may not be durable
+// yet, but no later write of the record can overtake it.
 func (r *request) change(data [][]byte) (w writePlan, commit *engine.Commit, err error) {
 	n, io := r.conn.node, &r.io
 	switch {
@@ -173,9 +173,11 @@ func (n *Node) tooLong(old *engine.Info, c *engine.Change) bool {
 	return is > was && is > uint64(n.cfg.MaxRecord)
 }
 
-// writtenChecksum returns the SHA-512 of the entire record after the write, if the header requests
-// a checksum. The checksum is zero for an uncommitted record. dnet_ioserv differs: it hashes the
-// written range, or more, depending on the kind of write.
+// writtenChecksum returns the SHA-512 of the entire record after the write. It returns zeros if the
+// request does not ask for a checksum, or if the record is uncommitted or empty.
+//
+// dnet_ioserv does not always hash the entire record. For some kinds of writes, it hashes as little
+// as the written range.
 func (r *request) writtenChecksum(w *writePlan, data []byte) (sum [64]byte, s wire.Status) {
 	n := r.conn.node
 	switch {
@@ -204,14 +206,15 @@ type writePlan struct {
 	position func() (file string, offset uint64) // location of the record after the write
 }
 
-// planWrite computes the effect of a write on old, which is nil for a missing record. It implements
-// all I/O flags except the compare-and-swap and timestamp conditions, which checkConditions
-// handles.
+// planWrite computes the effect of a write on the record old, which is nil if the record is
+// missing. It implements all I/O flags except the compare-and-swap and timestamp conditions, which
+// checkConditions handles.
 //
-// In an uncommitted record, Info.Size is the end of the written data, and Info.Reserved is the
-// limit for further writes. Unwritten ranges keep the bytes of the previous version, or are zero
-// beyond the end of that version. A committed record keeps its reserved size until a write makes
-// the record larger than that size.
+// An uncommitted record is one that has been prepared and is still being written. Its Size is the
+// end of the data so far, and its Reserved is the limit for further writes. A range that is not
+// written keeps the bytes of the previous version, or reads as zeros if that version was shorter.
+//
+// After the commit, the record keeps its reserved space until it outgrows that space.
 func planWrite(old *engine.Info, io *wire.IOAttr) (w writePlan, s wire.Status) {
 	end := io.Offset + io.Size
 	if end < io.Offset || end > math.MaxInt64 || io.Num > math.MaxInt64 {
@@ -316,10 +319,9 @@ func planWrite(old *engine.Info, io *wire.IOAttr) (w writePlan, s wire.Status) {
 	return w, wire.OK
 }
 
-// reservation returns the reserved size of a record after a write. If the new size fits in room,
-// the record's current capacity, the record keeps that capacity. Otherwise the result is 0, which
-// means no reservation. This imitates dnet_ioserv, which moves a record that outgrows its space and
-// drops the reservation.
+// reservation returns the space that stays reserved for a record after a write. A record keeps its
+// current capacity (room) as long as its new size fits. A record that outgrows the capacity loses
+// its reservation, as in dnet_ioserv, which has to move such a record.
 func reservation(room, size uint64) uint64 {
 	if size > room {
 		return 0

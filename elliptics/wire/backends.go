@@ -80,12 +80,12 @@ func (s *BackendStatus) decode(src []byte) {
 	s.Delay = le.Uint32(src[40:])
 }
 
-// BackendStatuses is the payload of BACKEND_STATUS replies, which list all backends, and of
-// BACKEND_CONTROL replies, which list the requested one.
+// BackendStatuses is the payload of two replies. A BACKEND_STATUS reply lists all backends, and a
+// BACKEND_CONTROL reply lists only the backend that the request named.
 type BackendStatuses struct {
 	Backends []BackendStatus
 	// Room is the number of all-zero entries that follow Backends in the encoding. A server sends
-	// this padding because it allocates an entry for every backend number up to its highest one.
+	// one for each unused backend number: with only the backends 1 and 3, Room is 2 (for 0 and 2).
 	Room int
 }
 

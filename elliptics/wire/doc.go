@@ -3,8 +3,8 @@
 // same types.
 //
 // The package does no I/O, starts no goroutines and keeps no state. It never trusts a length, a
-// count or a size from a peer: Decode returns an error that wraps [ErrMalformed] where the original
-// would read past its buffer.
+// count or a size from a peer: Decode returns an error that wraps [ErrMalformed] for input that
+// would make the original Elliptics implementation read past its buffer.
 //
 // All integers are little-endian, except the port and the IP address inside an [Addr]. Structures
 // are packed. The protocol is that of Elliptics 2.26; 2.27 and 3.0 differ in the handshake version

@@ -72,13 +72,13 @@ const (
 	// FlagDropNotification, with NOTIFY, ends a subscription.
 	FlagDropNotification Flags = 1 << 32
 
-	// FlagUseReserve marks a WRITE that is part of an operation that frees space. If the disk is
-	// full, the embedded node executes such a write in its reserved space. The original Elliptics
-	// server (dnet_ioserv) ignores this flag, and header flags are never stored with a record.
+	// FlagUseReserve lets a WRITE use the embedded node's reserved space when the disk is full. It
+	// is for operations that free space. The flag is safe to send to the original Elliptics server
+	// (dnet_ioserv), which ignores it and does not store it with the record.
 	FlagUseReserve Flags = 1 << 40
-	// FlagReclaim is set in addition to FlagUseReserve if the operation frees space immediately,
-	// unlike a deletion that can still be undone. Such a request may use more of the embedded
-	// node's reserved space.
+	// FlagReclaim, together with FlagUseReserve, lets a WRITE use more of the reserved space. It is
+	// for operations that free space immediately, such as garbage collection. A deletion that can
+	// still be undone does not qualify.
 	FlagReclaim Flags = 1 << 41
 )
 

@@ -31,14 +31,15 @@ const (
 	indexEntrySize = 124
 )
 
-// IndexRequest is the payload of INDEXES_UPDATE and INDEXES_INTERNAL requests. The payload of
-// INDEXES_FIND is a sequence of IndexRequests; see IndexFind.
+// IndexRequest is the payload of INDEXES_UPDATE, which changes the tags of an object, and of
+// INDEXES_INTERNAL, which changes index shards directly. The payload of INDEXES_FIND is a sequence
+// of IndexRequests; see IndexFind.
 //
-// Shard is the number of an index shard, and ShardCount is the number of shards per tag. They are
-// set only in INDEXES_INTERNAL, where they repeat the values in Entries.
+// Shard is the number of an index shard, and ShardCount is the number of shards per tag. Only
+// INDEXES_INTERNAL sets them, to the same values as in each of its Entries.
 type IndexRequest struct {
-	// ID and Group identify the object whose tags are changed. In INDEXES_FIND, they instead
-	// identify the index shard of the first tag in Entries.
+	// ID is the object whose tags are changed, and Group is the object's group. INDEXES_FIND has no
+	// such object, and repeats Entries[0].ID here.
 	ID                ID
 	Group             uint32 // 0 in INDEXES_INTERNAL
 	Flags             IndexFlags
@@ -48,7 +49,7 @@ type IndexRequest struct {
 
 // IndexEntry describes one tag in an IndexRequest.
 type IndexEntry struct {
-	// ID is the ID of the tag in INDEXES_UPDATE. In the other commands, it is the ID of one of the
+	// In INDEXES_UPDATE, ID identifies the tag. In the other commands, it identifies one of the
 	// tag's index shards.
 	ID                ID
 	Flags             uint64 // what INDEXES_INTERNAL does to the shard, such as EntryInsert
@@ -129,8 +130,9 @@ func (r *IndexRequest) decode(src []byte) (rest []byte, err error) {
 	return src, nil
 }
 
-// IndexFind is the payload of an INDEXES_FIND request. It has one IndexRequest, called a block, for
-// each shard number to search. All shards in one request must belong to the same backend.
+// IndexFind is the payload of an INDEXES_FIND request. Each element of Blocks searches one shard
+// number: for example, shard 3 of every tag in the query. All shards in one request must belong to
+// the same backend.
 type IndexFind struct {
 	Blocks []IndexRequest
 }

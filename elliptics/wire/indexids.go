@@ -2,8 +2,8 @@ package wire
 
 import "crypto/sha512"
 
-// Secondary indexes are records whose ids are derived from the ids of objects and tags. The id of a
-// tag is the hash of its name, as for keys.
+// The secondary indexes are stored in ordinary records. This file derives the ids of those records
+// from the ids of objects and tags. A tag's id is the hash of its name (see HashID).
 
 // ObjectTable returns the id of the record that lists the tags of the object with this id.
 func (id ID) ObjectTable() ID {
@@ -22,9 +22,9 @@ func (id ID) IndexShard(shard, count uint32) ID {
 	return base
 }
 
-// ShardOf returns the number of the shard that lists an object. The number is the same for all tags
-// of the object. The receiver must be the result of ObjectTable for the object, and count is the
-// number of shards per tag.
+// ShardOf returns the shard number of an object. Every tag of the object lists the object in the
+// shard with that number. Call it as object.ObjectTable().ShardOf(count), where count is the number
+// of shards per tag.
 func (id ID) ShardOf(count uint32) uint32 {
 	if count == 0 {
 		return 0

@@ -109,8 +109,8 @@ func (a *IOAttr) Append(dst []byte) []byte {
 	return le.AppendUint64(dst, a.Size)
 }
 
-// Decode reads a from the first 208 bytes of src. It does not compare Size with the length of the
-// data that follows; the caller must.
+// Decode decodes the first 208 bytes of src. The caller must check Size against the length of the
+// data that follows.
 func (a *IOAttr) Decode(src []byte) error {
 	if len(src) < IOAttrSize {
 		return short("io attribute", len(src), IOAttrSize)

@@ -42,9 +42,8 @@ type IDRange struct{ First, Last ID }
 // Contains reports whether id lies in the range.
 func (r IDRange) Contains(id ID) bool { return r.First.Compare(id) <= 0 && id.Compare(r.Last) <= 0 }
 
-// EndOfTime is later than every other timestamp. As IteratorRequest.End, it means that the time
-// range has no upper bound. A request without the flag IteratorTimeRange may set both Begin and End
-// to EndOfTime, because the iterator then does not filter the records by timestamp.
+// EndOfTime is later than every other timestamp. Use it as IteratorRequest.End for a time range
+// without an upper bound.
 var EndOfTime = Time{Sec: 1<<64 - 1, Nsec: 1<<64 - 1}
 
 // IteratorRequest is the payload of an ITERATOR request.

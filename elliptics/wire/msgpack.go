@@ -22,8 +22,8 @@ const (
 	packArray16  = 0xdc
 	packArray32  = 0xdd
 
-	// maxArray is the maximum number of elements in a decoded array whose length the format does
-	// not restrict.
+	// maxArray is the decoder's limit for the length of a variable-length array, such as the
+	// entries of an IndexTable.
 	maxArray = math.MaxInt32
 )
 

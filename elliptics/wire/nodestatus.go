@@ -9,8 +9,9 @@ const (
 	NodeReadOnly NodeStatusFlags = 1 << 1
 )
 
-// NodeStatus is the payload of STATUS, in both directions. Any request other than QueryNodeStatus
-// changes the node, for example makes it read-only or stops it.
+// NodeStatus is the payload of STATUS requests and replies. A request sets the node's state, and
+// can for example make the node read-only or stop it. To only read the state, send the special
+// value QueryNodeStatus.
 type NodeStatus struct {
 	Flags    int32 // the node's configured flags
 	Status   NodeStatusFlags

@@ -1,7 +1,7 @@
 package wire
 
-// Notification is the payload that a subscriber (NOTIFY) receives for each write to the id: the
-// address of the writer and the attributes of the write.
+// Notification describes a write to a record. After a client has subscribed to the record's id with
+// NOTIFY, it receives one Notification for each write.
 type Notification struct {
 	Addr Addr // the writer's address
 	IO   IOAttr

@@ -20,9 +20,9 @@ const (
 
 func wantedFree(diskSize int64) int64 { return min(diskSize/wantedFreeShare, maxWantedFree) }
 
-// Spare returns how many more bytes the disk of the embedded node can hold before it has less free
-// space than eviction tries to keep for pushes (wantedFree). The result is negative if the disk
-// already has less, and math.MaxInt64 if no embedded node runs in this process.
+// Spare returns the free space that the disk of the embedded node has beyond wantedFree, the amount
+// that eviction keeps free for pushes. The result is in bytes, and is negative if less than
+// wantedFree is free. It is math.MaxInt64 if no embedded node runs in this process.
 func (s *Storage) Spare() (bytes int64) {
 	bytes = math.MaxInt64
 	if s.Node == nil {
@@ -30,8 +30,8 @@ func (s *Storage) Spare() (bytes int64) {
 	}
 	for _, st := range s.Node.Stores() {
 		if st.DiskBytes > 0 {
-			// Count only half of the garbage (Bytes-LiveBytes) as free space, because the engine
-			// compacts a segment only if much of that segment is garbage.
+			// Count only half of the garbage (Bytes-LiveBytes) as free space. The engine will not
+			// reclaim all of it, because compaction skips segments with little garbage.
 			bytes = min(bytes, st.FreeBytes+(st.Bytes-st.LiveBytes)/2-wantedFree(st.DiskBytes))
 		}
 	}
@@ -39,8 +39,7 @@ func (s *Storage) Spare() (bytes int64) {
 }
 
 // LowSpace reports whether the disk of the embedded node is low on space, and if so, how many bytes
-// are free. Space is low if the free space is below both a tenth of the disk and 10 GiB. That
-// threshold is half of the space that eviction tries to keep free.
+// are free. The threshold is half of wantedFree: a tenth of the disk, but at most 10 GiB.
 func (s *Storage) LowSpace() (free int64, low bool) {
 	if s.Node == nil {
 		return 0, false
@@ -78,15 +77,16 @@ func (s *Storage) Free() (bytes int64) {
 	return bytes
 }
 
-// Headroom returns how many bytes a bulk copy may add to this machine's disk, or math.MaxInt64 if
-// the free space is unknown. It reserves some space for pushes, but only half as much as eviction
-// tries to keep free, so a copy can continue after eviction has begun. Headroom queries the file
-// system, so it also works in a command that uses the storage of a running registry.
+// Headroom returns how many bytes a bulk copy, such as an import, may add to this machine's disk.
+// It returns math.MaxInt64 if the free space is unknown. It queries the file system, so it also
+// works when the embedded node runs in another process.
 func (s *Storage) Headroom() (bytes int64) {
 	free, size, err := engine.DiskUsage(s.Parameters.Embedded)
 	if err != nil {
 		return math.MaxInt64
 	}
+	// Reserve half of wantedFree for pushes. Reserving all of it would stop the copy just when
+	// eviction begins to make room.
 	return free - wantedFree(size)/2
 }
 
@@ -113,10 +113,12 @@ func shortageOfPeers(status *cluster.Status) (bytes int64) {
 	return bytes
 }
 
-// CheckEvictedRecords returns an error unless all machines run a version that can read the records
-// of evicted blobs. The version of an unreachable machine may be unknown, which is an error too. If
-// begun is true, eviction has already begun, and an unknown version is accepted: otherwise, one
-// unreachable machine would stop eviction and let the disks fill up.
+// CheckEvictedRecords returns an error if a machine of the cluster runs a version that cannot read
+// the records of evicted blobs.
+//
+// The version of an unreachable machine may be unknown. That is an error only before the first
+// eviction, while begun is false. Afterwards it is tolerated, because one unreachable machine would
+// otherwise stop eviction and let the disks fill up.
 func (s *Storage) CheckEvictedRecords(begun bool) error {
 	if s.Cluster == nil {
 		return nil

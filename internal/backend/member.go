@@ -56,15 +56,15 @@ func openForWriting(ctx context.Context, p config.Parameters, allowReadOnly bool
 	return n, err
 }
 
-// adviseMember replaces the advice in a node.MissingGroupError if the data directory belongs to a
-// cluster with several members. The original error suggests starting with --accept-loss, which such
-// a member refuses. cluster.DamageAdvice does not fit either, because without the group's directory
-// there is nothing to export or recover.
+// adviseMember rewrites a node.MissingGroupError for a member of a cluster with several members.
+// The original message suggests starting with --accept-loss, which such a member refuses.
 func adviseMember(err error) error {
 	missing, ok := errors.AsType[*node.MissingGroupError](err)
 	if !ok || !cluster.Belongs(missing.Dir) || cluster.IsOnlyMember(missing.Dir) {
 		return err
 	}
+	// The usual cluster.DamageAdvice does not apply here, because without the group's directory
+	// there is nothing to export or recover.
 	return fmt.Errorf("the directory of group %d is missing from %s; restore it, or run \"cluster rejoin --accept-loss\" here to fetch the data from the other machines; "+
 		"if they have no quorum without this machine, first run \"cluster recover\" on one of them", missing.Group, missing.Dir)
 }

@@ -15,12 +15,12 @@ import (
 )
 
 // Prepare is a function that checks or fills a data directory just before that directory becomes
-// the first member of a new cluster. Of the methods of Storage, it may call only NewStore, Erase,
+// the first member of a new cluster. The Storage that it receives supports only NewStore, Erase,
 // and Free.
 type Prepare func(context.Context, *Storage) error
 
-// OpenPrepared is like Open. If this machine is about to form a cluster, it first calls prepare,
-// and fails with its error.
+// OpenPrepared is like Open, but calls prepare if this machine is about to form a cluster. If
+// prepare fails, OpenPrepared returns that error.
 func OpenPrepared(ctx context.Context, p config.Parameters, prepare Prepare, logger *slog.Logger) (*Storage, error) {
 	return open(ctx, p, false, prepare, logger)
 }
@@ -48,10 +48,11 @@ func (s *Storage) NewStore() (*store.Records, error) {
 // removals share one disk sync.
 const eraseJobs = 256
 
-// Erase removes all images and records of the embedded node, apart from one record, whose name is
-// given in except. The data directory must not belong to a cluster. Erase does not invalidate the
-// caches of the stores, so it must be called before any store has cached a record that Erase
-// removes.
+// Erase removes all images and records from the embedded node. Only the record named by except is
+// kept. The data directory must not belong to a cluster.
+//
+// Erase does not invalidate caches, so call it before any store has cached one of the records to be
+// removed.
 func (s *Storage) Erase(ctx context.Context, except string) error {
 	kept := s.groups.ID(format.RecordKey(except))
 	removals, ctx := errgroup.WithContext(ctx)

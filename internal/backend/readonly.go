@@ -12,9 +12,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// ReadOnly returns a second store on the same groups. That store discards all writes, including
-// read repairs, because a tool that sees only some of the replicas must not decide which data is
-// lost. Close the returned store before closing s.
+// ReadOnly returns a second store on the same groups, which discards all writes. It discards even
+// read repairs, because a tool may see only some of the replicas, and then cannot tell which data
+// is really lost. Close the returned store before closing s.
 //
 // If a cluster member runs on the data directory and cannot reach a quorum, the store reads that
 // member's local state, and a warning is logged.
@@ -26,8 +26,8 @@ func (s *Storage) ReadOnly(ctx context.Context) (*store.Records, error) {
 		reader, reason, err := cluster.OpenLocalReader(ctx, dir, s.Parameters.WithDefaults().Groups[0])
 		switch {
 		case err != nil:
-			// The member may run an older release that cannot answer this call. Reads through its
-			// node still work if it has a quorum.
+			// The member may run an older release, which cannot say whether it has a quorum.
+			// Continue with the ordinary reads below, which work if it has one.
 			s.logger.Debug("cannot ask the registry whether it has a quorum", "error", err)
 		case reader != nil:
 			s.logger.Warn("reading only the data of this machine, which may be out of date", "reason", reason)
@@ -57,9 +57,8 @@ func (readOnlyGroups) Write(context.Context, uint32, string, kv.Write) error    
 func (readOnlyGroups) Remove(context.Context, uint32, string) error                       { return nil }
 func (readOnlyGroups) MarkBootstrap(context.Context, uint32, format.Timestamp, int) error { return nil }
 
-// Batch executes the reads of a batch, and discards its writes. The embedded groups.KV.Batch would
-// execute the writes, so a batch with writes is split into single requests, and each write then
-// goes to readOnlyGroups.Write.
+// Batch executes the reads of a batch, and discards its writes. A batch that contains writes is
+// split into single requests, so that each write goes through readOnlyGroups.Write.
 func (r readOnlyGroups) Batch(ctx context.Context, group uint32, parts []kv.Part) {
 	if slices.ContainsFunc(parts, func(p kv.Part) bool { return p.Write != nil }) {
 		kv.SendEach(ctx, r, group, parts)

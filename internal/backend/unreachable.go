@@ -61,15 +61,15 @@ func (s *Storage) Unreachable() error {
 	return e
 }
 
-// Explain returns the error that a command should print. If err is a consequence of unreachable
-// nodes, the result names those nodes instead. If this machine does not take part in its cluster,
-// the result is the advice from package cluster.
-//
-// A plain kv.ErrDegraded, which reports an unbalanced or backfilling group, is returned unchanged
-// because it names its own remedy. The advice to start the nodes could be wrong in that case,
-// because a node that is down may have left its group permanently.
+// Explain returns the error that a command should print in place of err. If err was caused by
+// unreachable nodes, the result names those nodes and advises starting them. If it was caused by
+// this machine not taking part in its cluster, the result says how to fix that. Any other error is
+// returned unchanged.
 func (s *Storage) Explain(err error) error {
 	var failed *quorum.Error
+	// kv.ErrDegraded is deliberately not in this list, because its message already has a remedy.
+	// The advice to start the nodes could even be wrong for it: a node that is down may have left
+	// its group permanently.
 	unavailable := errors.As(err, &failed) || errors.Is(err, quorum.ErrGroupUnavailable) || errors.Is(err, elliptics.ErrNoRoute) || errors.Is(err, elliptics.ErrConnectionReset)
 	if down := s.Unreachable(); unavailable && down != nil {
 		return startNodes(down)

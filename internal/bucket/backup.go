@@ -47,8 +47,8 @@ type Options struct {
 	// Exclusive means that no other process uses the registry's storage. This process can then take
 	// the backup's lease at once, without waiting for the lease of a crashed process to expire.
 	Exclusive bool
-	// Member means that this process is a member of a cluster. A cluster loses its quorum as its
-	// members stop, so stopping members wait for each other's final backup.
+	// Member means that this process is a member of a cluster. When several members stop together,
+	// each keeps running until all have made their final backup, because a backup needs a quorum.
 	Member bool
 	// Tasks receives the outcome of each round and sweep, and Logger receives other messages. Both
 	// may be nil.
@@ -119,8 +119,9 @@ func (b *Backup) Refresh(ctx context.Context) error {
 
 // Run backs up the registry whenever this process holds the lease, until ctx ends.
 func (b *Backup) Run(ctx context.Context) {
-	// In a cluster, remove the members that have finished stopping from the shared list of stopping
-	// members. Ignore a failure, because the leftover entries can only delay the next shutdown.
+	// A cluster keeps a list of the members that are shutting down (stop.go). Remove the entries of
+	// completed shutdowns, such as this member's previous one. Ignore a failure, because leftover
+	// entries can only delay the next shutdown.
 	_ = b.forgetStopped(ctx)
 	for ctx.Err() == nil {
 		held, err := b.acquireLease(ctx)

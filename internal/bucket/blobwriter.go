@@ -103,7 +103,8 @@ func (w *blobWriter) writeLarge(ctx context.Context, d digest.Digest, r io.Reade
 	return err
 }
 
-// resume returns a multipart upload for a blob, with the ETags of the parts that it already has.
+// resume returns the unfinished multipart upload of a blob, with the ETags of the parts that were
+// already sent. If there is no upload to resume, it starts a new one.
 func (w *blobWriter) resume(ctx context.Context, d digest.Digest) (s3.Upload, map[int]string, error) {
 	known, err := uploadsRecord.Load(ctx, w.store)
 	if err != nil {

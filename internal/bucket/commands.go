@@ -44,9 +44,8 @@ func Sync(ctx context.Context, store *images.Store, progress func(Status)) (Stat
 	}
 }
 
-// answers reports whether the status shows that the request with the given number has ended. If the
-// request has failed, err is the cause. Requests for a sync and requests for a final backup are
-// numbered separately, so pass the matching counters as p: s.sync or s.stop.
+// answers reports whether a request has finished, and returns its error if it has failed. p must be
+// s.sync for a sync request, and s.stop for a request for a final backup.
 func (s Status) answers(p progress, request uint64) (done bool, err error) {
 	switch {
 	case s.ReadOnly != "":

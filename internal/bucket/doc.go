@@ -36,8 +36,9 @@
 //
 // # Deleting safely
 //
-// S3 servers do not agree on conditional requests, and a process can pause at any point. Safety
-// therefore rests on the rule "announce, then read", not on the lease, a clock, or local state:
+// S3 servers differ in their support for conditional requests, and a process can pause at any
+// point. Safety therefore rests on the rule "announce, then read", not on the lease, a clock, or
+// local state:
 //
 //   - A sweep (sweep.go) first writes the keys that it condemns. It then reads all snapshots, and
 //     deletes only the condemned objects that none of them needs.

@@ -31,9 +31,8 @@ type Dropped struct {
 	// Inherited counts the dropped snapshots that were also part of this registry's own history.
 	Inherited int `json:"inherited"`
 	// Blobs counts the blobs that the dropped snapshots refer to, but that this registry does not
-	// have. Dropping the snapshots allows these blobs to be deleted from the bucket. If the other
-	// registry, which wrote the branch, has evicted such a blob from its disk, it then loses its
-	// only copy.
+	// have. A later cleanup may delete these blobs from the bucket. If the registry that wrote the
+	// branch has evicted one of them, that registry loses its only copy.
 	Blobs int `json:"blobs"`
 }
 
@@ -138,10 +137,10 @@ func (b *Backup) ownHistory(ctx context.Context) (*state.State, *layout.History,
 	if err != nil {
 		return nil, nil, err
 	}
-	// Load the state again. The running backup may have written a snapshot since the first load,
-	// and with the old state, that snapshot would look like another registry's. The new state names
-	// every listed snapshot of this registry, because the backup stores a snapshot's name in the
-	// state before it writes the snapshot.
+	// Load the state again. IsShared assumes that a snapshot is another registry's if the state
+	// does not name it, and this registry's backup may have written one since the first load. The
+	// new state names that snapshot, because the backup saves each name before it writes the
+	// snapshot.
 	saved, err = state.Load(kv.AsOf(ctx, time.Now()), b.store)
 	s := &saved.Value
 	isOther := func(branch string) bool { return branch != s.Branch }

@@ -204,9 +204,9 @@ func (l *leader) sweepLoop(ctx context.Context) {
 		l.mu.Lock()
 		l.sweepErr = err
 		l.mu.Unlock()
-		// Pause for a little more than an hour, to avoid a needless second sweep. The publisher
-		// keeps requesting a sweep until it notices that one has run. It checks for sweeps only
-		// when it writes a snapshot, and an unchanged registry gets only one snapshot per hour.
+		// The publisher keeps requesting a sweep until it notices that one has run, which happens
+		// only when it writes its next snapshot. In an idle registry, that takes up to an hour.
+		// Pause a little longer than that, to avoid a needless second sweep.
 		_ = sleep.For(ctx, sweepRetry+5*interval)
 	}
 }

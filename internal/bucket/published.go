@@ -7,8 +7,8 @@ import (
 )
 
 // The methods in this file implement evict.Backup. They let the evictor wait until a snapshot
-// refers to a blob before it evicts the blob. The snapshot protects the blob's object from deletion
-// by another copy of this registry, which may have no record of the blob.
+// refers to a blob. An upload alone is not enough: another copy of this registry may not know the
+// blob, and its sweep would delete the object unless a snapshot needs it.
 
 // setPublished records that the registry scan with the given number has been written to a snapshot
 // on the given branch. The blobs that this scan has found can be evicted once they are uploaded.

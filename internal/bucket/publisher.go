@@ -25,9 +25,9 @@ type publisher struct {
 	// state is the backup's stored state, as loaded at the start of the round and changed by the
 	// round.
 	state *state.Record[state.State]
-	// serving holds the sequence numbers of the two requests that the publisher is working on: a
-	// request for a sync, and a stopping process's request for a final backup. Both count as
-	// fulfilled once the next snapshot and its blobs are in the bucket.
+	// serving holds the numbers of the sync request and the stop request (for a final backup) that
+	// the publisher has most recently taken on. Each new checkpoint carries these numbers, which
+	// tells the requesters that their data is backed up.
 	serving requests
 
 	inventory *inventory // nil if the bucket must be listed again
@@ -38,9 +38,8 @@ type publisher struct {
 	hourlyDue  bool
 	hourlyRead time.Time              // when a scan last read the hourly data
 	parts      map[string]layout.Part // the catalog parts that a new snapshot can reuse, by fingerprint
-	// head is the name of the last snapshot that the publisher has written. It is set only after
-	// the publisher has confirmed that no sweep (a cleanup of the bucket) began during that write,
-	// and is zero until then.
+	// head names the last snapshot that the publisher has written. It is zero until the publisher
+	// has checked that no new sweep threatens that snapshot's objects (see publish).
 	head      layout.Name
 	headParts []layout.Part
 	problems  int       // the number of items that the snapshot in head could not include (Snapshot.Problems)
@@ -51,10 +50,9 @@ type publisher struct {
 	cleanupErr error // the error of the last attempt to delete expired snapshots
 }
 
-// pending is a snapshot that has been written, but cannot be reported as backed up yet, because
-// some of its blobs may not have been uploaded. The field scan identifies the scan of the registry
-// that produced the snapshot. Once the blobs of that scan and of all earlier scans have been
-// uploaded, the publisher stores the Checkpoint.
+// pending is the checkpoint of a snapshot that has been written, but whose blobs may still be
+// uploading. scan is the number of the scan that produced the checkpoint. The publisher stores the
+// checkpoint once all blobs that were queued up to that scan have been uploaded.
 type pending struct {
 	state.Checkpoint
 	scan uint64
@@ -222,9 +220,8 @@ func (p *publisher) connect(ctx context.Context) error {
 		return err
 	}
 	if s.ID != id || s.URL != p.bucket.String() || s.Branch == "" {
-		// The registry has not used this bucket before. If bucket.url has changed, the new bucket
-		// may be an incomplete copy of the old one, so discard the checkpoint that says what is
-		// already backed up.
+		// The registry has not used this bucket before, so discard the checkpoint. Even if the
+		// bucket is a copy of the previous one, the copy may be incomplete.
 		s.ID = id
 		s.URL = p.bucket.String()
 		s.Synced = state.Checkpoint{}
@@ -344,11 +341,9 @@ func (p *publisher) capture(ctx context.Context) error {
 		p.catalog = catalog.New(p.store, catalog.Options{Salt: p.state.Value.ID, Need: p.uploads.need, Tokens: p.opt.Tokens, PartSize: p.catalogPart})
 	}
 	began, scan := p.opt.Now(), p.uploads.beginScan()
-	// Some data, such as pull times, is backed up only once per hour of running time, with the
-	// first snapshot of that hour. Read this data if that snapshot is due, or if p.hourlyDue asks
-	// for it. Also read it if the last read is more than an hour old. That covers the case in which
-	// a new hour began between a scan and the writing of its snapshot, so that the hour's first
-	// snapshot has missed the data.
+	// Some data, such as pull times, is normally read only for the first snapshot of each hour. The
+	// last condition is a fallback: if a new hour begins between a scan and the writing of its
+	// snapshot, that snapshot becomes the hour's first without having read the data.
 	if p.hourlyDue || p.state.Value.IsHourOver(began) || began.Sub(p.hourlyRead) > time.Hour {
 		p.catalog.RefreshHourly()
 		p.hourlyRead = began
@@ -376,10 +371,9 @@ func (p *publisher) capture(ctx context.Context) error {
 	return nil
 }
 
-// publish writes a snapshot with the result of the last scan of the registry. It then lists the
-// sweeps (cleanups of the bucket), and fails if a new sweep has appeared. Such a sweep may have
-// read the snapshots before this snapshot was written, and may therefore delete objects that the
-// snapshot needs.
+// publish writes a snapshot with the result of the last scan. It then lists the sweeps, and fails
+// if one has begun since the inventory was listed. That sweep may have missed the new snapshot, and
+// may therefore delete objects that the snapshot needs.
 func (p *publisher) publish(ctx context.Context, parts []catalog.Part) (err error) {
 	s := &p.state.Value
 	snapshot := &layout.Snapshot{Time: p.opt.Now().UTC(), Complete: s.Complete, Kinds: p.catalog.Kinds(), Problems: len(p.catalog.Problems())}
@@ -477,16 +471,17 @@ func (p *publisher) expire(ctx context.Context) error {
 		return nil
 	}
 	for _, name := range p.history.Expired(s.Branch, p.opt.History, s.Synced.Snapshot, s.Complete) {
-		// Stop waiting for this snapshot's uploads before deleting it, so that it is never reported
-		// as backed up. A DELETE that reports a failure may still be executed later.
+		// Remove the snapshot from p.waiting first, so that it can never be reported as backed up.
+		// This is necessary even if the DELETE fails, because the server may still execute it
+		// later.
 		p.waiting = slices.DeleteFunc(p.waiting, func(w pending) bool { return w.Snapshot == name })
 		if err := p.bucket.Delete(ctx, name.Key()); err != nil {
 			return err
 		}
 	}
-	// Request a sweep (a cleanup of unused objects) only if the deletions above have succeeded. A
-	// sweep first writes a list of the keys that it will delete, so in a bucket that refuses
-	// deletions, these lists would pile up.
+	// This point is reached only if the deletions above have succeeded. A bucket that refuses
+	// deletions must not be swept: each sweep would add a list of condemned keys, and could never
+	// delete the earlier lists.
 	p.sweepDue = isSweepDue(p.inventory.sweeps, p.history)
 	return nil
 }

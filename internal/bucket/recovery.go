@@ -62,10 +62,10 @@ func (b *Backup) FinishRecovery(ctx context.Context, loaded Loaded) (superseded 
 	if slices.ContainsFunc(h.Entries, func(e layout.Entry) bool { return !loaded.History.Has(e.Name) }) {
 		return nil, ErrOvertaken
 	}
-	// Write the new branch's first snapshot, which makes the claim take effect, before marking the
-	// restore as finished. In the opposite order, a crash between the two steps would postpone the
-	// claim until after a restart. By then, the previous registry may have written more snapshots,
-	// and the claim would supersede them although they were never loaded.
+	// The claim takes effect with the new branch's first snapshot, so write that snapshot before
+	// marking the restore as finished. Otherwise, a crash in between would delay the claim until
+	// after a restart. The previous registry could write more snapshots in the meantime, and the
+	// late claim would supersede them although they were never loaded.
 	name := s.Reserve(b.bucket.NewID(), b.opt.Now(), h)
 	if err := saved.Save(ctx); err != nil {
 		return nil, err
@@ -88,12 +88,12 @@ func (b *Backup) FinishRecovery(ctx context.Context, loaded Loaded) (superseded 
 	return superseded, saved.Save(ctx)
 }
 
-// saveFirstSurvey stores the result of a survey, which is the evictor's check that every evicted
-// blob has an object in the bucket. The recovery has just made the same check. Storing its result
-// lets pushes reuse these blobs at once, instead of waiting for the evictor.
+// saveFirstSurvey records that every evicted blob has an object in the bucket, which the recovery
+// has just checked. Pushes can then reuse these blobs at once, without waiting for the evictor to
+// make the same check in its first survey.
 //
-// If a sweep has begun during the recovery, it may be deleting some of the objects. In that case,
-// saveFirstSurvey records only the number and the size of the evicted blobs.
+// If a sweep has begun during the recovery, it may be deleting some of the objects. saveFirstSurvey
+// then passes an empty branch, which records only the number and the size of the evicted blobs.
 func (b *Backup) saveFirstSurvey(ctx context.Context, branch string, loaded Loaded) error {
 	sweeps, err := b.bucket.Sweeps(ctx)
 	if err != nil {

@@ -111,9 +111,9 @@ func (b *Backup) BeginRestore(ctx context.Context, mark state.Restore, evicts bo
 	return err
 }
 
-// EraseRestore discards everything that an unfinished restore has written. It calls erase, which
-// must remove all records of the store but one. The argument except names the record to keep, which
-// marks the restore as unfinished.
+// EraseRestore discards everything that an unfinished restore has written. The callback erase must
+// remove every record of the store other than the one named except. That record marks the restore
+// as unfinished.
 func (b *Backup) EraseRestore(ctx context.Context, erase func(ctx context.Context, except string) error) error {
 	if err := b.BeginRestore(ctx, state.Restore{MustErase: true}, false); err != nil {
 		return err
@@ -140,8 +140,9 @@ func (b *Backup) FinishRestore(ctx context.Context, claim bool) (superseded []st
 		if claim {
 			superseded, err = b.claim(ctx, s, true)
 		} else if s.ID, err = b.bucket.ID(ctx); errors.Is(err, layout.ErrDamaged) {
-			// registry.json is damaged, so continue without the backup's ID. The usual remedy is to
-			// delete that object, but a trial restore may have only read access to the bucket.
+			// registry.json is damaged, so continue without the backup's ID. An error would tell
+			// the operator to delete that object, but a drill may have only read access to the
+			// bucket.
 			s.ID, err = "", nil
 		}
 		return err

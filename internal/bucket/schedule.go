@@ -41,9 +41,9 @@ type situation struct {
 	// sinceChecked is the time since the last round that both scanned the registry and contacted
 	// the bucket. sinceScan is the time since the last round that scanned the registry.
 	sinceChecked, sinceScan time.Duration
-	// earlyDebt measures how much of the rate limit for early rounds is used up. Each early round
-	// that contacts the bucket adds earlySpacing, and the value shrinks as time passes. At 0, a
-	// full burst of earlyBurst rounds is allowed.
+	// earlyDebt implements the rate limit for early rounds. Each early round that contacts the
+	// bucket adds earlySpacing to the debt, and each second that passes takes a second off. With no
+	// debt, a burst of earlyBurst rounds is allowed.
 	earlyDebt time.Duration
 
 	failed    bool // the last round has failed

@@ -37,9 +37,8 @@ type scheduler struct {
 	// checked is the start of the last round that both scanned the registry and contacted the
 	// bucket. scanned is the start of the last round that scanned the registry.
 	checked, scanned time.Time
-	// earlyDebt is the state of the rate limit for early rounds, which start ahead of schedule
-	// because the registry has changed. It is how long the limit needs to recover completely,
-	// counted from the time in the field checked.
+	// earlyDebt is the state of the rate limit for early rounds (see situation.earlyDebt). It holds
+	// the value as of s.checked, so the time since then must be subtracted.
 	earlyDebt    time.Duration
 	evictorWaits bool
 
@@ -55,7 +54,8 @@ func newScheduler(b *Backup) *scheduler {
 	return &scheduler{publisher: p, evictor: p.newEvictor()}
 }
 
-// step runs a round if one is due. It reports whether there is a new outcome to report.
+// step runs a round if one is due. It returns true if a round has run and has either contacted the
+// bucket or failed, so that the status needs an update.
 func (s *scheduler) step(ctx context.Context) bool {
 	requested := s.readRequests(ctx)
 	kind := s.situation(ctx, requested).nextRound()
@@ -99,8 +99,8 @@ func (s *scheduler) situation(ctx context.Context, requested requests) situation
 	return current
 }
 
-// look checks whether the registry has changed, and schedules scans if it has. It compares
-// Backup.fingerprint with its previous value, which is much cheaper than a scan.
+// look schedules scans if the registry has changed. It detects a change by comparing
+// Backup.fingerprint with its previous value, which is much cheaper than scanning.
 func (s *scheduler) look(ctx context.Context) {
 	p := s.publisher
 	began := p.opt.Now()

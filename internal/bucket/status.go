@@ -95,10 +95,9 @@ type Status struct {
 	sync, stop progress
 }
 
-// progress tells how far the backup has come with one kind of request: either requests for a sync,
-// or the requests of stopping processes for a final backup. Requests are numbered. attempted is the
-// number of the last request for which a round has run, and served is the number of the last
-// request whose data is completely backed up.
+// progress tracks one kind of numbered request: either sync requests, or stop requests (for a final
+// backup). attempted is the last request for which a round has run, and served is the last request
+// whose data is completely backed up.
 type progress struct{ attempted, served uint64 }
 
 const reportRecord state.Key[report] = "bucket:report"

@@ -60,10 +60,10 @@ func (b *Backup) otherStoppers(s *stops) []stopper {
 	return slices.DeleteFunc(s.Members, func(m stopper) bool { return m.Holder == b.lease.Holder() || now.Sub(m.Since).Abs() > stopMemory })
 }
 
-// forgetStopped removes the members that have finished stopping from the shared list of stopping
-// members. A member calls it at startup, because the list probably still has the entry from the
-// member's own shutdown. If that entry stayed, the next member to stop in a rolling restart would
-// assume that the whole cluster is stopping.
+// forgetStopped removes the members that are Done from the shared list of stopping members. A
+// member calls it at startup, to clear the entry from its own shutdown. Otherwise, during a rolling
+// restart, the next member to stop would see that entry, and assume that the whole cluster is
+// stopping.
 func (b *Backup) forgetStopped(ctx context.Context) error {
 	last, err := stopsRecord.Load(ctx, b.store)
 	if err != nil || !slices.ContainsFunc(last.Value.Members, isDone) {
@@ -99,9 +99,11 @@ func (b *Backup) Finish(ctx context.Context) (Status, error) {
 }
 
 // linger keeps this member running until the other stopping members have finished their final
-// backups. If the registry changes in the meantime, linger requests another backup round. Such a
-// change comes from a member that is not stopping yet. That member cannot back up the change later,
-// because it loses its quorum once the others have left.
+// backups.
+//
+// Meanwhile, a member that is not stopping yet may still accept changes. It will lose its quorum
+// when the stopping members exit, and can then no longer back up those changes. linger therefore
+// requests another round whenever the registry changes.
 func (b *Backup) linger(ctx context.Context, fingerprint string) {
 	for {
 		others, current, err := b.lookAtOthers(ctx)
@@ -149,8 +151,7 @@ func (b *Backup) lastRound(ctx context.Context) (s Status, err error) {
 }
 
 // awaitLastRound requests a final backup round, and waits until it has finished or failed. It
-// returns the last status that it could read. If it could read none, it returns known, which is the
-// status that the caller has seen before.
+// returns the last status that it could read, and falls back to the argument known.
 func (b *Backup) awaitLastRound(ctx context.Context, known Status) (Status, error) {
 	request, err := requestLastRound(ctx, b.store)
 	for err == nil {

@@ -2,11 +2,11 @@ package bucket
 
 import "context"
 
-// protectEvicted keeps this registry's evicted blobs in the bucket after another registry has taken
-// over the bucket. The new owner eventually expires the snapshots that both registries have in
-// common, and then deletes the blobs that no snapshot needs any more. To prevent that,
-// protectEvicted writes a copy of this registry's last snapshot. The copy is not part of the new
-// owner's history, so it stays until an operator drops it.
+// protectEvicted keeps this registry's evicted blobs in the bucket after another registry has
+// claimed the bucket. The existing snapshots are not enough: the new owner inherits them, lets them
+// expire, and then deletes their blobs. protectEvicted therefore writes its last snapshot again
+// under a new name. The new owner does not inherit that copy, so it stays until an operator drops
+// it.
 func (p *publisher) protectEvicted(ctx context.Context) error {
 	s := &p.state.Value
 	own := p.history.Of(s.Branch)

@@ -15,10 +15,10 @@ import (
 
 const (
 	sweepInterval = 24 * time.Hour
-	// minAge is the minimum age of an object that a sweep may delete. For a younger object, a
-	// duplicate of its PUT request could still be in flight, and could recreate the object after
-	// the deletion. The protocol requires that a key that is marked for deletion stays marked for
-	// as long as its object exists, but the mark may be gone by the time the duplicate arrives.
+	// minAge is how old an object must be before a sweep may delete it. A younger object could be
+	// recreated after its deletion, by a delayed duplicate of its PUT request. Its key might no
+	// longer be condemned by then. This would break the rule that a condemned object stays
+	// condemned for as long as it exists.
 	minAge = 24 * time.Hour
 )
 
@@ -26,9 +26,9 @@ const (
 // the S3 server's clock.
 func bucketTime(h *layout.History) time.Time { return h.Entries[len(h.Entries)-1].Uploaded }
 
-// isSweepDue reports whether a day has passed since the last finished sweep or, if there was no
-// sweep, since the first snapshot. The time of that sweep is the time of the oldest list in sweeps:
-// each sweep writes a list of keys to the bucket, and deletes all earlier lists when it finishes.
+// isSweepDue reports whether a day has passed since the last finished sweep or, if there was none,
+// since the first snapshot. A sweep deletes the lists of all earlier sweeps when it finishes, so
+// sweeps[0], the oldest list, belongs to the last finished sweep.
 func isSweepDue(sweeps layout.Sweeps, h *layout.History) bool {
 	last := h.Entries[0].Uploaded
 	if len(sweeps) > 0 {
@@ -102,8 +102,8 @@ func (b *Backup) sweep(ctx context.Context) error {
 // selectObjects collects the candidates for deletion in s.garbage. An object is a candidate if it
 // is older than cutoff, unless it holds a blob that still has a record in the registry.
 //
-// condemned holds the keys that earlier sweeps have marked for deletion. selectObjects returns
-// those of them whose objects still exist, because these keys must stay marked.
+// condemned holds the keys that earlier sweeps have marked for deletion. The result is the subset
+// whose objects still exist, which the caller must keep marked.
 func (s *sweep) selectObjects(ctx context.Context, cutoff time.Time, condemned map[string]bool) (map[string]bool, error) {
 	remaining := make(map[string]bool)
 	isOld := func(o s3.Object) bool {

@@ -35,14 +35,12 @@ type uploader struct {
 
 	mu        sync.Mutex
 	inventory *inventory // nil while uploads are suspended
-	// The fields named, published, and branch tell whether a snapshot refers to a blob, which must
-	// be the case before the blob is evicted. They use the sequence numbers of the scans of the
-	// registry.
+	// A blob may be evicted only after a snapshot refers to it. The next three fields track this by
+	// scan number: a snapshot refers to a blob if the blob's value in named is at most published.
 	//
-	// named maps each blob that is large enough for eviction to the first scan that found the blob
-	// since the bucket was last listed. published is the last scan whose snapshot has been written,
-	// and branch is that snapshot's branch. So a snapshot refers to a blob if the blob's scan
-	// number is at most published.
+	// named maps each blob that is large enough for eviction to the first scan that found it. The
+	// map is reset with each new inventory. published is the last scan whose snapshot has been
+	// written, and branch is that snapshot's branch.
 	named     map[string]uint64
 	published uint64
 	branch    string
@@ -194,9 +192,9 @@ func (u *uploader) enqueue(up *upload) {
 	}
 }
 
-// progress reports how far the uploads have come. done is the number of a scan of the registry: all
-// blobs that this scan and the earlier scans have queued have been uploaded. If lost is true, a
-// queued blob has turned out to be unreadable since the last call, and done is meaningless.
+// progress returns the highest scan number up to which all queued blobs have been uploaded. If lost
+// is true, a queued blob has turned out to be unreadable since the last call, and done is
+// meaningless.
 func (u *uploader) progress() (done uint64, lost bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()

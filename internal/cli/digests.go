@@ -86,9 +86,9 @@ func terminalWidth(out io.Writer) int {
 // shortDigest matches an abbreviated digest.
 var shortDigest = regexp.MustCompile(`^[a-z0-9]+:[0-9a-f]{7,31}$`)
 
-// ExpandDigest completes an abbreviated digest, and returns a full digest unchanged. The callback
-// "each" must call found for every known digest. ExpandDigest returns a UsageError unless exactly
-// one known digest begins with the abbreviation.
+// ExpandDigest returns the full digest that d abbreviates. If d is not abbreviated, it is returned
+// unchanged. The function "each" lists the known digests, by calling found once for each of them.
+// ExpandDigest returns a UsageError unless exactly one of them begins with d.
 func ExpandDigest(d digest.Digest, each func(found func(digest.Digest)) error) (digest.Digest, error) {
 	if !shortDigest.MatchString(string(d)) {
 		return d, nil

@@ -97,9 +97,9 @@ func newProgress(name string, out, errOut io.Writer, quiet bool, every time.Dura
 			stat.Current = min(at.Done, at.Total)
 			return bar.Fill(w, stat)
 		})
-		// BarFillerTrim turns off the spaces that package mpb would put around the bar, because mpb
-		// omits them on a narrow terminal. Instead, the bar and the numbers after it each print
-		// their own leading space.
+		// Package mpb normally puts a space on each side of the bar, but drops both spaces on a
+		// narrow terminal. To keep the spacing at any width, turn them off with BarFillerTrim. The
+		// bar and the numbers after it print their own leading spaces instead.
 		p.bar = p.bars.New(0, drawn{filler}, mpb.BarFillerTrim(),
 			mpb.PrependDecorators(decor.Any(func(decor.Statistics) string {
 				at, _ := p.at()

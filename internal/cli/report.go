@@ -24,8 +24,8 @@ type ReportFlags struct {
 // stdoutReport is the value of --report that selects the standard output.
 const stdoutReport = "-"
 
-// AddFlags defines the flags --report, --json, and --quiet. The help of --quiet is "show no
-// progress, and " followed by quietHelp.
+// AddFlags defines the flags --report, --json, and --quiet. quietHelp completes the help text of
+// --quiet, and says what the flag does besides hiding the progress.
 func (f *ReportFlags) AddFlags(cmd *cobra.Command, quietHelp string) {
 	cmd.Flags().StringVar(&f.file, "report", "", "also write a JSON report to this `file`, or to the standard output with -")
 	cmd.Flags().BoolVar(&f.JSON, "json", false, "print a JSON report instead of text")
@@ -109,10 +109,11 @@ func replaceFile(name string, b []byte) error {
 	return atomicfile.Write(path, b, 0o644)
 }
 
-// reportPlace returns the path to write a report to. A report is normally written to a temporary
-// file that is then renamed to this path. reportPlace therefore resolves symbolic links, because
-// the rename would replace the link itself. If isDeviceOrPipe is true, the caller must write to the
-// path directly, without a rename.
+// reportPlace returns the path to write a report to, with symbolic links resolved. The caller
+// normally writes a temporary file and renames it to this path, and a rename onto a link would
+// replace the link instead of its target.
+//
+// If isDeviceOrPipe is true, the caller must write to the path directly, without a rename.
 func reportPlace(name string) (path string, isDeviceOrPipe bool, err error) {
 	path = name
 	if resolved, err := filepath.EvalSymlinks(name); err == nil {

@@ -125,9 +125,11 @@ func CheckUsage(root *cobra.Command) {
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error { return noEmptyValues(cmd.Flags()) }
 }
 
-// strayArgument rejects two common mistakes. The first is a flag that begins with a typographic
-// dash. The second is a configuration file that is given as an argument, as registry:2 expects it,
-// rather than with --config.
+// strayArgument rejects two kinds of arguments that were meant to be flags:
+//
+//   - A flag that begins with a typographic dash instead of "--".
+//   - A configuration file without --config. Users of Distribution are used to passing the file as
+//     a plain argument.
 func strayArgument(cmd *cobra.Command, args []string) error {
 	for _, arg := range args {
 		if dash, size := utf8.DecodeRuneInString(arg); cmd.ArgsLenAtDash() < 0 && size > 1 && unicode.Is(unicode.Pd, dash) {

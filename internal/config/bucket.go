@@ -63,9 +63,11 @@ func (d *decoder) checkBucket(c *Config) {
 }
 
 // s3Advice returns the error text for a configuration that has Distribution's storage.s3 section.
-// The text suggests the equivalent settings of this registry, using the values in section, which
-// may be nil. The section is refused rather than translated, because operators who use it assume
-// that the local disk is disposable, whereas this registry needs its disk.
+// The text suggests the equivalent settings of this registry, filled in from section, which may be
+// nil.
+//
+// The section is not translated automatically, because its users assume that the local disk is
+// disposable, whereas this registry needs its disk.
 func s3Advice(section *yaml.Node) string {
 	value := func(key string) string {
 		s, _ := yamldoc.Text(yamldoc.Get(section, key))

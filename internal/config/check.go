@@ -223,8 +223,9 @@ func (d *decoder) checkAuth(a *Auth) {
 			}
 		}
 	}
-	// Require the file to exist. If an htpasswd file is missing, Distribution's code creates it
-	// with a generated password, and writes that password to the log.
+	// exists refuses a path that does not exist. This matters most for the htpasswd file:
+	// Distribution's code would create a missing one with a generated password, and log that
+	// password.
 	exists := func(key, path string) {
 		if _, err := os.Stat(path); path != "" && err != nil {
 			d.refuse(key, err.Error())
@@ -339,9 +340,9 @@ func (d *decoder) checkMirror(c *Config) {
 }
 
 // checkUpstreamNames rejects repository patterns that begin with the name of their upstream
-// registry, such as docker.io/library/*. Commands accept names with that prefix, so the mistake is
-// likely. The patterns are compared with names without the prefix, so such a pattern would match
-// nothing.
+// registry, such as docker.io/library/* instead of library/*. Such a pattern matches nothing,
+// because it is compared with upstream names such as library/alpine. The mistake is easy to make,
+// because commands accept the longer form.
 func (d *decoder) checkUpstreamNames(key, registry string, repositories []string) {
 	for _, name := range repositories {
 		if rest, ok := strings.CutPrefix(name, registry+"/"); ok {

@@ -119,8 +119,8 @@ func (p *Parameters) CheckLogFile() error {
 		return err
 	}
 	if isNew {
-		// Remove the file that the check has created. This fails harmlessly if there is none, as
-		// for the name dev/stderr, which selects standard error.
+		// Remove the file that clientLogger has created. If LogFile is a special name such as
+		// dev/stderr, no file was created, and Remove fails harmlessly.
 		_ = os.Remove(p.LogFile)
 	}
 	return nil

@@ -34,9 +34,9 @@ func newClients(c *Config) *clients {
 	return k
 }
 
-// everybody matches names such as "everyone", which operators wrongly write in access rules to mean
-// all clients. The configuration check uses it to suggest the correct keywords, "anonymous" and
-// "users".
+// everybody matches names that operators wrongly write in access rules to mean all clients, such as
+// "everyone". The configuration check then suggests the keywords "anonymous" and "users". These
+// keywords are in the expression too, to catch spellings such as "Anonymous".
 var everybody = regexp.MustCompile(`(?i)^(anonymous|users|everyone|everybody|anyone|anybody|all|public|world|authenticated|logged-?in)$`)
 
 var robotName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._/-]{0,99}$`)
@@ -124,8 +124,8 @@ func (k *rulesChecker) checkClients(key string, list []string) {
 }
 
 // mayBeLocal reports whether an entry of an access rule can match a local user, which is a user of
-// auth.htpasswd or auth.token. It recognizes such entries by the lack of a colon, because the names
-// of robots and OIDC users always contain one.
+// auth.htpasswd or auth.token. An entry with a colon cannot, because it names robots or OIDC users.
+// The exception is a local group, such as group:leads, for which the members decide.
 func (k *rulesChecker) mayBeLocal(entry string) bool {
 	if group, ok := policy.LocalGroup(entry); ok {
 		return slices.ContainsFunc(k.config.Policy.Groups[group], func(member string) bool { return !strings.Contains(member, ":") && k.mayBeLocal(member) })
@@ -133,12 +133,14 @@ func (k *rulesChecker) mayBeLocal(entry string) bool {
 	return !strings.Contains(entry, ":") && (k.clients.file != "" || k.clients.foreign)
 }
 
-// checkUserPatterns checks an access rule whose repository patterns contain the placeholder {user}.
-// The placeholder works only for local users, which are those of auth.htpasswd or auth.token. The
-// names of robots and OIDC users have a colon, which a repository name cannot contain.
+// checkUserPatterns warns if an access rule uses the placeholder {user} for clients that cannot use
+// it. {user} works only for users of auth.htpasswd or auth.token, called local users. The names of
+// robots and OIDC users contain a colon, which is not valid in a repository name.
 //
-// checkUserPatterns warns if the rule names no local user. If every pattern contains {user}, it
-// also warns about a client that is not local, because the rule gives that client nothing.
+// It warns in two cases:
+//
+//   - The rule names no local user.
+//   - The rule names a robot or an OIDC user, but all of its repository patterns contain {user}.
 func (k *rulesChecker) checkUserPatterns(repositories []string, clients map[string][]string) {
 	const why = "{user} matches only users of auth.htpasswd or auth.token"
 	hasUser := func(pattern string) bool { return strings.Contains(pattern, "{user}") }

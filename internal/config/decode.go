@@ -90,9 +90,8 @@ type decoder struct {
 	// it is 0, the line of the key is reported instead.
 	item int
 
-	// decoded is the number of mistakes in the field "wrong" that were found during decoding,
-	// before the consistency checks began. The method refuse consults these mistakes, so that it
-	// does not report a second error about a key that could not be decoded.
+	// decoded is the length that "wrong" had when decoding ended and the consistency checks began.
+	// It lets refuse skip a second error about a key that could not be decoded.
 	decoded int
 }
 
@@ -106,9 +105,10 @@ func (d *decoder) add(to *mistakes, key, text string) {
 	*to = append(*to, mistake{line: p.line, variable: p.variable, key: key, text: text})
 }
 
-// warn reports a questionable setting, but lets the registry start. A new check that objects to
-// files that earlier versions accepted must use warn or tolerate, so that the registry still starts
-// after an upgrade.
+// warn reports a questionable setting, but lets the registry start.
+//
+// When you add a check, use warn or tolerate if an existing, working configuration could fail it.
+// With refuse, that registry would no longer start after an upgrade.
 func (d *decoder) warn(key, text string) { d.add(&d.warnings, key, text) }
 
 // tolerate reports a mistake that fails check-config, but does not prevent a start, because earlier
@@ -167,8 +167,8 @@ func shown(key string, value any) string {
 	if strings.HasSuffix(key, "secret") || strings.HasSuffix(key, "password") || key == "auth" || strings.HasPrefix(key, "auth.") && strings.Count(key, ".") == 1 {
 		return ""
 	}
-	// Hide a URL that may contain a password or a query. Removing only these parts is not possible,
-	// because the URL may be too malformed to parse.
+	// Hide the entire URL if it may contain a password or a query string, which can hold a secret.
+	// The URL may be too malformed to parse, so these parts cannot be cut out reliably.
 	if loginPrefix.MatchString(s) && !isBelow(key, "policy") || strings.ContainsAny(s, "@?") && (strings.Contains(s, "://") || strings.HasSuffix(key, "url") || strings.HasSuffix(key, "uri")) {
 		return ""
 	}
@@ -348,7 +348,8 @@ func (d *decoder) list(n *yaml.Node, f field, key string) []string {
 }
 
 // lineOf returns the line number of entry i of the list at the given key. entries is the length of
-// the decoded list. lineOf returns 0 unless the list is written as a YAML sequence of that length.
+// the decoded list. lineOf returns 0 if the entries do not correspond one to one to the items of a
+// YAML sequence, for example because they were split from a single string.
 func (d *decoder) lineOf(key string, i, entries int) int {
 	if n := d.places[key].value; n != nil && n.Kind == yaml.SequenceNode && len(n.Content) == entries {
 		return n.Content[i].Line
@@ -356,8 +357,10 @@ func (d *decoder) lineOf(key string, i, entries int) int {
 	return 0
 }
 
-// checkSplit examines the names into which a single string was split. It reports places where a
-// separator is ambiguous, as in "group:company:Domain Admins", which could be one name or two.
+// checkSplit checks a list that was written as a single string, and has been split into names. It
+// reports a split that the author probably did not intend. For example, "group:company:Domain
+// Admins" becomes two names, although it probably means one group. It also warns about the opposite
+// case: a claim value that looks like a list, but was not split.
 func (d *decoder) checkSplit(names []string, f field, key string) {
 	for i, name := range names {
 		if f.is == "claims" && strings.ContainsAny(name, yamldoc.Separators) {
@@ -436,12 +439,14 @@ const minBareSize = 1_000_000
 // Distribution. A smaller number almost certainly lacks its unit.
 const nanosecondsFrom = 100_000_000
 
-// duration decodes a duration such as 30s. The argument "is" is the field's struct tag. If the tag
-// is "age" or "days", error messages suggest days as the unit.
+// duration decodes a duration such as 30s. The argument "is" is the field's struct tag, such as
+// "age" or "days". For those two tags, error messages suggest days as the unit.
 //
-// A nonzero number without a unit is normally an error. For compatibility with Distribution, a
-// number of at least nanosecondsFrom is accepted as nanoseconds, with a warning. Fields with the
-// tag "age" do not allow that exception.
+// A number without a unit is an error, with two exceptions:
+//
+//   - Zero needs no unit.
+//   - A number of at least nanosecondsFrom is read as nanoseconds, as in Distribution, and causes a
+//     warning. This exception does not apply to fields with the tag "age".
 func (d *decoder) duration(n *yaml.Node, is, key string) time.Duration {
 	s, ok := yamldoc.Text(n)
 	if bare, isNumber := parseNumber(s); ok && isNumber {

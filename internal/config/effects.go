@@ -145,8 +145,8 @@ func (k *rulesChecker) checkRetentionEffects(tags []string) {
 	}
 	for _, pattern := range tags {
 		if attachedPattern.MatchString(pattern) {
-			// This is only a warning, because the pattern may be meant for ordinary tags whose
-			// names resemble cosign's tags.
+			// Do not refuse the pattern, because the repository may have ordinary tags that it
+			// matches, such as one that happens to end in .sig.
 			k.warn(k.at+"tags", pattern+" does not select signatures or other attached tags, which are deleted with their image")
 		}
 	}

@@ -16,8 +16,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/yamldoc"
 )
 
-// variablePrefix starts the name of each environment variable that overrides a key. The key's path
-// follows in upper case with underscores, as in Distribution.
+// variablePrefix starts the name of each environment variable that overrides a key. For example,
+// REGISTRY_HTTP_ADDR overrides http.addr, as in Distribution.
 const variablePrefix = "REGISTRY_"
 
 // foreignVariable matches REGISTRY_ variables that are not meant for this program. Podman and
@@ -100,9 +100,10 @@ type overrider struct {
 	variables     map[*yaml.Node]string
 }
 
-// set applies the environment variable to the YAML node "current", and returns the updated node.
-// rest holds the remaining underscore-separated parts of the variable's name, which form the path
-// from that node to the key to set.
+// set applies the environment variable to the YAML node "current", and returns the updated node. It
+// recurses along the variable's name: currentKey is the path of "current", and rest is the
+// remainder of the name. For REGISTRY_HTTP_TLS_KEY, one call has the currentKey "http" and the rest
+// [TLS KEY].
 func (o *overrider) set(f field, current *yaml.Node, rest []string, currentKey string) (*yaml.Node, error) {
 	for f.typ.Kind() == reflect.Pointer {
 		f.typ = f.typ.Elem()
@@ -117,8 +118,8 @@ func (o *overrider) set(f field, current *yaml.Node, rest []string, currentKey s
 	switch f.typ.Kind() {
 	case reflect.Slice:
 		if f.want != "" {
-			// This is a list below storage.elliptics, because only the keys of that section have
-			// f.want. A variable can set such a list only as a whole, not a single entry.
+			// A variable cannot set a single entry of a list in storage.elliptics, only the whole
+			// list. The test above detects that section, because only its keys set f.want.
 			break
 		}
 		return o.item(f, current, rest, currentKey)
@@ -211,8 +212,9 @@ func (o *overrider) unknown(section reflect.Type, path []string, where string) e
 
 var number = regexp.MustCompile(`^[0-9]+$`)
 
-// variablesOf returns the paths of all keys below a section of type t, spelled as in the names of
-// environment variables. Where a path contains a list, index is used as the position in that list.
+// variablesOf lists all keys below a section of type t, spelled as in environment variables. For
+// the section http, one result is TLS_KEY. A key inside a list of sections gets index as its
+// position, as in ENDPOINTS_0_URL for the index "0".
 func variablesOf(t reflect.Type, index string) (list []string) {
 	below := make(map[string]reflect.Type)
 	switch {
@@ -251,8 +253,9 @@ func (o *overrider) section(now *yaml.Node) *yaml.Node {
 	return m
 }
 
-// value parses the variable's value according to the type of the key. Scalars are taken literally,
-// and everything else is parsed as YAML.
+// value parses the variable's value according to the type of the key. For a key of a scalar type,
+// such as a string, the value is taken literally. For other keys, it is parsed as YAML. The value
+// "null" removes a key of any type.
 func (o *overrider) value(f field, where string) (*yaml.Node, error) {
 	if o.payload == "" {
 		// An empty value usually comes from a variable that was never filled in. Refuse it, because

@@ -63,8 +63,8 @@ func (d *decoder) checkURLs(key string, expressions []string) {
 			continue
 		}
 		literal := text[1]
-		// A quantifier after the literal text may make its last character optional, as in ^https?,
-		// so do not rely on that character.
+		// Drop the last character if a quantifier follows it, because it may then be optional. For
+		// example, the expression "^https?" requires only "http".
 		if text[2] != "" {
 			literal = literal[:len(literal)-1]
 		}

@@ -27,9 +27,9 @@ type FollowedRegistry struct {
 	// FollowDeletions makes this registry delete its copy of a tag once the source has deleted the
 	// tag.
 	FollowDeletions bool
-	// MaxChanged is the percentage of the followed tags that may be moved or deleted within a day
-	// to match the source. Beyond that, an operator must confirm the changes, although up to five
-	// changes are always allowed. The default is 25, and 100 turns the limit off.
+	// MaxChanged limits the percentage of the followed tags that this registry moves or deletes
+	// within a day. If the source changes more tags, an operator must confirm the changes. Five
+	// changes a day are always allowed. The default is 25, and 100 turns the limit off.
 	MaxChanged int
 	// Tokens makes this registry copy the tokens of the source's robot accounts, as well as the
 	// revocations of these tokens.

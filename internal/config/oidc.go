@@ -28,9 +28,10 @@ type OIDC struct {
 	Scopes       []string `is:"words"`
 }
 
-// publicIssuers lists OIDC issuers that give tokens to anyone, for any audience. Checking the
-// audience therefore does not keep strangers out. Each entry names the claim that identifies a
-// token's owner, and the configuration must list the accepted values of that claim.
+// publicIssuers lists the OIDC issuers from which anyone can get a token for any audience. For
+// these issuers, checking the audience is not enough. The configuration must also restrict a claim
+// that identifies the token's owner, such as a GitHub organization. Each entry names that claim,
+// and describes its value for the error message.
 var publicIssuers = map[string]struct{ claim, example string }{
 	"token.actions.githubusercontent.com": {"repository_owner_id", `the number of your organization, which https://api.github.com/users/NAME has as "id"`},
 	"gitlab.com":                          {"namespace_id", "the number of your group"},

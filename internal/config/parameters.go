@@ -80,14 +80,15 @@ type Parameters struct {
 	// StallTimeout aborts a push or pull whose client has transferred nothing for this long.
 	// Default 1 minute.
 	StallTimeout time.Duration
-	// WriteMemory limits the memory for pushed data that is not stored yet. ReadMemory limits the
-	// memory for the data that all pulls together read ahead. Both are in bytes, and default to 128
-	// MiB.
+	// WriteMemory limits the buffers of pushes, and ReadMemory limits the read-ahead buffers of
+	// pulls. Each limit is a total for all requests, in bytes, and defaults to 128 MiB.
 	WriteMemory, ReadMemory int64
-	// Hosts lists additional host names by which clients may address the registry. To prevent DNS
-	// rebinding, a registry that listens on loopback without authentication or TLS refuses requests
-	// for unknown host names. It always accepts localhost and IP addresses. "*" allows any name.
-	// Reports of running images also use the list, to recognize the images of this registry.
+	// Hosts lists additional host names of this registry. It has two uses:
+	//
+	//   - A registry that listens on loopback without authentication or TLS prevents DNS rebinding
+	//     by refusing requests for unknown host names. It accepts these names, localhost, and IP
+	//     addresses. The entry "*" allows any name.
+	//   - In a report of running images, these names identify the images of this registry.
 	Hosts []string
 	// KeepDeleted is how long a deleted image can still be restored. The minimum is 3 hours, and
 	// the default is 24 hours.
@@ -98,8 +99,8 @@ type Parameters struct {
 	// ReviewRate limits how many objects per second garbage collection checks for references. Zero
 	// means no limit.
 	ReviewRate int
-	// LogLevel is the minimum level of the Elliptics client's messages. If it is nil, the client
-	// uses the log level of the process, or the level "warning" if LogFile is set.
+	// LogLevel is the minimum level of the Elliptics client's messages. If it is nil, the level is
+	// "warning" when LogFile is set, and otherwise the log level of the process.
 	LogLevel *slog.Level
 	// LogFile is the log file of the Elliptics client. "" means the log of the process.
 	LogFile string
@@ -167,9 +168,9 @@ var (
 	listForm = reflect.TypeFor[[]string]()
 )
 
-// parameters defines the keys of storage.elliptics. The keys are in lower case without underscores,
-// because an environment variable such as REGISTRY_STORAGE_ELLIPTICS_NODES could not address them
-// otherwise.
+// parameters defines the keys of storage.elliptics. A key must be in lower case and have no
+// underscores, so that an environment variable such as REGISTRY_STORAGE_ELLIPTICS_NODES can set it.
+// In the name of such a variable, an underscore separates a section from its key.
 var parameters = map[string]parameter{
 	"nodes": {listForm, "a list of host:port:family, such as [db1:1025:2, db2:1025:2] or separated by spaces", func(p *Parameters, n *yaml.Node) error {
 		list, ok := yamldoc.Words(n)
@@ -322,8 +323,8 @@ func setSize[T int | int64](to *T, n *yaml.Node, minimum, maximum int64) error {
 	return unexpectedIf(!ok || size < minimum || size > maximum)
 }
 
-// clientLogLevels maps the log levels of docker-registry's Python driver, given by name or by
-// number, to the lowest level that the Elliptics client then logs.
+// clientLogLevels translates the log levels of docker-registry's Python driver to those of the
+// Elliptics client. The Python driver accepts both names and numbers, so the map has both.
 var clientLogLevels = map[string]slog.Level{
 	"0": slog.LevelError, "data": slog.LevelError, // silent: the client never logs at LevelError
 	"1": slog.LevelWarn, "error": slog.LevelWarn, "warning": slog.LevelWarn, "warn": slog.LevelWarn,
@@ -375,9 +376,9 @@ func ParseParameters(m map[string]any) (Parameters, error) {
 	return p, nil
 }
 
-// textParameters lists the keys of storage.elliptics whose values are strings that can look like
-// numbers, such as the namespace 0123. If the caller's YAML parser has already turned such a value
-// into a number, its spelling is lost, so ParseParameters refuses it.
+// textParameters lists the keys of storage.elliptics whose values must be strings, even if they
+// look like numbers. ParseParameters refuses a number for these keys, because the original text is
+// lost. For example, the caller's YAML parser turns an unquoted namespace 0123 into 83.
 var textParameters = []string{"namespace", "embedded", "logfile"}
 
 // parameters reads the values below storage.elliptics.
@@ -433,8 +434,9 @@ func (d *decoder) parameters(n *yaml.Node, prefix string) Parameters {
 		given[name], values[name] = key, alone
 		_ = param.set(&p, value) // The same call succeeded above.
 	}
-	// If both verbosity and loglevel are set, verbosity wins. That matches docker-registry's
-	// Elliptics driver, whose sample file sets both keys, but which reads only elliptics_verbosity.
+	// If both verbosity and loglevel are set, verbosity wins, as it does in docker-registry's
+	// Elliptics driver. That driver reads only elliptics_verbosity, although its sample file sets
+	// both keys.
 	if verbosity, loglevel := values["verbosity"], values["loglevel"]; verbosity != nil && loglevel != nil {
 		p.LogLevel = verbosity.LogLevel
 		if *verbosity.LogLevel != *loglevel.LogLevel {

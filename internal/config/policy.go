@@ -107,10 +107,11 @@ func (d *decoder) rules(c *Config) *policy.Rules {
 }
 
 // NeedsHost reports whether this configuration must set http.host before it can use access rules.
-// With access rules, the registry sends clients an authentication challenge that contains the
-// registry's own absolute URL. A registry that serves plain HTTP to other machines cannot tell
-// whether a proxy adds TLS, so it would have to guess between http and https for that URL. A wrong
-// guess could make clients send their passwords unencrypted.
+// That is the case for a registry that serves plain HTTP and may be behind a proxy.
+//
+// With access rules, the authentication challenge tells clients the URL to which they send their
+// passwords. Without http.host, the registry cannot know whether a proxy adds TLS. If it wrongly
+// guessed http:// for that URL, clients would send their passwords unencrypted.
 func NeedsHost(c *Config) bool {
 	if c.HTTP.Host != "" || c.Auth.Token != nil || c.HTTP.TLS.Certificate != "" || c.HTTP.TLS.LetsEncrypt.CacheFile != "" {
 		return false
@@ -135,8 +136,9 @@ func (k *rulesChecker) checkLocalUsers(c *Config) {
 	}
 }
 
-// access validates and converts policy.access. It returns nil if the key is missing. If the section
-// is present but empty, for example because its rules are commented out, all access is denied.
+// access validates and converts policy.access. It returns nil if the key is missing, and callers
+// then apply no access rules. If the key is present but empty, for example because its rules are
+// commented out, the result denies all access.
 func (k *rulesChecker) access(c *Config) *policy.Access {
 	p := &c.Policy
 	for _, name := range sortedKeys(p.Groups) {
@@ -199,8 +201,7 @@ func (k *rulesChecker) access(c *Config) *policy.Access {
 	return access
 }
 
-// checkGroups reports an error for each entry in a list of clients that names a local group that
-// policy.groups does not define.
+// checkGroups refuses entries such as group:leads if policy.groups does not define the group.
 func (k *rulesChecker) checkGroups(key string, clients []string) {
 	for _, client := range clients {
 		if group, ok := policy.LocalGroup(client); ok && !k.has("policy.groups."+group) {
@@ -237,10 +238,12 @@ func (k *rulesChecker) rule(section string, i int, name string, repositories []s
 	k.item = 0
 }
 
-// fullPattern returns a repository pattern with two common mistakes corrected, for use as a
-// suggestion. It removes this registry's own host name, which is not part of repository names. If
-// the registry mirrors Docker Hub, it adds the library/ prefix that the names of official images
-// need.
+// fullPattern suggests a correction for a repository pattern, or returns the pattern unchanged. It
+// corrects two common mistakes:
+//
+//   - The pattern begins with this registry's host name, which is not part of repository names.
+//   - The pattern names an official image of a mirrored Docker Hub without library/, such as alpine
+//     for library/alpine.
 func (k *rulesChecker) fullPattern(pattern string) string {
 	host, rest, _ := strings.Cut(pattern, "/")
 	if right := k.withoutHost(pattern); right != pattern {
@@ -286,9 +289,10 @@ func (k *rulesChecker) needs(key string, patterns []string) {
 	k.missing(k.at+key, "; give patterns, such as "+example)
 }
 
-// exceptions warns about two mistakes in a rule's "except" list. The list may exclude every tag
-// that the rule selects. It may also name a tag that the rule does not select anyway, which
-// suggests a typo.
+// exceptions warns about two mistakes in a rule's "except" list:
+//
+//   - The list excludes every tag that the rule selects.
+//   - The list names a tag that the rule does not select anyway, which suggests a typo.
 func (k *rulesChecker) exceptions(tags, except []string) {
 	remains := func(pattern string) bool {
 		return !slices.Contains(except, pattern) && (strings.ContainsAny(pattern, patternMarks) || !policy.Patterns(except).Match(pattern))

@@ -7,9 +7,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 )
 
-// checkSignatures checks the signatures section. It does not read the key and certificate files;
-// package options does. That keeps the signature libraries out of the storage driver, which imports
-// this package.
+// checkSignatures checks the signatures section, but leaves reading the key and certificate files
+// to package options. Reading them needs the signature libraries, and the storage driver, which
+// imports this package, should not depend on those.
 func (d *decoder) checkSignatures(list []Authority) {
 	for i, a := range list {
 		at := fmt.Sprintf("signatures[%d].", i)

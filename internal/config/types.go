@@ -360,9 +360,9 @@ type Authority struct {
 // new versions of the program would compute different hashes for the same settings.
 type Policy struct {
 	Repository Ignored
-	// Access contains the access rules. An empty list denies everything, whereas a missing key
-	// means that no access rules apply. To tell the two cases apart, use Settings.Policy.Access,
-	// which is nil only if the key is missing.
+	// Access contains the access rules. If the key is missing, no access rules apply. If the key is
+	// present but has no rules, everything is denied. This field can be nil in both cases, so test
+	// Settings.Policy.Access instead, which is nil only if the key is missing.
 	Access []struct {
 		Name         string
 		Repositories []string `is:"userrepositories"`

@@ -51,9 +51,9 @@ func (d *decoder) placeOf(name string) (found string) {
 	return found
 }
 
-// belongsBelow reports whether an unknown key was meant to be inside the section that precedes it
-// in the file, but is not indented enough. That is the case if the preceding section is empty, and
-// accepts a key with that name.
+// belongsBelow reports whether the unknown key "name" is just not indented enough, and belongs
+// inside the preceding section. section and value describe that preceding section. The result is
+// true if the section is empty, and accepts a key with this name.
 func belongsBelow(section field, value *yaml.Node, name string) bool {
 	if section.typ == nil || section.typ.Kind() != reflect.Struct || !yamldoc.IsNull(value) {
 		return false

@@ -123,8 +123,8 @@ func readPattern(check func(string) error) func(string) (string, error) {
 
 var logLevels = []string{"error", "warn", "info", "debug"}
 
-// errUnexpected rejects a value without a specific reason. The message then describes the values
-// that the key's kind accepts.
+// errUnexpected is returned by a parser that has no specific reason for rejecting a value. The user
+// then sees a general description of the values that the key accepts.
 var errUnexpected = errors.New("unexpected value")
 
 func unexpectedIf(bad bool) error {
@@ -164,10 +164,11 @@ func WithoutLogin(address string) string {
 	return u.String()
 }
 
-// ExpandHome replaces ~ at the beginning of a path with the home directory, like a shell. A path
-// that exists as written is returned unchanged, because earlier versions did not expand ~, and may
-// have stored data in a directory that is literally named "~". ExpandHome fails for the form ~user,
-// and if the home directory is unknown.
+// ExpandHome replaces ~ at the beginning of a path with the home directory, like a shell. It fails
+// for the form ~user, and if the home directory is unknown.
+//
+// As an exception, a path that exists as written is returned unchanged. A version of the program
+// that does not expand ~ may have stored its data in a directory that is literally named "~".
 func ExpandHome(path string) (string, error) {
 	if path != "~" && !strings.HasPrefix(path, "~/") {
 		if strings.HasPrefix(path, "~") {

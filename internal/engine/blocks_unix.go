@@ -7,9 +7,9 @@ import (
 	"syscall"
 )
 
-// bytesOnDisk returns the disk space that is allocated to a file. It returns 0 for a sparse file,
-// which here means that less than an eighth of expectedSize is allocated. If the allocated size is
-// unknown, it returns expectedSize.
+// bytesOnDisk returns the disk space that is allocated to a file, or expectedSize if that is
+// unknown. If less than an eighth of expectedSize is allocated, the file counts as sparse, and the
+// result is 0.
 func bytesOnDisk(info os.FileInfo, expectedSize int64) int64 {
 	st, ok := info.Sys().(*syscall.Stat_t)
 	if !ok {

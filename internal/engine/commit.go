@@ -70,8 +70,8 @@ func (s *DB) append(ctx context.Context, old *record, f *frame, data [][]byte) (
 			err = diskError(err)
 		}
 		f.kind = kindVoid
-		// Treat the failed frame as empty, because the file may not extend to the frame's end, and
-		// c.end is later recorded as the segment's durable length.
+		// The next sync records c.end as the segment's durable length. After a failed write, the
+		// file may end before the frame does, so leave the frame out.
 		c.end = pos
 	}
 	c.record, _ = old.apply(f, g.id, pos)
@@ -86,16 +86,15 @@ func (s *DB) append(ctx context.Context, old *record, f *frame, data [][]byte) (
 	default:
 		c.record = old
 	}
-	// Wake the syncer now if this change or a later change is not lazy (Change.Lazy). A later
-	// change counts because changes become durable in log order, so it has to wait for this one.
+	// Wake the syncer now, unless this change and all later ones are lazy (Change.Lazy). Changes
+	// become durable in log order, so a later change that is not lazy is waiting for this one.
 	awaited := s.awaited >= c.seq
 	s.mu.Unlock()
 	if awaited || s.syncRequests.Load() > 0 {
 		s.wakeSyncer()
 	}
-	// For a lazy change, start the timer that syncs it after lazySync. The timer is needed even
-	// while a caller of requestSync is waiting, because that caller may finish before the syncer
-	// has seen this change.
+	// Start the timer that syncs lazy changes after lazySync. Do so even if the syncer was just
+	// woken for a sync request, because the request may end before the syncer sees this change.
 	if !awaited && s.syncDue.CompareAndSwap(false, true) {
 		time.AfterFunc(lazySync, func() {
 			s.syncDue.Store(false)
@@ -151,8 +150,8 @@ func (s *DB) syncer() {
 }
 
 // needsSync reports whether the pending changes must be synced now. If all of them are lazy
-// (Change.Lazy), the sync is put off until lazySync has passed or a caller requests it. Only one
-// sync runs at a time, so an earlier sync could delay the next change that a caller waits for.
+// (Change.Lazy), they can wait until lazySync has passed or a caller requests a sync. Syncing them
+// sooner could delay the next urgent change, because only one sync runs at a time.
 func (s *DB) needsSync() bool {
 	if s.lazyOverdue.Swap(false) || s.syncRequests.Load() > 0 {
 		return true

@@ -93,9 +93,9 @@ func (s *DB) Compact(ctx context.Context) error {
 	return err
 }
 
-// retireActive stops appending to the active segment if that segment contains more than "dead"
-// bytes of garbage, so that it can be compacted. This matters on a small disk, where the active
-// segment is a large part of the store.
+// retireActive ends the appends to the active segment, so that the segment can be compacted. It
+// does so only if the segment has more than "dead" bytes of garbage. This matters on a small disk,
+// where the active segment is a large part of the store.
 func (s *DB) retireActive(ctx context.Context, dead int64) error {
 	if err := s.flush(ctx); err != nil { // flush first, because unsynced data would be counted as garbage
 		return err
@@ -115,17 +115,16 @@ const ignoredDead = 4 << 10
 var errNoRoomToCompact = fmt.Errorf("%w: compacting a segment needs more room; delete more data, or free disk space", ErrNoSpace)
 
 const (
-	// roomTimeout is how long makeRoom waits for a running compaction to finish (DB.compacting).
-	// roomPollInterval is how often makeRoom checks during that wait whether another compaction has
-	// already released enough space.
+	// roomTimeout is how long makeRoom waits for another compaction to finish. Meanwhile, it checks
+	// every roomPollInterval whether that compaction has already released enough space.
 	roomTimeout      = 10 * time.Second
 	roomPollInterval = 10 * time.Millisecond
 	// minDeadShare keeps makeRoom from compacting segments that would release little space. A
 	// segment must contain at least Options.SegmentSize/minDeadShare bytes of garbage.
 	minDeadShare = 64
-	// maxIdleMoves is the number of consecutive compactions that release no space after which
-	// makeRoom gives up. A few such compactions are normal if a record is spread over several
-	// segments, because its space may be released only when all of these segments are compacted.
+	// maxIdleMoves limits fruitless work: makeRoom gives up after this many compactions in a row
+	// have released no space. A few such compactions are normal. If a record spans several
+	// segments, its space may be released only when all of them are compacted.
 	maxIdleMoves = 16
 )
 
@@ -147,11 +146,12 @@ func (s *DB) hasRoomFor(n spaceRequest) bool {
 	return s.freed.Load() != n.freed && ok && spare >= int64(n.size)
 }
 
-// makeRoom compacts segments until the disk has room for the change described by n, and returns
-// false if that is impossible. It is used for changes whose purpose is to release space. It starts
-// with the segments that have the highest share of garbage. If no segment is worth compacting but
-// pebble is compacting the index, makeRoom waits, because the index may shrink to a fraction of its
-// size.
+// makeRoom compacts segments until the disk has room for the change described by n. It returns
+// false if that is impossible. Only changes whose purpose is to release space wait for makeRoom.
+//
+// The segments with the highest share of garbage go first. If no segment is worth compacting,
+// makeRoom waits for a running compaction of the index, which may release most of the index's
+// space.
 func (s *DB) makeRoom(ctx context.Context, n spaceRequest) bool {
 	wait, cancel := context.WithTimeout(ctx, roomTimeout)
 	defer cancel()
@@ -327,10 +327,10 @@ func (s *DB) compactSegment(ctx context.Context, g *segment, rate int64) error {
 		return err
 	})
 	if err == nil {
-		// Append a marker: an empty void frame whose header confirms the earlier frames as durable.
-		// Removing the segment will leave a gap in the sequence numbers. Without the marker, a
-		// rebuild of the index could mistake that gap for writes lost in a crash, and would drop
-		// all frames after the gap.
+		// Removing the segment will leave a gap in the sequence numbers. A rebuild of the index
+		// would take that gap for a crash, and drop all later frames, unless one of them confirms
+		// that the log was durable past the gap. Append a marker, an empty void frame, as that
+		// confirmation.
 		_, err = s.append(ctx, nil, &frame{kind: kindVoid, version: markVersion, reserve: reserveForStore}, nil)
 	}
 	s.copied.Add(moved)
@@ -422,17 +422,16 @@ func (s *DB) move(ctx context.Context, g *segment, f *frame, needed bool) (moved
 		return 0, err
 	}
 	parts := cur.runsIn(g.id)
-	// The record may depend on this segment without having data in it, because a rebuild of the
-	// index must replay one of the segment's frames (record.base). In that case no data is moved,
-	// and the map frame below removes the dependency.
+	// parts is empty if the record has no data in this segment, and needs the segment only for a
+	// rebuild of the index (see record.base). No data is moved then. The map frame below describes
+	// the whole record, so a rebuild no longer needs the segment.
 	stays := len(parts) == 0
 	for i := 0; i < len(parts); i++ {
 		p := parts[i]
 		piece := make([]byte, min(copyPiece, p.to-p.from))
 		if err := snap.ReadAt(piece, int64(p.from)); err != nil {
-			// The range may include small adjacent extents from other segments (see runsIn), and
-			// the damage may be in one of those. Retry with only the extents that are in this
-			// segment.
+			// The unreadable data may be in another segment, because runsIn adds small neighboring
+			// extents to the range. Retry with only the extents that are in this segment.
 			if alone := snap.rec.partsIn(g.id, p); len(alone) > 0 && alone[0] != p {
 				parts = append(parts, alone...)
 				continue

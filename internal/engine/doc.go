@@ -17,47 +17,50 @@
 //	reserve-1 …               reserved space for operations on a full disk
 //	LOCK                      held by the process that uses the store
 //
-// A frame is a header of 160 bytes, a table and data (integers little-endian):
+// A frame consists of a 160-byte header, a checksum table, and data. Integers are little-endian.
+// The columns below are the offset, the length, and the content:
 //
 //	  0  4  "ELS", version 1
 //	  4  4  CRC-32C of bytes 8 to 160, continued from the segment's salt
 //	  8  8  sequence number of the frame
 //	 16 64  key
 //	 80  1  kind: 1 put, 2 delete, 3 copy, 4 void, 5 map
-//	 81  3  maximum number of preceding frames that were not on stable storage
-//	        when it was written
+//	 81  3  upper bound on the number of earlier frames that were not yet
+//	        durable when this frame was written
 //	 84  4  CRC-32C of the table
 //	 88  5  length of the data
-//	 93  3  put: tag of the version that it changes; 0: none
+//	 93  3  put: tag of the record version that it changes (tagOf), or 0
 //	 96  8  offset of the data in the record
 //	104  8  size of the record afterwards
-//	112  8  reservation
+//	112  8  Info.Reserved
 //	120 16  timestamp: seconds, nanoseconds
 //	136  8  user flags
 //	144  2  flags
-//	146  6  index
-//	152  8  keep (put): the record is truncated to this size first;
-//	        version (delete, copy, map): sequence number of the change;
-//	        1 (void): it replaces no other frame
+//	146  6  Info.Index
+//	152  8  put: "keep", the size to which the record is truncated first
+//	        delete, copy, map: "version", the sequence number of the change
+//	        void: 1 if the frame is a marker (markVersion)
 //	160  -  table: a CRC-32C for each 64 KiB of data
 //	        data
 //
 // For frames over 128 KiB, the header and the table are written last, because the checksums are
 // computed while the data is written.
 //
-// A put frame truncates the record to the length in the frame's keep field, writes the frame's data
-// over the record, and sets the new size. Gaps read as zeros. An append therefore never has to
-// rewrite the record; the record becomes a list of extents in several frames. If damage has
-// destroyed the version that a put changes, the bytes that the put keeps are lost. They are not
-// replaced by the bytes of another version.
+// A put frame truncates the record to "keep" bytes, writes the frame's data at its offset, and sets
+// the new size. Gaps read as zeros. An append therefore never has to rewrite the record; the record
+// becomes a list of extents in several frames. If damage has destroyed the previous version of the
+// record, the kept bytes count as lost. They are never taken from an older version.
 //
-// A copy frame is written by compaction, and contains the same bytes in another place. If parts of
-// the record stay where they are, compaction also writes a map frame with the location of each
-// part, because the remaining frames alone would not yield the record's latest state. A void frame
-// replaces a frame that could not be written, or that recovery has dropped.
+// Compaction moves a record's bytes by writing copy frames. If it moves only a part of the record,
+// it also writes a map frame, which lists the locations of all parts. Without the map, the record
+// could not be reconstructed once the compacted segment is gone. A void frame replaces a frame that
+// could not be written, or that recovery has dropped.
 //
-// The salt is a random number in the name of each segment. Without it, a client could store frames
-// inside a record, and recovery would find them when it searches for the next frame after damage.
+// Each segment has a salt, a random number in its file name that seeds the header checksums. After
+// damage, recovery searches for the next valid header. Without the salt, that search could find
+// forged frames that a client has stored inside a record.
+//
+// # Index
 //
 // The segments are the source of truth. The index has no write-ahead log of its own, and refers
 // only to frames on stable storage. The index records the log position up to which it is complete,
@@ -66,16 +69,28 @@
 // resumes an interrupted rebuild. Write errors are hidden from pebble, which would end the process
 // or retry forever; see indexFS.
 //
+// # Durability and recovery
+//
+// A change is acknowledged when its frame and all earlier frames are on stable storage. After a
+// crash, an unacknowledged change is either entirely present or entirely absent.
+//
 // After a failed sync, Linux serves data from memory that the disk does not have, and later syncs
 // succeed without writing that data. Open therefore trusts a frame only if the frame is confirmed
 // as durable. A frame is confirmed if the index covers it, or if the header of a later frame says
 // that it had been synced. Open verifies, rewrites and syncs the unconfirmed frames, which amount
 // to at most Options.MaxUnsynced bytes. If that fails, reads of the affected records fail.
 //
+// If a frame is missing, recovery checks whether a later frame confirms it as durable. If so, the
+// disk has lost the frame: the later frames are kept, and the missing bytes are reported as
+// damaged. If not, a crash has truncated the log: the later frames were never acknowledged, and are
+// dropped.
+//
 // Open never silently continues with less data. If a segment is missing or truncated and the index
 // knows its contents, reads of those records fail with ErrCorrupt. If the contents are unknown,
 // because the end of the log or the index is also lost, Open fails with ErrLoss unless
 // Options.AcceptLoss is set. A read error is not mistaken for the end of the log.
+//
+// # Compaction and full disks
 //
 // Live data is data that the current version of a record needs; all other data is dead, or garbage.
 // Compaction moves the live data of a segment to the end of the log, and removes the segment.
@@ -83,20 +98,16 @@
 //
 // On a full disk, the store can still be opened, read and closed, records can be deleted, and
 // compaction releases space. These operations use the reserve, a set of preallocated files that are
-// removed one at a time. Writes that belong to an operation that releases space may use the reserve
-// too. Each kind of change may use only a part of the reserve, and leaves the rest for the kinds of
-// changes that release space sooner. Half of the reserve is left for compaction and the index,
-// which never need more than that at once, whatever the size of the store. No change can therefore
-// use up the room that is needed to release space. A change that finds no room waits for
-// compaction. Close takes at most ten seconds, whatever the disk does.
+// removed one at a time. A write may use the reserve too, if it is part of an operation that
+// releases space (Change.UseReserve). If the reserve is not enough, such a change waits for
+// compaction.
 //
-// A change is acknowledged when its frame and all earlier frames are on stable storage. After a
-// crash, an unacknowledged change is either entirely present or entirely absent. If a frame is
-// missing, recovery looks for a later frame that confirms the missing frame as durable. If there is
-// no such frame, the crash has truncated the log, so the following frames were never acknowledged
-// and are dropped. Otherwise the disk has lost the frame. In that case the following frames are
-// kept, and the missing bytes are reported as damaged.
+// Changes can never use up the room that is needed to release space. Half of the reserve is kept
+// for compaction and the index, which never need more at once, whatever the size of the store. Of
+// the other half, a change may use more the sooner it releases space (see reserveForRemoval).
 //
-// Locks: a key's lock is taken before DB.mu. The only file I/O under DB.mu is to create a segment,
-// and to allocate or release disk space.
+// # Locks and closing
+//
+// A key's lock is taken before DB.mu. The only file I/O under DB.mu is to create a segment, and to
+// allocate or release disk space. Close takes at most ten seconds, whatever the disk does.
 package engine

@@ -38,13 +38,13 @@ type frame struct {
 	offset  uint64
 	info    Info
 	keep    uint64 // in a put frame, how many leading bytes of the previous version are kept
-	// prev identifies the version of the record that a put frame is applied to; it is
-	// tagOf(version). It is 0 if that version is unknown, or if the frame keeps none of that
-	// version's bytes.
+	// prev is set in a put frame. It is the tag (see tagOf) of the record's previous version, which
+	// the frame changes. It is 0 if that version is unknown, or if the frame keeps none of its
+	// bytes.
 	prev uint64
-	// version orders the changes of a record. In a put frame, it equals frame.seq. In a delete,
-	// copy, or map frame, it is the sequence number of the original change, which stays the same
-	// when compaction writes the data again.
+	// version orders the changes of a record. It is the sequence number of the frame that first
+	// made the change, so in a put frame it equals frame.seq. When compaction writes a copy, map,
+	// or delete frame, that frame gets a new sequence number, but keeps the original version.
 	version  uint64
 	durable  uint64 // frames up to this sequence number were durable when this frame was written
 	tableSum uint32
@@ -54,9 +54,9 @@ type frame struct {
 	cold     bool    // see Change.Cold; not stored
 }
 
-// markVersion is the value of frame.version that identifies a marker. A marker is an empty void
-// frame that compaction appends to confirm the earlier frames as durable. An ordinary void frame
-// overwrites a failed or dropped frame, and keeps that frame's version.
+// markVersion is the frame.version of a marker. A marker is an empty void frame that compaction
+// appends to confirm the earlier frames as durable. The version tells it apart from an ordinary
+// void frame, which keeps the version of the failed or dropped frame that it overwrites.
 const markVersion = 1
 
 // isMark reports whether the frame is a marker: a void frame that compaction has appended only to

@@ -67,8 +67,8 @@ func (s *DB) openIndex(name string, create bool) (x *index, err error) {
 		// records releases space, and deleting a record needs a write to the index.
 		L0StopWritesThreshold: 1 << 20,
 		MaxOpenFiles:          1000, // keys are random, so lookups hit every table; keep many of them open
-		// Compact level 0 only after several tables have accumulated, because each such compaction
-		// is expensive. Keys are random, so it rewrites the whole next level of the LSM tree.
+		// Let several tables accumulate in level 0 before compacting it. Keys are random, so each
+		// such compaction rewrites the whole next level of the LSM tree.
 		L0CompactionThreshold:      4,
 		Logger:                     pebbleLogger{log, h},
 		FormatMajorVersion:         pebble.FormatNewest,
@@ -110,10 +110,10 @@ func (s *DB) openIndex(name string, create bool) (x *index, err error) {
 	return x, nil
 }
 
-// indexSizes chooses the sizes of pebble's memtable and tables so that the files that the index
-// writes on a full disk fit into the reserved disk space, which is "reserve" bytes. A memtable
-// flush writes about 1/16 of that space. Each table is about 1/64 of it, because a compaction
-// rewrites about ten tables at once.
+// indexSizes scales pebble's memtable and tables to the disk reserve, which is "reserve" bytes. On
+// a full disk, the files that the index writes must fit into the reserve. The memtable is about
+// 1/16 of the reserve. A table is only about 1/64 of it, because a compaction rewrites about ten
+// tables at once.
 func indexSizes(opt *pebble.Options, reserve int64) {
 	fit := func(share, least, most int64) int64 { return min(max(reserve/share, least), most) }
 	opt.MemTableSize = uint64(fit(16, 256<<10, 4<<20))
@@ -142,8 +142,8 @@ var errIndex = errors.New("the index is damaged; the next start rebuilds it")
 // damagedMark is the name of a marker file whose presence makes the next Open rebuild the index.
 const damagedMark = "index-damaged"
 
-// markDamaged schedules a rebuild of the index for the next start. Pebble may call markDamaged
-// while pebble's own locks are held.
+// markDamaged schedules a rebuild of the index for the next start. It must not use the index,
+// because pebble may call it while holding pebble's own locks.
 func (s *DB) markDamaged(path string, why error) {
 	s.opt.Logger.Error("the index is damaged: some records cannot be found until the next start, which rebuilds it", "file", path, "error", why)
 	err := s.diskReserve.use(func() error {
@@ -158,9 +158,8 @@ func (s *DB) markDamaged(path string, why error) {
 	}
 }
 
-// reportDamage calls Options.OnDamage if the index is damaged. It does nothing while Open is
-// running. Damage found at that stage is still reported, because Open calls reportDamage as its
-// last check.
+// reportDamage calls Options.OnDamage, at most once, if the index is damaged. Damage that is found
+// during Open is not reported until Open has finished, and calls reportDamage itself.
 func (s *DB) reportDamage(x *index) {
 	if s.opened.Load() && x.damaged.Load() {
 		s.reportOnce.Do(func() { go s.opt.OnDamage() })
@@ -232,9 +231,9 @@ func (x *index) get(key Key) (*record, error) {
 	return x.recent.get(key, func() (*record, error) { return x.read(key) })
 }
 
-// read looks up a key in the database, bypassing the cache. It uses an iterator instead of pebble's
-// Get, because Get ignores the Bloom filters of the lowest level, which contains most records.
-// Every write first looks up its key, so with Get, creating a record would cost a disk read.
+// read looks up a key in the database, bypassing the cache. It uses an iterator, because pebble's
+// Get ignores the Bloom filters of the lowest level, where most records are. With Get, looking up a
+// missing key would cost a disk read, and every creation of a record makes such a lookup.
 func (x *index) read(key Key) (r *record, err error) {
 	err = guard(func() error {
 		it, err := x.db.newIter(context.Background(), &pebble.IterOptions{UseL6Filters: true})
@@ -365,10 +364,10 @@ func (l pebbleLogger) Errorf(format string, args ...any) {
 	l.log.Error("index: " + fmt.Sprintf(format, args...))
 }
 
-// Fatalf handles a fatal error of pebble. Pebble requires that this method does not return. If
-// guard() is on the stack, Fatalf panics, and guard() turns the panic into an error. On one of
-// pebble's background goroutines, Fatalf calls runtime.Goexit, which releases that goroutine's
-// locks.
+// Fatalf handles a fatal error of pebble, which requires that the method does not return. If the
+// call comes from inside guard, Fatalf panics, and guard turns the panic into an error. Otherwise
+// the caller is one of pebble's background goroutines. Fatalf then ends that goroutine with
+// runtime.Goexit, which runs its deferred unlocks.
 func (l pebbleLogger) Fatalf(format string, args ...any) {
 	err := fmt.Errorf("%w: "+format, append([]any{errIndex}, args...)...)
 	l.fsys.noCompactions.Store(true)

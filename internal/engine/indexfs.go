@@ -14,14 +14,14 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// indexFS is the file system that pebble uses. It hides write errors from pebble, because after a
-// failed write, pebble would end the process or retry endlessly without a pause. Neither is
-// necessary, since the index can be rebuilt from the segments. Instead, indexFS handles write
-// errors as follows:
+// indexFS is the file system that pebble uses. After a failed write, pebble would end the process
+// or retry endlessly without a pause. Neither is necessary, since the index can be rebuilt from the
+// segments. indexFS therefore handles write errors itself:
 //
-//   - On a full disk, a write uses the reserved space (diskReserve), and then waits until there is
-//     room. While the write waits, the store refuses changes. Compactions of the index never block
-//     the store in this way, because they either wait for room before they start, or fail.
+//   - On a full disk, a write uses the reserved space (diskReserve). If that is not enough, the
+//     write waits for room, and the store refuses changes meanwhile.
+//   - Pebble's compactions are an exception, so that they never block the store. A compaction waits
+//     for room before it starts, and fails if the disk fills up later.
 //   - After any other error, or if the store is closing and cannot wait, the index is detached from
 //     the disk. The index files then stay unchanged, as after a crash, and pebble's further writes
 //     are kept in memory. The store becomes read-only.
@@ -162,9 +162,9 @@ func isTransient(err error) bool {
 	return isNoSpace(err)
 }
 
-// once runs an operation that must not be retried, such as a sync, after whose failure the state of
-// the data is unknown. If the operation fails, once detaches the index from the disk. If the index
-// is already detached, once skips the operation.
+// once runs an operation without retrying it, and detaches the index from the disk if it fails. It
+// is for operations such as a sync, whose failure leaves the data in an unknown state. It does
+// nothing if the index is already detached.
 func (fsys *indexFS) once(do func() error) {
 	if fsys.detached() != nil {
 		return
@@ -218,8 +218,8 @@ func (fsys *indexFS) Create(name string, category vfs.DiskWriteCategory) (vfs.Fi
 // compaction.
 var errNoIndexRoom = errors.New("no room to compact the index")
 
-// hasCompactionRoom reports whether the disk has room for a compaction of the index, in addition to
-// the room kept for flushes and for compacting segments.
+// hasCompactionRoom reports whether pebble may start a compaction of the index. The part of the
+// disk reserve that is kept for memtable flushes and segment compaction does not count as room.
 func (fsys *indexFS) hasCompactionRoom() bool {
 	n, ok := fsys.reserve.available(reserveForTables)
 	return !ok || n > 0

@@ -5,13 +5,13 @@ import (
 	"encoding/binary"
 )
 
-// An iterator over the index already has the entry of each key, but that entry may have become
-// stale since the iterator was opened. The code below lets Iterate recognize and use the entries
-// that are still current, because looking each key up again would take most of the iteration's
-// time.
+// This file saves Iterate a second index lookup for each key, which would take most of its time.
+// The iterator already yields each key's index entry, but the entry is stale if the key has changed
+// since the iterator was opened. Only the keys that may have changed are looked up again.
 
-// lastChanges holds the sequence number of the most recent change to each key since Open. To save
-// memory, many keys share one element, so the number may belong to a later change of another key.
+// lastChanges gives an upper bound for the sequence number of each key's last change since Open. It
+// is a fixed-size hash table: many keys share one element, which holds the sequence number of the
+// last change to any of them.
 type lastChanges [1 << 10]uint64
 
 func (c *lastChanges) of(key *Key) *uint64 { return &c[int(binary.LittleEndian.Uint16(key[:]))%len(c)] }
@@ -29,9 +29,10 @@ func (s *DB) flushToIndex(ctx context.Context) (indexed uint64, err error) {
 	return indexed, err
 }
 
-// getListed is like Get, but avoids the index lookup if the key has not changed since an iterator
-// read "entry", the key's encoded index entry. The index must have contained all changes up to the
-// sequence number "indexed" when the iterator was opened.
+// getListed is like Get for a key that an iterator has returned. "entry" is the key's encoded index
+// entry from that iterator. The iterator must include all changes up to the sequence number
+// "indexed". If the key has not changed since then, getListed uses the entry instead of looking the
+// key up again.
 func (s *DB) getListed(ctx context.Context, key Key, entry []byte, indexed uint64) (*Snapshot, error) {
 	s.mu.Lock()
 	current := !s.closed && *s.lastChanges.of(&key) <= indexed

@@ -28,8 +28,9 @@ type Change struct {
 	// (Options.MinFree). Set it if the change belongs to an operation whose purpose is to release
 	// disk space. If even the reserved space is not enough, the change waits for compaction.
 	UseReserve bool
-	// Reclaim, together with UseReserve, lets a change use a larger part of the reserved disk
-	// space. Set it if the change belongs to an operation that releases disk space immediately.
+	// Reclaim lets a change with UseReserve use a larger part of the reserved disk space. Set it if
+	// the change belongs to a permanent deletion, which releases space immediately, unlike a
+	// deletion that can be undone.
 	Reclaim bool
 }
 
@@ -177,8 +178,8 @@ func (s *DB) Recent(key Key) (snap *Snapshot, known bool) {
 }
 
 // maxMoves limits how often a lookup is repeated because compaction has moved the record in the
-// meantime. The limit is generous, because between two moves of a record, the store has to write a
-// whole segment.
+// meantime. Reaching the limit is very unlikely, because the store has to write a whole segment
+// between two moves of one record.
 const maxMoves = 100
 
 var errMoved = fmt.Errorf("%w: an entry refers to a removed segment", errIndex)

@@ -14,13 +14,13 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// finishReplacement cleans up after a crash that interrupted the replacement of the index. There
-// are three cases:
+// finishReplacement cleans up after a crash that interrupted the replacement of the index. The
+// replacement renames index to index-old, and then index-new to index. There are three cases:
 //
-//   - The old index was moved away, and a new index exists. The new index is complete, and is moved
+//   - index is missing, and index-old and index-new exist. The new index is complete, and is moved
 //     into place.
-//   - The old index was moved away, and there is no new index. The old index is moved back.
-//   - The old index is still in place. The new index is an unfinished rebuild, and is left alone.
+//   - Only index-old exists. It is moved back.
+//   - index exists. If index-new exists too, it is an unfinished rebuild, and is left alone.
 func (s *DB) finishReplacement() error {
 	rename := func(from, to string) error {
 		if err := s.opt.FS.Rename(filepath.Join(s.dir, from), filepath.Join(s.dir, to)); err != nil {
@@ -188,9 +188,9 @@ func (s *DB) openExistingIndex(from *position) (why error) {
 	return nil
 }
 
-// checkAccess returns an error if this user cannot read or change a directory of the store. Without
-// this check, a lack of permissions on the index would show only later, and would make the store
-// read-only.
+// checkAccess returns an error if the process lacks permission to read or change the given
+// subdirectory of the store. Without this check, wrong permissions on the index would be noticed
+// only at a later write, which would make the store read-only.
 func (s *DB) checkAccess(name string) error {
 	dir := filepath.Join(s.dir, name)
 	names, err := s.opt.FS.List(dir)

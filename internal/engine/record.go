@@ -23,9 +23,9 @@ type record struct {
 	segment uint64 // segment with the frame of the last change
 	pos     uint64
 	extents []extent // sorted by offset, without overlaps; gaps between extents read as zeros
-	// base lists the segments that a rebuild of the index needs to restore this record. They
-	// contain the last frame that replaced the entire record, and the frames of all later changes.
-	// A rebuild must replay each of these frames, even if its data has since been overwritten.
+	// base lists the segments whose frames a rebuild of the index must replay to restore this
+	// record. These are the last frame that replaced the entire record, and all later changes. Each
+	// change builds on the previous one, so it is needed even if its data has been overwritten.
 	base []uint64
 }
 
@@ -104,8 +104,8 @@ func (r *record) apply(f *frame, segment, pos uint64) (*record, bool) {
 		}
 		next.extents = truncate(have.extents, f.keep)
 		switch {
-		// This frame changes a version of the record that is missing from the log. The first f.keep
-		// bytes would come from that version, so mark them as lost.
+		// The frame was written on top of another version than r, so that version is missing from
+		// the log. Mark the f.keep bytes that would come from it as lost (segment 0).
 		case f.keep > 0 && f.prev != 0 && f.prev != tagOf(have.version):
 			next.extents = []extent{{n: f.keep}}
 		case have.info.Size < f.keep:
@@ -120,9 +120,9 @@ func (r *record) apply(f *frame, segment, pos uint64) (*record, bool) {
 			next.extents = overlay(nil, data)
 			break
 		}
-		// This frame copies only a part of the record. If the frame has a newer version than r, the
-		// change that created that version is missing from the log, so the record's other bytes are
-		// unknown. Mark them as lost until a later map frame or change supplies them.
+		// This frame copies only a part of the record, so the other bytes must come from r. If r is
+		// an older version than the frame, r's bytes are outdated. In that case, mark the other
+		// bytes as lost until a later map frame or change supplies them.
 		if f.version > have.version {
 			next.extents = []extent{{n: f.info.Size}}
 		} else {
@@ -275,10 +275,9 @@ func (r *record) partsIn(segment uint64, p part) (parts []part) {
 }
 
 const (
-	// maxExtents is the number of extents in the last mergeSize bytes of a record at which an
-	// append starts to merge them. Merging keeps a record that grows by small appends from having
-	// one extent for each append: within those bytes, the number of extents grows only
-	// logarithmically.
+	// maxExtents is the threshold for merging extents. An append merges trailing extents if the
+	// last mergeSize bytes of the record have at least this many. With many small appends, the
+	// number of extents in those bytes then grows logarithmically instead of linearly.
 	maxExtents = 32
 	// mergeSize is the maximum number of bytes that one append rewrites to merge extents.
 	mergeSize = 4 << 20

@@ -68,9 +68,10 @@ func (s *DB) recover() error {
 }
 
 // openAndReplay opens the index and replays the log from the position that the index has recorded.
-// If rebuildReason is not nil, an earlier replay has found the index corrupted, and openAndReplay
-// rebuilds the index instead. The result unread is true if the replay has skipped unreadable parts
-// of the log.
+// It returns true if the replay had to skip unreadable parts of the log.
+//
+// A non-nil rebuildReason forces a rebuild of the index. It is the error with which an earlier
+// attempt found the index corrupted.
 func (s *DB) openAndReplay(ids []uint64, rebuildReason error) (unread bool, err error) {
 	from, err := s.startIndex(ids, rebuildReason)
 	if err != nil {
@@ -82,8 +83,8 @@ func (s *DB) openAndReplay(ids []uint64, rebuildReason error) (unread bool, err 
 	return s.replay(ids, from)
 }
 
-// startAfterLoss creates a new segment after the end of the log was lost, so that the next start of
-// the store finds an intact end of the log.
+// startAfterLoss is called if the end of the log was lost. It starts a new segment, so that the log
+// has an intact end again when the store is next opened.
 func (s *DB) startAfterLoss() error {
 	var g *segment
 	err := s.diskReserve.use(func() (err error) {
@@ -153,9 +154,11 @@ func (s *DB) openSegments() error {
 	return nil
 }
 
-// addSegment registers an existing segment file. Two files can have the same segment number, for
-// the following reason. When the creation of a segment fails, its file is removed and its number is
-// used again. A power failure can then bring the removed file back. Such a file is always empty.
+// addSegment registers an existing segment file. If two files have the same segment number, it
+// removes the empty one, and fails if neither is empty.
+//
+// A failed creation of a segment can leave such a duplicate. The empty file is removed and the next
+// attempt uses the same number, but a power failure can undo the removal.
 func (s *DB) addSegment(g *segment) error {
 	other := s.segments[g.id]
 	if other == nil {
@@ -267,9 +270,9 @@ func (s *DB) findLosses(list map[uint64]listEntry, from position, index bool) (o
 		}
 	}
 	for id, l := range list {
-		// A listed segment without a file is missing, unless the index shows that the segment has
-		// no live data. Such a segment was removed by compaction, and a crash has left it in the
-		// list.
+		// A listed segment without a file counts as missing. The exception is a segment that has no
+		// live data according to the index: compaction has removed it, and a crash has left it in
+		// the list.
 		if s.segments[id] == nil && (!known(id) || s.live[id] > 0) {
 			s.missing[id] = l
 		}
@@ -305,10 +308,12 @@ func (s *DB) findLosses(list map[uint64]listEntry, from position, index bool) (o
 // ErrLoss is returned by Open if data is missing.
 var ErrLoss = errors.New("not started because data is missing")
 
-// checkLosses decides whether the store may start despite missing or truncated segments. If the
-// affected records are unknown, it returns ErrLoss, unless Options.AcceptLoss is set. Otherwise it
-// only logs the losses. A store that was used before (wasUsed) and now has no segments (empty)
-// counts as a loss of unknown records.
+// checkLosses decides whether the store may start despite missing or truncated segments. It returns
+// ErrLoss if it is unknown which records are affected, unless Options.AcceptLoss is set. In all
+// other cases, it only logs the losses.
+//
+// If a store was used before (wasUsed) but has no segments left (empty), its lost records count as
+// unknown.
 func (s *DB) checkLosses(losses []loss, empty, wasUsed bool) error {
 	unknown := empty && (wasUsed || len(losses) > 0)
 	var what []string

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// replay adds the frames after the given log position to the index. The result unread is true if it
-// has skipped parts of the log because of read errors.
+// replay adds the frames after the given log position to the index. It returns true if read errors
+// made it skip parts of the log.
 func (s *DB) replay(ids []uint64, from position) (unread bool, err error) {
 	start := func(id uint64) uint64 {
 		if id == from.segment {
@@ -22,9 +22,9 @@ func (s *DB) replay(ids []uint64, from position) (unread bool, err error) {
 	for _, id := range ids {
 		log.total += s.segments[id].end - start(id)
 	}
-	// Each frame header says up to which sequence number the log was durable when the frame was
-	// written. Find the highest such number. Scan the segments backward, and stop as soon as the
-	// number found so far covers all frames of the remaining segments.
+	// Find out up to which sequence number the log is confirmed as durable. That is the highest
+	// frame.durable in any header. Scan the segments from newest to oldest, and stop once all
+	// frames in the older segments are confirmed, because those frames cannot raise the result.
 	for _, id := range slices.Backward(ids) {
 		first := uint64(0)
 		_, failed, err := s.eachFrame(s.segments[id], start(id), s.unconfirmed(s.segments[id]), func(f *frame, _ uint64) error {
@@ -125,10 +125,11 @@ func (l *replay) segment(g *segment, pos uint64) error {
 			l.truncated = true
 		}
 		// With Options.NoGaps, fail if a gap in the sequence numbers means that durable frames were
-		// lost. Three kinds of gaps are harmless: a gap from the latest crash (l.truncated); a gap
-		// from an earlier crash, which is followed by the void frames that the replay wrote back
-		// then; and a gap between two segments, where compaction has removed the segments in
-		// between.
+		// lost. A gap is harmless in three cases:
+		//   - The latest crash has caused it (l.truncated).
+		//   - A void frame follows it. An earlier crash has caused such a gap, and the replay after
+		//     that crash has voided the frames after the gap.
+		//   - Whole segments are absent at the gap, because compaction has removed them.
 		if s.opt.NoGaps && f.seq > l.last+1 && !l.truncated && f.kind != kindVoid && (g.id <= l.lastIn+1 || at > pos) {
 			return fmt.Errorf("%w: changes before byte %d of %s are damaged, and it is unknown which records they affect", ErrLoss, at, g.path)
 		}
@@ -190,8 +191,8 @@ func (l *replay) segment(g *segment, pos uint64) error {
 		return err
 	}
 	g.allocated = end
-	// Set the segment's end to that of its last valid frame, unless there was a read error. The
-	// unreadable rest of the file may then contain frames that become readable later.
+	// The segment ends after its last valid frame. After a read error, however, leave the end
+	// unchanged: the rest of the file may contain frames that become readable later.
 	if !l.unread {
 		g.end = end
 		if l.failed == nil {
@@ -202,8 +203,8 @@ func (l *replay) segment(g *segment, pos uint64) error {
 	return nil
 }
 
-// rewrite writes a frame to its position again, without changing it, so that the next sync writes
-// the frame to the disk.
+// rewrite reads a frame and writes the same bytes back in place. That marks the frame's pages as
+// dirty, so that the next sync writes them to the disk even if an earlier sync has failed.
 func (l *replay) rewrite(g *segment, at uint64, f *frame) {
 	size := frameSize(f.dataLen)
 	if f.kind == kindVoid { // the data of a void frame is never read

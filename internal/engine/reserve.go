@@ -14,10 +14,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// diskReserve is disk space (and inodes) set aside in preallocated files, for the operations that
-// must work on a full disk. These are the writes of the index, compaction, and operations whose
-// purpose is to release space. The files are removed one by one when their space is needed, and are
-// recreated when the disk has room.
+// diskReserve is disk space (and inodes) set aside in preallocated files. It keeps three things
+// working on a full disk: index writes, compaction, and operations that release space, such as
+// deletions. The files are removed one by one when their space is needed, and are recreated when
+// the disk has room.
 type diskReserve struct {
 	fs       vfs.FS
 	dir      string
@@ -34,20 +34,23 @@ const (
 	// ReservePrefix is the prefix of the names of the reserve files.
 	ReservePrefix = "reserve-"
 
-	// These constants give the number of diskReserve files that each kind of change may use up on a
-	// full disk. The sooner a kind of change releases space, the more files it may use. A deletion
-	// that can be undone, for example, therefore cannot starve a permanent deletion. Compaction may
-	// use all files, because no space is released without compaction.
+	// On a full disk, a change makes room by removing reserve files. Each constant below is the
+	// limit for one kind of change: once that many files are gone in total, such a change may
+	// remove no more.
+	//
+	// Changes that release space sooner have higher limits, so that the others cannot starve them.
+	// Compaction may remove all files, because no space is released without it.
 	reserveForRemoval = 2            // Change.UseReserve: a write for a deletion that can be undone
 	reserveForReclaim = 3            // Change.Reclaim: a write for a permanent deletion
 	reserveForDelete  = 4            // Change.Delete: removal of records
 	reserveForTables  = 5            // the start of a compaction of the index
 	reserveForStore   = reserveFiles // segment compaction, index writes, and the list of segments
 
-	// maxReserveWrite is the largest write that may use the disk reserve, in bytes. maxReserveMerge
-	// limits how many existing bytes an append with Change.UseReserve may rewrite to merge extents,
-	// while a part of the reserve is used up.
+	// maxReserveWrite is the largest write that may use the disk reserve, in bytes.
 	maxReserveWrite = 1 << 20
+	// An append may rewrite the end of its record to merge small extents, which takes extra space.
+	// While the reserve is partly used up, an append with Change.UseReserve skips that merge if it
+	// would rewrite more than maxReserveMerge bytes.
 	maxReserveMerge = 64 << 10
 	// maxReserveShare limits the reserve to 1/16 of the file system.
 	maxReserveShare = 16
@@ -72,9 +75,11 @@ var maxDefaultReserve int64 = reserveSegments * maxSegment
 // TestMain may call it.
 func LimitReserveInTests() { maxDefaultReserve = 8 << 20 }
 
-// setSizes sets the default sizes. A segment is 1/2048 of the file system, between 32 and 256 MiB,
-// and the reserve is four segments. On a small file system, the reserve is at most 1/16 of the file
-// system, and a segment is 1/8 of the reserve.
+// setSizes sets the defaults of SegmentSize and MinFree (the reserve). A segment is 1/2048 of the
+// file system, but between 32 and 256 MiB. The reserve is as large as four segments.
+//
+// Both sizes shrink on a small file system: the reserve is at most 1/16 of the file system, and a
+// segment is at most 1/128 of it. A segment is never smaller than 256 KiB.
 func (o *Options) setSizes(dir string) {
 	total := diskSize(o.FS, dir)
 	segment := min(max(minSegment, total/segmentShare), maxSegment)
@@ -177,8 +182,8 @@ func (r *diskReserve) available(files int) (n int64, ok bool) {
 // releaseFile removes one reserve file. It returns false if none is left.
 func (r *diskReserve) releaseFile() bool { return r.releaseUpTo(reserveFiles) }
 
-// releaseUpTo removes one reserve file and returns true. It removes nothing and returns false if
-// the given number of reserve files, or more, have already been removed.
+// releaseUpTo removes one reserve file, unless the number of missing files has already reached the
+// given limit. It reports whether it has removed a file.
 func (r *diskReserve) releaseUpTo(files int) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -201,12 +206,12 @@ func (r *diskReserve) releaseUpTo(files int) bool {
 	return false
 }
 
-// use calls the function "do". As long as that function fails for lack of disk space, this method
-// removes one reserve file and calls the function again.
+// use runs the callback. Each time the callback fails because the disk is full, use removes one
+// reserve file and retries, until no file is left.
 func (r *diskReserve) use(do func() error) error { return r.useUpTo(reserveFiles, do) }
 
-// useUpTo is like diskReserve.use, but the argument "files" limits how many reserve files may be
-// missing in total. Files that earlier calls have removed count toward that limit.
+// useUpTo is like diskReserve.use, but stops retrying once the given number of reserve files are
+// missing. Files that earlier calls have removed count toward that number.
 func (r *diskReserve) useUpTo(files int, do func() error) error {
 	for {
 		err := do()

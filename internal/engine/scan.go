@@ -10,13 +10,13 @@ import (
 	"time"
 )
 
-// eachFrame calls f for the valid frames of a segment from the offset pos on, and returns the end
-// offset of the last valid frame. It verifies the data of the frames for which verify returns true.
-// If verify is nil, eachFrame verifies no data and logs no corruption.
+// eachFrame calls f for each valid frame of a segment, starting at the offset pos. It returns the
+// offset at which the last valid frame ends. It checks a frame's data only if verify returns true
+// for that frame. If verify is nil, it checks no data and logs no corruption.
 //
-// Corrupted frames are skipped. A read error, in contrast, is returned, because it is not the
-// result of a crash, and the data may be intact. Only during an Open with Options.AcceptLoss does
-// eachFrame skip read errors too; it then sets the result unread.
+// eachFrame skips corrupted frames, because a crash can leave them behind. It fails on a read
+// error, because the data may still be intact. The exception is an Open with Options.AcceptLoss:
+// eachFrame then skips the unreadable parts, and returns true for unread.
 func (s *DB) eachFrame(g *segment, pos uint64, verify func(f *frame, at uint64) bool, f func(fr *frame, at uint64) error) (end uint64, unread bool, err error) {
 	info, err := g.file.Stat()
 	if err != nil {
@@ -95,14 +95,14 @@ func (s *DB) eachFrame(g *segment, pos uint64, verify func(f *frame, at uint64) 
 	return end, unread, nil
 }
 
-// unconfirmed returns the function that tells eachFrame which frames to verify during Open. The
-// function selects the frames that a crash may have torn, which are the frames that no later frame
-// confirms as durable.
+// unconfirmed returns the function that tells eachFrame which frames to verify during Open. It
+// selects the frames that a crash may have torn. A frame cannot be torn if a later frame confirms
+// it, that is, if the later frame's header says that it had been synced.
 //
-// A confirmation counts only if both frames were written in the same run of the program. After a
-// restart, new frames confirm all earlier sequence numbers, even those of the torn frames that
-// recovery has skipped. A restart is recognized by a gap in the sequence numbers, or by a void
-// frame.
+// A confirmation from after a restart does not count. The frames written after a restart confirm
+// every earlier sequence number, including those of torn frames that recovery has skipped. The
+// search for confirmations therefore stops at any sign of a restart: a gap in the sequence numbers,
+// or a void frame that has replaced another frame.
 func (s *DB) unconfirmed(g *segment) func(f *frame, at uint64) bool {
 	// Frames before the offset "confirmed" are known to be durable. Frames before the offset
 	// "looked" have already been examined.
@@ -115,9 +115,9 @@ func (s *DB) unconfirmed(g *segment) func(f *frame, at uint64) bool {
 	}
 }
 
-// lookAhead reads the headers of consecutive frames in g, starting at pos. It returns two offsets
-// in g. The frames before the first offset are durable, because a later frame confirms them. The
-// second offset is where lookAhead stopped reading.
+// lookAhead finds out which frames of g are known to be durable, by reading consecutive frame
+// headers from pos on. Both results are offsets in g. The frames between pos and "confirmed" are
+// durable, because a later frame confirms them. "end" is where lookAhead stopped reading.
 func (s *DB) lookAhead(g *segment, pos uint64) (confirmed, end uint64) {
 	var ends []uint64      // end offsets of the unconfirmed frames
 	var first, next uint64 // sequence numbers of the first unconfirmed frame, and of the next expected frame
@@ -222,9 +222,9 @@ func (s *DB) checkFrame(g *segment, pos uint64, f *frame) error {
 // badBlock is the size, in bytes, of the block that findFrame skips after a read error.
 const badBlock = 4096
 
-// findFrame searches for the next frame header in the range [pos, size) of a segment. If
-// DB.skipUnreadable is set, it continues after read errors. It then returns the most recent read
-// error, even if it also finds a header.
+// findFrame searches for the next frame header in the range [pos, size) of a segment. A read error
+// normally ends the search. If DB.skipUnreadable is set, the search continues, and findFrame may
+// return both a header's offset and the most recent read error.
 func (s *DB) findFrame(g *segment, pos, size uint64) (at uint64, ok bool, unread error) {
 	buf := make([]byte, min(1<<20, size-pos))
 	head := make([]byte, headerSize)

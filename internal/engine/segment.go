@@ -104,9 +104,9 @@ func syncDir(fs vfs.FS, dir string) error {
 	return d.Close()
 }
 
-// reserve assigns a position in the log to a frame of the given size. If the disk is full, it makes
-// room by deleting diskReserve files, as long as fewer than maxPlaceholders of them are already
-// deleted. DB.mu must be held.
+// reserve assigns a position in the log to a frame of the given size. On a full disk, it makes room
+// by removing diskReserve files, but stops once maxPlaceholders of these files are missing. DB.mu
+// must be held.
 func (s *DB) reserve(size uint64, maxPlaceholders int) (*segment, uint64, error) {
 	if err := s.checkIndexRoom(maxPlaceholders > 0); err != nil {
 		return nil, 0, err
@@ -138,9 +138,12 @@ func (s *DB) reserve(size uint64, maxPlaceholders int) (*segment, uint64, error)
 	return g, pos, nil
 }
 
-// allocate preallocates space for a frame and, if the disk has enough room, for later frames too.
-// On a full disk, it may use up the given number of diskReserve files. It then allocates only what
-// this frame needs, so that a later ordinary write cannot use space that is reserved for deletions.
+// allocate preallocates space for a frame of the given size. If the disk has enough room, it
+// preallocates space for later frames too.
+//
+// On a full disk, allocate removes diskReserve files, up to the given limit. It then allocates
+// space for this frame only. Any extra space would go to the next write, which may not be allowed
+// to use the reserve.
 func (s *DB) allocate(g *segment, size uint64, files int) error {
 	left := uint64(s.opt.SegmentSize) - min(g.end, uint64(s.opt.SegmentSize))
 	step := max(size, min(allocateStep, uint64(s.opt.SegmentSize/allocateShare), left))
@@ -203,11 +206,13 @@ func (s *DB) checkIndexRoom(urgent bool) error {
 // with a single call.
 var scratch = sync.Pool{New: func() any { b := make([]byte, 0, 128<<10); return &b }}
 
-// writePiece is the maximum size of a single write to a segment, in bytes. For larger writes, Linux
-// allocates huge pages in the page cache, and a virtual machine may first have to get that memory
-// back from its host, which is slow. In measurements, writes of 4 MiB were half as fast, and
-// delayed other writers of the file. Writes are aligned to multiples of writePiece, because a write
-// that ends within a page takes twice the CPU time.
+// writePiece is the maximum size of a single write to a segment, in bytes. Larger writes make Linux
+// allocate huge pages in the page cache. That is slow in a virtual machine, which may first have to
+// get the memory back from its host. In measurements, writes of 4 MiB had half the throughput, and
+// delayed other writers of the file.
+//
+// Writes are also aligned to multiples of writePiece, because a write that ends within a page takes
+// twice the CPU time.
 const writePiece = 128 << 10
 
 // write writes a frame to the segment. A large frame is written in pieces, and each piece is

@@ -99,12 +99,12 @@ type Options struct {
 	// MaxUnsynced is the maximum number of bytes that may be written but not yet synced. The
 	// default is 64 MiB.
 	MaxUnsynced int64
-	// AcceptLoss lets Open continue if files are missing or truncated and the affected records are
-	// unknown. Without AcceptLoss, Open returns ErrLoss in that case.
+	// AcceptLoss lets Open continue if files are missing or truncated, and Open cannot tell which
+	// records they held. Without AcceptLoss, Open returns ErrLoss in that case.
 	AcceptLoss bool
-	// NoGaps makes Open return ErrLoss if durable frames are so corrupted that their keys are
-	// unknown, which leaves a gap in the log. Without NoGaps, such frames are logged and skipped,
-	// which leaves their records missing or stale.
+	// NoGaps makes Open return ErrLoss if the log has a gap: frames that were durable, but are now
+	// too damaged to tell their keys. By default, Open logs the gap and continues, so the affected
+	// records are missing or stale.
 	NoGaps bool
 	// Used tells Open that the directory has contained a store before. Open then treats an empty
 	// directory as data loss.

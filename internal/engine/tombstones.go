@@ -62,9 +62,9 @@ type tombstones struct {
 	filters map[uint64]*bloomFilter
 	size    int // total size of the filters, in bytes
 	removed int // number of segments removed since Open
-	// "needed" caches the result of neededTombstones for each segment, and "counted" holds the
-	// value of the field "removed" at the time of that result. A result is stale once another
-	// segment has been removed, because that can make tombstones unnecessary.
+	// The two maps below are keyed by segment ID. "needed" caches the result of neededTombstones.
+	// Removing any segment makes the cached results stale, because fewer tombstones may then be
+	// needed. To detect that, "counted" holds the value of "removed" when each result was cached.
 	counted map[uint64]int
 	needed  map[uint64]int64
 }

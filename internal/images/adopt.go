@@ -98,8 +98,10 @@ func (s *Store) HasContent(ctx context.Context, d digest.Digest, upload string, 
 
 // AdoptManifest adds a manifest to a repository. The manifest takes over the content of old, a
 // record from the old storage layout. The blobs and children that the manifest refers to may be
-// missing. If the manifest was deleted from this registry after the time originalPush, it stays
-// deleted.
+// missing.
+//
+// originalPush is when the manifest was pushed to the old layout. If the manifest has been deleted
+// from this registry since then, it stays deleted.
 func (s *Store) AdoptManifest(ctx context.Context, repository string, d digest.Digest, old *format.Record, originalPush format.Timestamp) error {
 	if err := errors.Join(CheckRepository(repository), CheckDigest(d)); err != nil {
 		return err
@@ -136,10 +138,11 @@ func (s *Store) AdoptManifest(ctx context.Context, repository string, d digest.D
 	return err
 }
 
-// AdoptTag sets a tag and its history. The slice states holds the tag's current state, followed by
-// its earlier states, newest first. It does not overwrite a more recent change of the tag.
-// Retention rules measure the tag's age from now. It fails with ErrManifestUnknown if the manifest
-// is missing.
+// AdoptTag sets a tag and its history. states[0] is the tag's current state, and its earlier states
+// follow, newest first. Retention rules measure the tag's age from the time of this call.
+//
+// AdoptTag does nothing if the tag has already been changed more recently than states[0]. It fails
+// with ErrManifestUnknown if the tag's manifest is missing.
 func (s *Store) AdoptTag(ctx context.Context, repository, tag string, states []db.TagChange) error {
 	if err := errors.Join(CheckRepository(repository), CheckTag(tag)); err != nil {
 		return err

@@ -13,20 +13,20 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// announceBatch is the number of a manifest's references (layers or children) whose back-references
-// are written in one batch. A push writes the back-references before it checks that the references
-// exist. A refused push therefore leaves a useless back-reference list for each missing reference
-// in the batch, and the batch size limits that waste. One batch is enough for a Docker image, which
-// has at most 127 layers.
+// announceBatch is how many of a manifest's layers or children a push handles at a time. The push
+// first writes a back-reference for each of them, and only then checks that they exist. If some are
+// missing, the push fails and leaves their back-references behind, so the batch size limits that
+// garbage. A Docker image has at most 127 layers.
 const announceBatch = 128
 
 // maxAbsent limits how many missing children are recorded for an imported index
 // (db.Manifest.Absent), because that list is stored in the index's record.
 const maxAbsent = 256
 
-// announceAll adds a back-reference to each blob and child that the manifest refers to. It then
-// reads the records of these objects, of the manifest, and of the request's tags. It works in
-// batches, so that a push with many references stops at the first batch in which one is missing.
+// announceAll applies "announce, then read" to the manifest's blobs and children: it adds a
+// back-reference to each of them, and then checks that they exist. It works in batches, and stops
+// at the first batch with a missing object. It returns the manifest's current record, and the
+// current state of the request's tags.
 func (p *put) announceAll(ctx context.Context, ts format.Timestamp) (old *format.Record, tags []*db.Tag, err error) {
 	for rest := p.doc.References; ; {
 		now := rest[:min(len(rest), announceBatch)]
@@ -42,9 +42,11 @@ func (p *put) announceAll(ctx context.Context, ts format.Timestamp) (old *format
 }
 
 // announce performs the first writes of a manifest push, which tell garbage collection and
-// concurrent deletions what the push needs. It adds the manifest to the back-references of each of
-// the given references, and adds the request's tags to the back-references of the manifest. It also
-// schedules a later garbage collection check (a review) of the manifest.
+// concurrent deletions what the push needs. It writes:
+//
+//   - for each of the given blobs and children, a back-reference to the manifest;
+//   - for the manifest, a back-reference to each of the request's tags;
+//   - a review, which makes garbage collection examine the manifest later.
 func (p *put) announce(ctx context.Context, ts format.Timestamp, references []db.Reference) error {
 	s := p.store
 	lists := []store.Entries{s.db.ReviewEntries(ts, db.Review{Kind: db.ReviewManifest, Repository: p.repository, Digest: p.Digest})}
@@ -71,10 +73,12 @@ func (p *put) announce(ctx context.Context, ts format.Timestamp, references []db
 	return s.records.AppendAll(ctx, lists...)
 }
 
-// precheck returns an error if the request is already certain to fail. It runs before the request
-// adds any back-references, because even the back-reference of a failed push blocks the deletion of
-// its target for a while. To save reads, it skips the layers and children that this process has
-// already seen in the repository. If a quota applies, it reads all of them, and reserves the quota.
+// precheck rejects a push that is certain to fail, before the push adds any back-references. That
+// matters because a back-reference blocks the deletion of a blob or manifest for a while, even if
+// the push has failed.
+//
+// To save reads, precheck normally skips the layers and children that this process has already seen
+// in the repository. If a quota applies, it reads all of them, and reserves quota for the push.
 func (p *put) precheck(ctx context.Context) error {
 	rules := p.store.db.Rules()
 	rest, quota := p.doc.References, len(rules.Scopes(p.repository)) > 0
@@ -97,17 +101,19 @@ func (p *put) precheck(ctx context.Context) error {
 	}
 }
 
-// hasSeen reports whether precheck can skip reading r, a layer or child of the pushed manifest. It
-// can if r is allowed to be missing, or if this process has already seen either r or the pushed
-// manifest in the repository.
+// hasSeen reports whether precheck can skip reading r, a layer or child of the pushed manifest.
+// That is the case if r is optional, if this is a repeated push of the manifest (skipsBackrefs), or
+// if this process has already seen r in the repository.
 func (p *put) hasSeen(r db.Reference) bool {
 	return r.Optional || p.skipsBackrefs || p.store.links.get(db.LinkKey(p.repository, r.Digest)) ||
 		p.store.catalogued.get(db.ManifestKey(p.repository, r.Digest)) != 0
 }
 
-// check reads and validates the given references, the manifest's current record, and the tags of
-// the request. The caller passes true for announced if it has already written the back-references.
-// In that case, check also revives referenced blobs and manifests that are marked for deletion.
+// check verifies that the given blobs and children exist, and that the request may set its tags. It
+// returns the manifest's current record, and the current state of the tags.
+//
+// announced says whether the caller has already written the back-references. If so, check also
+// revives the blobs and children that are marked for deletion.
 func (p *put) check(ctx context.Context, references []db.Reference, announced bool) (old *format.Record, tags []*db.Tag, err error) {
 	names := []string{p.key, db.OwnerKey(p.repository)}
 	for _, name := range p.Tags {
@@ -181,9 +187,9 @@ func (p *put) check(ctx context.Context, references []db.Reference, announced bo
 	return old, tags, nil
 }
 
-// checkOwner refuses a push to a repository that is replicated from another registry (a followed
-// repository). rec is the record that names the repository's source (see Owner). The caller reads
-// that record in the same batch as the references, so that the check costs no round trip.
+// checkOwner refuses a client's push to a followed repository, which only its follower may write
+// to. An undelete is exempt. rec is the record that names the repository's source (see Owner). The
+// caller reads rec together with its other records, so that this check costs no round trip.
 func (p *put) checkOwner(rec *format.Record) error {
 	o, err := parseOwner(rec)
 	if err != nil || p.restore != nil {
@@ -192,10 +198,11 @@ func (p *put) checkOwner(rec *format.Record) error {
 	return o.check(p.repository, p.By)
 }
 
-// findChild reports whether a child of an index exists. rec is the child's manifest record. The
-// child may also be a blob, because BuildKit lists blobs in indexes. The caller passes true for
-// announced if it has already added the index to the child's back-references. In that case,
-// findChild restores a child that is being deleted.
+// findChild reports whether a child of an index exists. rec is the child's manifest record. If
+// there is no such manifest, findChild looks for a blob, because BuildKit lists blobs in indexes.
+//
+// announced says whether the caller has already added the index to the child's back-references. If
+// so, findChild restores a child that is being deleted.
 func (p *put) findChild(ctx context.Context, r db.Reference, rec *format.Record, announced bool) (_ bool, err error) {
 	s := p.store
 	if announced && rec != nil && rec.State == format.StateDeleting {
@@ -213,9 +220,9 @@ func (p *put) findChild(ctx context.Context, r db.Reference, rec *format.Record,
 	return p.findBlob(ctx, r, link, blob, announced)
 }
 
-// findBlob reports whether a blob exists in the repository. The caller passes true for announced if
-// it has already added the manifest to the blob's back-references. In that case, findBlob revives a
-// blob that is marked for deletion.
+// findBlob reports whether a blob exists in the repository. announced says whether the caller has
+// already added the manifest to the blob's back-references. If so, findBlob revives a blob that is
+// marked for deletion.
 func (p *put) findBlob(ctx context.Context, r db.Reference, link, blob *format.Record, announced bool) (_ bool, err error) {
 	s := p.store
 	there := func(rec *format.Record) bool { return db.Visible(rec) || !announced && db.Revivable(rec) }
@@ -242,9 +249,9 @@ func (p *put) findBlob(ctx context.Context, r db.Reference, link, blob *format.R
 	return true, p.checkSize(r, blob)
 }
 
-// checkComplete fails with *MissingError if a child of a pushed index was mirrored from an upstream
-// registry, and some of the child's own blobs or children are not stored here. The index is refused
-// because the mirror might never fetch the missing objects.
+// checkComplete keeps a client from pushing an index with an incomplete child. A child that the
+// pull-through cache has fetched may lack some of its own blobs or children, and the cache might
+// never fetch them. checkComplete fails with *MissingError for such a child.
 func (p *put) checkComplete(ctx context.Context, child db.Reference, rec *format.Record) error {
 	if p.Origin != "" || p.restore != nil || child.Optional || !db.WasMirrored(rec) {
 		return nil

@@ -17,11 +17,11 @@ import (
 //   - sha256-HEX.sig, .att, and .sbom hold cosign's signatures, attestations, and SBOMs in the
 //     format that predates referrers.
 //   - sha256-HEX holds an index of the image's referrers, if the image was copied from a registry
-//     without the referrers API. "cosign copy" points it to the image itself.
+//     without the referrers API. After "cosign copy", this tag points to the image itself instead.
 //
 // Attached tags are deleted and restored with their image. Retention rules and tag counts ignore
-// them. Their manifests are removed like referrers: when the image can no longer be restored and
-// nothing else needs them.
+// them. The manifests that they point to are treated like referrers: they are removed once the
+// image can no longer be restored and nothing else needs them.
 
 var cosignSuffixes = []string{".sig", ".att", ".sbom"}
 
@@ -48,7 +48,8 @@ func AttachedTags(d digest.Digest) []string {
 	return names
 }
 
-// AttachedTo returns the manifest that a tag is attached to by its name, or "" for an ordinary tag.
+// AttachedTo returns the digest in the name of an attached tag, such as sha256:HEX for the tag
+// sha256-HEX.sig. It returns "" for an ordinary tag.
 func AttachedTo(tag string) digest.Digest {
 	name, suffix, dotted := strings.Cut(tag, ".")
 	algorithm, hash, ok := strings.Cut(name, "-")
@@ -61,9 +62,9 @@ func AttachedTo(tag string) digest.Digest {
 	return ""
 }
 
-// GoesWithImage reports whether a tag is deleted together with the manifest d that it points to.
-// That is the case if the tag is DigestTag(d) and is not immutable. Such a tag does not keep the
-// image alive when the image's other tags are deleted.
+// GoesWithImage reports whether a tag is just the digest tag (sha256-HEX) of the manifest d that it
+// points to. Such a tag does not keep the image when the image's other tags are deleted; it is
+// deleted along with the image. The result is false for an immutable tag.
 func (s *Store) GoesWithImage(repository, tag string, d digest.Digest) bool {
 	return tag == DigestTag(d) && s.db.CheckDeletable(repository, tag) == nil
 }
@@ -79,9 +80,9 @@ func CountTags(tags *store.List) (n int) {
 	return n
 }
 
-// UntagAttached deletes the tags that are attached to a deleted manifest, such as sha256-HEX.sig.
-// rec is the manifest's record after the deletion, and tags is the repository's tag list, which the
-// caller must also have read after the deletion.
+// UntagAttached deletes the attached tags, such as sha256-HEX.sig, of the deleted manifest d. rec
+// is the manifest's record, and tags is the repository's tag list. The caller must have read both
+// after the deletion.
 func (s *Store) UntagAttached(ctx context.Context, repository string, d digest.Digest, rec *format.Record, tags *store.List, actor string) error {
 	for _, name := range AttachedTags(d) {
 		if !tags.Has(name) {
@@ -95,9 +96,9 @@ func (s *Store) UntagAttached(ctx context.Context, repository string, d digest.D
 }
 
 func (s *Store) untagAttached(ctx context.Context, repository, tag string, d digest.Digest, rec *format.Record, actor string) error {
-	// Read the tag before the image's manifest, to avoid deleting a tag that belongs to a new push
-	// of the image. If the tag was set after such a push, the read of the manifest below sees the
-	// new version, and the tag is kept.
+	// A client may be pushing the image again, and the tag of that push must be kept. So read the
+	// tag first, and the image's manifest second. A push writes them in the opposite order, so if
+	// the tag is from a new push, the manifest's record has changed too.
 	t, err := s.db.ReadTag(ctx, repository, tag)
 	if err != nil || t.Digest == "" {
 		return err
@@ -115,9 +116,8 @@ func (s *Store) untagAttached(ctx context.Context, repository, tag string, d dig
 		}
 	}
 	reviews := []db.Review{{Kind: db.ReviewManifest, Repository: repository, Digest: t.Digest}}
-	// Also schedule garbage collection checks of the manifests that the tag pointed to earlier.
-	// Each added signature moves the tag to a new manifest, and leaves the previous manifest
-	// behind.
+	// Have garbage collection also review the manifests that the tag pointed to earlier. There may
+	// be many, because cosign moves the tag to a new manifest each time it adds a signature.
 	for _, c := range t.History {
 		if c.Digest != "" {
 			reviews = append(reviews, db.Review{Kind: db.ReviewManifest, Repository: repository, Digest: c.Digest})

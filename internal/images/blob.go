@@ -15,8 +15,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Blob describes a blob as it was when it was looked up. Its content stays readable for a grace
-// period after the blob is removed.
+// Blob describes a blob as it was when it was looked up. If the blob is removed afterwards, its
+// content stays readable while it is in the trash (store.Options.TrashGrace).
 type Blob struct {
 	Digest digest.Digest
 	Size   int64 // bytes
@@ -57,8 +57,8 @@ func (s *Store) blob(d digest.Digest, rec *format.Record) *Blob {
 	return &Blob{Digest: d, Size: rec.Size(), store: s, record: rec}
 }
 
-// Blob looks up a blob in a repository with two concurrent reads. It fails with ErrBlobUnknown if
-// the blob is missing or its content is lost.
+// Blob looks up a blob in a repository. It fails with ErrBlobUnknown if the repository does not
+// have the blob, or if the blob's content is lost.
 func (s *Store) Blob(ctx context.Context, repository string, d digest.Digest) (*Blob, error) {
 	if err := CheckDigest(d); err != nil {
 		return nil, err
@@ -80,8 +80,9 @@ func (s *Store) found(ctx context.Context, repository string, d digest.Digest, l
 		}
 		links, err := s.records.List(ctx, db.BlobBackrefList(d))
 		if e, ok := links.Get(repository); ok && !e.Dropped() && s.db.MayArrive(e.Timestamp) {
-			// The blob has a recent back-reference to this repository, so a client has pushed it
-			// again just before the link was marked for deletion. Treat the link as in use.
+			// The link is marked for deletion, but the blob has a recent back-reference to this
+			// repository. A client has therefore pushed the blob again, and that push may have
+			// raced with the marking. Treat the link as in use.
 			u.Current = repository
 		}
 		return u, err
@@ -101,13 +102,13 @@ func (s *Store) found(ctx context.Context, repository string, d digest.Digest, l
 	return b, nil
 }
 
-// used reports whether a blob may be served, judging by rec, which is either the blob's record or
-// its link to a repository. A record that is marked for deletion (condemned) stays for at least one
-// grace period. During the first half of that period, the blob is always served. Afterwards, it is
-// served only if find reports that something refers to it.
+// used reports whether rec allows a blob to be served. rec is either the blob's record or its link
+// to a repository.
 //
-// used does not clear the deletion mark. Only a push that has already added its back-reference may
-// clear the mark.
+// The special case is a record that is marked for deletion (condemned). For the first half of the
+// grace period, the blob is still served. After that, it is served only if find reports that
+// something refers to it. Even then, the record stays marked, because only a push that has added
+// its back-reference may clear the mark.
 func (s *Store) used(rec *format.Record, find func() (db.Uses, error)) (bool, error) {
 	if !db.Revivable(rec) || rec.Mtime.Time().Add(s.opt.Grace/2).After(s.opt.Now()) {
 		return db.Visible(rec) || db.Revivable(rec), nil
@@ -117,9 +118,9 @@ func (s *Store) used(rec *format.Record, find func() (db.Uses, error)) (bool, er
 }
 
 // commitBlob performs the final writes of a blob push, after DB.Announce has added the
-// back-reference. It links the blob to the repository, and writes the blob's record unless the
-// record already exists. The result kept is true if the blob now uses the content that the caller
-// passed, and false if it uses an existing copy.
+// back-reference. It links the blob to the repository, and writes the blob's record unless the blob
+// is already on the disk. The result "kept" is true if the blob now uses the content that the
+// caller passed, and false if it uses an existing copy.
 func (s *Store) commitBlob(
 	ctx context.Context, repository string, d digest.Digest, content format.Content, inline []byte, actor string,
 ) (b *Blob, kept bool, err error) {
@@ -262,8 +263,8 @@ func (s *Store) deleteBlob(ctx context.Context, repository string, d digest.Dige
 	return s.db.RemoveFromLedgers(ctx, db.QuotaItem{Kind: db.ItemBlob, Repository: repository, Digest: d}, rec.Timestamp)
 }
 
-// Holder returns the name of a repository that contains the complete blob, or "" if there is no
-// such repository.
+// Holder returns the name of a repository from which the blob can be pulled, or "" if it finds
+// none.
 func (s *Store) Holder(ctx context.Context, d digest.Digest) (repository string, err error) {
 	if repository, err = s.mountable(ctx, "", d); err != nil || repository == "" {
 		return "", err

@@ -25,13 +25,13 @@ type Block struct {
 	// added, or "" if that is unknown. That manifest is also blocked.
 	Digest digest.Digest
 	// Parts lists the manifests that a blocked index contains, including those in nested indexes.
-	// These manifests are blocked too. The children are known only if the index was stored in this
-	// registry.
+	// These manifests are blocked too. Parts is empty if the index was not stored in this registry
+	// when the block was added.
 	Parts  []digest.Digest
 	Reason string // why the image is blocked; at most MaxReason bytes
 	By     string
-	// Since is when the image was blocked. Store.Block records the current time instead if Since is
-	// zero or in the future, or if the call replaces an earlier entry for the image.
+	// Since is when the image was blocked. Store.Block normally records the current time. It keeps
+	// the caller's value only if that is a nonzero time in the past, and the entry is new.
 	Since time.Time
 }
 
@@ -46,8 +46,10 @@ const (
 )
 
 // BlockOf returns the denylist entry that keeps a manifest or tag out of a repository, or nil if
-// there is none. The tag and the digest d may be "". If mirrored is true, the content comes from an
-// upstream registry, and an entry that blocks the same digest in another repository also matches.
+// there is none. The tag and the digest d may be "".
+//
+// A blocked digest normally matches only in the repository that its entry names. If the content
+// comes from an upstream registry (mirrored is true), the digest matches in every repository.
 func BlockOf(blocks []Block, repository, tag string, d digest.Digest, mirrored bool) *Block {
 	for i := range blocks {
 		b := &blocks[i]
@@ -117,9 +119,9 @@ func (s *Store) Block(ctx context.Context, b Block) error {
 	return errors.Join(err, s.records.Append(ctx, db.BlocksList, entries...))
 }
 
-// partOf is the separator in the name of a denylist entry for a child of a blocked index. It stands
-// between the name of the index and the child's digest. It sorts before every character of an image
-// name, so that the children directly follow their index in the list.
+// Each child of a blocked index has its own denylist entry, named INDEX + partOf + CHILD_DIGEST.
+// The separator partOf sorts before every character of an image name, so the children directly
+// follow their index in the list.
 const partOf = " "
 
 // addParts adds the manifests that a blocked index contains to b.Parts, so that they are blocked

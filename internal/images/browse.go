@@ -133,8 +133,8 @@ func (s *Store) Sharing(ctx context.Context, repository string, d digest.Digest,
 	for i, e := range page {
 		names[i] = e.Name
 	}
-	// Check that each repository still has the blob, by reading the record that links the two. A
-	// back-reference alone does not prove this, because it remains after that record was removed.
+	// Read each repository's link to the blob, to check that the repository still has the blob. A
+	// back-reference does not prove that, because it outlives the link.
 	err = s.eachRecord(ctx, names, func(name string) string { return db.LinkKey(name, d) }, func(name string, link *format.Record) error {
 		if db.Visible(link) || db.Revivable(link) {
 			sharing.Repositories = append(sharing.Repositories, name)

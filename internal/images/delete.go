@@ -58,9 +58,9 @@ func (s *Store) deleteManifestWith(ctx context.Context, repository string, d dig
 		if !db.Visible(rec) && !db.Unreadable(rec) {
 			return fmt.Errorf("%s: %w in %s", d, ErrManifestUnknown, repository)
 		}
-		// Advance this process's clock past the manifest's timestamp. This fails if the timestamp
-		// is too far in the future. The deletion then stops, because this process could not write a
-		// newer timestamp, which it needs to delete or restore the manifest's tags.
+		// Advance this process's clock past the manifest's timestamp, because deleting or restoring
+		// the manifest's tags needs a newer timestamp. Refuse the deletion if the manifest's
+		// timestamp is too far in the future for that.
 		if err := s.records.Observe(rec.Timestamp, rec.Name); err != nil {
 			return err
 		}
@@ -96,11 +96,12 @@ func (s *Store) DeleteUntagged(ctx context.Context, repository string, d digest.
 // error for a tag that points to the manifest. It fails with db.ErrConflict if the manifest was
 // pushed again, because the tags may belong to that push.
 //
-// A concurrent push is safe. DeleteUnless marks the manifest as being deleted before it reads the
-// back-references, whereas a push sets its tag before it reads the manifest for the last time.
-// Either the deletion therefore sees the tag, or the push sees the mark. The tombstone of a tag
-// gets a timestamp just above that of the tag's deleted version, so that a concurrent push of the
-// tag wins.
+// A concurrent push is safe. DeleteUnless marks the manifest as being deleted, and then looks for
+// its tags. A push sets its tag, and then reads the manifest. So either the deletion sees the tag,
+// or the push sees the mark.
+//
+// The tombstone of each tag gets a timestamp just above that of the version that it deletes. A
+// concurrent push of the tag has a higher timestamp, and wins.
 //
 // If the deletion is refused, the manifest stays marked as being deleted, but is still served. The
 // mark is not cleared, because a concurrent deletion may rely on it.
@@ -207,10 +208,12 @@ func (s *Store) ReadTags(ctx context.Context, repository string, names []string)
 	return tags, err
 }
 
-// DeletedBy returns the user who deleted a manifest, or who began to delete it. It takes the name
-// from the tags that the deletion has removed, so found is false if the deletion has removed no
-// tag. If found is false and the manifest's record rec is still in StateDeleting, the deletion was
-// refused or had no effect.
+// DeletedBy returns the user who deleted a manifest, or who began to delete it. rec is the
+// manifest's record.
+//
+// The name comes from a tag that was deleted with the manifest, so found is false if there is no
+// such tag. For a manifest in StateDeleting, this means that the deletion has had no effect so far,
+// for example because it was refused.
 func (s *Store) DeletedBy(ctx context.Context, repository string, d digest.Digest, rec *format.Record) (actor string, found bool, err error) {
 	names, err := s.db.TagsEverSet(ctx, repository, d)
 	if err != nil {
@@ -325,9 +328,9 @@ func (s *Store) unlistEntries(ctx context.Context, repository string, d digest.D
 	return lists, nil
 }
 
-// referenceReviews returns a review, which is a scheduled check by garbage collection, for each
-// blob and child manifest that the manifest rec refers to. After the manifest is deleted, these
-// checks remove the objects that nothing else uses.
+// referenceReviews returns a review (a scheduled garbage collection check) for each blob and child
+// of the manifest rec. After the manifest is deleted, the reviews remove the objects that nothing
+// else uses.
 func (s *Store) referenceReviews(ctx context.Context, repository string, rec *format.Record, mediaType string) (reviews []db.Review, err error) {
 	content, err := s.db.Content(ctx, rec)
 	if quorum.LostEverywhere(err) {

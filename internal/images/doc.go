@@ -62,13 +62,14 @@
 // the link with a tombstone.
 //
 // Garbage collection (gc/run.go) runs a review when it is due, after a grace period of 24 hours.
-// The review reads the object's back-references from all groups, and looks for one that names an
-// existing record. References that were announced or deleted within the grace period also count. If
-// nothing refers to the object, its record is condemned, reviewed again a grace period later, and
-// then removed. The removal succeeds only if every group still has the condemned version, whereas a
-// push can revive that version in any one group, so the two cannot both succeed. All groups must
-// answer, because a majority may lack a back-reference if one group was replaced while another is
-// down.
+// The review reads the object's back-references, and looks for one that names an existing record.
+// References that were announced or deleted within the grace period also count. The review reads
+// from all groups, because a majority may lack a back-reference if one group was replaced while
+// another is down.
+//
+// If nothing refers to the object, its record is condemned, reviewed again a grace period later,
+// and then removed. Until then, a push can revive the record. The removal requires the condemned
+// version in every group, so it fails if a revival has reached even one group.
 //
 // The target of an immutable tag (rules.go, db/rules.go) is chosen with Paxos, in which each group
 // is an acceptor (quorum.Groups.Decide). The vote takes place after the manifest is written and
@@ -86,11 +87,14 @@
 // blob when the manifest was deleted, and the blob was not purged.
 //
 // The removal of a repository (remove_repository.go) deletes its manifests, indexes first, and
-// records them for undelete. A deletion that empties a repository appends a fence (a timestamp
-// marker) to the list of manifests, and reads the list again. If the list is still empty, it
-// removes the repository from the catalog with the fence's timestamp. A concurrent PUT first adds
-// its manifest to the list, and then reads the fence. Either the deletion therefore sees the
-// manifest, or the PUT sees the fence and adds the repository to the catalog again.
+// records them for undelete.
+//
+// An empty repository leaves the catalog, which must not hide a concurrent PUT. The deletion that
+// empties the repository appends a fence (a timestamp marker) to the list of manifests, and reads
+// the list again. If the list is still empty, it removes the repository from the catalog with the
+// fence's timestamp. A PUT first adds its manifest to the list, and then looks for a fence. So
+// either the deletion sees the manifest, or the PUT sees the fence and adds the repository to the
+// catalog again.
 //
 // A purge (gc/purge.go) takes the steps of a deletion in all groups, without a grace period. A
 // reference that was announced in the last 70 minutes blocks the purge, because the storage may
@@ -103,18 +107,19 @@
 //
 // # Timestamps
 //
-// Timestamps order the writes, regardless of when they arrive. A write also succeeds in a group
+// Timestamps order the writes, regardless of when they arrive. A write succeeds even in a group
 // that has a newer version, where it counts as immediately overwritten. No write is rolled back,
 // and a value gets a new timestamp only when a client writes it. Package model contains a model of
 // these rules.
 //
 //   - A push, or the undelete of a manifest, has a newer timestamp than every record that it has
 //     read.
-//   - A write that removes or marks a version has that version's timestamp plus a small offset
-//     (db/states.go), so that any other push wins, however late the removal arrives.
-//   - Any other write that restores a version, or sets a tag conditionally, has the next timestamp
-//     after that version (format.Timestamp.Next), so it cannot hide a push that it has not seen. A
-//     vote allows only one of several conditional changes of a version (quorum.Groups.Replace).
+//   - A write that deletes a version, or marks it for deletion, takes that version's timestamp plus
+//     a small offset (db/states.go). A newer push thus wins, however late the deletion arrives.
+//   - A conditional write of a tag takes the next timestamp after the version that it replaces
+//     (format.Timestamp.Next), so it cannot hide a push that it has not seen. So does a write that
+//     revives or restores a version without an undelete. If several conditional writes race to
+//     replace one version, a vote picks the winner (quorum.Groups.Replace).
 //   - A list entry has the timestamp of the version that it names, so that only the deletion of
 //     that version removes it.
 //

@@ -45,8 +45,8 @@ func (s *Store) checkEvicted(ctx context.Context, blob *format.Record) error {
 	if err := s.bucket.Check(ctx); err != nil {
 		return err
 	}
-	// Read the blob's record again. A successful Check does not prove that this blob is intact,
-	// because Check may have found the blob's object lost, and quarantined the blob.
+	// Read the blob's record again, because Check may have just quarantined the blob. Check does
+	// that, and still succeeds, if it finds that the blob's object is lost.
 	now, err := s.records.Read(ctx, blob.Name)
 	if err == nil && db.Unreadable(now) {
 		err = db.ErrConflict
@@ -100,9 +100,9 @@ func (r *movingReader) reopen(failure error) error {
 	if !errors.Is(failure, store.ErrEvicted) {
 		return failure
 	}
-	// Fail if the content has moved too often, or if bytes from a bucket object were already
-	// returned. Such bytes are verified only when the whole object has been read, so continuing
-	// from another location would leave them unverified.
+	// Give up if the content has moved too often. Also give up if the failed reader has already
+	// returned bytes from the bucket. An object is verified only when it is read to its end, so
+	// those bytes could never be verified.
 	r.moves++
 	if r.moves > maxMoves || r.evicted && r.offset > r.start {
 		return fmt.Errorf("%w: the object of %s was replaced during the download", ErrBucketUnavailable, r.digest)

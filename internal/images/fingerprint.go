@@ -19,10 +19,11 @@ import (
 // Replication to followers, the search index, and the backup all detect changes in this way. A
 // Fingerprinter is safe for concurrent use.
 //
-// A fingerprint is a hash of the repository's lists of manifests and tags. A push adds its list
-// entries before it writes its records, so the fingerprint changes before the push can be read, and
-// does not change again afterwards. A caller must therefore not store a fingerprint while any list
-// entry still lacks its record (see db.Pending), or it would miss that push.
+// A fingerprint is a hash of the repository's lists of manifests and tags. A push updates these
+// lists first and writes its records afterwards, so the fingerprint changes before the push is
+// readable. A caller that finds a list entry without its record (see db.Pending) must not store the
+// fingerprint. The record's arrival does not change the fingerprint again, so the caller would miss
+// the push.
 type Fingerprinter struct {
 	store *Store
 	lists []func(repository string) string // each function returns the key of one list of a repository

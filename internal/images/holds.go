@@ -13,10 +13,13 @@ import (
 // This file defines what keeps (holds) a manifest, so that it is not garbage collected. Garbage
 // collection, retention, and the size measurements all use this definition. A manifest is held by:
 //
-//   - a tag, except the manifest's own digest tag (see GoesWithImage),
-//   - its digest tag, if nothing else ever referred to the manifest, because that tag then pins it,
+//   - a tag that points to it,
 //   - an existing index that lists it, or
 //   - its subject, for as long as the subject exists.
+//
+// The exception is a tag that is named after the manifest's own digest (sha256-HEX; see
+// GoesWithImage). Such a tag holds the manifest only if the tag is immutable, or if no other tag or
+// index has ever referred to the manifest.
 //
 // A manifest without a holder is an orphan if it belonged to an index or an image that was deleted.
 // Garbage collection removes orphans. Other manifests stay until a user or a retention rule deletes
@@ -51,9 +54,8 @@ type Holds struct {
 	// OtherTags lists the tags that appear in the manifest's back-references but do not keep the
 	// manifest, for example because they now point to another manifest.
 	OtherTags []*db.Tag
-	// Announced is the time of the newest back-reference from a push that may still be in progress,
-	// and that may therefore still write a tag or index for the manifest. It is 0 if there is no
-	// such back-reference.
+	// Announced is when an unfinished push last added a back-reference to the manifest, or 0 if
+	// there is no such push. That push may still write a tag or an index that keeps the manifest.
 	Announced format.Timestamp
 	// Repushed is the time at which the manifest was pushed again by digest, if that happened after
 	// a tag or an index last referred to it. Otherwise, it is 0.
@@ -87,10 +89,11 @@ func (s *Store) Holds(ctx context.Context, q HoldQuery) (Holds, error) {
 	return f.Holds, nil
 }
 
-// Repushed returns the time at which a client pushed an existing manifest again by digest, without
-// a tag. Such a push is usually followed by a new tag or index. The result is 0 if there was no
-// such push after a tag or index last referred to the manifest. It is also 0 if nothing has ever
-// referred to the manifest, that is, if backrefs is empty.
+// Repushed returns when a client pushed an existing manifest again by digest, without a tag. Such a
+// push usually means that a new tag or index is about to refer to the manifest.
+//
+// The push counts only if it is newer than all of the manifest's back-references, and if there is
+// at least one back-reference. Otherwise, the result is 0.
 func Repushed(rec *format.Record, backrefs *store.List) format.Timestamp {
 	if !db.Visible(rec) || backrefs.Len() == 0 || db.WasMirrored(rec) {
 		return 0
@@ -104,10 +107,10 @@ func Repushed(rec *format.Record, backrefs *store.List) format.Timestamp {
 	return pushed
 }
 
-// pushTime returns the time of the last recorded push of an existing manifest. Such a push sets
-// both the record's Mtime and its Timestamp. pushTime uses the earlier of the two, because other
-// writes advance only one of them: marking the manifest for deletion advances Mtime, and a repeated
-// push that does not reset the manifest's age advances Timestamp.
+// pushTime returns when an existing manifest was last pushed in a way that reset its age. Such a
+// push sets both Mtime and Timestamp. Other writes advance only one of the two, so pushTime takes
+// the earlier value. For example, a mark for deletion advances Mtime, and a repeated push of a tag
+// may advance only Timestamp.
 func pushTime(rec *format.Record) format.Timestamp { return min(rec.Mtime, rec.Timestamp).Step(0) }
 
 // holdFinder holds the state of a running HoldQuery.
@@ -168,8 +171,8 @@ func (f *holdFinder) addTag(ctx context.Context, name string, announced format.T
 		if err != nil {
 			return err
 		}
-		// A tag that is attached to an image, such as sha256-HEX.sig, is deleted with that image.
-		// If the query treats the image as deleted, the tag therefore does not keep the manifest.
+		// If the query pretends that the image is deleted, ignore its attached tag too (such as
+		// sha256-HEX.sig), because deleting an image also deletes that tag.
 		holds = holds && (exists || !f.IgnoredManifests[image])
 	}
 	if holds {

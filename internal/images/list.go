@@ -43,8 +43,8 @@ func (s *Store) Repositories(ctx context.Context, after string, n int) (page []s
 	return page, more, nil
 }
 
-// IsUnused reports whether the registry has never had a repository. A deleted repository leaves an
-// entry in the catalog, so it also makes the result false.
+// IsUnused reports whether the registry has never had a repository. The result stays false after
+// all repositories are deleted, because each deletion leaves an entry in the catalog.
 func (s *Store) IsUnused(ctx context.Context) (bool, error) {
 	list, err := s.records.List(ctx, db.CatalogList)
 	return list.Empty(), err
@@ -91,8 +91,8 @@ func (s *Store) Referrers(
 	return page, more, nil
 }
 
-// referrer returns the descriptor of the manifest that e, an entry in a list of referrers, names.
-// It returns nil if that manifest does not exist.
+// referrer returns the descriptor for the entry e of a list of referrers. It returns nil if the
+// entry's manifest does not exist.
 func (s *Store) referrer(ctx context.Context, repository string, e format.ListEntry) (*v1.Descriptor, error) {
 	d, err := db.UnpackDigest(e.Name)
 	if err != nil {

@@ -60,9 +60,9 @@ const maxBatchAttempts = 5
 // NewLoader returns a Loader. It does no I/O.
 func (s *Store) NewLoader() *Loader { return &Loader{store: s, blobs: make(map[string]bool)} }
 
-// SkipEarlierPurges marks the store's list of purged manifests and blobs (db.PurgedList) as
-// complete. Earlier releases did not maintain that list, so without the mark,
-// Store.ListEarlierPurges would scan all records to find their purges.
+// SkipEarlierPurges marks the store's list of purges (db.PurgedList) as complete. Without the mark,
+// Store.ListEarlierPurges would scan all records for purges by older releases, which did not
+// maintain the list.
 func (l *Loader) SkipEarlierPurges(ctx context.Context) error {
 	return l.AddEntry(ctx, db.PurgedList, format.ListEntry{Type: format.ListFence, Timestamp: l.Timestamp(0)})
 }
@@ -176,9 +176,8 @@ type RepositoryLoader struct {
 	*Loader
 	name string
 
-	// The following fields are guarded by the mutex mu of the embedded Loader.
-	// links holds the blobs that were already made readable in this repository (see db.NewLink).
-	// Its keys are digests, encoded by db.PackDigest.
+	// links holds the blobs that were already linked to this repository (see db.NewLink). Its keys
+	// are digests, encoded by db.PackDigest. Loader.mu guards both links and catalogued.
 	links      map[string]bool
 	catalogued bool // the repository was already added to the catalog
 }
@@ -237,19 +236,19 @@ func (r *RepositoryLoader) AddManifest(ctx context.Context, m *LoadedManifest) e
 	}
 	now := r.store.records.Now()
 	backref := format.Add(db.ManifestBackref(m.Digest), ts)
-	// The back-reference has the timestamp of the original push, so it is older than the blobs that
-	// were just copied from the backup. It would therefore seem that no manifest has referred to
-	// these blobs since they arrived, and they would count as an unfinished push. To prevent this,
-	// also store the current time in the entry's Size field, where db.Announced reads it.
+	// Also store the current time in the back-reference's Size field, where db.Announced reads it.
+	// A blob counts as part of an unfinished push until it gets a back-reference that is newer than
+	// the blob. The timestamp ts of the original push is too old for that, because the blobs were
+	// only just copied from the backup.
 	backref.Size = uint64(now)
 	return r.add(ctx, func(b *batch) {
 		b.write(rec)
 		b.append(db.ManifestsList(r.name), p.manifestEntry(ts))
 		if subject := m.Document.Subject; subject != "" {
 			b.append(db.ReferrersList(r.name, subject), p.referrerEntry(ts))
-			// Schedule a garbage collection check of this referrer. Its subject may have been
-			// purged, which would make the referrer garbage. Manifests without a subject need no
-			// check, because they cannot be garbage after a load.
+			// Schedule a garbage collection check of this referrer, which is garbage if its subject
+			// was purged. That is the only way in which a loaded manifest can be garbage, so other
+			// manifests need no check.
 			review := r.store.db.ReviewEntries(now, db.Review{Kind: db.ReviewManifest, Repository: r.name, Digest: m.Digest})
 			b.append(review.List, review.Entries...)
 		}
@@ -266,9 +265,9 @@ func (r *RepositoryLoader) AddManifest(ctx context.Context, m *LoadedManifest) e
 	})
 }
 
-// addEvicted adds the records of a blob whose content is only in the bucket to the batch b: the
-// blob's own record, and the link that makes the blob readable in the repository. It skips the
-// records that were added before.
+// addEvicted adds an evicted blob, whose content is only in the bucket, to the batch b. It queues
+// the blob's record, and the link that makes the blob readable in the repository. It skips either
+// record if that record was queued before.
 func (r *RepositoryLoader) addEvicted(b *batch, d digest.Digest, e *format.Evicted, ts format.Timestamp, actor string) {
 	name := db.PackDigest(d)
 	if !r.blobs[name] {
@@ -282,11 +281,11 @@ func (r *RepositoryLoader) addEvicted(b *batch, d digest.Digest, e *format.Evict
 	}
 }
 
-// AddTag adds a tag. The slice states holds the tag's current state, followed by its earlier
-// states, newest first. If the current state has no digest, the tag is added as deleted. If times
-// is the zero value, the tag counts as pushed now, so the order of the calls decides which tags are
-// newer. The callback named exists must report whether a manifest was loaded. AddTag fails with
-// ErrTagInvalid if the name is not a valid tag.
+// AddTag adds a tag, or fails with ErrTagInvalid if its name is not valid. states holds the tag's
+// current state, followed by its earlier states, newest first. If the current state has no digest,
+// the tag is added as deleted. The callback must report whether a manifest was loaded.
+//
+// If times is zero, the tag counts as pushed now, so a tag that is added later counts as newer.
 func (r *RepositoryLoader) AddTag(ctx context.Context, name string, states []TagChange, times TagTimes, exists func(digest.Digest) bool) error {
 	if err := CheckTag(name); err != nil {
 		return err
@@ -327,8 +326,8 @@ func (r *RepositoryLoader) AddTag(ctx context.Context, name string, states []Tag
 	})
 }
 
-// entryWithTime returns a list entry with the timestamp ts. The entry also stores set, the time at
-// which the tag was set, which db.TagSet reads back.
+// entryWithTime returns a list entry with the timestamp ts. The entry's value records when the tag
+// was set, in the form that db.TagSet reads.
 func entryWithTime(name string, ts format.Timestamp, set time.Time) format.ListEntry {
 	e := format.Add(name, ts)
 	e.Value = db.TagEntryValue(unlessEqual(set, ts.Time()))

@@ -64,9 +64,9 @@ func (s *Store) Tagged(ctx context.Context, repository, tag string) (*db.Manifes
 		if t.Digest == "" {
 			return nil, fmt.Errorf("%s:%s: %w", repository, tag, ErrManifestUnknown)
 		}
-		// The manifest that the tag pointed to last time was read together with the tag. Use that
-		// record only if it shows an existing manifest. Otherwise, read the manifest again, because
-		// it may have been pushed after its record was read but before the tag was read.
+		// If the guess was right and the manifest exists, use the record that was read with the
+		// tag. If the manifest seemed missing, read it again. The two reads are not atomic, so a
+		// push may have stored the manifest and set the tag between them.
 		if t.Digest == guess && db.Visible(records[1]) {
 			return s.manifest(ctx, repository, guess, records[1])
 		}
@@ -78,11 +78,12 @@ func (s *Store) Tagged(ctx context.Context, repository, tag string) (*db.Manifes
 		if !db.Restorable(rec) {
 			return s.manifest(ctx, repository, t.Digest, rec)
 		}
-		// The tag points to a deleted manifest, which has two possible causes. The tag may have
-		// been deleted with the manifest just after the read above, or the deletion may have missed
-		// a concurrent push that set the tag. The loop reads the tag a second time to tell the two
-		// apart. If the tag is unchanged, the deletion has missed it. The push is supposed to
-		// restore the manifest in that case, but it may have crashed, so restore the manifest here.
+		// The tag points to a deleted manifest. Usually, the tag has just been deleted too, so loop
+		// once more to read the tag again.
+		//
+		// If the tag is still the same on the second read, the deletion has missed a concurrent
+		// push of the tag. That push should restore the manifest, but it may have crashed, so
+		// restore the manifest here.
 		if t.Record.Timestamp == last {
 			if rec, err = s.bringBack(ctx, repository, t.Digest, rec); err != nil {
 				return nil, err
@@ -129,8 +130,8 @@ func (s *Store) restoration(ctx context.Context, repository string, d digest.Dig
 	}
 	m.AllowMissing(doc)
 	if !db.Visible(rec) && m.Pushed.Equal(rec.Mtime.Time()) {
-		// The deletion has overwritten the record's Mtime, which held the time of the push. Take
-		// that time from the timestamp of the deleted version instead.
+		// m.Pushed was taken from the record's Mtime, which now holds the time of the deletion.
+		// Recover the time of the push from the timestamp of the deleted version.
 		m.Pushed = db.DeletedVersion(rec).Time()
 	}
 	return &put{

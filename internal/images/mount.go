@@ -25,7 +25,7 @@ func (s *Store) Mount(ctx context.Context, repository, source string, d digest.D
 	})
 }
 
-// MountAny is like Mount, but finds a repository that has the blob by itself. It considers only
+// MountAny is like Mount, but searches for a source repository that has the blob. It considers only
 // repositories for which mayBeSource returns true, or all repositories if mayBeSource is nil.
 func (s *Store) MountAny(ctx context.Context, repository string, mayBeSource func(repository string) bool, d digest.Digest, actor string) (*Blob, error) {
 	if mayBeSource == nil {
@@ -63,9 +63,9 @@ func (s *Store) mount(
 	if err != nil {
 		return nil, err
 	}
-	// Fail before adding a back-reference if no repository has the blob. Clients try a mount before
-	// they upload a layer, so each new layer would otherwise schedule a useless garbage collection
-	// check.
+	// If no repository has the blob, fail before Announce adds a back-reference and schedules a
+	// garbage collection check. Clients try a mount before they upload a layer, so every new layer
+	// would otherwise cause a useless check.
 	if source == "" {
 		return nil, fmt.Errorf("%s: %w %s", d, ErrBlobUnknown, from)
 	}
@@ -124,8 +124,8 @@ func (s *Store) mountInOneBatch(ctx context.Context, repository, source string, 
 	if err != nil {
 		return nil, false, err
 	}
-	// The source's link is not read again. If it has been deleted since, the mount counts as having
-	// happened before that deletion.
+	// There is no need to read the source repository's link again. If the blob has been deleted
+	// from that repository since the first read, the mount counts as having happened first.
 	b, err = s.keepMounted(ctx, source, d, sourceLink, blob)
 	if err != nil {
 		return nil, false, err
@@ -136,9 +136,8 @@ func (s *Store) mountInOneBatch(ctx context.Context, repository, source string, 
 	return b, true, nil
 }
 
-// keepMounted returns the blob that a mount takes from source, and revives the blob if it is marked
-// for deletion. The caller must first add the back-reference, and only then read the blob's record,
-// which it passes as blob.
+// keepMounted returns the blob to mount from source, and revives the blob if it is marked for
+// deletion. The record blob must have been read after the mount added its back-reference.
 func (s *Store) keepMounted(ctx context.Context, source string, d digest.Digest, sourceLink, blob *format.Record) (*Blob, error) {
 	b, err := s.found(ctx, source, d, sourceLink, blob)
 	if err == nil {

@@ -15,9 +15,11 @@ import (
 // images.
 var ErrOrigin = errors.New("a mirror needs its own data directory or namespace")
 
-// CheckOrigin returns ErrOrigin if this registry mirrors an upstream registry (Options.Origin), but
-// the storage holds images from anywhere else. Empty storage is assigned to the first mirror that
-// uses it. The storage stops belonging to that mirror when a registry that accepts pushes uses it.
+// CheckOrigin makes sure that a mirror's storage holds only images from the mirror's upstream
+// registry (Options.Origin), and returns ErrOrigin otherwise.
+//
+// It also records which mirror the storage is assigned to. A mirror claims empty storage for its
+// upstream registry. A registry that accepts pushes clears that claim.
 func (s *Store) CheckOrigin(ctx context.Context) error {
 	if s.originKnown.Load() {
 		return nil
@@ -57,8 +59,8 @@ func (s *Store) CheckOrigin(ctx context.Context) error {
 	return err
 }
 
-// LegacyUpstream describes the past of a storage that first served as a mirror and now accepts
-// pushes. It names the upstream registry that was mirrored.
+// LegacyUpstream names the registry that this storage used to mirror before it began to accept
+// pushes.
 type LegacyUpstream struct {
 	Origin string    // Options.Origin at that time; "" if the storage was never a mirror
 	Until  time.Time // content older than this time was mirrored from Origin

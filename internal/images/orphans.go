@@ -66,13 +66,12 @@ func (s *Store) findOrphans(ctx context.Context, repository string, manifests, t
 	return orphans, nil
 }
 
-// recentlyDeleted lists the deleted manifests whose children or attachments may still exist as
-// orphans. That includes manifests whose content garbage collection has already erased, because an
-// orphan can outlive the erasure by up to two grace periods. It examines only the most recently
-// deleted manifests, up to limit.
+// recentlyDeleted returns the deleted manifests whose children or attachments may still exist as
+// orphans. It examines only the most recently deleted manifests, up to limit.
 //
-// The result recent contains all manifests that were found. The result erased contains the subset
-// whose content has already been erased.
+// The result recent includes manifests whose content garbage collection has already erased, because
+// an orphan can outlive that erasure by up to two grace periods. These manifests are also listed in
+// erased.
 func (s *Store) recentlyDeleted(ctx context.Context, repository string, manifests *store.List, limit int) (recent, erased []digest.Digest, err error) {
 	var dropped []digest.Digest
 	for e := range manifests.ByAge() {

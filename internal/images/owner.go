@@ -42,8 +42,8 @@ func (o *Owner) Followed() bool { return o.Source != "" && !o.Promoted }
 // FollowedBy reports whether the repository follows the named source.
 func (o *Owner) FollowedBy(source string) bool { return o.Followed() && o.Source == source }
 
-// followActorPrefix begins the user name of a follower. It cannot collide with the names of real
-// users, which have no parentheses.
+// followActorPrefix begins the user name of a follower. A real user cannot get such a name, because
+// Author quotes any name that begins with a parenthesis.
 const followActorPrefix = "(follow "
 
 // FollowActor returns the user name under which the follower of a source makes its changes.

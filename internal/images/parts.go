@@ -4,9 +4,9 @@ import "context"
 
 type inParts struct{}
 
-// WithParts returns a context that tells Blob.Reader that the client downloads the blob as several
-// concurrent range requests. The client therefore needs the entire blob, not only the range of this
-// request.
+// WithParts marks a request as one of several concurrent range requests that together download a
+// whole blob. The pull-through cache is then more willing to wait for its own download of the blob,
+// instead of proxying the range from upstream.
 func WithParts(ctx context.Context) context.Context { return context.WithValue(ctx, inParts{}, true) }
 
 // HasParts reports whether WithParts has marked a context, which means that the client downloads a

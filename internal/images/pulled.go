@@ -103,8 +103,8 @@ func (s *Store) StorePulls(ctx context.Context) error {
 // time of its last pull. A returned time may be up to db.PulledPrecision too early. Some of the
 // manifests may have been deleted since.
 func (s *Store) PulledSince(ctx context.Context, repository string, since time.Time) (map[digest.Digest]time.Time, error) {
-	// Read the pulls that are buffered in memory before the stored list. A concurrent StorePulls
-	// moves pulls from memory to the list, so the opposite order could miss a pull in both places.
+	// Read the in-memory buffer first, and the stored list second. A concurrent StorePulls moves
+	// pulls from the buffer to the list, so the opposite order could miss a pull in both places.
 	s.pulls.mu.Lock()
 	unstored := slices.Collect(maps.Keys(s.pulls.waiting[repository]))
 	unstored = slices.AppendSeq(unstored, maps.Keys(s.pulls.writing[repository]))

@@ -14,9 +14,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// ByPurge is the user name under which an operator's purge is recorded. Evictions from the mirror
-// cache and immediate garbage collection also erase records without a grace period, but they record
-// other user names.
+// ByPurge is the user name under which an operator's purge is recorded. The name distinguishes a
+// purge from the other operations that erase records without a grace period: evictions from the
+// mirror cache, and immediate garbage collection.
 const ByPurge = "(purge)"
 
 // ErrPurged means that an operator has purged a manifest or blob from a repository.

@@ -31,8 +31,7 @@ type PutManifest struct {
 	// IfNoneMatch, if not empty, lists the manifests that the request's single tag must not point
 	// to; "*" matches any manifest.
 	//
-	// If several concurrent requests with a condition try to change the same state of a tag, only
-	// one of them succeeds.
+	// If several conditional requests race to change the same version of a tag, only one succeeds.
 	IfNoneMatch []digest.Digest
 	// IfUnchanged, if not nil, is an earlier read of the request's single tag. The request fails
 	// with ErrPrecondition if the tag has changed since that read. Unlike IfMatch, this condition
@@ -235,8 +234,8 @@ func (p *put) conditional() bool {
 	return p.restore != nil || p.IfUnchanged != nil || len(p.IfMatch)+len(p.IfNoneMatch) > 0
 }
 
-// inWriteOrder divides tag changes into groups that must be written one after the other.
-// ConditionalTag comes first, so that a request whose condition fails sets none of its tags.
+// inWriteOrder divides tag changes into batches that must be written one after the other.
+// ConditionalTag is alone in the first batch, so that no other tag is set if its condition fails.
 func (p *put) inWriteOrder(changes []tagChange) [][]tagChange {
 	i := slices.IndexFunc(changes, func(c tagChange) bool { return c.tag.Name == p.ConditionalTag })
 	if i < 0 || !p.conditional() {
@@ -254,9 +253,9 @@ func (p *put) meetsConditions(t *db.Tag) bool {
 	return matches && !t.Matches(p.IfNoneMatch) && !t.ChangedSince(p.IfUnchanged)
 }
 
-// byDigest reports whether a client pushes the manifest without a tag. Every such push updates the
-// time in the manifest's record. The client may be about to push an index that needs the manifest,
-// and the new time keeps the manifest from being deleted before that index arrives.
+// byDigest reports whether a client pushes the manifest without a tag. Such a push always resets
+// the manifest's age (its Mtime). The client may be about to push an index that lists the manifest,
+// and the manifest must not be cleaned up before that index arrives.
 func (p *put) byDigest() bool { return len(p.Tags) == 0 && p.fromClient() }
 
 // fromClient reports whether the request is an ordinary push by a client. It is false if the
@@ -308,9 +307,9 @@ func (p *put) nextVersion(ctx context.Context, ts format.Timestamp, old *format.
 		p.skipsBackrefs = false
 		return nil, db.ErrConflict
 	case old != nil && p.restore != nil && !p.restore.requested:
-		// This write repairs a race with a deletion, so give it the timestamp directly after the
-		// deleted version's, instead of the current time. A later deletion then has a higher
-		// timestamp, and wins even if this write arrives after it.
+		// The request is restoring a manifest that a concurrent deletion should have kept. Use the
+		// timestamp just above the deleted version's, not the current time. If the manifest is
+		// deleted again, that deletion then wins even if this write is delayed.
 		ts = old.Timestamp.Next()
 	case old != nil && old.Timestamp >= ts:
 		return nil, cmp.Or(p.store.records.Observe(old.Timestamp, old.Name), db.ErrConflict)
@@ -322,10 +321,12 @@ func (p *put) nextVersion(ctx context.Context, ts format.Timestamp, old *format.
 		rec.Mtime = old.Mtime
 	}
 	if exists && !refresh {
-		// Keep Mtime, because the manifest itself does not change. This write only advances the
-		// record's timestamp, to match the back-references that this request has just added. That
-		// is needed because a later deletion derives its timestamp from the record's. If the
-		// deletion were older than these back-references, they would look like a push in progress.
+		// The manifest is unchanged, so keep its Mtime. The record is rewritten only to give it the
+		// same timestamp as the back-references that this request has just added.
+		//
+		// A later deletion takes a timestamp just above the record's. Without the rewrite, the
+		// back-references would be newer than that deletion, and would look like a push in
+		// progress.
 		rec.Mtime = old.Mtime
 	}
 	if exists {
@@ -373,10 +374,11 @@ type tagChange struct {
 	rec *format.Record
 }
 
-// changeTags returns the tag records to write. If a tag already points to the manifest and there
-// are several groups, the tag's record is rewritten with only a new timestamp. That is needed
-// because a failed request, such as a partial deletion, may have left a newer version of the tag in
-// a minority of the groups. The new timestamp overrides such a version.
+// changeTags returns the tag records to write. exists is true if the manifest is already stored.
+//
+// With several groups, even a tag that already points to the manifest is rewritten, with a new
+// timestamp. A failed request, such as a deletion, may have left a newer version of the tag in a
+// minority of the groups, and the rewrite overrides that version.
 func (p *put) changeTags(ts format.Timestamp, tags []*db.Tag, exists bool) ([]tagChange, error) {
 	var changes []tagChange
 	for _, t := range tags {
@@ -414,9 +416,9 @@ func (p *put) changeTags(ts format.Timestamp, tags []*db.Tag, exists bool) ([]ta
 func (p *put) entry(c tagChange) format.ListEntry {
 	e := format.Add(c.tag.Name, c.rec.Timestamp)
 	if p.conditional() {
-		// A conditional write of a tag takes a timestamp just above the tag's previous version,
-		// which may be old. Store the real time of this push in the entry's Size field, where
-		// db.Announced reads it.
+		// The entry's timestamp may be far in the past, because a conditional write takes the
+		// timestamp just above the tag's previous version. Store the real time of this push in the
+		// entry's otherwise unused Size field, where db.Announced reads it.
 		e.Size = uint64(p.store.records.Now())
 	}
 	switch {
@@ -446,14 +448,14 @@ func (p *put) manifestEntry(version format.Timestamp) format.ListEntry {
 	return e
 }
 
-// write writes the manifest's list entries and its record rec. It skips the record if rec == old,
-// which means that this version is already stored. It also makes sure that the repository is in the
-// catalog.
+// write stores the manifest's list entries and its record rec, and makes sure that the repository
+// is in the catalog. It skips the record if rec == old, because that version is already stored.
 //
-// changes holds all tag changes of the request. write adds their entries to the tag list, except
-// for new immutable tags that still await their Paxos vote. unconditional holds the changes whose
-// tag records write also stores, after the manifest. It is either equal to changes or empty. If it
-// is empty, the caller stores the tag records later.
+// It also adds the tags in changes to the tag list, except for new immutable tags that still await
+// their Paxos vote.
+//
+// Finally, it stores the tag records of the changes in unconditional. That slice either equals
+// changes, or is nil if the caller will store the tag records itself.
 func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag, changes, unconditional []tagChange) error {
 	s := p.store
 	name := db.PackDigest(p.Digest)
@@ -486,9 +488,9 @@ func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag
 		switch {
 		case t.Digest != p.Digest || slices.ContainsFunc(changes, func(c tagChange) bool { return c.tag == t }):
 		case p.fromClient():
-			// The client has pushed a tag that already points to this manifest. The tag's record
-			// stays the same, but its push time changes. The backup detects changes only by hashing
-			// the repository's lists, so renew the tag's list entry to make it notice the new time.
+			// The client has pushed an unchanged tag again, so only the tag's push time changes.
+			// Renew the tag's list entry so that the backup picks up the new time. The backup
+			// rereads a repository only if the repository's lists have changed.
 			e := p.entry(tagChange{t, t.Record})
 			e.Size = uint64(s.records.Now()) // Size holds the time of this push
 			names = append(names, e)
@@ -616,9 +618,9 @@ func (p *put) isListed(list, name string, oldest format.Timestamp) bool {
 	return ok && !e.Dropped() && e.Timestamp >= oldest
 }
 
-// takesOver reports whether the request pushes a manifest that is already stored as a copy from an
-// upstream registry. The manifest then counts as pushed, and is no longer evicted from the mirror's
-// cache.
+// takesOver reports whether the request pushes a manifest that the pull-through cache has already
+// fetched from upstream. The manifest then becomes an ordinary pushed manifest, which the cache
+// does not evict.
 func (p *put) takesOver(old *format.Record) bool {
 	if p.Origin != "" || p.restore != nil {
 		return false

@@ -56,9 +56,9 @@ func (s *Store) RemoveImage(ctx context.Context, request RemoveImage) (done Remo
 	if request.Tag != "" {
 		t, err := s.Tag(ctx, request.Repository, request.Tag)
 		if errors.Is(err, ErrTagUnknown) {
-			// The tag does not exist, but an interrupted deletion may have left it in the tag list,
-			// so finish that deletion. The deletion is conditional, so that it cannot remove a tag
-			// that was pushed in the meantime.
+			// An interrupted deletion may have left the missing tag in the tag list. Delete the tag
+			// again to remove that entry, but only if the tag is still missing, so that a
+			// concurrent push of the tag survives.
 			if failed := s.DeleteUnchangedTag(ctx, request.Repository, &db.Tag{Name: request.Tag}, request.By); !errors.Is(failed, ErrPrecondition) {
 				err = failed
 			}

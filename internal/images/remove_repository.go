@@ -194,8 +194,8 @@ func (r *remover) run(ctx context.Context) error {
 }
 
 // removeManifests deletes the manifests that were pushed before the removal began. If indexes is
-// true, it deletes only indexes. It skips a manifest that is still in use, for example by an index,
-// and then sets the result used to an *InUseError.
+// true, it deletes only indexes. If a manifest is still in use, for example by an index,
+// removeManifests skips it, and returns an *InUseError as its first result.
 func (r *remover) removeManifests(ctx context.Context, indexes bool) (used error, err error) {
 	after := ""
 	for {
@@ -344,9 +344,12 @@ func (r *remover) removeLeftoverTags(ctx context.Context) error {
 }
 
 // removeLeftoverTag removes a tag that is still listed after the repository's manifests were
-// deleted. A tag is left over if its manifest was pushed again after the removal began, and was
-// therefore kept. If the tag has only a list entry, left by an interrupted push, the function
-// removes that entry.
+// deleted. That happens in two cases:
+//
+//   - The tag's manifest was kept, because it was pushed again during the removal. The tag is
+//     deleted, unless it was set again too.
+//   - An interrupted push has left a list entry without a tag. The entry is removed, unless the
+//     push may still finish.
 func (r *remover) removeLeftoverTag(ctx context.Context, e format.ListEntry) error {
 	t, err := r.db.ReadTag(ctx, r.Repository, e.Name)
 	if err != nil {

@@ -8,9 +8,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// releaseClaims releases the quota that a failed request has reserved. The blobs, manifests, and
-// tags that do exist continue to count towards the quota. If the request had begun to write, and
-// err leaves open whether a write took effect, the whole reservation is kept.
+// releaseClaims releases the quota that a request has reserved before it failed with err. Blobs,
+// manifests, and tags that exist still count towards the quota. If it is unknown whether the
+// request's writes took effect, for example after a timeout, the whole reservation is kept.
 func (p *put) releaseClaims(ctx context.Context, err error) error {
 	claim := p.quota.claim
 	var missing *MissingError

@@ -43,11 +43,12 @@ func (p *put) checkImmutable(ctx context.Context, tags []*db.Tag) error {
 }
 
 // appendOnly reports whether a tag holds the attachments of another manifest, such as its
-// signatures. Such a tag may move to a manifest with additional entries even if the tag is
-// immutable. d and doc describe the manifest that the tag points to.
+// signatures. Even if such a tag is immutable, it may move to a manifest that only adds entries. d
+// and doc describe the manifest that the tag points to.
 //
-// The tag's name is not enough to decide this, because some tools also publish images under
-// sha256-HEX. Adding a layer or a platform to such an image would change the code that runs.
+// appendOnly checks the manifest as well as the tag's name, because some tools publish runnable
+// images under tags such as sha256-HEX. Adding a layer or a platform to such an image would change
+// the code that runs.
 func appendOnly(tag string, d digest.Digest, doc *db.Document) bool {
 	subject := AttachedTo(tag)
 	if subject == "" || subject == d {
@@ -59,10 +60,12 @@ func appendOnly(tag string, d digest.Digest, doc *db.Document) bool {
 	return doc.IsIndex() && !slices.ContainsFunc(doc.Manifests, func(x v1.Descriptor) bool { return x.Platform != nil })
 }
 
-// extends reports whether the push only adds to the signatures or other attachments that the tag t
-// holds. That requires the pushed manifest to contain all layers and children of the tag's current
-// manifest. It compares entire descriptors, not only digests, because cosign stores signatures in
-// the descriptors' annotations, and verifiers skip entries of another media type or artifact type.
+// extends reports whether the push only adds signatures or other attachments to the tag t. That is
+// the case if the pushed manifest keeps every layer and child of the tag's current manifest.
+//
+// The descriptors must match entirely, not only in their digests. Otherwise, a push could remove a
+// signature by changing the annotation in which cosign stores it, or hide an entry from verifiers
+// by changing its media type or artifact type.
 func (p *put) extends(ctx context.Context, t *db.Tag) (bool, error) {
 	m, err := p.store.Manifest(ctx, p.repository, t.Digest)
 	if errors.Is(err, ErrManifestUnknown) {
@@ -97,10 +100,11 @@ func (p *put) awaitsDecision(t *db.Tag) bool {
 	return t.Digest == "" && !appendOnly(t.Name, p.Digest, p.doc) && p.store.db.Rules().ImmutableTag(p.repository, t.Name) != nil
 }
 
-// decideImmutable uses Paxos to make concurrent requests agree on one manifest for a new immutable
-// tag. This request's manifest has already been written, so it can be pulled if it wins. If another
-// manifest wins, this request points the tag at that manifest before it fails, because the winning
-// request may have crashed before setting the tag.
+// decideImmutable uses Paxos to make concurrent pushes agree on one manifest for a new immutable
+// tag. The caller must already have stored its manifest, so that the winner can always be pulled.
+//
+// If another manifest wins, decideImmutable points the tag at the winner and then fails. It sets
+// the tag because the winning request may have crashed before doing so.
 func (p *put) decideImmutable(ctx context.Context, changes []tagChange) error {
 	for _, c := range changes {
 		if !p.awaitsDecision(c.tag) {
@@ -162,8 +166,8 @@ type putQuota struct {
 	claim   *db.Claim
 	claimed bool
 	mu      sync.Mutex
-	// timestamps holds the timestamp of the record of each blob, manifest, and tag that the push
-	// counts towards the quota, by db.QuotaItem.Entry.
+	// timestamps maps each blob, manifest, and tag that the push counts towards the quota to the
+	// timestamp of its record. The keys come from db.QuotaItem.Entry.
 	timestamps map[string]format.Timestamp
 	blobs      []db.QuotaItem // blobs that the manifest refers to
 }
@@ -211,9 +215,9 @@ func (p *put) countTags(tags []*db.Tag, changes []tagChange) {
 	}
 }
 
-// record remembers since, the timestamp of the stored record of a blob, manifest, or tag t, so that
-// t's entry in the quota ledger can later get the same timestamp. The result is true if q already
-// had a timestamp for t. q.mu must be held.
+// record remembers that the record of the item t has the timestamp since. confirmQuota later gives
+// the item's ledger entry the same timestamp. The result is true if the item was already known.
+// q.mu must be held.
 func (q *putQuota) record(t *db.QuotaItem, since format.Timestamp) (known bool) {
 	if q.timestamps == nil {
 		q.timestamps = make(map[string]format.Timestamp)

@@ -36,10 +36,11 @@ func (e BusyTagError) Error() string {
 	return fmt.Sprintf("tag %s:%s changes too frequently", e.Repository, e.Tag)
 }
 
-// Snapshot returns a point-in-time view of the registry's present state. The argument busy names
-// tags that changed so often that an earlier Snapshot failed with BusyTagError. A tag keeps only a
-// limited history, so these tags are read immediately, before further changes can push the needed
-// state out of the history.
+// Snapshot returns a point-in-time view of the registry's present state.
+//
+// If reading a snapshot fails with BusyTagError, take a new snapshot and pass the error in busy.
+// Snapshot reads the tags in busy immediately, before further changes can push their current state
+// out of their limited history.
 func (s *Store) Snapshot(ctx context.Context, busy ...BusyTagError) (*Snapshot, error) {
 	// Read the catalog and the lists of every repository before choosing the time of the snapshot.
 	// Reading advances this process's clock past the timestamps in the lists, so the snapshot
@@ -196,8 +197,9 @@ func (r *RepositorySnapshot) Tags(ctx context.Context, f func(TagSnapshot) error
 	return g.Wait()
 }
 
-// Tag returns the state of a tag at the time of the snapshot. The tag need not have existed. Tag
-// fails with BusyTagError if the tag's history does not reach back to the snapshot.
+// Tag returns the state of a tag at the time of the snapshot. If the tag did not exist then, the
+// result has no States. Tag fails with BusyTagError if the tag's history does not reach back to the
+// snapshot.
 func (r *RepositorySnapshot) Tag(ctx context.Context, name string) (TagSnapshot, error) {
 	if t, ok := r.busy[BusyTagError{r.name, name}]; ok {
 		return t, nil
@@ -267,10 +269,10 @@ func (r *RepositorySnapshot) manifest(ctx context.Context, d digest.Digest, notB
 
 // readManifest returns the record of a manifest without its content, or nil if there is no record.
 //
-// A refused or abandoned deletion leaves the manifest in StateDeleting, although the manifest is
-// still served. A deletion takes effect only when it deletes its first tag. If it has deleted no
-// tag, readManifest sets the Mtime of the returned record to just after the time of the snapshot.
-// The deletion then appears to have happened later, so the snapshot includes the manifest.
+// A manifest in StateDeleting still belongs in the snapshot if none of its tags was deleted,
+// because its deletion may have been refused or abandoned. For such a manifest, readManifest moves
+// the time of the deletion (Mtime) in the returned copy to just after the snapshot. Callers then
+// treat the manifest as existing at the time of the snapshot.
 func (r *RepositorySnapshot) readManifest(ctx context.Context, d digest.Digest) (*format.Record, error) {
 	stored, err := r.records.Read(ctx, db.ManifestKey(r.name, d))
 	if err != nil || stored == nil {
@@ -287,10 +289,12 @@ func (r *RepositorySnapshot) readManifest(ctx context.Context, d digest.Digest) 
 	return rec, err
 }
 
-// deletedSince reports whether a manifest counts as deleted only after the snapshot, because its
-// deletion had not finished at the time of the snapshot. tagDeletion is the history entry of a tag
-// that was deleted together with that manifest. The result is false if the manifest has since been
-// pushed and deleted again, because its record then describes a different deletion.
+// deletedSince reports whether the deletion of a manifest was still unfinished at the time of the
+// snapshot. tagDeletion identifies that deletion: it is the history entry of a tag that was deleted
+// with the manifest.
+//
+// The result is false if the manifest has since been pushed and deleted again, because its record
+// then describes a different deletion.
 func (r *RepositorySnapshot) deletedSince(ctx context.Context, tagDeletion db.TagChange) (bool, error) {
 	rec, err := r.manifest(ctx, tagDeletion.With, time.Time{})
 	if err != nil || rec == nil || rec.State != format.StateDeleting && rec.State != format.StateDeleted {
@@ -299,15 +303,14 @@ func (r *RepositorySnapshot) deletedSince(ctx context.Context, tagDeletion db.Ta
 	return rec.Mtime > r.at && (tagDeletion.Version == 0 || tagDeletion.Version == db.DeletedVersion(rec).Step(0)), nil
 }
 
-// target returns the record of the manifest that a tag pointed to in the given state. The record
-// may show that the manifest was already deleted at the time of the snapshot, although the tag
-// still existed. The reason is that a deletion marks the manifest first, and deletes its tags
-// afterwards.
+// target returns the record of the manifest that a tag pointed to in the given state. The caller
+// must still check that the manifest existed at the time of the snapshot. A deletion marks the
+// manifest before it deletes the tags, so a tag can briefly outlive its manifest.
 func (r *RepositorySnapshot) target(ctx context.Context, state db.TagChange) (*format.Record, error) {
 	rec, err := r.manifest(ctx, state.Digest, time.Time{})
-	// According to the cached record, the manifest did not exist. However, the record may have been
-	// cached before the manifest and this tag were pushed, so read it again if it is older than the
-	// tag.
+	// If the manifest seems not to have existed, the cached record may be stale: the manifest and
+	// this tag may have been pushed after the record was cached. Read the record again if it is
+	// older than the tag.
 	if err == nil && !r.existed(rec) {
 		rec, err = r.manifest(ctx, state.Digest, state.Set)
 	}
@@ -327,8 +330,11 @@ func (r *RepositorySnapshot) existed(rec *format.Record) bool {
 }
 
 // Manifests calls f, one call at a time, for each manifest that existed at the time of the
-// snapshot, whether tagged or not. It misses a manifest that was deleted and pushed again after
-// that time. Callers can find such a manifest only through a tag or an index that refers to it.
+// snapshot, whether tagged or not.
+//
+// It misses a manifest that has been pushed again since the snapshot, if that push has renewed the
+// manifest's list entry. Callers can find such a manifest only through a tag or an index that
+// refers to it.
 func (r *RepositorySnapshot) Manifests(ctx context.Context, f func(digest.Digest) error) error {
 	list, err := r.records.List(ctx, db.ManifestsList(r.name))
 	if err != nil {

@@ -50,10 +50,10 @@ type Store struct {
 	pulls       pulls
 	targets     directCache[digest.Digest] // caches the manifest that each tag last pointed to, by db.TagKey
 	links       directCache[bool]          // caches which repositories were seen to have which blobs, by db.LinkKey
-	// catalogued remembers the manifests that this process has stored, so that a repeated push can
-	// skip steps, such as adding the repository to the catalog. It maps a manifest's key to the
-	// timestamp of its record. While that record exists, the repository is not empty, so it stays
-	// in the catalog.
+	// catalogued caches the manifests that this process has stored, as a map from the key of a
+	// manifest's record to its timestamp. A repeated push that finds the same timestamp in the
+	// storage can skip steps, such as adding the repository to the catalog. The repository must
+	// still be there, because only an empty repository leaves the catalog.
 	catalogued directCache[format.Timestamp]
 
 	fingerprinter *Fingerprinter

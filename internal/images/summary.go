@@ -24,9 +24,9 @@ type Summary struct {
 	Registry     string              `json:"registry"` // the ID of the registry that offers the repositories
 	Repositories []RepositorySummary `json:"repositories"`
 	Next         string              `json:"next,omitempty"` // where the next page starts (exclusive); "" on the last page
-	// Probe is the random value that Store.NewProbe has stored most recently. It is set only if the
-	// follower has the same ID as this registry. By comparing the value, the follower can tell
-	// whether it is talking to itself or to a copy of its storage.
+	// Probe is the value that Store.NewProbe stored last. It is set only if the follower has the
+	// same ID as this registry. The follower is then talking either to itself or to a copy of its
+	// storage, and the probe tells it which.
 	Probe string `json:"probe,omitempty"`
 }
 
@@ -100,10 +100,9 @@ func (s *Store) Summarize(ctx context.Context, repositories []string, followerID
 	return summary, nil
 }
 
-// NewProbe stores and returns a random value with which a follower can detect that its source is
-// the follower's own registry. The registry ID cannot show this, because a copy of a data directory
-// has the same ID as the original. A summary that contains the new value must come from this
-// registry.
+// NewProbe stores and returns a random value that lets a follower detect that it is following
+// itself. If the source's Summary contains the new value, the source is this registry. Comparing
+// registry IDs is not enough, because a copy of a data directory has the same ID as the original.
 func (s *Store) NewProbe(ctx context.Context) (string, error) {
 	probe := rand.Text()
 	return probe, s.records.Save(ctx, db.FollowProbeKey, []byte(probe))
@@ -176,8 +175,9 @@ func (s *Store) TagState(ctx context.Context, repository, tag string) (TagState,
 	return TagState{tag, t.Digest, t.Set}, err
 }
 
-// eachRecord reads the record with the key key(name) for each of the names, in batches. It calls f
-// for each name, in order. f receives a nil record if the key has never existed.
+// eachRecord calls f with each of the names and its record, in order. The function key converts a
+// name into the key of its record. The records are read in batches, and f receives nil for a record
+// that has never existed.
 func (s *Store) eachRecord(ctx context.Context, names []string, key func(name string) string, f func(name string, rec *format.Record) error) error {
 	for batch := range slices.Chunk(names, announceBatch) {
 		keys := make([]string, len(batch))

@@ -139,14 +139,11 @@ func (s *Store) untagSteps(repository string, removals ...tagChange) []store.Ste
 }
 
 // replaceTag writes a new version of a tag with a compare-and-swap. It fails with kv.ErrStale if
-// the tag has changed since it was read. The caller has already added the new version's entry to
-// the tag list.
+// the tag has changed since it was read.
 //
-// If the compare-and-swap loses to a deletion of the tag, replaceTag must remove that list entry
-// again. The entry may be newer than the deletion, and would then keep the deleted tag in the list.
-// replaceTag first advances the timestamp of the tag's tombstone to that of the entry, and then
-// removes the entry. It advances the tombstone with a second compare-and-swap, because a concurrent
-// undelete of the tag would write the same timestamp.
+// The caller has already added an entry for the new version to the tag list. If the write loses to
+// a deletion of the tag, that entry may be newer than the tombstone, and would keep the deleted tag
+// listed. replaceTag then removes the entry.
 func (s *Store) replaceTag(ctx context.Context, repository string, c tagChange) error {
 	if err := s.records.Replace(ctx, c.rec, c.tag.Record); !errors.Is(err, kv.ErrStale) {
 		return err
@@ -155,6 +152,9 @@ func (s *Store) replaceTag(ctx context.Context, repository string, c tagChange) 
 	if err != nil || now == nil || now.State != format.StateTombstone || now.Timestamp >= c.rec.Timestamp {
 		return cmp.Or(err, kv.ErrStale)
 	}
+	// First rewrite the tombstone, which advances its timestamp to that of the list entry. A
+	// concurrent undelete of the tag would use that same timestamp, and the removal below would
+	// then unlist the restored tag. The compare-and-swap lets only one of the two proceed.
 	if err := s.records.Replace(ctx, now, now); err != nil {
 		return err
 	}

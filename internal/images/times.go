@@ -31,10 +31,9 @@ func ManifestTimesOf(m *db.Manifest, rec *format.Record) ManifestTimes {
 // TagTimes holds the times that a backup must store for a tag in addition to the tag's history. The
 // zero value means that these times are unknown.
 type TagTimes struct {
-	// Listed is the time at which the tag was set, according to its entry in the tag list. Pushed
-	// is the time of the tag's last push, even if that push did not change the tag. Usually, both
-	// times equal the time of the tag's last change, which the tag's history already holds
-	// (db.TagChange.Set). A field is left zero in that case.
+	// Listed is when the tag was set, according to its entry in the tag list. Pushed is when the
+	// tag was last pushed, even if that push changed nothing. Each field is zero if it equals the
+	// time of the tag's last change (db.TagChange.Set), which is the usual case.
 	Listed time.Time `json:"listed,omitzero"`
 	Pushed time.Time `json:"pushed,omitzero"`
 	// Version is the timestamp of the tag's record.

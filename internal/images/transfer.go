@@ -21,10 +21,9 @@ type Reference struct {
 	Optional  bool // the referring manifest is valid even if this object is missing
 }
 
-// References returns the references of a manifest, with each digest appearing once, and the
-// manifest's media type. mediaTypeHint is the expected media type, or "" if it is unknown.
-// References accepts every manifest that PutManifest accepts when Imported is set, and fails with
-// ErrManifestInvalid for other content.
+// References returns the media type of a manifest and its references, without duplicate digests.
+// mediaTypeHint is the expected media type, or "" if it is unknown. Validation is as lenient as
+// with PutManifest.Imported, and invalid content fails with ErrManifestInvalid.
 func (s *Store) References(content []byte, mediaTypeHint string) (is string, references []Reference, err error) {
 	doc, err := s.db.ParseManifest(content, mediaTypeHint)
 	if err != nil {

@@ -45,8 +45,8 @@ func (u *Undelete) String() string { return Name(u.Repository, u.Tag, u.Digest) 
 type Undeleted struct {
 	Manifests []digest.Digest // the restored manifests, including children and referrers
 	Tags      []string
-	// Until is when the first of these manifests would have become impossible to restore, had it
-	// stayed deleted. It is zero if no manifest was restored.
+	// Until is the earliest of the deadlines for restoring these manifests. It is zero if no
+	// manifest was restored.
 	Until time.Time
 }
 
@@ -72,10 +72,9 @@ type restoration struct {
 	// requested is true if a user has asked for an undelete. It is false if a push or a pull
 	// restores the manifest because it raced with a deletion.
 	//
-	// The flag selects the timestamp of the restored record. If it is true, the record gets a new
-	// timestamp, as in a push, and so do the back-references that the undelete adds. The two must
-	// match, because a later deletion derives its timestamp from the record's. If that deletion
-	// were older than the back-references, they would look like a push in progress.
+	// A requested undelete gives the manifest's record a new timestamp, as a push does. The record
+	// must not be older than the back-references that the undelete adds; put.nextVersion explains
+	// why.
 	requested bool
 }
 
@@ -177,8 +176,8 @@ func (u *undeletion) restoreTag(ctx context.Context) error {
 		return fmt.Errorf("%s: %w: the tag exists", &u.request, ErrNotDeleted)
 	}
 	if want := u.request.IfMatch; want != "" && want != t.Digest {
-		// The tag may still change after this check. That is safe, because undeletion.push sets the
-		// tag only if it is unchanged.
+		// A tag that passes this check may still change afterwards. That is safe, because
+		// undeletion.push sets the tag only if it is unchanged.
 		return fmt.Errorf("%s:%s: %w: the tag points to %s", u.request.Repository, u.request.Tag, ErrPrecondition, cmp.Or(string(t.Digest), "nothing"))
 	}
 	d := u.request.Digest
@@ -348,13 +347,13 @@ func (u *undeletion) restoreReference(ctx context.Context, name string, r db.Ref
 	case !available:
 		return fmt.Errorf("%s: %w: it refers to %s, which was removed", name, ErrTooLate, r.Digest)
 	case there(old) || u.request.DryRun:
-		// The repository still has the record that links it to the blob, so there is nothing to do.
-		// If that record is marked for deletion, the push of the manifest clears the mark.
+		// There is nothing to write in a dry run, or if the repository still has its link to the
+		// blob. If the link is marked for deletion, the push of the manifest clears the mark.
 		return nil
 	}
-	// Add the repository to the blob's back-references first, and then read the blob. In this
-	// order, a concurrent garbage collection either sees the back-reference, or this read sees its
-	// deletion.
+	// Add the repository to the blob's back-references first, and then read the blob. If garbage
+	// collection is removing the blob, either it sees the back-reference, or this read sees that
+	// the blob is being removed.
 	ctx, cancel := u.db.Detach(ctx)
 	defer cancel()
 	if err := u.db.Announce(ctx, u.records.Now(), u.request.Repository, r.Digest, format.ContentID{}, ""); err != nil {
@@ -395,9 +394,9 @@ func wasInRepository(r db.Reference, formerLink *format.Record, manifestDeletedA
 	return !r.Optional || formerLink.Mtime >= manifestDeletedAt
 }
 
-// restoreAttached restores the attachments of the deleted manifest d, whose record is subject.
-// Attachments are referrers, and manifests with an attached tag such as sha256-HEX.sig. An
-// attachment is restored only if it was deleted together with d, or later.
+// restoreAttached restores the attachments of the deleted manifest d: its referrers, and the
+// manifests of its attached tags, such as sha256-HEX.sig. It skips attachments that were deleted
+// before d. The argument subject is the record of d.
 func (u *undeletion) restoreAttached(ctx context.Context, d digest.Digest, subject *format.Record) error {
 	referrers, err := u.records.List(ctx, db.ReferrersList(u.request.Repository, d))
 	if err != nil {

@@ -22,10 +22,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
-// The timestamp of an upload's record is derived from the upload's length instead of the clock. An
-// upload only grows, so the longest version is the newest. With such timestamps, it wins in every
-// group and in every repair, without conditional writes. Two versions of the same length are
-// assumed to have the same bytes, and the final digest check verifies this.
+// The timestamp of an upload's record comes from the upload's length, not from the clock. An upload
+// only grows, so its longest version is the newest. "Last writer wins" then keeps that version in
+// every group and in every repair, without conditional writes. Two versions of the same length are
+// assumed to have the same bytes; the final digest check catches any corruption.
 //
 // Interpreted as times, all of these timestamps lie in the past, so reading them never advances a
 // registry's logical clock. The record's Mtime holds the real time of the last change.
@@ -44,17 +44,16 @@ const (
 // that the upload has ended.
 func uploadVersion(base *format.Record, ts format.Timestamp) format.Timestamp {
 	if base != nil && base.Timestamp > uploadCompleted {
-		// An earlier release has written base, with a timestamp from the clock. That timestamp is
-		// higher than ts, so the new record must follow it directly in order to win.
+		// The timestamp of base comes from the clock, because an older release wrote the record. It
+		// is higher than ts, so a write with ts would lose. Use the next timestamp after base.
 		return base.Timestamp.Next()
 	}
 	return ts
 }
 
-// minIdle is the shortest idle time after which a garbage collector might remove an upload. A
-// collector waits for gc.minUploadIdle by its own clock, which may be up to ten minutes ahead of
-// this process's clock. minIdle is therefore shorter than gc.minUploadIdle by those ten minutes and
-// a safety margin.
+// minIdle is how long an upload can be idle without any risk that garbage collection removes it. A
+// collector waits at least 15 minutes (gc.minUploadIdle), but its clock may be 10 minutes ahead of
+// this process's clock. That leaves 5 minutes, less one minute as a safety margin.
 const minIdle = timescale.Hour / 15
 
 // uploadRenewalInterval is how often the record of an upload is renewed while the upload receives
@@ -114,8 +113,8 @@ func (s *Store) renewUpload(ctx context.Context, rec *format.Record) (*format.Re
 // checkNotEnded returns ErrUploadUnknown if garbage collection has removed an idle upload since the
 // caller read the upload's record.
 //
-// The caller must first register the new blob as a future owner of the upload's chunks. If garbage
-// collection removes the upload after this check, it then sees that owner and keeps the chunks.
+// The upload can still be removed right after this check. The caller must therefore first register
+// the new blob as an owner of the upload's chunks, so that garbage collection keeps the chunks.
 func (s *Store) checkNotEnded(ctx context.Context, upload *format.Record) error {
 	if upload == nil || upload.Content.Empty() || upload.Mtime.Time().Add(minIdle).After(s.opt.Now()) {
 		return nil
@@ -210,14 +209,15 @@ func (s *Store) readUpload(ctx context.Context, repository, id string) (*format.
 	return rec, nil
 }
 
-// Append adds the data from r to an upload, at the given offset. A negative offset means the end of
-// the upload. It returns the upload's new state, which is durable. If r fails, the bytes before the
-// error are stored, and the error is returned. It fails with *OffsetError if offset is not the
-// current size of the upload, for example because a concurrent request has added data. It can also
-// fail with ErrUploadUnknown.
+// Append adds the data from r to an upload, and returns the upload's new state, which is durable.
+// If reading r fails, Append stores the bytes that it has received, and returns the error.
 //
-// declared is the digest algorithm that the client has declared in advance. If it is "", SHA-256 is
-// assumed until the digest that is passed to Finish specifies another algorithm.
+// offset must be the current size of the upload, or negative to skip that check. A mismatch, for
+// example after a concurrent request has added data, fails with *OffsetError. Append can also fail
+// with ErrUploadUnknown.
+//
+// The data is hashed with the algorithm that the client has declared, or with SHA-256 if declared
+// is "". Finish still accepts a digest of another algorithm.
 func (s *Store) Append(ctx context.Context, repository, id string, offset int64, declared digest.Algorithm, r io.Reader) (Upload, error) {
 	if err := CheckRepository(repository); err != nil {
 		return Upload{}, err
@@ -247,9 +247,8 @@ func (s *Store) Append(ctx context.Context, repository, id string, offset int64,
 }
 
 // The body of a request is committed in pieces, so that a crash loses little of it. A piece ends
-// after maxPieceSize bytes, or after pieceDuration once it has minPieceSize bytes. The minimum
-// exists because each piece costs a write of the upload's record, and adds an entry to that
-// record's list of extents.
+// after maxPieceSize bytes or after pieceDuration, but not before it has minPieceSize bytes. Small
+// pieces would be costly, because each piece rewrites the upload's record and makes it longer.
 const (
 	maxPieceSize  = 64 << 20
 	minPieceSize  = 1 << 20
@@ -474,8 +473,8 @@ func (s *Store) Finish(ctx context.Context, repository, id string, offset int64,
 	}
 	b, err := s.receive(ctx, repository, d, actor, r, w, old)
 	if errors.Is(err, db.ErrDenied) && old != nil {
-		// Cancel the refused upload, so that it does not keep using space. Clients start a new
-		// upload for each attempt, and abandoned uploads do not count towards any quota.
+		// Cancel the refused upload to free its space. A client that retries starts a new upload,
+		// so refused uploads would otherwise pile up, and no quota would limit them.
 		if err := s.CancelUpload(ctx, repository, id); err != nil {
 			s.opt.Logger.Warn("cannot discard an upload that a quota refused; it stays until it expires", "upload", id, "error", err)
 		}

@@ -30,8 +30,8 @@ type Part struct {
 	Digest     digest.Digest
 	Size       int64 // in bytes
 	IsManifest bool
-	// Orphaned is set if this is a manifest that belongs only to deleted images, or a blob that was
-	// reached through such a manifest. Another manifest may still use the same blob.
+	// Orphaned is set for a manifest that belongs only to deleted images, and for that manifest's
+	// blobs. If a live manifest shares such a blob, the blob is also reported without Orphaned.
 	Orphaned bool
 }
 
@@ -70,13 +70,12 @@ func (sizes partSizes) total() (bytes int64) {
 	return bytes
 }
 
-// EachPartIn calls f for the manifests of several repositories and for their blobs, in the order of
-// the repositories. The first argument of f is the position of the repository in the slice
-// repositories. A blob may be passed more than once. The manifests of small repositories are read
-// together, to save storage requests.
+// EachPartIn calls f for each manifest and blob of several repositories, one repository after the
+// other. f also receives the repository's index in the slice. A blob may be passed more than once.
+// The manifests of small repositories are read together, to save storage requests.
 //
-// The result has one Usage for each repository. Its field Bytes is zero, because the caller adds up
-// the sizes in f.
+// The result has one Usage for each repository. Usage.Bytes is left at zero, because the caller
+// adds up the sizes in f.
 func (s *Store) EachPartIn(ctx context.Context, repositories []string, f func(int, Part) error) ([]Usage, error) {
 	keys := make([]string, 0, 2*len(repositories))
 	for _, name := range repositories {
@@ -174,9 +173,9 @@ func (w *partWalker) flush(ctx context.Context) error {
 	return nil
 }
 
-// eachPartOf calls f for the manifest d, whose record is rec, and for each blob that the manifest
-// refers to and that the repository has. It does nothing if the manifest does not exist. It does
-// not descend into child manifests, but returns their digests.
+// eachPartOf calls f for the manifest d, whose record is rec, and for each of its blobs. It skips
+// blobs that the repository lacks, and does nothing if the manifest does not exist. It does not
+// descend into child manifests, but returns their digests.
 func (s *Store) eachPartOf(
 	ctx context.Context, repository string, d digest.Digest, rec *format.Record, manifests *store.List, f func(Part) error,
 ) ([]digest.Digest, error) {
@@ -196,8 +195,8 @@ func (s *Store) eachPartOf(
 			children = append(children, r.Digest)
 			continue
 		}
-		// Two kinds of blobs may be missing from the repository: optional blobs, and blobs that are
-		// entries of an index. Count such a blob only if the repository has it.
+		// An optional blob may be missing from the repository. So may an index entry that is not a
+		// known manifest, which is treated as a blob here. Count either only if it exists.
 		if r.Child || r.Optional {
 			link, err := s.records.Read(ctx, db.LinkKey(repository, r.Digest))
 			if err != nil {

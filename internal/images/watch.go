@@ -22,12 +22,12 @@ type Change struct {
 	By        string   // the user, or a name in parentheses for the registry's own work; "" if unknown
 }
 
-// Watch makes the Store call watcher after each change that it writes, whichever operation causes
-// the change. A repeated push counts as a change. Changes by other Stores are not reported, and
-// neither is a write that failed, although such a write may still take effect.
+// Watch makes the Store call watcher after each change that it writes, in any operation. A repeated
+// push counts as a change. The watcher does not see changes by other Stores. It also does not see
+// failed writes, even though such a write may still take effect.
 //
-// The watcher receives the context of the operation, and must not block or modify the change. Watch
-// must be called before the Store is used concurrently.
+// The watcher receives the context of the operation. It must not block, and must not modify the
+// Change. Watch must be called before the Store is used concurrently.
 func (s *Store) Watch(watcher func(context.Context, Change)) { s.watcher = watcher }
 
 func (s *Store) report(ctx context.Context, c Change) {

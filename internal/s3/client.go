@@ -20,9 +20,9 @@ import (
 const (
 	// stallTimeout limits how long a request may take without progress.
 	stallTimeout = time.Minute
-	// downloadTimeout replaces stallTimeout for a GET. It is shorter, because a registry client may
-	// be waiting for the layer that is being read from the bucket. That client should get an error
-	// response before it, or a proxy, times out.
+	// downloadTimeout replaces stallTimeout for a GET. It is shorter, because a pull may be waiting
+	// for the download. The registry should answer that pull with an error before the pulling
+	// client or a proxy times out.
 	downloadTimeout = 20 * time.Second
 	// slowestUpload is the lowest expected upload speed, in bytes per second. A request's deadline
 	// is extended by the time that its body takes at this speed.
@@ -46,7 +46,9 @@ type client struct {
 
 func (c *client) String() string { return c.location.String() }
 
-// do sends a request with a deadline that allows for a body of the given size in bytes.
+// do calls send with the object's full key and with a deadline. size is the length of the request
+// body in bytes, and a larger body gets more time. permission is the IAM action that error messages
+// name.
 func (c *client) do(ctx context.Context, permission, key string, size int, send func(ctx context.Context, key string) error) error {
 	limited, cancel := context.WithTimeout(ctx, stallTimeout+time.Duration(size/slowestUpload)*time.Second)
 	defer cancel()
@@ -70,9 +72,9 @@ func (w watchdog) pause()  { w.timer.Stop() }
 func (w watchdog) resume() { w.timer.Reset(w.timeout) }
 func (w watchdog) close()  { w.pause(); w.cancel() }
 
-// contentMD5 returns the value of the Content-MD5 header, with which the server verifies a request
-// body. The client sends it instead of a signed SHA-256 of the body, and buckets with Object Lock
-// require it.
+// contentMD5 returns the value of the Content-MD5 header. This header lets the server verify the
+// request body, so the client sends no signed SHA-256 of the body. Buckets with Object Lock require
+// the header anyway.
 func contentMD5(content []byte) string {
 	sum := md5.Sum(content)
 	return base64.StdEncoding.EncodeToString(sum[:])
@@ -208,8 +210,8 @@ func (c *client) FinishUpload(ctx context.Context, u Upload, etags []string) err
 	for i, etag := range etags {
 		parts[i] = minio.CompletePart{PartNumber: i + 1, ETag: etag}
 	}
-	// Some servers copy all parts when they complete an upload, which takes time. c.do derives its
-	// deadline from a body size, so pass a size that adds one second for each part.
+	// Allow one extra second for each part, because some servers copy all parts when they complete
+	// an upload. c.do allows one second for every slowestUpload bytes, so pass that size per part.
 	return c.do(ctx, "s3:PutObject", u.Key, len(parts)*slowestUpload, func(ctx context.Context, key string) error {
 		_, err := c.core.CompleteMultipartUpload(ctx, c.location.Bucket, key, u.ID, parts, minio.PutObjectOptions{})
 		return err

@@ -112,8 +112,8 @@ func (c *client) explainDenial(permission, reason string) string {
 	if reason != "" && !strings.EqualFold(strings.TrimSuffix(reason, "."), "Access Denied") {
 		text += " (" + reason + ")"
 	}
-	// Suggest checking the URL too, because MinIO answers 403 for a bucket that does not exist if
-	// the user's policy does not name that bucket.
+	// The bucket's name may simply be wrong, so suggest checking the URL too. MinIO answers 403
+	// even for a nonexistent bucket, unless the user's policy names that bucket.
 	text += fmt.Sprintf("; correct that URL, or grant the permission %s to the identity in %s", permission, c.credentials)
 	switch {
 	case strings.Contains(reason, "kms:"):

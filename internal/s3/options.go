@@ -110,18 +110,18 @@ var (
 	awsRegion = regexp.MustCompile(`^([a-z]{2}|eusc-[a-z]{2})-[a-z]+-[0-9]+$`)
 )
 
-// chooseAWSHost makes minio-go use the same host as the AWS SDKs. By default, minio-go prefers
-// dual-stack hosts, which bypass a VPC's interface endpoints. It also sends requests to us-east-1
-// if the region is missing from its built-in table.
+// chooseAWSHost makes minio-go use the same host as the AWS SDKs. That avoids two problems with
+// minio-go's own choice. It prefers dual-stack hosts, which bypass a VPC's interface endpoints, and
+// it falls back to us-east-1 for a region that is missing from its built-in table.
 func chooseAWSHost(c *minio.Client, endpoint *url.URL, bucket, region string) {
 	dualStack := strings.Contains(endpoint.Host, ".dualstack.") || strings.EqualFold(getenv("AWS_USE_DUALSTACK_ENDPOINT"), "true")
 	c.SetS3EnableDualstack(dualStack)
 
 	region = cmp.Or(region, s3utils.GetRegionFromURL(*endpoint))
 	isOrdinary := awsHost.MatchString(endpoint.Host) && awsRegion.MatchString(region) && !strings.HasPrefix(region, "cn-")
-	// Let minio-go choose the host for other S3 servers, for special AWS endpoints, and for AWS's
-	// regions in China. Do the same if the bucket's name contains a dot, because the call of
-	// SetS3TransferAccelerate below, which overrides the host, does not work with such names.
+	// Keep minio-go's choice for other S3 servers, for special AWS endpoints, and for AWS's regions
+	// in China. Also keep it if the bucket's name contains a dot, because the override below does
+	// not work with such names.
 	if !isOrdinary || strings.Contains(bucket, ".") {
 		return
 	}
@@ -137,9 +137,8 @@ func chooseAWSHost(c *minio.Client, endpoint *url.URL, bucket, region string) {
 	c.SetS3TransferAccelerate(service + "." + region + "." + domain)
 }
 
-// newTransport returns an HTTP transport. By default, the transport trusts the system's CAs, and
-// roots is ignored. If AWS_CA_BUNDLE names a file, newTransport adds that file's certificates to
-// roots, and the transport trusts only roots.
+// newTransport returns an HTTP transport. If AWS_CA_BUNDLE is set, the transport trusts the CAs in
+// that file and those in roots. Otherwise it trusts only the system's CAs.
 func newTransport(roots *x509.CertPool) (*http.Transport, error) {
 	t, err := minio.DefaultTransport(true)
 	if err != nil {

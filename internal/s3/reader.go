@@ -10,9 +10,9 @@ import (
 // maxReopens limits how many consecutive attempts a read makes without receiving any data.
 const maxReopens = 3
 
-// Open opens an object, and returns its size in bytes. If the connection breaks, the reader
-// continues with a ranged request, so the object must not change. The reader is also an io.Seeker
-// for offsets from the start.
+// Open returns a reader for an object, and the object's size in bytes. If the connection breaks,
+// the reader continues with a ranged request, so the object must not change. The reader also
+// implements io.Seeker, but supports only io.SeekStart.
 func Open(ctx context.Context, c Client, key string) (io.ReadCloser, int64, error) {
 	return OpenRange(ctx, c, key, 0, -1)
 }

@@ -20,8 +20,8 @@ import (
 type Client interface {
 	// Put stores an object.
 	Put(ctx context.Context, key string, content []byte) error
-	// Get opens at most length bytes of an object, and returns the size of the whole object. A
-	// negative length reads to the end.
+	// Get returns a reader for at most length bytes of an object, starting at offset. A negative
+	// length reads to the end. The returned size is that of the whole object.
 	Get(ctx context.Context, key string, offset, length int64) (io.ReadCloser, int64, error)
 	// Delete removes an object. It succeeds if the object does not exist.
 	Delete(ctx context.Context, key string) error

@@ -5,8 +5,8 @@ import (
 	"sync/atomic"
 )
 
-// KeepsVersions reports whether a deletion by the client has left a delete marker. The bucket then
-// has versioning, and still stores the deleted content.
+// KeepsVersions reports whether the bucket is known to have versioning, so that it still stores
+// deleted content. The client learns this only when one of its deletions leaves a delete marker.
 func KeepsVersions(c Client) bool {
 	own, ok := c.(*client)
 	return ok && own.versions.found.Load()

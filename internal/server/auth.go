@@ -33,19 +33,21 @@ import (
 type logins struct {
 	sources []access.Source
 	// passwords checks logins against the htpasswd file, and is also listed in sources. It is nil
-	// without auth.htpasswd.
+	// unless auth.htpasswd is configured.
 	passwords *access.Passwords
-	// issuers checks the tokens of OIDC issuers, and is also listed in sources. It is nil without
-	// auth.oidc.
+	// issuers checks the tokens of OIDC issuers, and is also listed in sources. It is nil unless
+	// auth.oidc is configured.
 	issuers *oidc.Source
-	// external checks a request's token from an external token server, and returns the user. It is
-	// nil without auth.token.
+	// external verifies a token that an external token server has issued, and returns the user. It
+	// is nil unless auth.token is configured.
 	external func(*http.Request, []api.Access) (string, error)
 }
 
 // newLogins sets up the configured authentication methods, and fails if one of their files is
-// unusable. Clients send OIDC tokens as passwords, so the htpasswd file is consulted last.
-// Otherwise a valid token would be counted as a wrong password.
+// unusable.
+//
+// The OIDC issuers come before the htpasswd file in l.sources. Clients send OIDC tokens as
+// passwords, so the htpasswd check would count a valid token as a wrong password.
 func newLogins(c *config.Config, log *slog.Logger) (l logins, err error) {
 	if len(c.Auth.OIDC) > 0 {
 		if l.issuers, err = newIssuers(c.Auth.OIDC, log); err != nil {
@@ -65,8 +67,8 @@ func newLogins(c *config.Config, log *slog.Logger) (l logins, err error) {
 	return l, err
 }
 
-// tokens returns the store for robot tokens and personal tokens. The store accepts a token only if
-// the token belongs to a robot or to a user who still exists.
+// tokens returns the store for robot tokens and personal tokens. The store accepts a personal token
+// only while its user still exists.
 func (l *logins) tokens(s *config.Settings, records *store.Records, log *slog.Logger) *tokens.Store {
 	exists := func(ctx context.Context, id access.Identity) error {
 		for _, source := range l.sources {
@@ -92,9 +94,9 @@ func (l *logins) close() {
 	}
 }
 
-// newAuthorizer returns the authorizer, or nil if every client has full access. The authorizer
-// first checks whether a password is one of the registry's stored tokens, because these tokens are
-// cheap to recognize by their format.
+// newAuthorizer returns the authorizer, or nil if every client has full access. Robot tokens and
+// personal tokens (stored) are tried before the other login methods, because their format makes
+// them cheap to recognize.
 func newAuthorizer(s *config.Settings, parts hostParts, stored *tokens.Store, secret func(context.Context) ([]byte, error), log *slog.Logger) *access.Authorizer {
 	if s.Policy.Access == nil && len(parts.logins.sources) == 0 && parts.logins.external == nil {
 		return nil
@@ -159,9 +161,9 @@ func newExternalTokens(c *config.Config, log *slog.Logger) (func(*http.Request, 
 		case errors.As(err, &challenge):
 			h := header{}
 			challenge.SetHeaders(r, h)
-			// If known is true, the token is valid but lacks a permission. Distribution's challenge
-			// nevertheless calls the token invalid, because the token has no certificate chain and
-			// only bundleTokens can verify it. Correct the error code in the challenge.
+			// If known is true, bundle.authorize has verified the token and found that it lacks a
+			// permission. Distribution cannot verify this token, which has no certificate chain,
+			// and wrongly answers invalid_token. Correct that error code.
 			if known {
 				h.Header().Set("WWW-Authenticate", strings.Replace(h.Header().Get("WWW-Authenticate"), "invalid_token", "insufficient_scope", 1))
 			}

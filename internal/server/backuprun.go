@@ -34,8 +34,8 @@ func (s *Server) startBackup(ctx context.Context) (stop func()) {
 		ctx, cancel := context.WithTimeout(running, announceTimeout)
 		defer cancel()
 		// Ask the other cluster members to keep running until this member has made its final
-		// backup. The error is ignored, because if the storage has no quorum, the final backup
-		// fails too, and logs the cause.
+		// backup. The error can be ignored: if the storage has no quorum, the final backup will
+		// fail too, and will log the cause.
 		_ = b.AnnounceStop(ctx)
 	})
 	return func() {

@@ -48,8 +48,8 @@ func (h *host) attachBucket(s *config.Settings, b *layout.Bucket, storage *backe
 	return nil
 }
 
-// unavailable returns the message for a client whose request has failed with err and should be
-// retried later, for example because the bucket is unavailable. It returns "" for all other errors.
+// unavailable returns a message for the client if err is worth retrying later, for example because
+// the bucket is unavailable. It returns "" for all other errors.
 func unavailable(err error) string {
 	if errors.Is(err, images.ErrBucketUnavailable) {
 		return `a layer is only in the bucket, which is unavailable; "bucket status" and the log say why`
@@ -63,15 +63,15 @@ func unavailable(err error) string {
 	return backend.Reason(err)
 }
 
-// newBackup sets up the backup to the bucket b, but does not start the backup. b is nil if no
-// bucket is configured. Without a bucket, newBackup fails on a single server that has evicted
-// layers earlier, because the server could not serve these layers.
+// newBackup sets up the backup to the bucket b, but does not start the backup.
+//
+// b is nil if no bucket is configured. That is an error on a single server that has already evicted
+// layers, because it could not serve them without the bucket.
 func (s *Server) newBackup(ctx context.Context, b *layout.Bucket) error {
 	h, standalone := s.host, s.storage.Cluster == nil && s.storage.Node != nil
 	if standalone && b == nil {
-		// Ignore the error. If the storage cannot be read, the status is empty, so the two checks
-		// below have no effect. That does no harm, because requests that need the storage then fail
-		// anyway.
+		// If the storage cannot be read, the status is empty, and neither check below applies. That
+		// is harmless, because requests that need the storage then fail anyway.
 		status, _ := bucket.ReadStatus(ctx, h.store)
 		if status.Evicts {
 			return fmt.Errorf(`some layers are only in the bucket; restore the configuration's bucket section, with the url %s and with bucket.local`, status.URL)
@@ -98,9 +98,8 @@ func (s *Server) newBackup(ctx context.Context, b *layout.Bucket) error {
 	return nil
 }
 
-// suspended returns the reason why the state of the backup currently makes the registry read-only,
-// for example because its data comes from a trial restore. It returns "" if the backup permits
-// writes.
+// suspended returns the reason why the backup currently forbids writes to the registry, or "" if it
+// allows them. For example, a registry that was restored as a drill is read-only.
 func (h *host) suspended() string {
 	if h.backup == nil {
 		return h.drill

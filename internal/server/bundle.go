@@ -18,9 +18,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
-// bundleTokens verifies tokens that are signed with a key of auth.token.rootcertbundle but do not
-// say which key that is. Distribution requires a certificate chain (x5c) in the token, which not
-// every issuer includes.
+// bundleTokens verifies tokens that have no certificate chain (x5c), by trying each key in
+// auth.token.rootcertbundle. Distribution requires the chain, but not every issuer includes it.
 type bundleTokens struct {
 	keys       []crypto.PublicKey
 	algorithms []jose.SignatureAlgorithm

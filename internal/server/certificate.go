@@ -18,8 +18,8 @@ type certificate struct {
 
 	mu      sync.Mutex
 	current *tls.Certificate
-	// changed holds the modification times of the certificate and key files, as of the last time
-	// that they were loaded or that refresh failed to load them.
+	// changed holds the modification times that the certificate and key files had when they were
+	// last loaded. refresh also updates it after a failed load, so that it warns only once.
 	changed [2]time.Time
 	checked time.Time
 	failure error // why the changed files cannot be loaded, or nil

@@ -13,10 +13,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
 
-// Check validates the settings without starting a registry. It detects the errors that New would
-// return before opening the storage. It also treats mistakes in the list of cluster machines and in
-// the signatures section as errors, although New only logs them. Check neither listens nor changes
-// anything.
+// Check validates the settings without starting a registry. It opens no port and changes nothing.
+//
+// It detects the errors that New would return before opening the storage. It is stricter than New
+// about the list of cluster machines and the signatures section: New only logs mistakes in them,
+// but Check returns an error.
 func Check(s *config.Settings) error {
 	if _, err := newHostParts(s, slog.New(slog.DiscardHandler)); err != nil {
 		return err

@@ -11,9 +11,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
-// clockIsSet returns a check that refuses writes while the system time is earlier than
-// images.ClockFloor, the earliest plausible time. A machine without a clock battery has such a time
-// until it synchronizes its clock. Records that it wrote would have very old timestamps. They would
+// clockIsSet returns a check that refuses writes while the system time is implausibly early, that
+// is, before images.ClockFloor. This happens when a machine without a clock battery has not
+// synchronized its clock yet. Records written then would have very old timestamps, so they would
 // lose every last-write-wins comparison, and would look old enough for garbage collection.
 func clockIsSet(now func() time.Time) check {
 	return func(r *http.Request) *api.Problem {

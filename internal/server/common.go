@@ -46,10 +46,10 @@ func commonSettings(running *config.Settings) map[string]string {
 	return digestsOf(parts)
 }
 
-// loadedSettings returns digests of the settings that are in effect in this process, which may
-// differ from the current configuration file. A reload replaces only the policy and the trusted
-// keys, so these come from the last successful reload. The other sections come from the settings
-// with which the process started.
+// loadedSettings returns digests of the settings that are in effect in this process. They may
+// differ from the current configuration file, because a reload applies only some sections. The
+// policy and the trusted keys come from the last successful reload. All other sections come from
+// the settings with which the process started.
 func loadedSettings(started, reloaded *config.Settings, trust *signature.TrustStore) map[string]string {
 	c := started.Config
 	auth := c.Auth

@@ -63,10 +63,9 @@ func (c *compatibilityCheck) check(ctx context.Context) error {
 	return c.err
 }
 
-// isCompatible returns a check that refuses requests if the storage contains images in CNCF
-// Distribution's format, or if it belongs to a pull-through cache of a different upstream registry.
-// Whether the storage is compatible is usually known at startup. If the storage was unavailable at
-// startup, it is checked when requests arrive.
+// isCompatible returns a check that refuses requests if this registry must not serve the stored
+// images (see isRefused). The server normally finds that out during startup. This check covers the
+// case that the storage was unavailable then.
 func isCompatible(run func(context.Context) error, log *slog.Logger) check {
 	c := newCompatibilityCheck(run)
 	return func(r *http.Request) *api.Problem {

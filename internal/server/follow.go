@@ -139,10 +139,12 @@ func (h *host) followStatus() (list []follow.Status) {
 	return list
 }
 
-// checkUpload returns a function that refuses blob uploads to a repository that this registry
-// copies from a source registry. The store would refuse the manifest of such a push in any case, so
-// the early refusal only spares the client from sending its layers. To keep other uploads fast, the
-// function reads from the store only if the configuration's follow section matches the repository.
+// checkUpload returns a function that refuses blob uploads to a followed repository, that is, one
+// that this registry copies from a source registry. The store would refuse the manifest of such a
+// push anyway. Refusing early only spares the client from sending its layers.
+//
+// The function reads from the store only if the configuration's follow section matches the
+// repository, so it does not slow down other uploads.
 func (h *host) checkUpload(c *config.Config) func(context.Context, string) error {
 	return func(ctx context.Context, repository string) error {
 		if !slices.ContainsFunc(c.Follow, func(f config.FollowedRegistry) bool { return f.Selects(repository) }) {

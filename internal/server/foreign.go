@@ -29,9 +29,9 @@ func foreignImages(dataDir, distributionRoot string) string {
 	if HasDistributionImages(dataDir) {
 		return fmt.Sprintf("%s contains images of registry:2 or registry:3, %s%[1]s (and then move %[3]s elsewhere)", dataDir, advice, filepath.Join(dataDir, "docker"))
 	}
-	// The checks below look for OCI layouts and in distributionRoot. Images in these places are
-	// less likely to be a mistake, so warn about them only on the first start, when the data
-	// directory holds no store yet.
+	// The remaining checks look for OCI layouts in the data directory, and for images in
+	// distributionRoot. Such images may be there on purpose, so warn about them only on the first
+	// start, when the data directory holds no store yet.
 	if groups, _ := node.Groups(dataDir); len(groups) > 0 {
 		return ""
 	}

@@ -10,8 +10,8 @@ import (
 // to allow the request.
 type check func(r *http.Request) *api.Problem
 
-// gate returns a handler that passes a request to the handler next if all checks allow the request.
-// Otherwise the handler responds with the first refusal.
+// gate returns a handler that runs the checks on each request. It responds with the first refusal,
+// or calls next if all checks allow the request.
 func gate(next http.Handler, checks ...check) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		for _, refuse := range checks {

@@ -48,15 +48,15 @@ type host struct {
 	// cache limits the disk space that mirrored images use. It is nil if the configuration's mirror
 	// section lists no registries, or if the registry is read-only.
 	cache *mirrorcache.Cache
-	// waiting lists the upstream images that the pull-through cache does not serve under their tags
-	// yet, because the configured delay has not passed. It is nil if no delay is configured.
+	// waiting lists the new upstream images that the pull-through cache is holding back: it serves
+	// them under their tags only after the configured delay. It is nil if no delay is configured.
 	waiting   func(ctx context.Context, repository string) ([]delay.Image, error)
 	notifier  *webhook.Notifier // sends webhook events; nil if no endpoint is configured
 	followers []*follow.Follower
 	backup    *bucket.Backup // backs up the registry to its bucket; nil without a bucket
-	// drill is the message that explains why the registry is read-only, if its data comes from a
-	// trial restore (a drill). The field is used only if no bucket is configured. With a bucket,
-	// the message comes from the status of the backup.
+	// drill is a message that says that the registry is read-only because its data comes from a
+	// trial restore (a drill). It is used only if no bucket is configured. With a bucket, the
+	// backup's status provides that message.
 	drill   string
 	audit   *access.Audit
 	event   func(method string, e api.Event) // called for each pull and change; set before requests arrive

@@ -36,8 +36,8 @@ var localNames = []string{
 	"host.lima.internal", "host.minikube.internal", "host.orb.internal", "host.k3d.internal", "host.rancher-desktop.internal",
 }
 
-// hostGuard checks the Host and Origin headers of requests, to refuse requests that another website
-// has made a browser send.
+// hostGuard refuses the requests that a malicious website sends through the user's browser. It
+// recognizes them by their Host and Origin headers.
 type hostGuard struct {
 	names []string // the host names to accept in the Host header, in lower case
 	// cors is true if http.headers sets Access-Control-Allow-Origin. The guard then accepts

@@ -19,9 +19,9 @@ import (
 )
 
 const (
-	// usageInterval is the maximum age of the metrics about repository sizes and quotas.
-	// checksInterval is the maximum age of the metrics about fsck and scrub. Both are read from the
-	// storage, and a scrape that finds older values starts a refresh.
+	// usageInterval is how long the metrics about repository sizes and quotas are cached.
+	// checksInterval is the same for the metrics about fsck and scrub. After that time, the next
+	// scrape starts to read them from the storage again.
 	usageInterval  = 10 * time.Minute
 	checksInterval = time.Minute
 	// readRetryInterval is the delay before a failed read of metrics from the storage is retried.
@@ -94,7 +94,8 @@ func (n *registryMetrics) ended(x *exchange) {
 	})
 }
 
-// event updates the counters of manifest pulls and pushes. A HEAD request is not counted as a pull.
+// event updates the counters of manifest pulls and pushes. HEAD requests and the requests of
+// follower registries do not count as pulls.
 func (n *registryMetrics) event(method string, e api.Event) {
 	switch {
 	case e.Blob:

@@ -23,8 +23,8 @@ var (
 // The checks in this file have to read the storage. To avoid a second read, they also update the
 // related metrics from the data that they have read.
 
-// tokenProblems reports the tokens that expire soon. A token with a short lifetime is reported only
-// in the last third of that lifetime.
+// tokenProblems reports the tokens that expire soon. A token must also be in the last third of its
+// lifetime, so that a short-lived token is not reported as soon as it is created.
 func (s *Server) tokenProblems(ctx context.Context) ([]problem.Problem, error) {
 	if s.host.authorizer == nil {
 		return nil, nil
@@ -48,10 +48,11 @@ func (s *Server) tokenProblems(ctx context.Context) ([]problem.Problem, error) {
 	return []problem.Problem{tokenExpiring.New("Tokens expire soon: "+examples(expiring), `Replace each token, and then run "token revoke ID".`)}, nil
 }
 
-// abandonedScans is how long after the last vulnerability scan the registry keeps warning that
-// scans have stopped. After that time, it assumes that scanning was stopped on purpose. A registry
-// with access rules or pull rules makes no such assumption and keeps warning, because its operator
-// uses these rules to say whether scans are wanted.
+// abandonedScans limits how long the registry warns that vulnerability scans have stopped. If the
+// last scan is older, the registry assumes that scanning was stopped on purpose.
+//
+// The limit does not apply if there are access rules or pull rules, because the operator then says
+// in these rules whether scans are wanted.
 const abandonedScans = 30 * 24 * time.Hour
 
 // scanProblems reports a problem if images await a vulnerability scan, but scan results have
@@ -73,7 +74,7 @@ func (s *Server) scanProblems(ctx context.Context) ([]problem.Problem, error) {
 		return nil, err
 	}
 	last := backlog.LastAttempt
-	// If all scanned images have been deleted, no attempt is on record. Use the time of the
+	// LastAttempt is zero if all scanned images have since been deleted. Use the time of the
 	// registry's first scan instead.
 	if last.IsZero() {
 		last = began

@@ -32,8 +32,8 @@ var (
 const (
 	// taskGrace is how long a background task may fail before it is reported.
 	taskGrace = time.Minute
-	// maxCheckAge is how long after the last run of fsck or scrub the next run is reported as
-	// overdue.
+	// maxCheckAge limits the time between two runs of fsck, and between two runs of scrub. If the
+	// last run is older, the command is reported as overdue.
 	maxCheckAge = 45 * 24 * time.Hour
 )
 
@@ -65,9 +65,8 @@ func (s *Server) storageProblems(ctx context.Context) (list []problem.Problem, _
 		case groupFull:
 			list = append(list, storageFull.New(fmt.Sprintf("The disk of group %d is full.", g.Group), freeSpace))
 		case groupBackfilling:
-			// Backfilling is normal just after a start, because the groups of a newly created
-			// storage begin in that state. During that period, report it only if something blocks
-			// the backfill.
+			// The groups of a newly created storage all begin by backfilling. So while the registry
+			// is starting, report a backfill only if something blocks it.
 			if s.monitor.isStarting() && c.backfillObstacle == "" {
 				continue
 			}
@@ -85,9 +84,10 @@ func (s *Server) storageProblems(ctx context.Context) (list []problem.Problem, _
 	return list, nil
 }
 
-// newContentCheck returns a check that reports a problem once this process has quarantined content,
-// because no replica had an intact copy. The check stops reporting the problem when a later run of
-// fsck has completed, because maintenanceProblems then reports any damage that remains.
+// newContentCheck returns a check for lost content, that is, content of which no replica has an
+// intact copy. The check reports a problem as soon as this process has quarantined such content. It
+// stops reporting after the next complete run of fsck. From then on, maintenanceProblems reports
+// any damage that remains.
 func (s *Server) newContentCheck() func(context.Context) ([]problem.Problem, error) {
 	var known uint64      // the number of quarantined records at the last check
 	var noticed time.Time // when newly quarantined content was last noticed; zero if never, or if fsck has completed since

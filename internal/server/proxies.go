@@ -41,9 +41,10 @@ func (t trustedProxies) peer(r *http.Request) (address string, proxy bool) {
 	return host, t.includes(host)
 }
 
-// client returns the address of the client without a port. Each proxy appends the address from
-// which it received the request to X-Forwarded-For. The client is therefore the last address in
-// that header that is not a trusted proxy. All entries before that address may be forged.
+// client returns the address of the client without a port. If the request comes from a trusted
+// proxy, the address is taken from X-Forwarded-For, to which each proxy appends the address of its
+// own sender. That header is read from right to left, and the first address that is not a trusted
+// proxy is the client. The entries further left may be forged.
 func (t trustedProxies) client(r *http.Request) string {
 	address, proxy := t.peer(r)
 	if !proxy {
@@ -63,9 +64,9 @@ func (t trustedProxies) client(r *http.Request) string {
 }
 
 // unconfirmed returns the last address in the X-Forwarded-For header, or "" if there is none. A
-// client can forge this address. It is still a useful hint if the registry is behind a proxy and
-// http.trustedproxies is not set. If that key is set, unconfirmed always returns "", because the
-// operator is then assumed to have listed all proxies.
+// client can forge this address, but it is a useful hint if the operator runs a proxy and has not
+// set http.trustedproxies. If http.trustedproxies is set, it is assumed to list all proxies, and
+// unconfirmed always returns "".
 func (t trustedProxies) unconfirmed(r *http.Request) string {
 	if len(t.networks) > 0 || t.unix {
 		return ""

@@ -84,8 +84,8 @@ func checkPull(checker *pullrules.Checker, authorizer *access.Authorizer, log *s
 	}
 }
 
-// readBackPeriod is how long after a push the pushing user may read the manifest back without being
-// subject to pull rules.
+// readBackPeriod is how long a user may read back a manifest after pushing it. Pull rules do not
+// apply to such a read (see isReadBack).
 const readBackPeriod = 10 * time.Minute
 
 // isReadBack reports whether a client requests, by digest, a manifest that the same user has just

@@ -10,9 +10,8 @@ import (
 
 var servesUnscanned = problem.Define("pull-rule-unscanned", problem.Warning)
 
-// unscannedProblems reports images that have no vulnerability scan result, although an enforced
-// pull rule limits the severity of their vulnerabilities. These images can be pulled only because
-// that rule accepts unscanned images.
+// unscannedProblems reports the images that pass a pull rule only because they have no scan result.
+// Such a rule is enforced and limits the severity of vulnerabilities, but accepts unscanned images.
 func (s *Server) unscannedProblems(ctx context.Context) ([]problem.Problem, error) {
 	list, err := s.host.pullRules.Unscanned(ctx)
 	if err != nil || len(list) == 0 {

@@ -42,8 +42,8 @@ func pushAddress(c *config.HTTP, a *net.TCPAddr) string {
 		switch {
 		case strings.Contains(name, "*"):
 		case port == "443" && strings.Contains(name, "."):
-			// Omit the default port only if the host name has a dot. Docker would take a name with
-			// neither a dot nor a port for a user name on Docker Hub.
+			// Omit the default port only if the host name has a dot. In "myhost/app", Docker would
+			// mistake "myhost" for a user on Docker Hub.
 			return name
 		default:
 			return net.JoinHostPort(name, port)

@@ -79,8 +79,8 @@ const (
 	probeTimeout = 4 * time.Second
 )
 
-// writable is the part of the storage that reports which groups reject writes, because they are
-// full or read-only.
+// writable is the part of the storage that reports which groups are full or read-only, and
+// therefore reject writes.
 type writable interface {
 	Full() []uint32
 	ReadOnlyGroups() []uint32
@@ -255,8 +255,8 @@ func (r *readiness) condition(ctx context.Context) Condition {
 }
 
 // failingTasks returns the names of the background tasks that have been failing for longer than
-// taskGrace. The result appears in /readyz, which is public, so it omits the tasks' errors and
-// other details that could name other hosts.
+// taskGrace. It omits their errors, because an error may name other hosts, and the result appears
+// in the public response of /readyz.
 func failingTasks(statuses []task.Status) (names []string) {
 	for _, s := range statuses {
 		if s.FailingFor() > taskGrace {
@@ -285,10 +285,12 @@ const (
 	pathStartup = "/startupz"
 )
 
-// parameterQuorum is a query parameter that makes /readyz fail on a cluster member without a
-// quorum, even if that member still serves pulls from its local data. It is meant for Kubernetes
-// readiness probes. During a rolling restart, Kubernetes stops the next pod as soon as the other
-// pods are ready, so a pod must not count as ready while the cluster has no quorum.
+// parameterQuorum is a query parameter of /readyz. A cluster member that has lost its quorum
+// normally stays ready if it still serves pulls from its local data. With this parameter, /readyz
+// fails on such a member.
+//
+// Kubernetes readiness probes need this behavior. In a rolling restart, Kubernetes stops the next
+// pod as soon as the other pods are ready, and it must not do so while the cluster has no quorum.
 const parameterQuorum = "quorum"
 
 var healthPaths = []string{pathLive, pathReady, pathStartup}

@@ -62,8 +62,8 @@ func (s *Server) checkOpened(ctx context.Context, b *layout.Bucket) error {
 	// that storage, so this process cannot restore a backup into it. If the storage is empty
 	// although the bucket holds a backup, fail with instructions for the operator.
 	//
-	// A cluster is rarely in that state, because Server.prepare checks the bucket before the
-	// cluster is bootstrapped. It happens if the cluster was formed without this bucket, or by an
+	// A cluster rarely fails here, because Server.prepare checks the bucket before the cluster is
+	// bootstrapped. A cluster has missed that check if it was formed without this bucket, or by an
 	// earlier version of the registry.
 	remedy := `empty the data directories of all machines, and start them with --restore (bucket.restore)`
 	if s.storage.Cluster == nil {
@@ -99,13 +99,14 @@ func (s *Server) checkOpened(ctx context.Context, b *layout.Bucket) error {
 func (s *Server) prepare(ctx context.Context, storage *backend.Storage, b *layout.Bucket) error {
 	return s.awaitStore(ctx, storage, func(records *store.Records, store *images.Store) error {
 		if upgrade.Check(ctx, records) != nil {
-			// The store is in an older format, and so is not empty, or its format could not be
-			// checked. Continue the startup, because newHost checks the format again and handles
-			// the error.
+			// Either the store holds images in an older format, and so is not empty, or the check
+			// has failed. Continue the startup in both cases. newHost repeats the check, and
+			// handles its error.
 			return nil
 		}
-		// If the registry is empty, CheckUnused contacts the bucket, and an unreachable bucket can
-		// take a minute to cause an error. Report the wait in the meantime.
+		// If the registry is empty, CheckUnused contacts the bucket. That call can block for a
+		// minute if the bucket is unreachable, so tell the operator what the startup is waiting
+		// for.
 		slow := time.AfterFunc(slowAnswer, func() {
 			s.starting.say(waitsForBucket)
 			s.log.Warn(waitsForBucket)
@@ -159,8 +160,8 @@ func (s *Server) awaitStore(ctx context.Context, storage *backend.Storage, attem
 	}
 }
 
-// waitReason returns a message that says what the startup must wait for after err. It returns "" if
-// err is nil, or if a retry would not help.
+// waitReason returns a message that says what the startup is waiting for, if err is a temporary
+// error. It returns "" if err is nil, or if a retry would not help.
 func waitReason(err error) string {
 	switch {
 	case errors.Is(err, s3.ErrUnavailable):

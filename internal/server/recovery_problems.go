@@ -16,9 +16,8 @@ var (
 	recoveryIncomplete = problem.Define("recovery-incomplete", problem.Warning)
 )
 
-// incompleteFor is how long after a recovery from the bucket the registry's status warns about
-// images that could not be restored. The warning ends earlier if all of these images are pushed
-// again.
+// incompleteFor is how long the registry's status warns that a recovery from the bucket could not
+// restore some images. The warning ends earlier if all of these images are pushed again.
 const incompleteFor = 24 * time.Hour
 
 // recoveryProblems reports what is still missing after the registry was restored from the bucket:
@@ -51,8 +50,8 @@ func (s *Server) recoveryProblems(ctx context.Context) (problems []problem.Probl
 	return problems, nil
 }
 
-// isPushedAgain reports whether a client has pushed a tag or an image again, after the recovery r
-// failed to restore it from the bucket. p describes that failure, and names the tag or the image.
+// isPushedAgain reports whether a client has pushed the tag or image that p names since the
+// recovery r. p is one of the items that the recovery failed to restore.
 func (s *Server) isPushedAgain(ctx context.Context, r *state.Recovery, p images.Problem) (bool, error) {
 	switch {
 	case p.Tag != "":

@@ -34,8 +34,8 @@ func (s *Server) listenForRedirects() error {
 	return nil
 }
 
-// redirectToHTTPS redirects every request to the same path at http.host. Without that key, it keeps
-// the request's host name, and uses the port of the TLS listener.
+// redirectToHTTPS redirects every request to the same path at http.host. If http.host is not set,
+// it uses the request's host name and the port of the TLS listener.
 func redirectToHTTPS(c *config.HTTP, listener net.Addr) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		host := strings.TrimSuffix(r.Host, ":"+(&url.URL{Host: r.Host}).Port())

@@ -86,8 +86,8 @@ func literal(p string) string {
 	return strings.TrimSuffix(u.EscapedPath(), "/")
 }
 
-// toPages returns a handler that redirects browsers to the web pages, and passes the requests of
-// other clients to the handler next.
+// toPages returns a handler that redirects browsers to the web pages, and calls next for all other
+// clients.
 func (s *Server) toPages(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-cache")

@@ -45,10 +45,10 @@ func (s *Server) runningOptions(parts hostParts) web.RunningOptions {
 	return opt
 }
 
-// mirroredRepository returns the name of the local repository that caches a repository of an
-// upstream registry, or "" if the pull-through cache does not serve that repository. upstream names
-// the registry, and path is the repository's name in that registry. If upstream is empty, path is
-// instead the name that a client of this registry would use.
+// mirroredRepository returns the name under which the pull-through cache stores a repository, or ""
+// if the repository is not mirrored. For example, the upstream "docker.io" and the path "alpine"
+// yield "docker.io/library/alpine". If upstream is empty, path is resolved like the repository name
+// in a pull from this registry.
 func (h *host) mirroredRepository(ctx context.Context, upstream, path string) string {
 	known := h.registries != nil
 	if known && upstream != "" {
@@ -61,10 +61,10 @@ func (h *host) mirroredRepository(ctx context.Context, upstream, path string) st
 	return name
 }
 
-// runningProblems checks the lists of running images, which clients send for each environment, such
-// as a Kubernetes cluster. It reports a problem for lists that are out of date or have shrunk
-// suspiciously. It also reports running images that could not be pulled again, because they were
-// deleted or a pull rule refuses them.
+// runningProblems checks the lists of running images. Clients send one such list for each
+// environment, such as a Kubernetes cluster. It reports the lists that are out of date or have
+// shrunk suspiciously. It also reports the running images whose next pull would fail, because they
+// were deleted or a pull rule refuses them.
 func (s *Server) runningProblems(ctx context.Context) (list []problem.Problem, err error) {
 	l, err := running.Read(ctx, s.host.store)
 	switch {

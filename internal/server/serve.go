@@ -72,14 +72,17 @@ const (
 	idleTimeout   = 2 * time.Minute
 )
 
-// New starts listening and opens the storage. Requests that arrive before Run is called have to
-// wait. If the startup takes longer than startWait, they instead receive a 503 that reports its
-// progress. Unreachable storage is not an error: the registry responds with 503 until the storage
-// is available.
+// New starts listening and opens the storage. Unreachable storage is not an error: the registry
+// responds with 503 until the storage is available.
+//
+// Requests wait until Run is called. If that takes longer than startWait, they get a 503 that
+// reports the progress of the startup.
 //
 // Canceling ctx after New has returned does not close the server, because requests in progress must
-// be able to finish. The packages of CNCF Distribution ignore the argument log, and write to the
-// global logger that Logging configures.
+// be able to finish.
+//
+// The server writes its messages to log. Only the packages of CNCF Distribution write to the global
+// logger instead, which Logging configures.
 func New(ctx context.Context, s *config.Settings, log *slog.Logger) (_ *Server, err error) {
 	if len(s.Ignored) > 0 {
 		log.Warn("the configuration file is from docker-registry; unsupported keys are ignored, see elliptics-registry convert-config",

@@ -18,9 +18,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
-// requestSpans is an observer that creates an OpenTelemetry span for each request. OpenTelemetry's
-// own HTTP handler is not used, because it would measure the status, sizes, and duration again,
-// which the function observe already does.
+// requestSpans is an observer that creates an OpenTelemetry span for each request. It replaces
+// OpenTelemetry's own HTTP handler, which would repeat the work of the function observe by
+// measuring the status, sizes, and duration of each request.
 type requestSpans struct{ tracer trace.Tracer }
 
 // begun starts the span of a request. The span is named after the route pattern, because repository

@@ -50,9 +50,10 @@ func withStaleReads(next http.Handler, p *config.Parameters) http.Handler {
 }
 
 // mayBeStale reports whether a cluster member without a quorum may answer a request from its local
-// data. That is always true for logins and for pulls by digest. If includeTags is true, it is also
-// true for pulls by tag and for listings of tags and referrers. The exception is a pull by tag from
-// a follower, a registry that copies this registry's repositories. An outdated answer could move
+// data. It may always do so for logins and for pulls by digest. If includeTags is true, it may also
+// do so for pulls by tag, and for listings of tags and referrers.
+//
+// A follower registry never gets a stale answer to a pull by tag, because that answer could move
 // the follower's copy of the tag back to an older image.
 //
 // Only the end of the URL path is examined, because the beginning depends on http.prefix and on the
@@ -73,10 +74,10 @@ func mayBeStale(r *http.Request, includeTags bool) bool {
 	return kind != "uploads" && reference == "v2"
 }
 
-// staleResponse is an http.ResponseWriter for requests that a cluster member may answer from its
-// local data without a quorum. If the member has done so, staleResponse adds the header
-// staleWarning. It then also replaces a 404 with a 503, because the rest of the cluster may have
-// the content, and clients do not retry a 404.
+// staleResponse is an http.ResponseWriter that changes a response if a cluster member has built it
+// from local data without a quorum. It adds the header staleWarning to such a response. It also
+// replaces a 404 with a 503, because the rest of the cluster may have the content, and clients do
+// not retry a 404.
 type staleResponse struct {
 	http.ResponseWriter
 	request  *http.Request

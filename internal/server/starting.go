@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	// startWait is how long after the beginning of startup the registry makes requests wait instead
-	// of rejecting them. A start usually takes less than a second, so clients usually see only a
-	// short delay and no error.
+	// startWait is the length of the first phase of startup, in which requests wait instead of
+	// being rejected. A start usually takes less than a second, so clients usually see only a short
+	// delay and no error.
 	startWait = 10 * time.Second
 	// startExtension is how long each progress report asks the service manager to extend its
 	// startup timeout.
@@ -40,7 +40,7 @@ func newStarting(groups []uint32, log *slog.Logger) *starting {
 }
 
 // report publishes the progress of the startup while the embedded node reads the data of a group.
-// The node has read done of total bytes.
+// done is the number of bytes read so far, and total is the size of the group's data.
 func (s *starting) report(group uint32, done, total int64) {
 	s.say(fmt.Sprintf("the registry is starting: group %d has read %d%% of its data", group, done*100/max(total, 1)))
 }
@@ -68,10 +68,15 @@ func (s *starting) condition(context.Context) Condition {
 	return Condition{Status: statusUnavailable, Needed: len(s.groups)/2 + 1, Groups: []GroupState{}, Reasons: []string{s.reason()}}
 }
 
-// before returns the handler that the HTTP server uses from the beginning of startup. Until
-// startWait has passed, the handler makes requests wait, and after that it responds with 503. Only
-// /livez succeeds immediately. Once the registry is serving, all requests go to the handler that
-// finalHandler returns.
+// before returns the handler that the HTTP server uses from the beginning of startup. Once the
+// registry is serving, it passes all requests to the handler that finalHandler returns.
+//
+// Until then, requests wait. If the startup takes longer than startWait, they get a 503 instead.
+// There are three exceptions:
+//
+//   - /livez succeeds immediately.
+//   - /startupz waits too, but then succeeds.
+//   - LocalStatusPath responds immediately if an error blocks the startup.
 func (s *starting) before(finalHandler func() http.Handler) http.Handler {
 	checks := healthChecks(s.condition)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -14,8 +14,8 @@ import (
 // using.
 var ErrBusy = errors.New("all upload buffers are in use")
 
-// budget limits the total buffer memory of a set of streams, which are either all Readers or all
-// ContentWriters of a store.
+// budget limits the total buffer memory of a set of streams. A store has one budget for its
+// Readers, and another for its ContentWriters.
 type budget struct {
 	limit   int64
 	sem     *semaphore.Weighted

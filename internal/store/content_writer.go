@@ -20,12 +20,13 @@ import (
 // One writer uses at most Options.ChunkSize × (1 + Options.ChunksInFlight) bytes. It is not safe
 // for concurrent use.
 //
-// A writer that has to wait for its client or for memory does not keep its buffer. It sends the
-// buffered data early, as a short chunk, and keeps at most one segment. Only the last chunk of an
-// extent may be short, so this ends the current extent (see format.Extent). To avoid creating many
-// extents, the writer then reduces its chunk size, because smaller chunks are more likely to be
-// full before the next wait. To avoid creating many small chunks, it raises the size again after
-// growAfter consecutive full chunks.
+// A writer frees its buffer while it waits for a slow client or for memory. It sends the buffered
+// data early, as a short chunk, and keeps at most one segment.
+//
+// A short chunk ends the current extent, because only the last chunk of an extent may be short (see
+// format.Extent). To avoid creating many extents, the writer then reduces its chunk size: a smaller
+// chunk is more likely to be full before the next wait. The size grows again after growAfter
+// consecutive full chunks, so that the writer does not create many small chunks.
 type ContentWriter struct {
 	// Sum is an optional hash that receives every byte written. It must be set before the first
 	// write. The hash is updated in the background, so the caller must not use it until Start or
@@ -43,9 +44,9 @@ type ContentWriter struct {
 	mu      sync.Mutex      // guards the fields below, because the stall timer also sends chunks
 	extents []format.Extent // extents that this writer has sent
 	open    bool            // true while chunks can still be added to the last extent
-	// intent is the trash entry that causes the chunks of the current or next extent to be removed
-	// if this process crashes (see send_intent.go). It is nil until logIntent has been called for
-	// that extent.
+	// intent is the trash entry that gets the current extent's chunks removed if this process
+	// crashes (see send_intent.go). It is reset to nil when an extent ends, and logIntent sets it
+	// before the first chunk of the next extent is sent.
 	intent     *sendIntent
 	chunk      int // chunk size of the current or next extent, in bytes
 	fullChunks int // number of consecutive full chunks that were sent; see growAfter
@@ -98,9 +99,9 @@ const (
 	// growAfter is the number of consecutive full chunks after which a writer that has reduced its
 	// chunk size raises the size again.
 	growAfter = 16
-	// maxExtents is the maximum number of extents that one writer creates. When a writer reaches
-	// its last permitted extent, it sets the chunk size to a single segment. Every full segment is
-	// then a full chunk, so the writer never has to send a short chunk, which would end the extent.
+	// maxExtents is the maximum number of extents that one writer creates. The last permitted
+	// extent must not be ended early by a short chunk. It therefore uses chunks of a single
+	// segment: the writer sends only full segments early, so each of these chunks is full.
 	maxExtents = 64
 	// maxWriting is the maximum time for which a writer that has sent chunks may run. Until the
 	// record is written, nothing references these chunks, and garbage collection spares them only
@@ -174,8 +175,10 @@ func (w *ContentWriter) ReadFrom(r io.Reader) (n int64, err error) {
 }
 
 // Write implements io.Writer. It blocks while Options.ChunksInFlight chunks are being sent. It also
-// blocks while no buffer memory is free, and fails with ErrBusy if that takes too long. Once a
-// chunk could not be stored, every later call fails.
+// blocks while no buffer memory is free, and fails with ErrBusy if that takes too long.
+//
+// Chunks are stored in the background. If one fails, a later Write may return the error, and Flush
+// always does.
 func (w *ContentWriter) Write(p []byte) (n int, err error) {
 	for len(p) > 0 {
 		free, err := w.freeSpace()
@@ -238,8 +241,8 @@ func (w *ContentWriter) freeSpace() ([]byte, error) {
 			if w.stallTimer == nil {
 				w.stallTimer = time.AfterFunc(writeStall, w.stalled)
 			}
-			// Reset the timer even if it was just created. Its callback, w.stalled, reads
-			// w.stallTimer without the lock, so the timer must be armed after that field was set.
+			// Reset even a new timer, to avoid a data race. The callback reads w.stallTimer without
+			// the lock, and Reset orders that read after the assignment above.
 			w.stallTimer.Reset(writeStall)
 		}
 	}
@@ -250,8 +253,10 @@ func (w *ContentWriter) freeSpace() ([]byte, error) {
 // reuse the buffer. Reusing a buffer that is in the CPU cache is cheaper than the page faults of
 // newly allocated memory.
 //
-// awaitMemory waits only if the storage node runs in this process, because the wait is then short.
-// It also skips the wait while the buffers of all writers together are smaller than two chunks.
+// It waits only if both of these conditions hold:
+//
+//   - The storage node runs in this process, so the wait is short.
+//   - All writers together already use at least two chunks' worth of memory.
 func (w *ContentWriter) awaitMemory() {
 	if s := w.store; s.local.Load() && s.writes.used.Load() >= int64(2*s.maxChunk()) {
 		w.starting.Wait() // cannot block forever: every chunk write has a timeout
@@ -491,9 +496,10 @@ func (w *ContentWriter) release() {
 	w.segs = nil
 }
 
-// Abandon gives up the write, and moves the chunks that were already sent to the trash. The caller
-// may have tried to write a record that references the chunks. That write may have taken effect
-// although it returned an error, so EmptyTrash checks for references before it removes the chunks.
+// Abandon gives up the write, and moves the chunks that were already sent to the trash.
+//
+// It is safe to call Abandon after a failed write of the record, although such a write may still
+// have taken effect. EmptyTrash does not remove chunks that a record references.
 func (w *ContentWriter) Abandon() {
 	w.release()
 	w.pending.Wait()

@@ -9,9 +9,9 @@
 //     last-writer-wins element set).
 //   - A trash log holds unreferenced content for a grace period, so that readers can finish.
 //
-// A record's chunks are called its content (format.Content). The content consists of extents, and
-// an extent is a sequence of chunks from one writer (format.Extent). A Journal is the in-memory
-// cache of a list or of a similar log.
+// The type format.Content describes a record's chunks as a list of extents. An extent is a sequence
+// of chunks from one writer (format.Extent). A Journal is the in-memory cache of a list or of a
+// similar log.
 //
 // Timestamps come from a hybrid logical clock. Writes need a majority of the groups. Reads query a
 // majority and repair stale replicas (read repair). Names are opaque here: packages images and

@@ -15,10 +15,10 @@ import (
 // bucket.
 var ErrEvicted = errors.New("the content is only in the bucket; add the bucket section to the configuration")
 
-// Evict frees the local copy of a record's content, which the given object in the S3 bucket must
-// hold. It replaces the record with a version that refers to the object, and then removes the
-// chunks. It fails with kv.ErrStale if the record has changed. Reads of the content that are in
-// progress fail with ErrEvicted.
+// Evict frees the local copy of a record's content. The given object in the S3 bucket must already
+// hold that content. Evict replaces the record with a version that refers to the object, and then
+// removes the chunks. It fails with kv.ErrStale if the record has changed. Reads of the content
+// that are in progress fail with ErrEvicted.
 func (s *Records) Evict(ctx context.Context, rec *format.Record, object string) error {
 	ctx = kv.Reclaim(ctx)
 	// Add the chunks to the trash first. If this process crashes after it has replaced the record,
@@ -39,17 +39,19 @@ func (s *Records) Evict(ctx context.Context, rec *format.Record, object string) 
 	return err
 }
 
-// WasEvicted reports whether a blob was evicted to the S3 bucket after the version rec of its
-// record was read, which would explain why the chunks of rec are missing. It also returns true if
-// the blob has since been copied back from the bucket into new chunks.
+// WasEvicted reports whether a blob was evicted to the S3 bucket after the caller read its record
+// rec. That would explain why the chunks of rec are missing.
+//
+// It tests whether a newer version of the record no longer has the same chunks. It therefore also
+// returns true if the blob has since been copied back from the bucket into new chunks.
 func (s *Records) WasEvicted(ctx context.Context, rec *format.Record) bool {
 	now, err := s.Read(ctx, rec.Name)
 	return err == nil && now.Exists() && now.Timestamp > rec.Timestamp.After() && !now.Content.Equal(&rec.Content) && strings.HasPrefix(rec.Name, "blob:")
 }
 
-// Each calls f, in no particular order, for each record whose name does not begin with a slash (see
-// format.Unlisted). It reads only the first group. It skips damaged records, which package check
-// reports.
+// Each calls f, in no particular order, for each record outside the directory tree, that is, each
+// record whose name does not begin with a slash. It reads only the first group. It skips damaged
+// records, because reporting them is the job of package check.
 func (s *Records) Each(ctx context.Context, f func(*format.Record) error) error {
 	stored, group := s.groups.Store, s.groups.IDs[0]
 	const scans = 16

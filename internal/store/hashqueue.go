@@ -10,8 +10,8 @@ import (
 const hashBatch = 8
 
 // hashQueue hashes the buffer segments of a ContentWriter in order, in the background. SHA-256 is
-// the slowest step of a push, so the writer receives the next data and syncs the previous data
-// while the hash is computed. The zero value is an empty queue. It is not safe for concurrent use.
+// the slowest step of a push, and the queue lets it overlap with receiving and storing the data.
+// The zero value is an empty queue. It is not safe for concurrent use.
 type hashQueue struct {
 	last chan struct{} // closed when all batches are hashed; nil before the first batch
 }
@@ -62,11 +62,12 @@ func (q *hashQueue) finish(sum hash.Hash, segs []*segment) {
 	}
 }
 
-// awaitHashing is called after a chunk was sent, and limits how much data can be waiting to be
-// hashed. Normally it waits only until the preceding chunk is hashed, so the writer can fill the
-// next chunk while the chunk that was just sent is hashed. If the buffers of all writers together
-// exceed the size of two chunks, the processors or the storage are busy anyway. In that case
-// awaitHashing also waits for the chunk that was just sent, which saves memory.
+// awaitHashing keeps the hashing from falling far behind. It is called after chunk n was sent, and
+// normally waits until chunk n-1 is hashed. The writer can then fill chunk n+1 while chunk n is
+// being hashed.
+//
+// If all writers together use more than two chunks' worth of memory, it also waits for chunk n.
+// This saves memory and costs little, because the processors or the storage are then busy anyway.
 func (w *ContentWriter) awaitHashing() {
 	if s := w.store; s.writes.used.Load() > int64(2*s.maxChunk()) {
 		w.hashing.wait()

@@ -30,8 +30,9 @@ type Name struct {
 	Size    int
 }
 
-// Identify reads enough of a record to reconstruct its key. It returns ErrForeign if the key does
-// not hash to the record's ID, and format.ErrDamaged if the key is unreadable.
+// Identify reconstructs the key of a record that a scan has found, by reading as much of the record
+// as necessary. It returns format.ErrDamaged if the key is unreadable. It returns ErrForeign if the
+// key does not hash to the record's ID in this store's namespace.
 func Identify(ctx context.Context, s kv.Store, group uint32, f kv.RecordInfo) (n Name, err error) {
 	switch f.Kind() {
 	case format.RecordFile, format.RecordUnlisted:
@@ -52,10 +53,10 @@ func Identify(ctx context.Context, s kv.Store, group uint32, f kv.RecordInfo) (n
 			n.Path = format.LogOwner(b)
 			n.Key = format.DirKey(n.Path)
 			if _, intact := format.Frames(f.Flags, b); n.Path == "" && intact {
-				// This log is intact, but no entry contains the directory's path. Either it is the
-				// log of another namespace's root directory, or a delayed append created it for a
-				// directory that was never linked into its parent. Neither case needs a repair, so
-				// return ErrForeign.
+				// No entry names the directory, although the log is intact. This happens for the
+				// root directory of another namespace. It also happens if a delayed append has
+				// created the log of a directory that was never linked into its parent. Neither log
+				// needs a repair, so ErrForeign tells the caller to leave it alone.
 				return ErrForeign
 			}
 			return nil
@@ -208,8 +209,8 @@ func (s *Records) searchGroup(ctx context.Context, p kv.Placer, g uint32) error 
 	return p.EndScan(ctx, scan)
 }
 
-// CheckHealthy returns nil if every group is known to be in sync, and to store each record on the
-// node that owns the record's key. Unlike VerifyBalanced, it never scans the groups.
+// CheckHealthy returns nil if every group is known to be both in sync and balanced (each record is
+// on the node that owns its key). Unlike VerifyBalanced, it never scans the groups.
 func (s *Records) CheckHealthy(ctx context.Context) error { return s.groups.CheckHealthy(ctx) }
 
 // strayReader reads a misplaced record (kv.Stray) from the node that stores it, instead of from the

@@ -151,9 +151,9 @@ func (js *Journals[S]) queueOf(j *Journal[S]) *lruQueue {
 	return &js.long
 }
 
-// insert adds j to the cache, and attributes the given number of bytes to it. While j's LRU queue
-// exceeds its memory limit, insert then evicts the least recently used log of that queue, but never
-// j itself. The caller must hold js.mu.
+// insert adds j to the cache, with the given memory usage in bytes. It then evicts the least
+// recently used logs of j's queue until that queue is within its limit, or only j is left. The
+// caller must hold js.mu.
 func (js *Journals[S]) insert(j *Journal[S], bytes int64) {
 	j.accounted = bytes
 	q := js.queueOf(j)
@@ -187,8 +187,8 @@ func (j *Journal[S]) WasRead() bool {
 	return !j.read.IsZero()
 }
 
-// isEverywhere reports whether every group answered the most recent read and has a replica of at
-// least the given length.
+// isEverywhere reports whether every group answered the most recent read, and holds at least the
+// given number of bytes of the log.
 func (j *Journal[S]) isEverywhere(length uint64) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -228,11 +228,15 @@ func (j *Journal[S]) fetch(ctx context.Context, want int) error {
 // maxUnread is how long a replicated log may go unread and still be updated incrementally. After
 // that time, the log is read from the beginning.
 //
-// Without this limit, a deleted name could stay in the cache forever. Suppose that the cache has
-// learned of a name from only one group. The name is then deleted, and later all groups compact its
-// tombstone away. The cache would normally notice that this group's replica was rewritten, and read
-// all replicas again. But if this group does not answer, nothing tells the cache that the name is
-// gone. Groups keep tombstones for longer than maxUnread, so with the limit, the cache either sees
+// Without this limit, a deleted name could stay in the cache forever:
+//
+//  1. The cache learns of the name from group A only.
+//  2. The name is deleted. Before the cache reads the log again, all groups compact the tombstone
+//     away.
+//  3. Group A stops answering. The cache therefore cannot notice that A's replica was rewritten,
+//     which would make it read all replicas from the beginning.
+//
+// Groups keep tombstones for longer than maxUnread, so the limit ensures that the cache either sees
 // the tombstone or is rebuilt.
 const maxUnread = 12 * time.Hour
 

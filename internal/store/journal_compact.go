@@ -64,14 +64,16 @@ func worthCompacting(before, after int) bool {
 }
 
 // Compact repairs and compacts the replicas of the log, and returns their resulting total length.
-// If a replica is missing entries, Compact only appends those entries. For any other replica,
-// Compact passes the length in bytes before and after compaction to isWorthwhile. If the callback
-// returns true, Compact replaces the replica with its compacted form.
+// If a replica lacks entries, Compact appends them, and leaves the compaction to a later call. It
+// compacts any other replica if isWorthwhile returns true for the replica's length in bytes before
+// and after compaction.
 //
-// The replacement is a compare-and-swap, so no concurrent append is lost. Compaction is also safe
-// for Journals that read the log incrementally, because the remaining entries keep their order and
-// encoding. A Journal that still finds its last-read entry at the same offset has therefore missed
-// nothing. Any other Journal reads the log again from the beginning.
+// A replica is replaced by compare-and-swap, so no concurrent append is lost.
+//
+// Compaction is also safe for a Journal that reads the log incrementally. The Journal checks that
+// the last entry that it has read is still at the same offset. Compaction only removes entries, so
+// in that case nothing before the offset has changed. Otherwise, the Journal reads the log again
+// from the beginning.
 func (j *Journal[S]) Compact(ctx context.Context, isWorthwhile func(before, after int) bool) (length uint64, err error) {
 	gs := j.all.store.groups
 	logs, err := gs.ReadLog(ctx, j.key, len(gs.IDs))

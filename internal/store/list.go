@@ -201,15 +201,15 @@ func (l *List) ByAge() iter.Seq[format.ListEntry] {
 	}
 }
 
-// Entries holds entries to append to one list. No entry may be newer than the first entry, whose
-// timestamp becomes the timestamp of the write.
+// Entries holds entries to append to one list. The write takes the timestamp of the first entry, so
+// that entry must be at least as new as all others.
 type Entries struct {
 	List    string
 	Entries []format.ListEntry
 }
 
-// Append adds entries to a list in a majority of the groups. No entry may be newer than the first
-// entry, whose timestamp becomes the timestamp of the write.
+// Append adds entries to a list in a majority of the groups. The write takes the timestamp of the
+// first entry, so that entry must be at least as new as all others.
 func (s *Records) Append(ctx context.Context, name string, entries ...format.ListEntry) error {
 	return s.AppendAll(ctx, Entries{name, entries})
 }
@@ -220,8 +220,9 @@ func (s *Records) AppendAll(ctx context.Context, appends ...Entries) error {
 	return s.WriteAll(ctx, nil, appends...)
 }
 
-// WriteAll writes several records and appends to several lists in one batch, which a cluster
-// commits as one Raft entry. The batch is neither atomic nor ordered.
+// WriteAll writes several records and appends to several lists in one batch. Callers must not rely
+// on the batch being atomic or ordered, although a cluster commits it as one Raft entry. Use
+// WriteSteps if the order matters.
 func (s *Records) WriteAll(ctx context.Context, records []*format.Record, appends ...Entries) error {
 	return s.writeBatch(ctx, Step{records, appends})
 }
@@ -295,8 +296,9 @@ func (s *Records) snapshot(j *Journal[*List]) *List {
 
 // Known returns the newest cached entry for a name in a list, without I/O. The entry may be stale,
 // and the list may have been evicted from the cache, so use Known only to avoid needless writes.
-// Unlike Records.List, Known takes no copy-on-write snapshot, so the next refresh does not have to
-// copy parts of the list's B-tree.
+//
+// Known is cheaper than Records.List, whose copy-on-write snapshot forces the next refresh to copy
+// parts of the list's B-tree.
 func (s *Records) Known(list, name string) (e format.ListEntry, known bool) {
 	if j := s.lists.peek(list); j != nil {
 		j.View(func(l *List) { e, known = l.names.Get(name) })

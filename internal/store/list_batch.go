@@ -58,9 +58,9 @@ func (s *Records) EachList(ctx context.Context, names []string, f func(i int, l 
 	return nil
 }
 
-// Revisions returns a number for each of the named lists that changes whenever the list changes
-// (see kv.Watcher). A revision of 0 means unknown. All revisions are 0 if the backend does not
-// track them.
+// Revisions returns the revision of each named list. A revision is a number that changes whenever
+// the list changes (see kv.Watcher), or 0 if it is unknown. All revisions are 0 if the backend does
+// not track them.
 func (s *Records) Revisions(ctx context.Context, names ...string) ([]uint64, error) {
 	w, ok := s.groups.Store.(kv.Watcher)
 	if !ok || len(s.groups.IDs) > 1 {
@@ -73,10 +73,10 @@ func (s *Records) Revisions(ctx context.Context, names ...string) ([]uint64, err
 	return revisions, nil
 }
 
-// readShortLists reads the named lists from one group, and returns their logs. The log of a missing
-// list is an empty, non-nil slice. The log is nil if the list is damaged, unreadable, or longer
-// than shortList bytes. readShortLists returns an error only if a read has failed and every log is
-// nil.
+// readShortLists reads the named lists from one group, and returns one log for each name. A log is
+// nil if it could not be read completely, because the list is damaged, unreadable, or longer than
+// shortList bytes. A list that does not exist has an empty, non-nil log. Read errors are returned
+// only if every log is nil.
 func (s *Records) readShortLists(ctx context.Context, group uint32, names []string) (logs [][]byte, err error) {
 	parts := make([]kv.Part, len(names))
 	for i, name := range names {

@@ -134,10 +134,9 @@ func (s *Records) eachEntryOf(ctx context.Context, group uint32, name string, pr
 // Renew replaces each corrupted replica of a list with the union of the readable entries of all
 // replicas.
 //
-// While a list is corrupted, garbage collection assumes that the list may have lost any entry, and
-// keeps the objects that such an entry would protect. That protection ends when the list is intact
-// again. Before calling Renew, the caller must therefore append every entry that may have been
-// lost.
+// Before calling Renew, the caller must append every entry that may have been lost. While a list is
+// corrupted, garbage collection keeps every object that a lost entry could refer to. After Renew,
+// it trusts the list again, and may remove those objects.
 func (s *Records) Renew(ctx context.Context, name string) error {
 	gs := s.groups
 	for range maxAttempts {

@@ -38,9 +38,8 @@ func (s *Records) Own(ctx context.Context, id format.ContentID, ts format.Timest
 }
 
 // Adopt is like Own, but for content that moves from a file of the storage driver to a record of
-// package images. Older versions of this program know only files. Their garbage collection would
-// find no file that references the content, and would remove the content. Adopt sets
-// format.Owners.Adopted to prevent that.
+// package images. It sets format.Owners.Adopted, which keeps older versions of this program from
+// removing the content. Their garbage collection looks only for references from files.
 func (s *Records) Adopt(ctx context.Context, id format.ContentID, ts format.Timestamp, from, to string) error {
 	return s.own(ctx, format.Owners{ID: id, Timestamp: ts, Paths: []string{from, to}, Adopted: true})
 }

@@ -16,10 +16,12 @@ import (
 // record itself is corrupted in every group, it reads as missing without any change of state.
 
 // quarantine marks a file as quarantined after a read found a part of its content missing or
-// damaged in every group. A node that stores the part may have been unreachable only for a moment.
-// So quarantine first verifies that the groups are healthy (see CheckHealthy), and reads the part
-// again. It returns true, and quarantines nothing, if the part is missing only because the content
-// was evicted to the S3 bucket during the read.
+// damaged in every group. That may have been a false alarm, caused by a node that was briefly
+// unreachable. So quarantine first checks that the groups are healthy (see CheckHealthy), and reads
+// the part again.
+//
+// The part may also be missing because the content was evicted to the S3 bucket during the read.
+// Only in that case does quarantine return true, and it then leaves the file unchanged.
 func (s *Records) quarantine(rec *format.Record, part span, why error) (evicted bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), s.opt.Timeout)
 	defer cancel()

@@ -26,16 +26,18 @@ const (
 	smallWindow = format.BlockSize
 	window      = 1 << 20
 	windowAhead = 3
-	// A Reader fetches at most windowAhead+1 windows per round trip to the storage, so high latency
-	// limits its throughput. To compensate, its windows may grow to farWindow bytes if even its
-	// fastest fetch took at least farLatency. With the default chunk size, such a window is an
-	// entire chunk. That saves a further round trip: if a chunk is split into several windows, the
-	// later windows must wait for the first one, which contains the chunk's checksum table.
+	// A Reader fetches at most windowAhead+1 windows per round trip, so distant storage needs
+	// larger windows. If every fetch so far took at least farLatency, windows may grow to farWindow
+	// bytes.
+	//
+	// farWindow equals the default chunk size, which saves a further round trip. If a chunk is
+	// split into several windows, the later windows must wait for the first one, which fetches the
+	// chunk's checksums.
 	farWindow  = 4 << 20
 	farLatency = 10 * time.Millisecond
-	// shareParts limits the size of a window to 1/shareParts of the Reader's fair share of the
-	// memory budget (budget.share). A Reader whose client has stalled keeps only one window, and so
-	// releases most of its share.
+	// A window may take at most 1/shareParts of the Reader's fair share of the memory budget
+	// (budget.share). This limits the memory that a stalled client blocks, because its Reader keeps
+	// only one window.
 	shareParts = 8
 	// readStall is how long a client may take to read the data that the Reader has just delivered.
 	// After that time, the Reader discards its prefetched data to free memory.
@@ -113,9 +115,10 @@ func newReader(ctx context.Context, s *Records, rec *format.Record, offset, leng
 }
 
 // acquire reserves memory for a window, which is one prefetched range of the content. It returns
-// the window's size, which does not exceed "most". Each Reader may hold one small window that does
-// not count against the shared memory budget. If the budget has no room, acquire returns that
-// window and sets "free", or returns ok == false if that window is in use too.
+// the window's size, at most "most" bytes.
+//
+// If the shared memory budget has no room, acquire falls back to the Reader's one small window that
+// is exempt from the budget, and sets "free". If that window is in use too, ok is false.
 //
 // The caller must hold r.mu. The same applies to release, trim, plan, fill, grow, fillAhead, and
 // drop.
@@ -285,8 +288,8 @@ func (r *Reader) stalled() {
 	r.drop()
 }
 
-// Read implements io.Reader. If the content cannot be read completely, it returns an error and
-// never a premature io.EOF. A missing chunk causes io.ErrUnexpectedEOF.
+// Read implements io.Reader. It returns io.EOF only after it has delivered all requested content. A
+// missing chunk causes io.ErrUnexpectedEOF.
 func (r *Reader) Read(p []byte) (int, error) {
 	if len(p) == 0 {
 		return 0, nil
@@ -354,8 +357,8 @@ func (r *Reader) advance() error {
 		r.mu.Unlock()
 		return nil
 	}
-	// The call of fill queues a window even if the memory budget is exhausted. Every Reader may use
-	// one small window beyond the budget, and that window is available whenever the queue is empty.
+	// After fill, an empty queue means that nothing is left to fetch. A lack of memory cannot be
+	// the cause, because fill can fall back to the small window that is exempt from the budget.
 	r.fill(1)
 	if len(r.queue) == 0 {
 		r.mu.Unlock()

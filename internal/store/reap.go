@@ -32,10 +32,11 @@ func (s *Records) reap(ctx context.Context, e format.TrashEntry, r *Reaped) erro
 	return err
 }
 
-// reapContent removes those extents of a trash entry that no record references. It keeps them for
-// another grace period if the content's owner log has changed recently, or if a record that may
-// have referenced the content has changed recently. After such a change, a reader may still be
-// using the extents, or they may be moving to another record.
+// reapContent removes those extents of a trash entry that no record references.
+//
+// It postpones the removal by one grace period if the content's owner log, or a record that may
+// have referenced the content, has changed recently. A reader may then still be using the extents,
+// or they may be moving to another record.
 func (s *Records) reapContent(ctx context.Context, e format.TrashEntry, r *Reaped) error {
 	needed, o, err := s.Needed(ctx, e.Content.ID, e.Paths)
 	if kv.IsDamage(err) {
@@ -84,15 +85,15 @@ func (s *Records) reapContent(ctx context.Context, e format.TrashEntry, r *Reape
 	return nil
 }
 
-// Needed returns the IDs of those extents of a content that records still reference. It checks the
-// records at the given paths, and the records named in the content's owner log (see format.Owners).
-// The Timestamp of the returned Owners is the time of the latest change to the log or to any of
-// these records.
+// Needed returns the IDs of the content's extents that records still reference. It checks the
+// records at the given paths, and then the records in the content's owner log (see format.Owners).
+// It also returns that log, with Timestamp set to the latest change to the log or to any of these
+// records.
 //
-// Needed cannot miss content that is concurrently moving from one record to another. A move first
-// adds both paths to the owner log, then creates the new record, and finally deletes the old
-// record. Needed reads the records in the order of the log, and starts over if the log has changed
-// in the meantime.
+// Needed does not miss content that is moving from one record to another. A move first adds both
+// paths to the owner log, then creates the new record, and finally deletes the old record. The log
+// lists the old record first, so if Needed finds that record deleted, the new record already
+// exists. If the log changes in the meantime, Needed starts over.
 //
 // Needed queries all groups, because a failed write may have left a version of a record in a single
 // group. A later read could return that version, so its content must stay.
@@ -140,8 +141,9 @@ func (s *Records) Needed(ctx context.Context, id format.ContentID, paths []strin
 	return nil, o, quorum.ErrConcurrent
 }
 
-// removeTombstone removes the tombstone of a deleted path. It first copies the tombstone to every
-// group, because a group that still has the file would otherwise bring the file back.
+// removeTombstone removes the tombstone of a deleted path. It first writes the tombstone over every
+// older replica. Otherwise, an interrupted removal could leave only an older replica, which would
+// bring the file back.
 func (s *Records) removeTombstone(ctx context.Context, p string) (removed bool, err error) {
 	rec, err := s.groups.ReadRecordEverywhere(ctx, p)
 	if err != nil || rec == nil || rec.Exists() {

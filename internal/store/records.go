@@ -75,11 +75,13 @@ func (s *Records) Unanimous(ctx context.Context, rec *format.Record) (bool, erro
 	return true, nil
 }
 
-// Hours supports scans of data that is stored under separate keys for each hour, such as the trash.
-// It yields each hour in the interval [from, to] for which any of the keys from keysOfHour may
-// exist. Hours checks the keys in batches, because an old store has thousands of hours and nearly
-// all are empty. At least minGroups groups must answer each batch. If a check fails, Hours yields
-// the first unchecked hour together with the error, and stops.
+// Hours iterates over the hours in [from, to], and skips those for which none of the keys from
+// keysOfHour exists. It is for data that is stored under separate keys for each hour, such as the
+// trash. An old store has thousands of hours, and nearly all are empty.
+//
+// Hours looks up the keys in batches, and at least minGroups groups must answer each batch. If a
+// batch fails, Hours yields the batch's first hour with the error, and stops. Callers must expect
+// some empty hours, because the last few keys may not be looked up.
 func (s *Records) Hours(ctx context.Context, minGroups int, from, to int64, keysOfHour func(hour int64) []string) iter.Seq2[int64, error] {
 	const together = 256 // the number of keys in one batch
 	// If fewer keys than this remain, yield their hours without checking whether the keys exist.
@@ -138,17 +140,18 @@ func (s *Records) Save(ctx context.Context, name string, value []byte) error {
 }
 
 // Replace is a compare-and-swap. It writes rec as the direct successor of the version "base", which
-// is nil if the record did not exist. It ignores the timestamp in rec. It fails with kv.ErrStale if
-// another conditional write has already replaced that version. With a single group, it also fails
-// with that error if an unconditional write has replaced the version.
+// is nil if the record did not exist. It ignores the timestamp in rec.
+//
+// Replace fails with kv.ErrStale if another conditional write has already replaced base. A
+// concurrent unconditional write always wins too, but Replace detects that conflict only if the
+// store has a single group.
 func (s *Records) Replace(ctx context.Context, rec, base *format.Record) error {
 	return s.written(rec, s.groups.Replace(ctx, rec, base))
 }
 
-// Remove completes the deletion of a record. "condemned" is the record's current version, which
-// schedules the record for removal (format.StateCondemned). Remove replaces that version in all
-// groups with the tombstone rec. It fails with kv.ErrStale if any group has a different version,
-// for example because of a concurrent call of Revive.
+// Remove completes the deletion of a record by writing the tombstone rec to all groups. Every group
+// must still have the version "condemned", which scheduled the removal (format.StateCondemned).
+// Otherwise, for example after a concurrent Revive, Remove fails with kv.ErrStale.
 func (s *Records) Remove(ctx context.Context, rec, condemned *format.Record) error {
 	return s.written(rec, s.groups.Remove(ctx, rec, condemned))
 }

@@ -14,9 +14,9 @@ import (
 // format.Owners) names another record, Release removes nothing, and EmptyTrash checks the content
 // later.
 //
-// Code that moves content to a new record could race with a Release for the old record. To be safe,
-// it must first call Own, and then read the old record again, to check that the old record was not
-// deleted in the meantime.
+// Code that moves content to a new record must guard against a concurrent Release of the old
+// record. It must first call Own, and then check that the old record still exists. That way, either
+// Release sees the new owner, or the move sees the deletion.
 func (s *Records) Release(ctx context.Context, c format.Content, name string) error {
 	if c.Empty() {
 		return nil

@@ -12,10 +12,10 @@ import (
 // the trash removes the extent unless a record references it.
 
 const (
-	// firstIntentChunks is the number of chunks that the first trash entry for a new extent covers
-	// (see sendIntent). When the writer has sent that many chunks, it adds another entry that
-	// covers intentGrowth times as many. An entry that covers more chunks than are sent is
-	// harmless, because emptying the trash then merely tries to remove keys that do not exist.
+	// A writer does not know in advance how many chunks an extent will have. Its first intent
+	// covers firstIntentChunks chunks. Whenever the writer has used up an intent, it adds another
+	// that covers intentGrowth times as many. Covering too many chunks is harmless, because
+	// emptying the trash then merely tries to remove keys that do not exist.
 	firstIntentChunks = 16
 	intentGrowth      = 4
 )
@@ -40,8 +40,8 @@ func (w *ContentWriter) logIntent(extent format.ContentID, chunks int) {
 		defer close(s.logged)
 		ctx, cancel := context.WithTimeout(context.Background(), w.store.opt.Timeout)
 		defer cancel()
-		// The extent's size is not known yet, so describe the extent as having one byte per chunk.
-		// That gives the trash entry the right number of chunks.
+		// The extent's real size is not known yet, but removing it requires only the number of
+		// chunks. So pretend that each chunk has one byte.
 		x := format.Extent{ID: extent, Chunk: 1, Size: uint64(chunks)}
 		s.err = w.store.AddTrash(ctx, format.TrashEntry{
 			Timestamp: ts, Sent: ts, Content: format.Content{ID: w.base.ID, Extents: []format.Extent{x}}, Paths: []string{w.name},

@@ -30,8 +30,8 @@ func (s *Records) Stats() Stats {
 	return Stats{Stats: s.groups.Stats(), Uploads: s.writes.stats(), Downloads: s.reads.stats()}
 }
 
-// Probe checks which groups are reachable. It waits for slow groups until one second after a
-// majority has answered, or until ctx ends.
+// Probe checks which groups are reachable. Once a majority has answered, it waits at most one more
+// second for the other groups. It also returns when ctx ends.
 func (s *Records) Probe(ctx context.Context) []quorum.Probe {
 	return s.groups.Probe(ctx, format.ProbeKey)
 }

@@ -15,8 +15,8 @@ type Step struct {
 }
 
 // WriteSteps performs steps in order: no write of a step takes effect before all writes of the
-// preceding steps have taken effect. If WriteSteps fails, any prefix of the writes may have taken
-// effect.
+// preceding steps have taken effect. If WriteSteps fails, some steps may be complete, and the step
+// after them may be partly written.
 //
 // Normally, each step is a separate batch, which must be durable before the next step is sent. The
 // cluster backend instead commits all steps as one Raft entry. To readers, that looks the same as

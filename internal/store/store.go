@@ -39,7 +39,7 @@ type Options struct {
 	// IgnoreSyncStates treats every group as in sync. It is safe only together with AllGroups.
 	IgnoreSyncStates bool
 	// NoRepair disables read repair. It must be set if the underlying kv.Store discards writes,
-	// because a repair would then have no effect.
+	// because reads would otherwise rely on repairs that never take effect.
 	NoRepair bool
 	// ReadOrder selects the group that is queried first for a chunk. By default, the chunk number
 	// determines the group.
@@ -103,9 +103,10 @@ func (o *Options) setDefaults() error {
 }
 
 // Records keeps records, lists, chunks, and trash in groups of replicas. A write has reached a
-// majority of the groups when it returns. A read returns the newest version that a majority may
-// have acknowledged. Corrupted data is repaired or reported as an error. There are no transactions,
-// so callers order their writes to keep records consistent with each other: see package images.
+// majority of the groups when it returns. A read returns a version that is at least as new as every
+// acknowledged write. Corrupted data is repaired or reported as an error. There are no
+// transactions, so callers order their writes to keep records consistent with each other: see
+// package images.
 //
 // Records is safe for concurrent use, and instances in any number of processes may use the same
 // groups. A process should have only one instance, so that all code in the process shares the

@@ -35,9 +35,8 @@ func (s *Records) AddTrash(ctx context.Context, e format.TrashEntry) error {
 // requests can add entries afterwards.
 const trashAgain = 3
 
-// TrashHours yields the hours that may have a trash log. It starts trashAgain hours before the
-// given cursor, which is the result of TrashCursor, and ends with the hour "to". At least minGroups
-// groups must answer when it checks which logs exist.
+// TrashHours yields the hours that may have a trash log, from cursor-trashAgain through "to". The
+// cursor comes from TrashCursor. At least minGroups groups must answer the lookups of the logs.
 func (s *Records) TrashHours(ctx context.Context, minGroups int, cursor, to int64) iter.Seq2[int64, error] {
 	from := max(cursor-trashAgain, format.FirstHour(s.trashHour()))
 	return s.Hours(ctx, minGroups, from, to, func(hour int64) []string { return []string{format.TrashKey(hour)} })
@@ -76,9 +75,11 @@ type Reaped struct {
 
 // EmptyTrash removes discarded content whose grace period has ended. It is safe to run at any time,
 // on any number of machines. The trash has one log per hour. If a log cannot be emptied in all
-// groups, the next call retries that log. Nothing is removed unless every group is balanced, with
-// each record on the node that owns it. If some content had to stay because a record is unreadable,
-// the error wraps ErrSkipped.
+// groups, the next call retries that log.
+//
+// EmptyTrash removes nothing while a record is on the wrong node of its group (see VerifyBalanced),
+// because it could miss that record's references. If it had to keep some content because a record
+// is unreadable, the error wraps ErrSkipped.
 func (s *Records) EmptyTrash(ctx context.Context) (Reaped, error) {
 	ctx = kv.Reclaim(ctx)
 	var total Reaped
@@ -112,10 +113,10 @@ func (s *Records) EmptyTrash(ctx context.Context) (Reaped, error) {
 	return total, cmp.Or(err, skips.Err())
 }
 
-// ReadTrash reads the trash log of an hour from several groups, like quorum.Groups.ReadLog. For a
-// damaged replica, ReadTrash returns the readable part. A replica that its server cannot access
-// (see kv.IsRejected) is treated as empty. Content that was named only in the unreadable part is
-// not removed, and remains as garbage until the "fsck" command finds it.
+// ReadTrash reads the trash log of an hour from several groups, like quorum.Groups.ReadLog. It
+// returns the readable part of a damaged replica, and treats a replica as empty if its server
+// rejects the read (see kv.IsRejected). If an entry is lost in this way, its content stays in the
+// store until the "fsck" command finds it.
 func (s *Records) ReadTrash(ctx context.Context, h int64, want int) ([]quorum.Answer[[]byte], error) {
 	key := format.TrashKey(h)
 	return quorum.AskN(ctx, s.groups, want, func(ctx context.Context, g uint32) ([]byte, error) {
@@ -180,8 +181,8 @@ func (s *Records) emptyHour(ctx context.Context, h int64, skips *Skips) (Reaped,
 		return Reaped{}, err
 	}
 	var r Reaped
-	// There may be many entries, so the map stores only a hash of each entry, which limits the
-	// memory use.
+	// The replicas mostly hold the same entries, so remember which ones were processed. Storing
+	// only their hashes saves memory.
 	seen := make(map[[sha256.Size]byte]bool)
 	found := false
 	for _, l := range logs {

@@ -194,9 +194,8 @@ func (r *release) layer(add func(*tar.Writer) error) (v1.Layer, error) {
 		tarball.WithMediaType(types.OCILayer), tarball.WithCompressedCaching)
 }
 
-// layout creates an OCI image layout in dir, and calls the function "add" to append the images.
-// That function receives an option whose annotations give an image the name and tag of this
-// release.
+// layout creates an empty OCI image layout in dir, and calls add to fill it. It passes add an
+// option that annotates an image with the name and tag of this release.
 func (r *release) layout(dir string, add func(layout.Path, layout.Option) error) error {
 	l, err := layout.Write(dir, empty.Index)
 	if err != nil {

@@ -61,8 +61,9 @@ func findRelease() (*release, error) {
 var described = regexp.MustCompile(`^(v\d+\.\d+\.\d+\S*)-(\d+)-g[0-9a-f]+(-dirty)?$`)
 
 // versionOf returns the version of a commit. describe is the output of git describe in the form
-// TAG-N-gHASH, or "" if there is no tag yet. The version of a tagged commit is its tag. Any other
-// commit has a version that sorts after the previous tag.
+// TAG-N-gHASH, or "" if there is no tag yet. The version of a tagged commit is its tag. The fifth
+// commit after v1.2.3 has the version v1.2.3+5.HASH, which Debian sorts after the tag. Without any
+// tag, the version is v0.0.0-DATE-HASH.
 func versionOf(describe, commit string, date time.Time, dirty bool) string {
 	stamp := date.Format("20060102150405") + "-" + commit[:12]
 	version := "v0.0.0-" + stamp

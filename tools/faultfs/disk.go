@@ -18,8 +18,8 @@ const (
 	sector = 512
 )
 
-// disk tracks which changes are not yet on stable storage. POSIX guarantees only what was synced: a
-// file's content, or a directory's entries.
+// disk tracks the changes that a power loss may undo. As in POSIX, a file's content is durable only
+// after the file is synced, and a directory's entries only after the directory is synced.
 type disk struct {
 	faults
 	files string
@@ -72,9 +72,9 @@ func (d *disk) inode(path string) uint64 {
 	return info.Sys().(*syscall.Stat_t).Ino
 }
 
-// before must be called before a file is modified. It saves the content that is about to change, so
-// that a power loss can restore it. The change is a write of n bytes at off or, if n < 0, a
-// truncation at off. The method ignores files that have been removed.
+// The method "before" saves the part of a file that is about to change, so that a power loss can
+// restore it. Call it before writing n bytes at off, or with n < 0 before truncating the file at
+// off. It ignores files that have been removed.
 func (d *disk) before(ino uint64, path string, off, n int64) {
 	f, err := os.Open(d.real(path))
 	if err != nil {
@@ -112,8 +112,9 @@ func (d *disk) before(ino uint64, path string, off, n int64) {
 // markSynced records that a file was synced, so that a power loss no longer reverts its changes.
 func (d *disk) markSynced(ino uint64) { delete(d.old, ino) }
 
-// drop is called when a sync fails. Like Linux, it marks the unwritten blocks as clean: they stay
-// readable until the file system is unmounted, but no later sync writes them.
+// drop simulates how Linux handles a failed sync: it marks the file's unwritten blocks as clean, so
+// no later sync writes them. Reads still return the new content, but only until the file system is
+// unmounted.
 func (d *disk) drop(ino uint64, size int64) {
 	c := d.old[ino]
 	if c == nil {
@@ -201,8 +202,8 @@ func (d *disk) syncFolder(path string) {
 	})
 }
 
-// losePower discards a random part of the unsynced changes: a suffix of each directory's changes,
-// and any blocks or sectors of the files.
+// losePower undoes a random part of the unsynced changes. A directory keeps its changes up to a
+// random point, and loses all later ones. A file can lose any of its unsynced blocks or sectors.
 func (d *disk) losePower(rng *rand.Rand) error {
 	share := []int{0, 100, rng.IntN(101)}[rng.IntN(3)] // the percentage of changes that survive
 	survives := func() bool { return rng.IntN(100) < share }

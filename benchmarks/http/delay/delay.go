@@ -19,14 +19,16 @@ const (
 	packetSize = 256 << 10
 	// maxPackets limits the number of packets that are in transit in one direction of a connection.
 	maxPackets = 4096
-	// maxBuffers limits the number of full-size buffers in transit. They total 32 MiB, which is the
-	// largest TCP receive window that Linux uses by default.
+	// maxBuffers limits the number of buffers of packetSize bytes that are in transit in one
+	// direction. Together they hold 32 MiB, which is Linux's default limit for the TCP receive
+	// window.
 	maxBuffers = 128
 )
 
-// Host is the loopback address that links listen on. It differs from the address that clients
-// connect from, so that the target seems to be on another machine. Otherwise, the registry would
-// bypass the link and read the files of its nodes directly.
+// Host is the loopback address that links listen on. It must differ from 127.0.0.1, from which
+// clients connect. If both ends of a connection have the same IP address, the registry concludes
+// that its Elliptics node is on the same machine. It then reads the node's files directly, which
+// would bypass the link.
 const Host = "127.0.0.2"
 
 // Link forwards connections to a target, and delays each direction by half a round trip.

@@ -1,7 +1,8 @@
 // Command import measures how long it takes to copy many images from CNCF Distribution into a
-// running elliptics-registry, with "elliptics-registry import", regsync, and "skopeo sync". The
-// rounds of the tools are interleaved, each with an empty target, and every image is pulled and
-// verified afterwards. The result is a Markdown table on standard output.
+// running elliptics-registry. It compares three tools: "elliptics-registry import", regsync, and
+// "skopeo sync". The tools take turns over several rounds. Each run starts with an empty target
+// registry, and ends by pulling and verifying every image. The result is a Markdown table on
+// standard output.
 //
 //	programs=$(mktemp -d)
 //	go build -o $programs/ ./cmd/elliptics-registry
@@ -197,8 +198,8 @@ func (r *registry) command(ctx context.Context, args []string) *exec.Cmd {
 	return cmd
 }
 
-// start starts a registry process with the command line that the function configure returns, and
-// waits until the registry responds.
+// start starts a registry process, and waits until it responds. It calls configure to get the
+// process's command line.
 func start(ctx context.Context, configure func(*registry) ([]string, error)) (_ *registry, err error) {
 	listener, err := net.Listen("tcp4", "127.0.0.1:0")
 	if err != nil {

@@ -35,8 +35,9 @@ var FullScale = Scale{
 	Images: 400, Tags: 2000, Listed: 1000, Repositories: 500, Page: 100, Heads: 8000, Deletes: 800, Resumes: 40, Mounts: 2000, Walks: 300,
 }
 
-// Times returns a copy of the scale in which all counts are multiplied by the factor. The sizes are
-// unchanged.
+// Times returns a copy of the scale in which the counts are multiplied by factor. Sizes in bytes
+// are unchanged. The page size is only reduced if a tag listing would otherwise have fewer than
+// five pages.
 func (s Scale) Times(factor float64) Scale {
 	for _, n := range []*int{&s.Images, &s.Tags, &s.Listed, &s.Repositories, &s.Heads, &s.Deletes, &s.Resumes, &s.Mounts, &s.Walks} {
 		*n = max(1, int(float64(*n)*factor))

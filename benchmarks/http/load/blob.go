@@ -11,9 +11,9 @@ import (
 	"math/rand/v2"
 )
 
-// period is the number of bytes after which a Blob's content repeats. Verification cannot detect
-// that content is shifted by a multiple of the period. The period is therefore a prime number, so
-// that common chunk and buffer sizes are not multiples of it.
+// period is the number of bytes after which a Blob's content repeats. If a registry sent data from
+// an offset that is wrong by a multiple of period, verification would not notice. To make that
+// unlikely, period is a prime, which does not divide any common chunk or buffer size.
 const period = 1<<20 - 3
 
 // Blob is incompressible, reproducible content. Its memory use does not depend on the size of the
@@ -40,8 +40,9 @@ func textBlob(text []byte) *Blob {
 	return b
 }
 
-// numberedBlob returns a variant of b whose repeating unit begins with the given number. A variant
-// is cheap, because it needs a new hash but no new random data.
+// numberedBlob returns a blob with the same size as b, but with different content for each number.
+// It copies b.unit and overwrites the first eight bytes with number, which is cheaper than
+// generating new random data.
 func numberedBlob(b *Blob, number uint64) *Blob {
 	unit := bytes.Clone(b.unit)
 	binary.BigEndian.PutUint64(unit, number)
@@ -56,8 +57,8 @@ func (b *Blob) sum() {
 	b.Digest = "sha256:" + hex.EncodeToString(h.Sum(nil))
 }
 
-// next returns the blob's content from the offset at, up to the end of the repeating unit or the
-// end of the blob, whichever comes first.
+// next returns a slice of the blob's content that begins at the given offset. The slice stops at
+// the end of b.unit or at the end of the blob, whichever comes first.
 func (b *Blob) next(at int64) []byte {
 	piece := b.unit[at%int64(len(b.unit)):]
 	return piece[:min(int64(len(piece)), b.Size-at)]
@@ -101,8 +102,8 @@ func (r *Reader) WriteTo(w io.Writer) (total int64, err error) {
 	return total, nil
 }
 
-// Check reads the given number of bytes from r, and compares them with the blob's content at the
-// offset. If wantEOF is set, r must have no further bytes.
+// Check reads length bytes from r, and compares them with the part of the blob that begins at
+// offset. If wantEOF is set, r must end after those bytes.
 func (b *Blob) Check(r io.Reader, offset, length int64, wantEOF bool) error {
 	buffer := make([]byte, min(length, 256<<10)+1)
 	for at, end := offset, offset+length; ; {

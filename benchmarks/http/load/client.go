@@ -1,6 +1,7 @@
 // Package load is the client side of a comparison of registries. It sends the same requests as
 // docker, containerd and other clients, and verifies every response completely. It needs only the
-// address of a registry, and never retries failed requests.
+// address of a registry. A measured operation that fails is counted as a failure, and is not
+// repeated.
 //
 // Each benchmark is called a row (see Row), because its results form one row of the printed table.
 package load

@@ -20,8 +20,8 @@ func (f Fill) Union(other Fill) Fill {
 	return Fill{max(f.Tags, other.Tags), max(f.Repositories, other.Repositories), max(f.Blobs, other.Blobs)}
 }
 
-// FillOf returns a Fill with n objects of the kind what, which is "tags", "repositories", or
-// "blobs". Run passes the same names to its progress callback.
+// FillOf returns a Fill in which a single count is set to n. The argument what selects the count:
+// "tags", "repositories", or "blobs". These are the names that Run passes to its progress callback.
 func FillOf(what string, n int) (f Fill) {
 	switch what {
 	case fillTags:
@@ -48,8 +48,9 @@ const tagsOfOne = 100
 // these names sort both before and after the names that the measured rows create.
 func spread(i int) string { return fmt.Sprintf("%02x-%08d", i%256, i) }
 
-// Run fills a registry up to the counts in f. It skips the objects that an earlier run has created,
-// whose counts are in existing. If report is not nil, Run calls it periodically with the progress.
+// Run pushes objects until the registry holds the counts in f. existing gives the counts that an
+// earlier run has reached, and Run continues from there. If report is not nil, Run calls it
+// periodically with the progress.
 func (f Fill) Run(ctx context.Context, c *Client, existing Fill, report func(what string, done int)) error {
 	b := &Bench{Client: c, Unique: "fill"}
 	base := NewImage("fill", 1, 100)

@@ -138,10 +138,10 @@ func (c *Client) Missing(ctx context.Context, repo, reference string) error {
 
 var nextLink = regexp.MustCompile(`<([^>]*)>; *rel="?next"?`)
 
-// walk requests the paginated list at path, and returns the names in it. Each page is a JSON object
-// whose field named by key holds the names. The list starts after the name last. A size of 0
-// selects the registry's default page size. walk reads the given number of pages, or all pages if
-// that number is 0.
+// walk reads the paginated list at path, and returns the names in it. key is the JSON field that
+// holds the names in each page, such as "tags". last and size are sent as the query parameters
+// "last" and "n", unless they are empty or 0. pages limits the number of pages to read, and 0 means
+// no limit.
 func (c *Client) walk(ctx context.Context, path, last string, size, pages int, key string) ([]string, error) {
 	q := url.Values{}
 	if size > 0 {
@@ -181,9 +181,9 @@ func (c *Client) walk(ctx context.Context, path, last string, size, pages int, k
 	return names, nil
 }
 
-// Tags returns the tags of a repository that sort after the given tag. It requests pages of the
-// given size, where 0 means the registry's default. It reads the given number of pages, or all
-// pages if that number is 0.
+// Tags lists the tags of a repository in pages of size tags. A size of 0 selects the registry's
+// default. If after is not empty, the list starts after that tag. pages limits the number of pages
+// to read, and 0 means no limit.
 func (c *Client) Tags(ctx context.Context, repo, after string, size, pages int) ([]string, error) {
 	return c.walk(ctx, "/v2/"+repo+"/tags/list", after, size, pages, "tags")
 }
@@ -193,8 +193,8 @@ func (c *Client) Catalog(ctx context.Context, last string, size, pages int) ([]s
 	return c.walk(ctx, "/v2/_catalog", last, size, pages, "repositories")
 }
 
-// sameNames returns an error unless got, in any order, holds exactly the names in the sorted list
-// want.
+// sameNames returns an error unless got and want hold the same names. want must be sorted, but got
+// may be in any order.
 func sameNames(got, want []string) error {
 	got = slices.Clone(got)
 	slices.Sort(got)

@@ -2,10 +2,9 @@ package load
 
 import "context"
 
-// The rows in this file measure small writes by few clients. With few clients, requests rarely
-// share an fsync. The repositories are also so small that even a registry that scans an entire
-// repository for each request loses little time. The rates therefore show how many syncs and round
-// trips each request waits for.
+// The rows in this file show how many fsyncs and round trips a small write has to wait for. They
+// use few clients, so that requests rarely share an fsync. They also use small repositories, so
+// that the result is not distorted if a registry scans the entire repository for each request.
 
 const (
 	fewClients   = 4

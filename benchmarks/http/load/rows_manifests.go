@@ -21,7 +21,8 @@ func (b *Bench) smallImages(n int) []*Image {
 }
 
 // smallRepo returns the repository for the small image with index i. The images are spread over a
-// few repositories, because concurrent builds usually push to different repositories.
+// few repositories, because concurrent builds usually push to different repositories. If
+// Bench.Grown is set, all images go to that repository instead.
 func (b *Bench) smallRepo(i int) string { return b.shared("app-" + strconv.Itoa(i%clients)) }
 
 func pushSmall(ctx context.Context, b *Bench) error {
@@ -85,8 +86,8 @@ func (b *Bench) tagged(ctx context.Context, n int) (repo string, i *Image, err e
 
 func (b *Bench) tagAll(ctx context.Context, repo string, i *Image, n int) error {
 	var failed error
-	// Retry the tags that the registry has rejected. A retry pushes only the missing tags, so it
-	// may succeed where the full parallel load has failed.
+	// Make up to three passes, because a registry may reject some pushes under parallel load. Each
+	// pass pushes only the tags that are still missing.
 	for range 3 {
 		failed = all(ctx, n, func(ctx context.Context, n int) error {
 			if b.Client.HeadManifest(ctx, repo, b.tag(n), i) == nil {
@@ -116,9 +117,9 @@ func list(ctx context.Context, b *Bench) error { return b.listTags(ctx, 0) }
 
 func listPages(ctx context.Context, b *Bench) error { return b.listTags(ctx, b.Scale.Page) }
 
-// listTags pushes tags and measures listing them in pages of the given size, where 0 means
-// unpaginated. If Bench.Grown names an existing large repository, the tags are pushed there, and
-// the listing covers only the new tags rather than the entire repository.
+// listTags pushes tags, and then measures how fast the registry lists them. size is the page size,
+// or 0 for no pagination. If the tags go to the large repository Bench.Grown, only the new tags are
+// listed, not the entire repository.
 func (b *Bench) listTags(ctx context.Context, size int) error {
 	repo, _, err := b.tagged(ctx, b.Scale.Listed)
 	if err != nil {

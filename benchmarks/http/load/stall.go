@@ -20,8 +20,8 @@ type Stalled struct {
 	wg     sync.WaitGroup
 }
 
-// Settled returns the number of requests that are no longer starting, because they have begun as
-// intended, were refused, or have failed.
+// Settled returns the number of requests whose outcome is known: the sum of Begun, Refused, and
+// Failed.
 func (s *Stalled) Settled() int64 { return s.Begun.Load() + s.Refused.Load() + s.Failed.Load() }
 
 // Release closes the connections and waits until all requests have ended.

@@ -26,10 +26,9 @@ func (c *Client) Environments(ctx context.Context) (*running.EnvironmentList, er
 	return result, c.callRunning(ctx, "running", nil, result)
 }
 
-// ConfirmEnvironment confirms that the images which an environment, such as a Kubernetes cluster,
-// no longer reports have really stopped running. If a report is much shorter than the previous one,
-// the registry suspects a mistake, and counts the omitted images as running until it gets this
-// confirmation.
+// ConfirmEnvironment confirms that the latest report of running images from an environment is
+// complete. If a report is much shorter than the previous one, the registry suspects a mistake. It
+// then counts the omitted images as running until it gets this confirmation.
 func (c *Client) ConfirmEnvironment(ctx context.Context, environment string) (*running.Release, error) {
 	result := new(running.Release)
 	return result, c.callRunning(ctx, "running/confirm", map[string]any{"environment": environment}, result)

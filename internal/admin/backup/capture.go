@@ -23,10 +23,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
 )
 
-// capture holds the state of one export. In its first phase, an export writes all manifests and
-// tags as they were at one point in time. This phase takes only seconds or minutes, and the
-// registry keeps deleted data for longer than that, so concurrent deletions do not affect it. The
-// second phase copies the blobs, and may take hours.
+// capture holds the state of one export, which has two phases. The first phase writes all manifests
+// and tags as they were at one point in time. The second phase copies the blobs, and may take
+// hours.
+//
+// Concurrent deletions do not affect the first phase, because it takes only seconds or minutes, and
+// the registry keeps deleted data for longer than that.
 type capture struct {
 	*Exporter
 	moment  *images.Snapshot
@@ -345,8 +347,9 @@ func (c *capture) blobs(ctx context.Context, name string, f func(ctx context.Con
 		if err != nil {
 			return errors.Join(fmt.Errorf("%s@%s: %w", name, d, err), g.Wait())
 		}
-		// A mirrored manifest may lack layers that no client has pulled. Reading c.mirrored needs
-		// no lock, because the map no longer changes once the manifests have been written.
+		// The pull-through cache stores only the layers that clients have pulled, so a mirrored
+		// manifest may lack some. c.mirrored needs no lock here, because only the first phase of
+		// the export changes it.
 		partial := c.mirrored[name+"@"+string(d)]
 		for _, ref := range references {
 			if ref.Manifest || seen[ref.Digest] {
@@ -422,8 +425,8 @@ func (c *capture) read(ctx context.Context, b *images.Blob, w io.Writer) error {
 	return errors.Join(err, r.Close())
 }
 
-// end completes and closes the export's state file. It appends the tokens, the blocked images, and
-// a final line with the export's totals.
+// end completes and closes the export's state file. It appends the blocked images and a final line
+// with the export's totals. An export of all repositories also gets the tokens.
 func (c *capture) end(ctx context.Context) error {
 	var err error
 	if c.opt.Tokens != nil && len(c.opt.Repositories) == 0 {

@@ -121,8 +121,8 @@ func openDestination(dir string, snapshots bool) (_ *destination, err error) {
 	return d, d.findInterrupted()
 }
 
-// findInterrupted collects the directories of interrupted exports. If one of them is still named
-// currentDir, findInterrupted renames it, so that the new export can use that name.
+// findInterrupted collects the directories of interrupted exports. The most recent one may still
+// have the name currentDir, which the new export needs, so findInterrupted renames it.
 func (d *destination) findInterrupted() error {
 	unfinished := filepath.Join(d.dir, unfinishedDir)
 	files, err := os.ReadDir(unfinished)
@@ -235,10 +235,9 @@ func (d *destination) sync() error {
 // the next export can reuse its blobs.
 func (d *destination) close() error { return d.lock.Close() }
 
-// prune keeps the given number of the newest dated exports, moves the older ones into
-// unfinishedDir, and returns the names of the moved exports. The caller must then empty
-// unfinishedDir. If the process is killed before it has done so, a later export deletes the moved
-// exports.
+// prune moves the dated exports into unfinishedDir, except for the newest ones, of which it keeps
+// the given number. It returns the names of the moved exports. The caller deletes them by calling
+// clear. If the process is killed before that, a later export deletes them.
 func (d *destination) prune(keep int) (removed []string, err error) {
 	all, err := d.list()
 	if err != nil {

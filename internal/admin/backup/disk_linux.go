@@ -7,8 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// lock takes an exclusive lock without blocking, and reports whether it succeeded. The lock is
-// released when the process ends.
+// lock takes an exclusive lock without blocking, and reports whether it succeeded. On a file system
+// without locks, it always reports success. The lock is released when f is closed or the process
+// ends.
 func lock(f *os.File) (bool, error) {
 	err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 	switch {

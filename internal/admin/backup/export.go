@@ -132,8 +132,8 @@ func (ex *Exporter) toDirectory(ctx context.Context, name string) (err error) {
 	}
 	keep := ex.opt.Keep
 	if ex.opt.Outdated || ex.report.ProblemCount > 0 || ex.report.Manifests == 0 {
-		// Keep all older exports, because this export may lack data. That includes an export
-		// without any manifest, because the registry's data may merely have been unreachable.
+		// Keep all older exports, because this export may lack data. An export without any manifest
+		// is suspect too, because the registry's data may merely have been unreachable.
 		keep = 0
 	}
 	done = true

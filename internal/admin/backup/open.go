@@ -75,10 +75,12 @@ func Open(ctx context.Context, name string) (importer.Source, error) {
 	return r, state.Close()
 }
 
-// nestedExport detects that a user wants to import a parent directory of an export instead of the
-// export itself. It returns the subdirectory that holds the export, or "" if r is an export itself
-// or contains none. Importing the parent must be refused, because the import would prefix every
-// repository name with the subdirectory, and would not find the export's state file.
+// nestedExport returns the subdirectory of r that holds an export. It returns "" if r contains no
+// export, or is an export itself.
+//
+// A non-empty result means that the user has named a parent directory of the export by mistake. An
+// import of that parent would prefix every repository name with the subdirectory, and would not
+// find the export's state file.
 func nestedExport(r *ocilayout.Reader, repositories []string) string {
 	hasState := func(dir string) bool {
 		state, _, err := r.File(path.Join(dir, statefile.Name))

@@ -15,8 +15,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 )
 
-// Base describes the earlier export on which an incremental export builds. It maps the digest of
-// each blob that the new export can leave out to the export that contains the blob.
+// Base lists, by digest, the blobs that earlier exports already contain. An incremental export can
+// leave these blobs out.
 type Base map[digest.Digest]baseBlob
 
 // baseBlob identifies the earlier export that contains a blob, and holds the blob's size there.
@@ -44,9 +44,11 @@ func (b baseBlob) isWhole(ref images.Reference) bool {
 }
 
 // ReadBase lists the blobs of the earlier export at the path "name", so that a new, incremental
-// export can leave them out. If the earlier export is incremental too, the result includes the
-// blobs that it left out. ReadBase fails if writing the new export to destination would replace the
-// earlier export, or an export on which the earlier export depends.
+// export can leave them out. The earlier export may itself be incremental. The result then also
+// includes the blobs that it takes from still older exports.
+//
+// destination is the path of the new export. ReadBase fails if the new export would overwrite one
+// of the exports that it builds on.
 func ReadBase(ctx context.Context, name, destination string) (_ Base, err error) {
 	if name, err = filepath.Abs(Newest(name)); err != nil {
 		return nil, err
@@ -86,8 +88,8 @@ func ReadBase(ctx context.Context, name, destination string) (_ Base, err error)
 	}
 	return base, r.Blobs(ctx, func(d digest.Digest, size int64) {
 		// Each repository in the export can have its own copy of a blob, and an import may read any
-		// of the copies. Record the smallest size, so that one truncated copy causes the blob to be
-		// exported again.
+		// of the copies. Record the smallest size. If any copy is truncated, that size will not
+		// match the manifest, and the new export will include the blob again.
 		if other, ok := base[d]; !ok || other.size == unknownSize || size < other.size {
 			base[d] = baseBlob{self, size}
 		}

@@ -9,9 +9,9 @@ import (
 
 const (
 	workPrefix = ".export-"
-	// unlockedPrefix starts the name of a new work directory until the directory is locked. Only
-	// then is the directory renamed to start with workPrefix, because other exports remove every
-	// unlocked directory that has workPrefix.
+	// A work directory is created with unlockedPrefix, then locked, and only then renamed to
+	// workPrefix. If it had workPrefix before it was locked, another export could mistake it for an
+	// abandoned directory and remove it.
 	unlockedPrefix = ".new-export-"
 	workLock       = ".lock" // the lock file; its name cannot collide with a repository name
 )

@@ -17,7 +17,7 @@ import (
 
 const (
 	defaultConfigFile = "/etc/containerd/config.toml"
-	// These are the names of the plugin that pulls images for Kubernetes, in containerd 1 and in
+	// The plugin that pulls images for Kubernetes is criPlugin in containerd 1, and imagesPlugin in
 	// containerd 2.
 	criPlugin    = "io.containerd.grpc.v1.cri"
 	imagesPlugin = "io.containerd.cri.v1.images"

@@ -18,8 +18,9 @@ import (
 )
 
 // findHostsFile returns the path of the hosts.toml that containerd reads for a registry. In each of
-// dirs, containerd looks for a subdirectory named after the registry, and then for "_default". It
-// uses the first subdirectory that exists, even if that contains only certificates.
+// dirs, containerd looks for a subdirectory named after the registry, and then for "_default". For
+// host:5000, it tries "host_5000_" first. It stops at the first subdirectory that exists, even if
+// that subdirectory has no hosts.toml.
 func findHostsFile(dirs []string, registry string) (string, error) {
 	names := []string{registry, "_default"}
 	if i := strings.LastIndexByte(registry, ':'); i > 0 {
@@ -74,9 +75,9 @@ func (list *stringList) UnmarshalTOML(value any) error {
 	return nil
 }
 
-// keyPairs lists the files of client certificates. Each entry names either one file that contains
-// both the certificate and the key, or two separate files. If the name of the key file is "", the
-// key is also expected in the certificate's file.
+// keyPairs lists the files of client certificates. An entry has either two files, the certificate
+// and its key, or one file that contains both. In hosts.toml, ["client.pem", ""] is another way to
+// name one file.
 type keyPairs []stringList
 
 func (pairs *keyPairs) UnmarshalTOML(value any) error {
@@ -165,8 +166,9 @@ func readHosts(file string, version2 bool) ([]host, error) {
 	return hosts, nil
 }
 
-// isMisspelled reports whether a key differs from a known key only in case. Our TOML parser accepts
-// such a key, but the parser of containerd 1 does not.
+// isMisspelled reports whether a key is a known key in mixed case, such as "Server". Our TOML
+// parser accepts such a key, but containerd 1 ignores it. Keys in all lower case or all upper case
+// do not count as misspelled.
 func isMisspelled(key string) bool {
 	known := []string{"host", "server", "capabilities", "ca", "client", "skip_verify", "header", "override_path"}
 	return slices.Contains(known, strings.ToLower(key)) && key != strings.ToLower(key) && key != strings.ToUpper(key)
@@ -202,8 +204,10 @@ func (s *hostSettings) host(address string, version2 bool) (h host, err error) {
 }
 
 // tlsConfig loads the CA and client certificates that an entry of hosts.toml names. Relative paths
-// are resolved against dir. The files must be plain PEM, because containerd accepts nothing else.
-// That is why tlsConfig does not use package credentials, which tolerates other text encodings.
+// are resolved against dir.
+//
+// The files must be plain PEM, because containerd accepts nothing else. tlsConfig therefore avoids
+// our credentials package, which would also accept other text encodings.
 func (s *hostSettings) tlsConfig(dir string) (config *tls.Config, err error) {
 	resolve := func(name string) string {
 		if filepath.IsAbs(name) {

@@ -126,8 +126,9 @@ func (h *host) resolve(ctx context.Context, image reference.Named) error {
 		return explainTransportError(err)
 	}
 	if head.status != http.StatusOK && head.status != http.StatusNotFound {
-		// Repeat the request with GET, because a response to HEAD has no body that explains the
-		// failure. containerd itself retries with GET after status 405.
+		// Repeat the request with GET, to get a body that explains the failure. After status 405,
+		// the GET may even succeed. That counts as success, because containerd also retries a 405
+		// with GET.
 		if get, err := h.request(ctx, http.MethodGet, u); err == nil && (get.status == head.status || head.status == http.StatusMethodNotAllowed) {
 			head = get
 		}

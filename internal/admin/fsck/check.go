@@ -47,8 +47,10 @@ func (r *run) checkImages(ctx context.Context) error {
 	})
 }
 
-// eachRecord calls f for every list, and for every record except the files and directories of the
-// Distribution storage driver. For an unreadable record, f gets an empty name and nil.
+// eachRecord calls f with the name and the newest version of each of the registry's records, such
+// as tags, manifests, and blobs. It skips the files and directories of the Distribution storage
+// driver. For a list, f gets only the name, and rec is nil. For an unreadable record, f gets an
+// empty name and nil.
 //
 // A run may call eachRecord several times. The first call also reports the records whose timestamps
 // are in the future, so that this check needs no separate pass over all records.

@@ -181,9 +181,9 @@ func (r *run) checkDistributionManifest(ctx context.Context, repository string, 
 	}
 	for _, d := range m.Manifests {
 		child, ok := distpath.ParseDigest(string(d.Digest))
-		// Skip a child with an invalid digest. Skip every child if the registry's validation
-		// settings allow an index to lack some of its platforms, because a missing child may then
-		// be intended.
+		// Skip a child with an invalid digest. Also skip every child if Platforms is "none" or
+		// "list". Those settings let clients push an index without all of its children, so a
+		// missing child may be intended.
 		if platforms := r.opt.Images.Validation.Platforms; !ok || platforms == "none" || platforms == "list" {
 			continue
 		}

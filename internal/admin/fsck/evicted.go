@@ -44,9 +44,8 @@ type evictedCheck struct {
 	bucket Bucket
 	// run.mu guards these fields.
 	failure error
-	// The function has reports whether the bucket's listing contains a blob with the given digest
-	// and size. It is nil if the bucket has not been listed, or if a request to the bucket has
-	// failed.
+	// This function reports whether the bucket's listing contains a blob with the given digest and
+	// size. It is nil before the bucket is listed, and after a request to the bucket has failed.
 	has func(d digest.Digest, size int64) bool
 }
 
@@ -152,8 +151,8 @@ func (c *evictedCheck) download(ctx context.Context, d digest.Digest, rec *forma
 }
 
 // lost returns the finding for an evicted blob that has no intact object in the bucket. Unless this
-// is a dry run, it also quarantines the blob, so that the blob counts as missing. Otherwise clients
-// would not upload the blob again, because the registry would claim to have it.
+// is a dry run, it also quarantines the blob. The registry then stops claiming to have the blob, so
+// the next push uploads it again.
 func (c *evictedCheck) lost(ctx context.Context, d digest.Digest, rec *format.Record, loss error) check.Finding {
 	f := check.Finding{Problem: "lost object", Path: rec.Name, Detail: loss.Error(), Remedy: "push or import the image again"}
 	if c.opt.DryRun {

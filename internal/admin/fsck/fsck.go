@@ -19,10 +19,13 @@ import (
 // Fsck finds leftovers of crashes and references to missing content, and makes the repairs that
 // lose no data. After an error, the report contains the findings so far.
 //
-// The order of the steps matters. Missing back-references, which mark objects as in use, are added
-// before anything is removed. The storage driver's directories get their missing entries before any
-// file's record is compared with its directory. All records are read before any chunk is declared
-// unreferenced.
+// The order of the steps matters:
+//
+//   - Fsck adds missing back-references before it removes anything, because an object without them
+//     looks unused.
+//   - It adds missing entries to the storage driver's directories before it compares any file with
+//     its directory.
+//   - It reads all records before it declares any chunk unreferenced.
 func Fsck(ctx context.Context, s *backend.Storage, opt Options) (*Report, error) {
 	r, err := newRun(ctx, s, "fsck", opt)
 	if err != nil {
@@ -67,9 +70,9 @@ var smallKinds = []format.RecordKind{
 	format.RecordDir, format.RecordList, format.RecordTrash, format.RecordCursor, format.RecordBallot,
 }
 
-// recordsCost, listsCost, namedCost, and contentCost estimate how long the steps of Fsck take, in
-// units of the time to read one record. The constant factors in the formulas come from
-// measurements.
+// These functions estimate how long the steps of Fsck take, in units of the time to read one
+// record. The step "images" costs recordsCost plus listsCost, the step "records" costs namedCost,
+// and the step "content" costs contentCost. The constant factors come from measurements.
 
 func recordsCost(c check.Census) float64 { return float64(c.Records - c.Chunks) }
 func listsCost(c check.Census) float64   { return 0.3 * recordsCost(c) }

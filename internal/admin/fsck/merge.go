@@ -127,8 +127,8 @@ func (m *merger) releaseNode(ctx context.Context, p kv.Placer, remote string) er
 		if len(late) == 0 || pass == maxPasses || !m.opt.AllNamespaces && m.others.Load() > 0 {
 			break
 		}
-		// The node has received more records from requests that were still in flight during the
-		// move, so move those too.
+		// Requests that were in flight during the move have written more records to the leaving
+		// node. Move those records too.
 		for _, h := range late {
 			if err := m.mergeGroup(ctx, p, h.Group); err != nil {
 				return fmt.Errorf("group %d: %w", h.Group, err)
@@ -183,9 +183,9 @@ func (m *merger) updateNodes(ctx context.Context, p kv.Placer, g uint32) error {
 }
 
 // maxPasses limits how many times a group is scanned for misplaced records, which are records on a
-// node that does not own their key. The scan must be repeated if registries with an outdated
-// routing table wrote to the wrong nodes meanwhile, or if records could not be moved because
-// clients kept writing them.
+// node that does not own their key. One scan may not be enough. A registry with an outdated routing
+// table can write to the wrong node during the scan, and a record cannot be moved while clients
+// keep writing it.
 const maxPasses = 3
 
 func (m *merger) mergeGroup(ctx context.Context, p kv.Placer, g uint32) error {
@@ -258,14 +258,14 @@ const maxMisplaced = 20_000
 
 var errBatchFull = errors.New("batch is full")
 
-// moveMisplaced moves each record of group g that is on the wrong node to the node that owns its
-// key. Its first result describes the records that could not be moved. If last is true, the caller
-// will not try again, so each of these records is also reported as a finding.
+// moveMisplaced moves each misplaced record of group g to the node that owns its key. If some
+// records cannot be moved, it continues with the others, and returns the failure in left. If this
+// is the caller's last attempt, it also reports each such record as a finding.
 func (m *merger) moveMisplaced(ctx context.Context, p kv.Placer, g uint32, last bool) (left, err error) {
 	failed := make(map[string]bool)
 	for {
-		// A dry run only counts the records and leaves this list empty, so it never reaches
-		// maxMisplaced and has to search only once.
+		// The list holds the next batch of records to move. In a dry run it stays empty, so a
+		// single search counts all misplaced records.
 		var list []kv.Stray
 		found := 0
 		var mu sync.Mutex

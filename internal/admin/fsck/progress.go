@@ -52,8 +52,8 @@ func (r *run) showProgress(now bool) {
 // work estimates how long a run will take. Its unit is the time to read one record.
 type work struct {
 	all float64 // the estimated work of the entire run; 0 if unknown
-	// The field from is the estimated work of all earlier phases together. The field now is the
-	// estimated work of the current phase.
+	// These fields hold the estimated work of all earlier phases together (from), and of the
+	// current phase (now).
 	from, now float64
 
 	begun time.Time // when this process began its part of the run, which may be a resumed run

@@ -27,26 +27,27 @@ import (
 type Options struct {
 	// DryRun reports findings without repairing them.
 	DryRun bool
-	// Grace is how long data must have been unchanged before it can count as the leftover of a
-	// crash, rather than as part of a write in progress. The default and minimum is
-	// store.MinContentGrace. Offline declares that nothing is writing to the storage, and sets
-	// Grace to 0.
+	// Grace protects writes in progress: data counts as the leftover of a crash only if it has been
+	// unchanged for this long. The default and minimum is store.MinContentGrace. Offline declares
+	// that nothing is writing to the storage, and so turns the grace period off.
 	Grace   time.Duration
 	Offline bool
 	// Digests makes Fsck read every blob and compare it with its digest.
 	Digests bool
-	// Bucket opens the S3 bucket. Fsck calls it only if some blob may be evicted, which means
-	// stored only in the bucket. Download makes Fsck read the evicted blobs and verify their
-	// digests, instead of comparing only their sizes.
+	// Bucket opens the S3 bucket, which holds the evicted blobs. Fsck does not call it if it knows
+	// that there are none. By default, Fsck checks only the sizes of evicted blobs. With Download,
+	// it reads them and verifies their digests.
 	Bucket   func(*images.Store) (Bucket, error)
 	Download bool
 	// Images must hold the options with which the registries on this storage run. Only Fsck uses
 	// this field.
 	Images images.Options
-	// AllNamespaces makes Merge move all records in the Elliptics groups, including those of other
-	// namespaces and other programs. Gone tells Merge that the nodes that are unreachable now will
-	// never return. Leaving lists the addresses of nodes that Merge must empty, so that they can be
-	// removed.
+	// The next three fields control Merge:
+	//
+	//   - AllNamespaces moves all records in the Elliptics groups, including those of other
+	//     namespaces and other programs.
+	//   - Gone declares that the currently unreachable nodes will never return.
+	//   - Leaving lists the addresses of nodes to empty, so that they can be removed.
 	AllNamespaces bool
 	Gone          bool
 	Leaving       []string
@@ -58,9 +59,9 @@ type Options struct {
 	Parallel int
 	// Rate is the maximum read rate in bytes per second; 0: unlimited.
 	Rate int64
-	// Rename returns the new name for a list whose name contains a time in the future.
-	// RewriteFuture needs it because garbage collection names its lists of pending work after the
-	// time at which that work is due. If Rename is nil, lists keep their names.
+	// Rename gives RewriteFuture the new name of a list whose name contains a future time. Such
+	// lists exist because garbage collection names each list of pending work after the time when
+	// the work is due. If Rename is nil, lists keep their names.
 	Rename func(list string) string
 	// State is the path of a checkpoint file for resuming an interrupted run, or "" for none.
 	State string

@@ -14,8 +14,8 @@ import (
 // group, and restores missing and damaged replicas. After an error, the report contains the
 // findings so far.
 func Scrub(ctx context.Context, s *backend.Storage, opt Options) (*Report, error) {
-	// Setting Offline only turns off the grace period for recently written data. Scrub needs none,
-	// because it repairs a replica regardless of how recently the replica was written.
+	// Registries may be running. Offline is set only because it turns off the grace period, which
+	// Scrub does not need: it repairs a replica however recently the replica was written.
 	opt.Offline = true
 	r, err := newRun(ctx, s, "scrub", opt)
 	if err != nil {

@@ -159,13 +159,15 @@ func (r *run) runSlices(ctx context.Context, s step) error {
 }
 
 // eachConcurrently calls f concurrently for each record in the list. The calls share
-// Options.Parallel slots as follows:
+// Options.Parallel slots:
 //
 //   - Small records whose kind is in prefetchKinds are read in batches. Each batch takes one slot.
 //   - Any other small record takes an eighth of a slot, because its check mostly waits for the
-//     network. If readsContent is true, it takes a full slot instead, because f then also reads the
-//     content that the record refers to.
+//     network.
 //   - A large record takes a full slot.
+//
+// Set readsContent if f also reads the content that a record refers to. Every record that is not in
+// a batch then takes a full slot.
 func (r *run) eachConcurrently(ctx context.Context, list []*check.Copies, prefetchKinds []format.RecordKind, readsContent bool, f func(ctx context.Context, s *check.Copies) error) error {
 	const large = 8
 	slots := semaphore.NewWeighted(int64(r.opt.Parallel) * large)

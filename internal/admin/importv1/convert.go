@@ -67,9 +67,8 @@ func (im *Importer) convertCopies(ctx context.Context, l *layer, img *v1.Image, 
 	for i, c := range copies {
 		open := func() (*v1.Reader, error) { return im.source.OpenCopy(ctx, path, c) }
 		if i == 0 {
-			// The first copy is the newest one. Read it with Open rather than OpenCopy, which reads
-			// from only one group. If a group fails, Open continues with another group that has an
-			// identical copy.
+			// Read the newest copy with Open, which can fail over to another group that has an
+			// identical copy. OpenCopy reads from only one group.
 			open = func() (*v1.Reader, error) { return im.source.Open(ctx, path, 0, -1) }
 		}
 		source, err := open()

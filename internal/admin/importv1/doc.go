@@ -6,19 +6,19 @@
 // its results in this registry's storage (state.go), so that the next run continues where the last
 // one ended. A damaged image does not affect other images. The old registry is never modified.
 //
-// The files of the old registry are checked and converted as follows:
+// In the old registry, an image is one layer with a pointer to its parent image. It has four files:
 //
-//   - ancestry: all images must exist and be complete, the list must match the parents, and there
-//     must be no cycle. It determines the order of layers. If the file is missing, the parent
-//     fields of the images determine the order, and the import warns.
-//   - _checksum: a sha256 of the json and the layer must match. A tarsum is not checked, because it
-//     does not cover the whole archive.
-//   - layer: must be a complete tar archive, compressed or not. It becomes a gzip layer whose
-//     diff ID is the digest of the tar. An archive without entries becomes only a history entry
-//     that is marked as empty_layer.
-//   - json: Size must match the files of the layer; a mismatch is only a warning if the checksum is
-//     valid. All keys except internal ones such as id, parent and Size become the configuration; os
-//     and architecture default to linux and amd64.
+//   - ancestry lists the image and its ancestors, and so determines the order of the layers. All
+//     listed images must exist and be complete. The list must agree with their parent pointers, and
+//     must have no cycle. If the file is missing, the import warns and follows the pointers.
+//   - _checksum holds a SHA-256 of the json file and the layer, which must match. It may also hold
+//     a tarsum, which is not checked, because a tarsum does not cover the whole archive.
+//   - layer must be a complete tar archive, compressed or not. It becomes a gzip layer whose diff
+//     ID is the digest of the tar. An empty archive becomes only a history entry with empty_layer
+//     set.
+//   - json becomes the configuration, without internal keys such as id, parent and Size. The keys
+//     os and architecture default to linux and amd64. Size must match the total size of the layer's
+//     files, but a mismatch is only a warning if the checksum is valid.
 //
 // If several Elliptics groups hold different copies of a file, the import uses the newest copy that
 // is not damaged. Package v1 handles the old registry's keys, groups, and secondary indexes.

@@ -48,8 +48,8 @@ type rootFS struct {
 	DiffIDs []digest.Digest `json:"diff_ids"`
 }
 
-// step returns the entry that an image of the old registry contributes to the history in the new
-// configuration. empty is true if the image's layer has no files.
+// step converts an image of the old registry to one history entry of the new image's configuration.
+// The caller sets empty if the old image's layer has no files.
 func step(img *v1.Image, empty bool) history {
 	var v struct {
 		Created         json.RawMessage `json:"created"`

@@ -220,9 +220,9 @@ func (im *Importer) publish(ctx context.Context, t *Tag, repo, tag string, chain
 		return err
 	}
 	d := digest.FromBytes(content)
-	// Save the tag's state, which marks this manifest as imported, before setting the tag. In the
-	// opposite order, a crash between the two steps would leave a tag that the next import mistakes
-	// for a client's push, and therefore does not update.
+	// Record that the import has created this manifest, and only then set the tag. In the opposite
+	// order, a crash in between would leave a tag without that record. The next import would assume
+	// that a client had pushed the tag, and would not update it.
 	if err := im.saveTagState(ctx, repo, tag, t.Image, d); err != nil {
 		return err
 	}

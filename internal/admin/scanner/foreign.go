@@ -11,10 +11,12 @@ import (
 )
 
 // withoutForeignLayers removes the given foreign layers from the manifest and the configuration of
-// a Windows image. Clients download foreign layers from elsewhere, so the registry does not store
-// them. In a Windows image, they hold the operating system, for which neither Trivy nor Grype has
-// vulnerability data. For any other image, withoutForeignLayers returns an error, because the
-// missing layers could hide vulnerable packages.
+// an image. Foreign layers are layers that clients download from elsewhere, so the registry does
+// not store them.
+//
+// Only a Windows image may be scanned without them. Its foreign layers hold the operating system,
+// for which neither Trivy nor Grype has vulnerability data. For any other image,
+// withoutForeignLayers returns an error, because the missing layers could hide vulnerable packages.
 func withoutForeignLayers(manifestContent, configContent []byte, missing []digest.Digest) (newManifest, newConfig []byte, err error) {
 	var manifest v1.Manifest
 	var config v1.Image

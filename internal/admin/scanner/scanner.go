@@ -66,10 +66,9 @@ const (
 	// list. The time is short because the new list may begin with images that were just pushed, and
 	// a pull rule may block these images until they are scanned.
 	listAge = 30 * time.Second
-	// maxIdleLists limits how long Run waits for the registry to build its search index, from which
-	// the registry lists the images to scan. While the index is incomplete, Run retries after an
-	// empty list up to this many times in a row, and then fails. Each request waits up to 10
-	// seconds for the index.
+	// maxIdleLists is how many times in a row Run retries after an empty list before it fails. The
+	// registry lists the due images from its search index, so the list can be empty merely because
+	// that index is still being built. Each request waits up to 10 seconds for the index.
 	maxIdleLists = 90
 )
 

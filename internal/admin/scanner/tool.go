@@ -24,8 +24,8 @@ type Tool struct {
 	scan func(ctx context.Context, r *run) (*scan.Report, error)
 }
 
-// FindTool returns the tool for a name or a path, whose last element must begin with "grype" or
-// "trivy". A name without a slash is looked up in the PATH.
+// FindTool returns the tool with the given program name or path. The file name must begin with
+// "grype" or "trivy". A name without a slash is looked up in the PATH.
 func FindTool(name string) (*Tool, error) {
 	t := new(Tool)
 	switch base := filepath.Base(name); {

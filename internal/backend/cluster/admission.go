@@ -9,8 +9,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
 )
 
-// removedReason is the prefix of errRemoved's text. A member looks for this prefix in a peer's
-// refusal to learn that it was removed, so the prefix must be the same in every release.
+// removedReason is the start of the text of errRemoved. A member learns that it was removed by
+// finding this text in an error from a peer, so the text must be the same in every release.
 const removedReason = "has removed this machine from its cluster"
 
 // These errors are sent to a member whose request is refused. That member prints the error after
@@ -70,13 +70,13 @@ func (c *Cluster) admit(g peers.Greeting) error {
 // error if this member is a clone of a running member, or if every machine that answers refuses it.
 // Unreachable machines do not prevent the start.
 //
-// checkAdmitted also returns the highest log index that another member knows this member to have
-// stored. If the local log ends before that index, the data directory was rolled back.
+// checkAdmitted also returns the highest log index that the other members have seen this member
+// store. If the local log ends before that index, the data directory was rolled back.
 func (c *Cluster) checkAdmitted(ctx context.Context) (witnessed uint64, refusal error) {
 	own := c.identity()
-	// Look for a running member with this member's ID, using probes that do not reveal that ID. If
-	// this process were a clone and sent the ID, a peer that runs an older release would accept the
-	// clone, and refuse the original member from then on.
+	// Find out whether this process is a clone: look for a running member with the same ID. The
+	// probes do not reveal this process's member ID. If they did, a peer on an older release would
+	// accept a clone, and refuse the original member from then on.
 	answers := slices.DeleteFunc(c.probeAll(ctx, c.candidates()), func(a answer) bool {
 		return a.err != nil || a.process == c.process || a.hello.Cluster == 0 || a.hello.Cluster == own.Predecessor
 	})
@@ -86,10 +86,10 @@ func (c *Cluster) checkAdmitted(ctx context.Context) (witnessed uint64, refusal 
 				"or run \"cluster recover\" on a separate network to use the clone by itself", c.cfg.Dir, quote(a.address))
 		}
 	}
-	// A machine of an unrelated cluster refuses this member, but a few such machines must not keep
-	// this cluster's majority from restarting. An example is a replacement machine that was started
-	// with a wrong list of names. So ignore the unrelated machines, unless their number exceeds
-	// half the size of this cluster.
+	// An address may now belong to a machine of an unrelated cluster, for example a replacement
+	// that was started with the wrong seeds. Such a machine refuses this member, which must not
+	// keep this cluster's majority from restarting. So ignore the unrelated machines, as long as
+	// they number at most half of this cluster's members.
 	unrelated := func(a answer) bool {
 		return a.hello.Cluster != own.Cluster && a.hello.Predecessor != own.Cluster && (own.Predecessor == 0 || a.hello.Predecessor != own.Predecessor)
 	}
@@ -111,9 +111,9 @@ func (c *Cluster) checkAdmitted(ctx context.Context) (witnessed uint64, refusal 
 	return 0, refusal
 }
 
-// witness notes in c.witnessed that the member with the given ID has stored the committed log up to
-// index. When that member restarts, it asks for the index to detect that its data directory was
-// rolled back.
+// witness records that a member has stored the committed log up to index. When that member
+// restarts, it asks for this index. If its log ends before the index, it knows that its data
+// directory was rolled back.
 func (c *Cluster) witness(id ID, index uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -173,8 +173,8 @@ func (s *Status) faults() []fault {
 	}
 }
 
-// recoveryStep advises the command "cluster recover" if the quorum cannot be restored in any other
-// way. That is the case when too many voters have lost their data directories or their histories.
+// recoveryStep advises the command "cluster recover" if nothing else can restore the quorum. That
+// happens when so many voters were replaced or rolled back that no voter could win an election.
 func (s *Status) recoveryStep() (step Step, needed bool) {
 	voters := s.names(func(m *State) bool { return m.Votes })
 	couldLead := func(leader State) bool {

@@ -78,11 +78,15 @@ type decision struct {
 }
 
 // decide chooses how a machine gets into a cluster, given its own identity and the answers of the
-// seeds. If no cluster exists yet, the bootstrap member is, in order of preference: the machine
-// that already stores images, a machine that has begun to form the cluster, or the machine with the
-// lowest ID. All machines with the same seeds make the same choice, even if they probe at different
-// times: during the bootstrap, only the chosen machine's answer changes, and only in a way that
-// confirms the choice.
+// seeds. If no cluster exists yet, it picks the bootstrap member. In order of preference, that is:
+//
+//   - the machine that already stores images;
+//   - a machine that has begun to form the cluster;
+//   - the machine with the lowest ID.
+//
+// Machines with the same seeds pick the same member, even if they probe at different times. During
+// the bootstrap, only the picked machine changes its answer, and that change can only move it up
+// this list.
 func decide(own hello, answers []answer) decision {
 	var clusters, withImages, awaited []string
 	var cluster ID
@@ -149,8 +153,8 @@ func (c *Cluster) requestJoin(ctx context.Context, address, name string) (r join
 	return r, err
 }
 
-// adopt stores the cluster ID and the membership from the response with which a cluster has
-// accepted this member.
+// adopt handles the response to a successful join request. It stores the cluster ID and the
+// membership that the response contains.
 func (c *Cluster) adopt(r joinResponse) error {
 	c.mu.Lock()
 	// Reset the known membership version, so that setMembership takes the cluster's membership.
@@ -192,8 +196,8 @@ type waiting struct {
 }
 
 // setWaiting records which machines startup is waiting for. An empty string means that startup is
-// not blocked. setWaiting logs the reason if it differs from the last one logged, but not within
-// logWaitAfter of the start, and at most once every logWaitAgain.
+// not blocked. setWaiting also logs each new value, within the rate limits logWaitAfter and
+// logWaitAgain.
 func (c *Cluster) setWaiting(awaited string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -203,8 +207,8 @@ func (c *Cluster) setWaiting(awaited string) {
 		return
 	}
 	w.nextLog = time.Now().Add(logWaitAgain)
-	// Config.Waits may be called only while Open is running. A non-nil result of c.Watched shows
-	// that the start has finished.
+	// Config.Waits may be called only while Open is running, but a rejoin can also wait later. To
+	// tell the two cases apart, use c.Watched, which is nil until startup has finished.
 	if c.cfg.Waits != nil && c.Watched() == nil {
 		c.cfg.Waits()
 	}

@@ -10,10 +10,12 @@ import (
 // needed because tag timestamps, retention, and garbage collection depend on the clocks.
 const maxSkew = time.Minute
 
-// checkClock returns an error if the clock of this member disagrees with the clocks of a majority
-// of the voters, as reported in s. requested is the local time at which the caller began to collect
-// s. Collecting a status can take a few seconds, which is negligible compared with maxSkew.
+// checkClock returns an error if this member's clock differs by more than maxSkew from the clocks
+// of a majority of the voters. It takes the voters' times from s. requested is the local time at
+// which the caller began to collect s.
 func (c *Cluster) checkClock(s *Status, requested time.Time) (refusal error) {
+	// Assume that the voters read their clocks halfway through the collection of s. That can be
+	// wrong by a few seconds, which is negligible compared with maxSkew.
 	now := requested.Add(c.cfg.now().Sub(requested) / 2)
 	var skews []time.Duration
 	for _, m := range s.Machines {

@@ -28,9 +28,9 @@ import (
 
 // Config configures a member.
 type Config struct {
-	// Names are the seeds: some machines of the cluster, including this machine, each given as host
-	// or host:port. To form a new cluster, Names must include all of its machines. Afterwards the
-	// membership is stored in the cluster.
+	// Names lists the seeds, each as host or host:port. It must include this machine. To form a new
+	// cluster, it must list all machines. Afterwards a subset is enough, because the cluster stores
+	// its membership.
 	Names []string
 	// Secret is the path of the file with the secret that all members share.
 	Secret string
@@ -179,8 +179,9 @@ func newCluster(ctx context.Context, n *node.Node, cfg Config) (c *Cluster, err 
 		return nil, fmt.Errorf("\"cluster recover\" was interrupted on %s; run it again", cfg.Dir)
 	}
 	c.own.Store(&id)
-	// Let the replicated store take over the Elliptics group right away. Otherwise a command could
-	// still write to the group directly, and joining the cluster would discard that write.
+	// Create the replicated store now, so that requests to the Elliptics group wait until Raft has
+	// started. A CLI command could otherwise write to the group directly, and that write would be
+	// lost when this machine joins the cluster.
 	if c.store, err = replicated.New(n, cfg.Group, cfg.Local); err != nil {
 		return nil, err
 	}
@@ -254,20 +255,19 @@ func (c *Cluster) start(ctx context.Context) error {
 	if err := c.store.Start(cfg); err != nil {
 		return err
 	}
-	// Detect a disk rollback: the local log must still reach witnessed, the highest index that the
-	// other members have seen this member store. If it does not, RequireEntry stops the Raft member
-	// before it can vote, and the member then rejoins the cluster if that loses no writes. The
-	// error therefore needs no handling here.
+	// Detect a disk rollback. The other members have seen this member store the log up to the index
+	// witnessed. If the local log is shorter, RequireEntry stops Raft before this member can vote.
+	// The error needs no handling here, because the store then calls rejoinAfterRollback.
 	_ = c.store.Member().RequireEntry(ctx, witnessed)
 	renamed := make(chan struct{})
 	c.tasks.Go(func() {
 		defer close(renamed)
 		c.registerName()
 	})
-	// If this member is the only voter, accept no join requests until registerName has stored this
-	// member's current address in the membership. The data directory may have moved to another
-	// machine, and a new machine that joins under the old address would otherwise replace this
-	// member. If there are other voters, do not wait, because startup must not depend on them.
+	// The data directory may have moved to a new address. Until registerName has stored that
+	// address, a machine that joins under the old address would replace this member. So if this
+	// member is the only voter, wait for registerName before accepting join requests. With other
+	// voters, do not wait, because startup must not depend on reaching them.
 	for c.isOnlyVoter() && !isClosed(renamed) {
 		if err := sleep.For(ctx, 20*time.Millisecond); err != nil {
 			return err
@@ -286,8 +286,8 @@ func (c *Cluster) start(ctx context.Context) error {
 }
 
 // enter prepares this member for starting Raft. Depending on the stored identity, it forms or joins
-// a cluster, rejoins the cluster, or checks that the other members still accept this member. It
-// returns the highest log index that another member knows this member to have stored.
+// a cluster, rejoins the cluster, or calls checkAdmitted for an ordinary restart. witnessed is the
+// result of checkAdmitted, and is 0 in the other cases.
 func (c *Cluster) enter(ctx context.Context) (witnessed uint64, err error) {
 	switch id := c.identity(); {
 	case id.Cluster == 0:

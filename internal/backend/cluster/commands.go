@@ -47,10 +47,11 @@ func (c *Cluster) CancelRemoval(ctx context.Context, name string) error {
 	})
 }
 
-// changeMember changes the membership entry of the member that an operator has named. If several
-// members have that name, changeMember picks the one for which prefer returns true; see
-// Status.lookup. If this member is still catching up with the log (State.Behind), changeMember
-// instead forwards the command to the leader, at the given URL path.
+// changeMember applies change to the membership entry of the member that an operator has named. It
+// passes name and prefer to Status.lookup to find that member.
+//
+// A member that is still catching up with the log cannot change the membership. It forwards the
+// command to the leader instead, using path as the URL path.
 func (c *Cluster) changeMember(ctx context.Context, path, name string, prefer func(*State) bool, change func(*membership, *member) error) error {
 	s := c.Status(ctx)
 	if leader := s.leaderAhead(); leader != nil {

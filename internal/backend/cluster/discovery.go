@@ -123,9 +123,9 @@ func (c *Cluster) discover(ctx context.Context) {
 	}
 }
 
-// recordAnswers updates c.found with the answers to the probes. It returns one address for each
-// other member that has answered. It also returns the addresses of the members of any cluster that
-// "cluster recover" has separated from this cluster.
+// recordAnswers updates c.found with the answers to the probes, and returns the addresses that have
+// answered. members has one address for each other member of this cluster. relatives has the
+// addresses of machines in other clusters that "cluster recover" has separated from this cluster.
 func (c *Cluster) recordAnswers(answers []answer) (members, relatives []string) {
 	own := c.identity()
 	var predecessors, successors, siblings []string
@@ -152,10 +152,10 @@ func (c *Cluster) recordAnswers(answers []answer) (members, relatives []string) 
 		if slices.Contains(c.members.Removed, id) {
 			continue
 		}
-		// If the member still answers at its known address, keep that address, and return no other.
-		// A process with the same ID at another address is a clone, and the caller must not fetch
-		// the membership from a clone. The clone of a sole voter is a quorum by itself, so it may
-		// have committed a membership that names the clone's address.
+		// Switch to a new address only if the member no longer answers at its known address. If it
+		// answers at both, the process at the new address is a clone, and discover must not fetch a
+		// membership from it. A clone of a sole voter is a quorum by itself, so it may have written
+		// its own address into that membership.
 		address := c.addressOf(id)
 		if !slices.Contains(at, address) {
 			c.log.Info("found a machine of the cluster at a new address", "before", address, "address", at[0])
@@ -168,9 +168,9 @@ func (c *Cluster) recordAnswers(answers []answer) (members, relatives []string) 
 	return members, slices.Concat(predecessors, successors, siblings)
 }
 
-// recordPeerMembership handles a membership that a peer has sent. It queues the addresses in ms for
-// probing. It adopts ms only if this member has not been able to read its own membership record,
-// because the peer may have diverged.
+// recordPeerMembership handles a membership that a peer has sent. Normally it only queues the
+// addresses in ms for probing, because the peer may have diverged. But if this member knows no
+// membership, because it could not read its own record, it adopts ms provisionally.
 func (c *Cluster) recordPeerMembership(ms membership) {
 	if c.membership().Version == 0 && ms.find(c.identity().Member) != nil {
 		c.setMembership(membership{Version: provisionalVersion, Formed: ms.Formed, Members: ms.Members})
@@ -180,8 +180,8 @@ func (c *Cluster) recordPeerMembership(ms membership) {
 	}
 }
 
-// recordAnnouncement remembers an address that another member has announced. If this member does
-// not use the address yet, the next discovery round probes it.
+// recordAnnouncement remembers an address that another member has announced. If no known member has
+// that address, it also triggers a discovery round, which probes the address.
 func (c *Cluster) recordAnnouncement(address string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -15,14 +15,18 @@
 //  2. It waits until the future voters have proved that they hold the older chunks.
 //  3. It changes the voters by joint consensus.
 //
-// Identity (identity.go, admission.go, discovery.go, rejoin.go): a member is identified by a random
-// ID, which is stored in its data directory. The directory can move to any disk or address. If two
-// processes have the same ID, the cluster accepts the process that answers at the member's address,
-// and refuses the other process as a clone. A member whose log cannot be trusted, for example
-// because its disk was rolled back to an earlier state, rejoins under a new ID. It first stops
-// voting, and asks a member with a quorum whether the cluster's log contains its last committed
-// entry (consensus.Tip). If not, the member has diverged, and does not rejoin.
+// Identity (identity.go, admission.go, discovery.go): a member is identified by a random ID, which
+// is stored in its data directory. The directory can move to any disk or address. If two processes
+// have the same ID, the cluster accepts the process that answers at the member's address, and
+// refuses the other process as a clone.
 //
-// Status (state.go, status.go, advice.go): a member counts toward the fault tolerance only if it
-// has just completed a read barrier, reaches all other voters, and is in sync.
+// Rejoining (rejoin.go): a member whose log cannot be trusted, for example after a disk rollback,
+// rejoins under a new ID. That erases its records. The member therefore first stops voting, and
+// asks a member with a quorum whether the cluster's log contains the newest entry that these
+// records depend on (consensus.Tip). If not, the member has diverged, and does not rejoin
+// automatically.
+//
+// Status (state.go, status.go, advice.go): the status says how many more failures the cluster
+// tolerates. For that number, it counts a voter only if the voter has just completed a read
+// barrier, is in sync, has a usable disk, and reaches all other running voters.
 package cluster

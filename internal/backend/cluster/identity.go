@@ -91,8 +91,8 @@ func loadIdentity(dir string) (id identity, err error) {
 }
 
 // checkLog checks that the Raft log and the identity file in the data directory belong to the same
-// member. A mismatch is an error, unless a rejoin has been requested or is in progress. checkLog
-// also returns an error if the only member of a cluster has lost its log.
+// member. They may differ only if a rejoin has been requested or is in progress. checkLog also
+// fails if this is the cluster's only member and its log is missing.
 func (c *Cluster) checkLog() error {
 	id := c.identity()
 	owner := ID(c.store.LogOwner())
@@ -103,9 +103,9 @@ func (c *Cluster) checkLog() error {
 	case id.Cluster == 0, owner == 0, owner == id.Member, owner == id.Replaces:
 		return nil
 	case rejoinRequested(c.cfg.Dir) && len(id.Others) > 0:
-		// The identity file and the log name different members. Adopt the ID from the log, so that
-		// the rejoin replaces the log's owner. The ID in the file may belong to a healthy peer,
-		// which must not be removed.
+		// The identity file and the log name different members, so the file may have been copied
+		// from a healthy peer. A rejoin removes the old ID from the cluster, and must not remove
+		// that peer. So take the ID from the log.
 		return c.updateIdentity(func(id *identity) { id.Member, id.Replaces = owner, 0 })
 	}
 	return fmt.Errorf("%s belongs to another machine, or dates from before a rejoin; restore this machine's current file, or run \"cluster rejoin --export DIRECTORY\"", file)

@@ -104,11 +104,12 @@ func (l *leadership) step(ctx context.Context) (idle bool, err error) {
 		_, err := l.store.AnnounceVoters(ctx, l.term, nil)
 		return ms.Formed && ms.staying() == len(ms.Members), err
 	}
-	// Look for a leaving learner that is unreachable or has stopped. Such a learner serves no
-	// clients, so it is removed at once, without being drained. Its removal also skips proveChunks,
-	// unless only one member will remain. That last member will hold the only copy of the data, so
-	// proveChunks must first make it check its disk.
+	// absent is the index of a leaving learner that is unreachable or has stopped, or -1. Such a
+	// learner serves no clients, so it is removed without being drained.
 	absent := slices.IndexFunc(p.remove, func(id ID) bool { return states[id].Error != "" })
+	// Every change must wait for proveChunks, except the removal of an absent learner. Even that
+	// removal must wait if only one member will remain: that member will hold the only copy of the
+	// data, so it must check its disk first.
 	if absent < 0 || ms.staying() == 1 {
 		if proven, err := l.proveChunks(ctx, p.voters, members, states); !proven {
 			return false, err
@@ -136,9 +137,12 @@ func (l *leadership) do(ctx context.Context, f func(*consensus.Member) error) er
 	})
 }
 
-// updateMembers makes the changes that affect neither the voters nor the stored data. It adds
-// learners, and marks the cluster as formed. When Raft has removed a member, it also deletes that
-// member's entry in the membership record.
+// updateMembers makes at most one of the following changes, none of which affects the voters:
+//
+//   - It writes the first membership record, which lists only the bootstrap member.
+//   - It marks the cluster as formed.
+//   - It adds a new member to Raft's configuration as a learner.
+//   - It deletes a leaving member from the membership record once Raft has removed that member.
 func (l *leadership) updateMembers(ctx context.Context, ms *membership, status *consensus.Status) (changed bool, err error) {
 	own := l.identity()
 	if own.Bootstrap && len(ms.Members) == 0 {
@@ -154,10 +158,10 @@ func (l *leadership) updateMembers(ctx context.Context, ms *membership, status *
 			return nil
 		})
 	}
-	// Mark the cluster as formed once all seeds have joined. A cluster that grew from a standalone
-	// registry waits for nothing else, so that it keeps serving requests. An empty cluster also
-	// waits until the new members have been promoted to voters. The promotion takes only a moment,
-	// and ensures that even the first push is replicated.
+	// Mark the cluster as formed once all seeds have joined. An empty cluster also waits until the
+	// new members are voters, so that even the first push is replicated. That takes only a moment.
+	// A cluster that grew from a standalone registry does not wait for this, because it must keep
+	// serving requests while the new members fetch its images.
 	if !ms.Formed && len(l.missingSeeds()) == 0 && (l.hadImages.Load() || len(status.Voters) == voterCount(ms.staying())) {
 		l.log.Info("the cluster has formed", "machines", ms.staying())
 		return true, l.changeMembership(ctx, func(ms *membership) error { ms.Formed = true; return nil })
@@ -233,11 +237,10 @@ func (l *leadership) proveChunks(ctx context.Context, voters []ID, members []can
 		case !l.proof.requested[m.id]:
 			l.proof.requested[m.id] = l.store.RequestBackfill(ctx, uint64(m.id)) == nil
 			proven = false
-		// Accept either of two proofs that the member has finished a comparison since the
-		// announcement. ComparedIndex is needed for a member that cannot keep up with steady
-		// pushes, and so never reports Complete. Complete is needed for an older release, which
-		// reports no ComparedIndex. Such a release reports Complete only after a comparison that
-		// began after RequestBackfill.
+		// Check whether the member has compared its chunks since the announcement. ComparedIndex
+		// shows this even if steady pushes keep the member from ever being in sync (Complete). An
+		// older release reports no ComparedIndex, so accept Complete as well. That is safe, because
+		// RequestBackfill clears Complete until a new comparison has finished.
 		case s.ComparedIndex >= l.proof.index || s.Complete:
 			proofs = append(proofs, m.id)
 		default:

@@ -20,10 +20,9 @@ const (
 	membershipKey = "cluster:members"
 	// maxRemoved is the maximum number of IDs in membership.Removed.
 	maxRemoved = 1000
-	// provisionalVersion is the version number of a membership that was copied from a peer because
-	// the local membership record was unreadable. The number is low so that the record replaces the
-	// copy as soon as it is readable. The record's version is always higher once a second member
-	// has joined the cluster.
+	// provisionalVersion is the version of a membership that was copied from a peer because the
+	// local membership record was unreadable. The record of a cluster with several members always
+	// has a higher version, so it replaces the copy as soon as it is readable again.
 	provisionalVersion = 1
 	// followInterval is how often a member reads the membership record.
 	followInterval = 200 * time.Millisecond
@@ -122,11 +121,12 @@ func (c *Cluster) memberIDs() (ids []uint64) {
 	return ids
 }
 
-// pendingRemoval describes the removal of other members that is in progress. It returns the zero
-// Removal if there is none, or if this member is itself leaving. It implements
-// replicated.Config.Removal. It prefers the stored membership record to the copy in memory, because
-// the copy is refreshed only every followInterval.
+// pendingRemoval implements replicated.Config.Removal. It describes the removal that is in progress
+// if other members are leaving. It returns the zero Removal if no member is leaving, or if this
+// member is leaving too.
 func (c *Cluster) pendingRemoval(ctx context.Context) replicated.Removal {
+	// Prefer the stored membership record, because the copy in memory is refreshed only every
+	// followInterval.
 	ms := c.membership()
 	if b, err := c.store.Metadata(ctx, membershipKey); err == nil {
 		if stored, err := parseMembership(b); err == nil {
@@ -139,9 +139,10 @@ func (c *Cluster) pendingRemoval(ctx context.Context) replicated.Removal {
 	return replicated.Removal{Version: ms.Version, Remaining: ms.staying()}
 }
 
-// followMembership periodically reads the local membership record, and adopts newer versions. A
-// damaged record must be repaired from a peer, but the peers' addresses are in that very record, so
-// runDiscovery finds the peers in the meantime.
+// followMembership periodically reads the local membership record, and adopts newer versions.
+//
+// If the record is damaged, it must be repaired from a peer. The peers' addresses are stored in
+// that same record, so the repair relies on runDiscovery to find them.
 func (c *Cluster) followMembership() {
 	for sleep.For(c.ctx, followInterval) == nil {
 		if c.identity().Replaces != 0 {
@@ -270,8 +271,8 @@ func (c *Cluster) changeMembership(ctx context.Context, change func(*membership)
 		if err := change(&ms); err != nil {
 			return err
 		}
-		// A newer release has written the record. Refuse the change, because rewriting the record
-		// would drop the fields that this release does not know.
+		// Refuse the change if a newer release has added fields to the record, because rewriting
+		// the record would drop them.
 		if hasUnknownFields(old) {
 			return fmt.Errorf("the membership was %w", consensus.ErrUnknownFormat)
 		}
@@ -289,9 +290,9 @@ func (c *Cluster) changeMembership(ctx context.Context, change func(*membership)
 	}
 }
 
-// add handles a join request by adding the sender to the membership. It marks as leaving the
-// members that the sender replaces: the member with the sender's previous ID, and any stopped
-// member that has the sender's name.
+// add handles a join request by adding the sender to the membership. The sender may replace
+// existing members, which add marks as leaving. A rejoining sender replaces its own previous ID.
+// Any sender replaces a stopped member that has the same name.
 func (c *Cluster) add(ctx context.Context, j joinRequest) error {
 	ms := c.membership()
 	switch {

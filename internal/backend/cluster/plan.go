@@ -39,9 +39,13 @@ type plan struct {
 // a learner.
 func voterCount(n int) int { return max(0, n-(1-n%2)) }
 
-// planChange returns the next Raft configuration on the way to the desired membership. It chooses
-// an intermediate set of voters only if that set tolerates more failures than the current voters. A
-// leaving member that is still running is removed only when all remaining members are usable.
+// planChange returns the next Raft configuration on the way to the desired membership.
+//
+// The final set of voters may not be possible yet, for example because a new member is still
+// fetching chunks. planChange then changes the voters only if the cluster tolerates more failures
+// afterwards.
+//
+// A leaving member that is still running is not removed until all remaining members are usable.
 func planChange(members []candidate) plan {
 	current, pool := make([]candidate, 0, 8), make([]candidate, 0, 8)
 	staying := 0
@@ -104,10 +108,10 @@ func tolerance(voters []candidate) int {
 // minLatencyGain is the least reduction of the commit latency that justifies a leadership transfer.
 const minLatencyGain = 10 * time.Millisecond
 
-// betterLeader returns the voter that should lead instead of the current leader, or 0 if there is
-// none. A leader hands over if it is leaving, or if its round-trip time to a majority is much
-// longer than that of another voter. If all voters are leaving, the result is 0, because the
-// current leader must first promote other members to replace them.
+// betterLeader returns the voter to which the leader should transfer the leadership, or 0 if there
+// is none. A transfer is due if the leader is leaving, or if another voter reaches a majority much
+// faster. A leaving voter is never chosen. So if all voters are leaving, the leader stays in office
+// until it has promoted their replacements.
 func betterLeader(members []candidate) ID {
 	var leader, best candidate
 	for _, m := range members {

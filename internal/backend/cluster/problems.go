@@ -51,9 +51,9 @@ func (c *Cluster) serveReport(w http.ResponseWriter, r *http.Request) {
 }
 
 // Check returns the problems of the cluster, followed by the problems that the other members report
-// about themselves. It also returns the name and the version of each member. version is the version
-// that this member runs. If starting is true, Check omits the transient problems that every healthy
-// cluster has while it starts.
+// about themselves. It also returns the name and the version of each member; the caller supplies
+// this member's own version. If starting is true, Check omits the transient problems that every
+// healthy cluster has while it starts.
 func (c *Cluster) Check(ctx context.Context, version string, starting bool) ([]problem.Problem, []problem.Machine) {
 	s := c.Status(ctx)
 	reports := make([]Report, len(s.Machines))

@@ -47,9 +47,9 @@ func Recover(ctx context.Context, n *node.Node, dir string, group uint32) (Recov
 	}
 	next := identity{Member: newID(), Cluster: newID(), Bootstrap: true, Predecessor: id.Cluster, Address: id.Address, Secret: id.Secret, Name: id.Name}
 	if id.Predecessor != 0 && len(id.Others) == 0 {
-		// This cluster was itself created by a recovery, and no member has joined it since, so the
-		// new recovery merely repeats the old one. Keep the original cluster as the predecessor, so
-		// that its members are still recognized.
+		// The operator is repeating a recovery: this cluster was itself created by one, and has no
+		// other member. Keep the original cluster as the predecessor, so that the members of that
+		// cluster are still recognized if they return.
 		next.Predecessor = id.Predecessor
 	}
 	id.Recovering = true
@@ -91,8 +91,8 @@ func IsOnlyMember(dir string) bool {
 	return err == nil && id.Cluster != 0 && id.Name != "" && len(id.Others) == 0
 }
 
-// IsRejoining reports whether the member in a data directory will replace its log and records
-// before it takes part in its cluster again.
+// IsRejoining reports whether the member in a data directory has a rejoin requested or in progress.
+// Such a member replaces its log and records before it takes part in its cluster again.
 func IsRejoining(dir string) bool {
 	id, err := loadIdentity(dir)
 	return err == nil && id.Cluster != 0 && (id.Replaces != 0 || rejoinRequested(dir))

@@ -62,9 +62,10 @@ func rejoinRequested(dir string) bool {
 	return err == nil
 }
 
-// dropRejoinRequest withdraws a request to rejoin if this member takes part in its cluster again.
-// The operator exported the member's images before requesting the rejoin. That export lacks the
-// pushes that the member accepts from now on, so a later rejoin could lose them.
+// dropRejoinRequest cancels a pending rejoin request once this member takes part in its cluster
+// again. A rejoin erases the member's records, so the operator exports its images before making the
+// request. The member now accepts pushes that are not in that export, and a later rejoin could lose
+// them.
 func (c *Cluster) dropRejoinRequest(s *Status) {
 	if self := s.find(s.Self); self != nil && self.participates() && os.Remove(filepath.Join(c.cfg.Dir, rejoinFile)) == nil {
 		c.log.Warn("this machine is active in its cluster again, so it will not rejoin at its next start")
@@ -91,10 +92,10 @@ type prefixAnswer struct {
 	Contains bool `json:"contains"` // true if the caller's log is proved to be a prefix of the cluster's log
 }
 
-// provePrefix checks that this member's log is a prefix of the cluster's log. It sends tip, which
-// identifies the newest entry that this member's records depend on, to the other members. It
-// retries until a member with a quorum has answered. It returns replicated.ErrNotPrefix unless such
-// a member confirms that the cluster's log contains that entry.
+// provePrefix checks that this member's log is a prefix of the cluster's log. tip identifies the
+// newest entry that this member's records depend on. provePrefix asks the other members whether the
+// cluster's log contains that entry, and retries until a member with a quorum answers. If that
+// member does not confirm the entry, provePrefix returns replicated.ErrNotPrefix.
 func (c *Cluster) provePrefix(ctx context.Context, tip consensus.Tip) error {
 	defer c.setWaiting("")
 	for {
@@ -144,11 +145,12 @@ func (c *Cluster) servePrefix(w http.ResponseWriter, r *http.Request) {
 	reply(w, prefixAnswer{contains})
 }
 
-// rejoinWithoutLog rejoins the cluster when the data directory has no Raft log. The member has then
-// forgotten its votes and entries, so it must not continue under its old ID. The rollback check of
-// checkAdmitted could miss this loss, because the running members may not know which entries this
-// member had stored. rejoinWithoutLog fails if the directory still has images, which the cluster
-// may lack.
+// rejoinWithoutLog rejoins the cluster when the data directory has no Raft log. It fails instead if
+// the directory still has images, because the cluster may lack them.
+//
+// A member without a log has forgotten its votes and entries, so it must not continue under its old
+// ID. The rollback check in checkAdmitted is not enough to prevent that, because the running
+// members may not know which entries this member had stored.
 func (c *Cluster) rejoinWithoutLog(ctx context.Context) error {
 	switch found, err := hasRecord(ctx, c.node, c.cfg.Group, format.RecordFile, format.RecordDir, format.RecordList); {
 	case err != nil:
@@ -161,8 +163,8 @@ func (c *Cluster) rejoinWithoutLog(ctx context.Context) error {
 	return c.rejoin(ctx)
 }
 
-// rejoin turns this machine into a new member that has no log and no records, and returns when that
-// is done. Raft must not be running. Each step can be repeated after a crash.
+// rejoin gives this member a new ID, waits until the cluster has accepted that ID, and then erases
+// the old log and records. Raft must not be running. Each step can be repeated after a crash.
 func (c *Cluster) rejoin(ctx context.Context) error {
 	if c.identity().Replaces == 0 {
 		err := c.updateIdentity(func(id *identity) {

@@ -38,8 +38,8 @@ type hello struct {
 	HasImages   bool     `json:"hasImages,omitempty"` // the machine stores images; reported only until it belongs to a cluster
 	Forming     bool     `json:"forming,omitempty"`   // the machine has called Config.BeforeForming
 	Seeds       []string `json:"names"`
-	// Witnessed is the highest committed log index that the caller has stored, as far as the
-	// answering member knows.
+	// Witnessed is the highest committed log index that the answering member has seen the caller
+	// store. The caller uses it to detect a rollback of its own disk.
 	Witnessed uint64 `json:"witnessed,omitempty"`
 }
 
@@ -131,9 +131,9 @@ func (c *Cluster) whenReady(handler http.HandlerFunc) http.HandlerFunc {
 			return
 		}
 		message := errStarting.Error()
-		// Tell the caller which machines this member is waiting for, except in the answer to a join
-		// request. A joining machine quotes this answer in its own State.Waits, so machines that
-		// wait for each other would produce ever longer nested messages.
+		// Tell the caller which machines this member is waiting for, unless the caller is trying to
+		// join. A joining machine copies the answer into its own State.Waits. Two machines that
+		// wait for each other would then quote each other in ever longer messages.
 		if awaited := c.Self().Waits; awaited != "" && r.URL.Path != joinPath {
 			message += "; it waits for " + awaited
 		}

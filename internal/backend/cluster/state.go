@@ -15,9 +15,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/replicated"
 )
 
-// barrierTimeout bounds the read barrier that a member runs, when it is asked for its state, to
-// prove that it participates in Raft. It is shorter than callTimeout, so that the member can report
-// a failed barrier before the request itself times out.
+// barrierTimeout limits the read barrier with which a member checks that it participates in Raft.
+// The member runs that barrier while it answers a request for its state. The timeout is shorter
+// than callTimeout, so that the member can report a failed barrier before the request times out.
 const barrierTimeout = 2 * time.Second
 
 // Role is the part that a member plays in Raft.
@@ -57,8 +57,8 @@ type State struct {
 	Isolated bool `json:"isolated,omitempty"`
 	Behind   bool `json:"behind,omitempty"`
 	// Unreachable lists the members to which this member cannot send Raft messages. CannotReach
-	// names the subset of Unreachable that are voters and still take part in Raft. An entry in
-	// CannotReach therefore indicates a broken link between two running members.
+	// lists, by name, those of them that are running voters. Each entry in CannotReach therefore
+	// indicates a broken network link, rather than a member that is down.
 	Unreachable []ID     `json:"unreachable,omitempty"`
 	CannotReach []string `json:"cannotReach,omitempty"`
 	// Conflicts are the members whose logs contradict this member's log. A leader with a quorum
@@ -73,7 +73,7 @@ type State struct {
 	Lag     uint64 `json:"lag"`     // number of entries by which the member is behind the most advanced member
 
 	// Complete means that the member is in sync: it participates in Raft, and it is known to have
-	// all chunks (replicated.KV.InSync). The other fields in this block are copied from
+	// all chunks (replicated.KV.InSync). The fields from Done to ComparedIndex are copied from
 	// replicated.Progress.
 	Complete       bool      `json:"complete"`
 	Done           float64   `json:"done"`
@@ -89,8 +89,8 @@ type State struct {
 	// other member.
 	Comparison      *Comparison `json:"comparison,omitempty"`
 	RecordsCompared time.Time   `json:"recordsCompared,omitzero"`
-	// Missed lists the peers to which this member has failed to send a chunk, and which it has not
-	// yet been able to tell that they lack the chunk.
+	// Missed lists the peers that lack a chunk without knowing it: this member has failed to send
+	// them the chunk, and has not been able to notify them yet.
 	Missed []ID `json:"missed,omitempty"`
 
 	Full       bool   `json:"full,omitempty"`       // the member's disk has no space for writes
@@ -128,8 +128,8 @@ type stateResponse struct {
 	Took time.Duration `json:"took"`
 }
 
-// Compared returns when the member last finished comparing both its chunks and its records with the
-// other members, or the zero time.
+// Compared returns the time of the member's last chunk comparison or of its last record comparison,
+// whichever is earlier. It returns the zero time unless both have taken place.
 func (s *State) Compared() time.Time {
 	if s.RecordsCompared.Before(s.ChunksCompared) {
 		return s.RecordsCompared
@@ -352,9 +352,9 @@ const (
 	firstContact = 10 * time.Second
 )
 
-// hasLeaderContact reports whether this member hears from a leader, and can send messages to it. A
-// read barrier that times out on such a member is waiting for the log or a snapshot, not for the
-// network.
+// hasLeaderContact reports whether this member hears from a leader, and can send messages to it. If
+// a read barrier times out despite that contact, the network is not the cause: the member is still
+// catching up with the log or receiving a snapshot.
 func (c *Cluster) hasLeaderContact() bool {
 	if !isClosed(c.ready) {
 		return false
@@ -402,18 +402,17 @@ func (c *Cluster) stateOf(ctx context.Context, id ID) State {
 		return State{Error: reason(err)}
 	case r.ID != id && r.Replaces != id:
 		c.reconnect()
-		// The wrong member has answered. That usually means that the queried member's data
-		// directory was replaced. But if the answer comes from a known member that is listed under
-		// another address, the members may merely have swapped addresses, so do not report a
-		// replacement.
+		// The wrong member has answered, which usually means that the data directory at this
+		// address was replaced. The exception is an answer from a known member that is listed under
+		// another address, because the two members may merely have swapped addresses.
 		if ms := c.membership(); ms.find(r.ID) != nil && ms.find(r.ID).Name != address {
 			return State{Error: "another member answers at its address"}
 		}
 		return State{Error: "replaced: a machine with another data directory answers at its address", Replaced: true}
 	case r.Role == "":
-		// The member reports no role, so it runs an older release, which reports its state without
-		// running a read barrier first. Assume that the member participates in Raft if it keeps up
-		// with the log.
+		// Only an older release reports no role. Such a release also runs no read barrier, so it
+		// cannot tell whether it is isolated. Treat it as isolated if it has not even reached the
+		// log index that this member had applied a few seconds ago.
 		r.Isolated = r.Error == "" && r.Applied < c.appliedEarlier()
 		if r.Isolated {
 			r.Complete = false

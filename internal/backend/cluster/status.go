@@ -16,15 +16,17 @@ type Status struct {
 	Machines []State `json:"machines"`
 	// Self is the ID of the member that collected this status.
 	Self ID `json:"self,omitempty"`
-	// Removed means that the other members have removed the member Status.Self from the cluster.
-	// Clone means that they refuse that member because it is a clone of a running member.
+	// Removed and Clone say why the other members refuse the member that collected this status: it
+	// has been removed from the cluster, or it is a clone of a running member.
 	Removed bool `json:"removed,omitempty"`
 	Clone   bool `json:"clone,omitempty"`
-	// These lists name running members of other clusters that are related to this cluster through
-	// the command "cluster recover". Predecessors belong to the cluster from which this cluster was
-	// recovered. Successors belong to a cluster that was recovered from this cluster. Siblings
-	// belong to a cluster that was recovered from the same original as this cluster. If any list is
-	// not empty, two separate registries are running under one name.
+	// The command "cluster recover" creates a new cluster from one member of an old cluster. These
+	// lists name the running machines on the other side of such a split. If any list is not empty,
+	// two separate registries are running under one name.
+	//
+	// Predecessors are in the old cluster from which this cluster was created. Successors are in a
+	// new cluster that was created from this cluster. Siblings are in another cluster that was
+	// created from the same old cluster.
 	Predecessors []string `json:"predecessors,omitempty"`
 	Successors   []string `json:"successors,omitempty"`
 	Siblings     []string `json:"siblings,omitempty"`
@@ -132,10 +134,10 @@ func (s *Status) hasOtherParticipant() bool {
 	return slices.ContainsFunc(s.Machines, func(m State) bool { return m.ID != s.Self && m.participates() })
 }
 
-// tolerance returns how many more of the voters can fail, in the worst case. The result is negative
-// if the running voters are not a quorum. Otherwise it is the number of reliable voters
-// (State.isReliable) beyond a quorum, or 0 if there are none to spare. Reliable voters all reach
-// each other, so they can elect a leader as long as they are a majority.
+// tolerance returns how many more of the voters can fail, in the worst case, before the quorum is
+// lost. It counts only on reliable voters (State.isReliable), because these all reach each other
+// and can therefore elect a leader. The result is negative only if the running voters, reliable or
+// not, are already fewer than a quorum.
 func (s *Status) tolerance(voters []uint64) int {
 	running, reliable := 0, 0
 	for _, m := range s.Machines {
@@ -150,9 +152,9 @@ func (s *Status) tolerance(voters []uint64) int {
 	return min(running-quorum, max(reliable-quorum, 0))
 }
 
-// disagreesWithLeader reports whether a member's records differ from the leader's records, without
-// a majority having decided which side is right. The member is then treated as the wrong side,
-// because a rejoin would give it the leader's records.
+// disagreesWithLeader reports whether a member's records differ from the leader's records, and no
+// majority has decided which of the two is right. Callers then blame the member rather than the
+// leader, because the remedy is a rejoin, which copies the leader's records.
 func (s *Status) disagreesWithLeader(m *State) bool {
 	return slices.ContainsFunc(s.Machines, func(leader State) bool { return leader.Leads && m.disagreesWith(leader.Name) })
 }
@@ -189,9 +191,9 @@ func (s *Status) names(match func(*State) bool) (names []string) {
 	return names
 }
 
-// lookup returns the member that an operator means by an address, a host name, a short host name,
-// or an ID. If several members have the same name, lookup picks the member for which prefer returns
-// true.
+// lookup finds the member that an operator has named. name may be an address, a host name with or
+// without its domain, or an ID. If several members have the same name, lookup picks the member for
+// which prefer returns true.
 func (s *Status) lookup(name string, prefer func(*State) bool) (*State, error) {
 	var exact, partial []*State
 	for i := range s.Machines {
@@ -236,9 +238,9 @@ func (s *Status) CheckStop(name string) error {
 	}
 	voters := s.names(func(o *State) bool { return o.Votes })
 	remaining := s.names(func(o *State) bool { return o.Votes && o != m && o.isReliable() })
-	// While the removal of another member is in progress, m may be about to become the only voter,
-	// so m must keep running. If m is broken, however, it may be stopped, because that removal may
-	// be waiting for m to be repaired.
+	// While another member is being removed, m must keep running, because the removal may leave m
+	// as the only voter. The exception is a broken m. The removal may be waiting for m to be
+	// repaired, so the operator must be allowed to stop it.
 	isBroken := !m.participates() || m.Full || m.diskFails()
 	mayBeNeeded := !isBroken && len(s.names(func(o *State) bool { return o.Leaving && o != m })) > 0
 	if !s.Formed || s.MayFail < 0 || len(remaining) <= len(voters)/2 || mayBeNeeded {

@@ -44,10 +44,12 @@ func (c *Cluster) watch() {
 	}
 }
 
-// reachabilityChanged reports whether a member has become unreachable or has returned. In both
-// cases the caller must compare its chunks with the other members again. A member that has become
-// unreachable may have written chunks that this member missed, and can no longer report them. A
-// member that has returned may have chunks that the previous comparison could not see.
+// reachabilityChanged reports whether a peer has become unreachable or has returned. In both cases,
+// this member must compare its chunks with the other members again:
+//
+//   - An unreachable peer may have written chunks that never arrived here, and it can no longer
+//     notify this member of them.
+//   - A peer that has returned may have chunks that the previous comparison could not see.
 func reachabilityChanged(old, now *Status) bool {
 	for _, m := range now.Machines {
 		if was := old.find(m.ID); was != nil && (was.Error == "") != (m.Error == "") {

@@ -87,9 +87,9 @@ func (s *KV) EndScan(ctx context.Context, scan kv.Scan) error {
 		return err
 	}
 	if !same() {
-		// Another process has logged a ring change concurrently, possibly with a timestamp that is
-		// older than the entryBalanced entry written above. Log the change again, so that the group
-		// does not count as balanced.
+		// Another process has just logged a ring change, so the group must not count as balanced.
+		// But that entry's timestamp may be older than the entryBalanced entry written above, which
+		// would then win. Log the change again, with a newer timestamp.
 		_, err := p.record(ctx, v, p.changeEntries(v)...)
 		return errors.Join(errChangedMeanwhile, err)
 	}

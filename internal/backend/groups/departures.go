@@ -18,13 +18,13 @@ import (
 
 // A node leaves its group in three steps:
 //
-//   - KV.Leave takes the node's ids off the ring. It records them as leaving (leavePrefix) in the
+//  1. KV.Leave takes the node's ids off the ring. It records them as leaving (leavePrefix) in the
 //     log that all namespaces share, so that no registry reports them as missing while the node is
 //     connected.
-//   - The node's records are moved to their new owners.
-//   - KV.FinishLeave drops the node's ids from the log. It drops them for one namespace once the
-//     node has no records of that namespace. It drops them for all namespaces once the node has no
-//     records at all.
+//  2. The node's records are moved to their new owners.
+//  3. KV.FinishLeave drops the node's ids from a namespace's topology log, once the node has no
+//     records of that namespace. When the node has no records at all, FinishLeave drops the ids
+//     from the shared log too.
 //
 // The special cases are:
 //
@@ -34,8 +34,8 @@ import (
 //     records.
 //   - A node that returns after FinishLeave announces ids that were dropped, so it is treated as a
 //     new node.
-//   - A program that does not support the shared log reports the node as missing until MarkLost is
-//     called.
+//   - An older release that does not read the shared log reports the node as missing until
+//     KV.MarkLost is called.
 
 // recordShared appends entries to the log that all namespaces share. It also appends them to this
 // namespace's topology log, because older releases read only that log. The append must succeed on
@@ -142,8 +142,9 @@ func (s *KV) countRecords(ctx context.Context, ref elliptics.BackendRef) (n int6
 	return n, ctx.Err()
 }
 
-// Leave implements kv.Placer. The node gets a position on the ring that owns a single key, so it
-// receives practically no writes, but its records can still be read.
+// Leave implements kv.Placer. It replaces each node's ids with a placeholder id that covers only
+// one key. The node then receives practically no writes, but stays in the routes, so that its
+// records can still be read.
 func (s *KV) Leave(ctx context.Context, group uint32, remotes ...string) error {
 	if len(remotes) == 0 {
 		return nil
@@ -217,10 +218,10 @@ func (p *placement) leave(ctx context.Context, remote string, leaving []string) 
 	return p.awaitPlaces(ctx, chosen)
 }
 
-// hasLeavingDisk reports whether a leaving node is still connected at the given address with the
-// disk whose records must be moved away. It recognizes that disk by the id that Leave has assigned
-// to it. Checking the address is not enough, because the node may have returned with a new, empty
-// disk, which has other ids. Called with p.lock held.
+// hasLeavingDisk reports whether the leaving node at the given address is connected, and still has
+// the disk with its records. The address alone does not prove that, because the node may have
+// returned with a new, empty disk, which has other ids. hasLeavingDisk therefore looks for an id
+// that Leave has logged. Called with p.lock held.
 func (p *placement) hasLeavingDisk(places []elliptics.Place, remote string) bool {
 	return slices.ContainsFunc(places, func(pl elliptics.Place) bool {
 		id := p.log[idEntry(pl.ID)]

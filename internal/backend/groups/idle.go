@@ -2,8 +2,9 @@ package groups
 
 import "context"
 
-// Idle implements kv.IdleReporter. Only an embedded node knows whether its registry is serving
-// requests. Nodes of earlier releases do not report that, and therefore count as busy.
+// Idle implements kv.IdleReporter. It asks the embedded node whether the registry that contains the
+// node is idle. External nodes cannot know that, and the embedded nodes of older releases do not
+// report it, so the result is false for both.
 func (s *KV) Idle(ctx context.Context) bool {
 	if !s.embedded {
 		return false

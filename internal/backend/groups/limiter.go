@@ -28,8 +28,8 @@ func newLimiter(opt Options) *limiter {
 	}
 }
 
-// limiterTimeout is how long a request waits for a free slot in a limiter. A slot always becomes
-// free eventually, because the request that holds it has a timeout of its own.
+// limiterTimeout is how long a request waits for a free slot in a limiter. No request holds a slot
+// forever, because each request has a timeout of its own.
 const limiterTimeout = time.Minute
 
 // acquire waits for a free slot. If err is nil, the caller must call release.

@@ -12,10 +12,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// localNodes caches which nodes are on this machine. Chunks of such a node can be read directly
-// from its files in the page cache, without a socket, because the Elliptics command LOOKUP returns
-// the file and the offset of a record. Such reads bypass the node's checksums, so the caller
-// verifies the data.
+// localNodes caches which nodes are on this machine. The registry can read the chunks of such a
+// node directly from the node's files, without a socket, if the data is in the page cache. The
+// Elliptics command LOOKUP returns the file and the offset to read. Such reads bypass the node's
+// checksums, so the caller verifies the data.
 type localNodes struct {
 	mu    sync.Mutex
 	known map[string]localNode // cached results of localNodes.readable, by node address
@@ -69,7 +69,8 @@ func (s *KV) OpenLocal(ctx context.Context, group uint32, key string, size int) 
 	return r, nil
 }
 
-// readable reports whether a node is on this machine and its files are not known to be unreadable.
+// readable reports whether to try reading a node's files directly. The node must be on this
+// machine, and opening its files must not have failed recently.
 func (n *localNodes) readable(s *KV, address string) bool {
 	n.mu.Lock()
 	known, ok := n.known[address]

@@ -13,18 +13,20 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// A node can lose its records and keep its ids, because dnet_ioserv stores them in separate
-// directories. The topology log cannot reveal that by itself, since registries copy it to every
-// node that lacks it. Disk markers do:
+// A node can lose its records and keep its ids, because dnet_ioserv stores records and ids in
+// separate directories. The topology log alone cannot reveal such a wipe, since registries copy the
+// log to every node that lacks it. Disk markers reveal it as follows:
 //
 //  1. A registry appends a random marker to a journal on one node. That journal is never copied.
 //  2. After the node has acknowledged it, the registry adds the marker to the topology log.
 //  3. On every new connection, a registry reads the log and then the node's markers. If the log
 //     lists a marker that the node does not have, the node was wiped.
 //
-// The order of these steps rules out false alarms: a node that joins has no marker in the log yet.
-// A registry of an older release, which does not know markers, cannot hide a wipe either. It copies
-// only the topology log to the wiped node, so the node's own marker stays missing.
+// There are no false alarms, because a marker reaches its node before it reaches the log. A node
+// that has just joined has no marker in the log yet.
+//
+// Older releases do not know markers, but cannot hide a wipe. They copy only the topology log to
+// the wiped node, so the node's own marker stays missing.
 
 const (
 	// markersKey is the key of the journal in which each node stores its own disk markers. The key
@@ -35,9 +37,9 @@ const (
 	markerPrefix = "disk:"
 )
 
-// entriesByNode returns the topology log's entries about connected nodes, grouped by node. The name
-// of such an entry consists of one of the given prefixes, an id of the node, and optionally a colon
-// and more text.
+// entriesByNode returns the topology log entries that have one of the given prefixes, grouped by
+// the connected node that they describe. The id after the prefix identifies that node, as in
+// "disk:NODE-ID:RANDOM" or "whole:id:NODE-ID".
 func (p *placement) entriesByNode(v *view, prefixes ...string) map[elliptics.BackendRef][]format.ListEntry {
 	found := make(map[elliptics.BackendRef][]format.ListEntry)
 	nodes := make(map[wire.ID]elliptics.BackendRef)
@@ -67,10 +69,10 @@ func entryID(name string, prefixes []string) (id wire.ID, ok bool) {
 	return id, false
 }
 
-// isCurrent reports whether a disk marker or an in-sync entry is still valid. It must still be in
-// the log, and must describe the node that now has the id in the entry's name. When a node leaves,
-// its ids are dropped from the log, and another node can take them over. An entry that is older
-// than such a drop describes the previous node.
+// isCurrent reports whether a disk marker or an in-sync entry is still valid. The entry is invalid
+// if it is no longer in the log. It is also invalid if the id in its name was dropped from the log
+// after the entry was written. The entry then describes a node that has left, not the node that may
+// have taken over the id.
 func (p *placement) isCurrent(e format.ListEntry) bool {
 	id, _ := entryID(e.Name, []string{markerPrefix, inSyncPrefix + idPrefix, initialSyncPrefix + idPrefix})
 	released := p.log[idEntry(id)]
@@ -78,9 +80,9 @@ func (p *placement) isCurrent(e format.ListEntry) bool {
 	return listed && (!released.Dropped() || e.Timestamp > released.Timestamp)
 }
 
-// findWiped returns the log entries that prove that a connected node was wiped. To save requests,
-// it skips the disk markers that it has already found on their nodes, until the connections change.
-// Called with p.lock held.
+// findWiped returns the log entries that prove that a connected node was wiped. To save requests, a
+// disk marker that was found on its node is not read again until the connections change. Called
+// with p.lock held.
 func (p *placement) findWiped(ctx context.Context, v *view) (proof []format.ListEntry, err error) {
 	markers, inSync := p.entriesByNode(v, markerPrefix), p.entriesByNode(v, inSyncPrefix+idPrefix, initialSyncPrefix+idPrefix)
 	for _, ref := range v.backends {
@@ -118,13 +120,11 @@ func (p *placement) missingMarkers(ctx context.Context, ref elliptics.BackendRef
 	return slices.DeleteFunc(listed, present), nil
 }
 
-// missingHistory detects the wipe of a node that has no disk marker. Older releases marked nodes as
-// in sync without writing such markers. inSync holds the node's in-sync entries.
+// missingHistory detects the wipe of a node that has no disk marker, because an older release
+// marked it as in sync. It returns those of the node's in-sync entries (inSync) that prove a wipe.
 //
-// A node already has a copy of the topology log when it is marked as in sync. Unless the node was
-// wiped, its copy therefore contains some entry that is older than the in-sync entry.
-// missingHistory returns the in-sync entries for which this is not true; each of them proves a
-// wipe.
+// A node gets its copy of the topology log before it is marked as in sync. That copy therefore
+// contains an entry that is older than the in-sync entry. If it contains none, the node was wiped.
 func (p *placement) missingHistory(ctx context.Context, ref elliptics.BackendRef, inSync []format.ListEntry) ([]format.ListEntry, error) {
 	hasHistory := func(mark format.ListEntry) bool {
 		for _, e := range p.nodeLogs[ref] {
@@ -138,9 +138,9 @@ func (p *placement) missingHistory(ctx context.Context, ref elliptics.BackendRef
 	if len(inSync) == 0 {
 		return nil, nil
 	}
-	// Read this node's copy of the log again before reporting a wipe, because the cached copy may
-	// be outdated. Another process may have appended to all copies after this node's copy was read,
-	// but before the in-sync entry was read from another node.
+	// Read this node's copy of the log again before reporting a wipe. The nodes are not read at the
+	// same instant. So the in-sync entry may come from another node's copy, and may have been
+	// written after this node's copy was cached.
 	delete(p.nodeLogs, ref)
 	if err := p.readLogs(ctx, p.logSession, []elliptics.BackendRef{ref}); err != nil {
 		return nil, err
@@ -192,10 +192,12 @@ func (v *view) firstIDs() map[elliptics.BackendRef]wire.ID {
 }
 
 // wipeEntries returns the log entries that record the wipe of a node. proof is the result of
-// findWiped. The first returned entry is an entryLost entry, which voids all earlier entries.
-// However, the wiped node has kept its ids, so the topology is still valid. The result therefore
-// repeats the existing topology entries in their original order, so that a balanced group stays
-// balanced. Called with p.lock held.
+// findWiped. Called with p.lock held.
+//
+// The result starts with a loss entry (entryLost), which voids all earlier entries. But the wiped
+// node has kept its ids, so the entries that describe the topology are still true. The result
+// repeats them after the loss entry, in their original order, so that a balanced group stays
+// balanced.
 func (p *placement) wipeEntries(proof []format.ListEntry) []format.ListEntry {
 	kept := maps.Clone(p.log)
 	delete(kept, entryLost)

@@ -175,8 +175,9 @@ func moveOnce(ctx context.Context, id wire.ID, from, to *elliptics.Session) (mov
 	if err != nil {
 		return moved, err
 	}
-	// Replace the record with an empty record instead of removing it. A registry with old routes
-	// may still append to the record, and a removal cannot be made conditional.
+	// Empty the old record by compare-and-swap instead of removing it. A registry with old routes
+	// may have appended to the record since it was read. The compare-and-swap then fails, whereas a
+	// removal is unconditional and would lose the appended entry.
 	sum := sha512.Sum512(rec.Data)
 	_, err = from.Write(ctx, id, elliptics.Write{
 		Timestamp: rec.Timestamp, UserFlags: format.FlagsMoved, IfChecksum: &sum,
@@ -188,8 +189,8 @@ func moveOnce(ctx context.Context, id wire.ID, from, to *elliptics.Session) (mov
 	return moved, err
 }
 
-// copyJournal compares a misplaced journal with the owner's copy, and appends the missing entries
-// to the owner's copy.
+// copyJournal copies the entries of the misplaced journal rec to the key's owner. It appends only
+// the entries that the owner lacks, and then verifies that they have arrived.
 func copyJournal(ctx context.Context, id wire.ID, rec *elliptics.Record, to *elliptics.Session) error {
 	for appended := false; ; appended = true {
 		own, _, err := readJournal(ctx, to, id)
@@ -232,8 +233,9 @@ func copyRecord(ctx context.Context, id wire.ID, rec *elliptics.Record, to *elli
 }
 
 // compareWith compares rec with the version on the record's owner. done is true if the owner has
-// the same or a newer version. Otherwise, over says whether the owner's version must be overwritten
-// regardless of timestamps.
+// the same or a newer version, so that rec need not be copied. over is true if rec must overwrite
+// the owner's version without the usual timestamp check, for example because that version is
+// damaged.
 func compareWith(ctx context.Context, id wire.ID, rec *elliptics.Record, to *elliptics.Session) (done, over bool, err error) {
 	own, err := to.Read(ctx, id, 0, 0)
 	if errors.Is(err, wire.ErrNotFound) {
@@ -256,13 +258,14 @@ func compareWith(ctx context.Context, id wire.ID, rec *elliptics.Record, to *ell
 	case damaged:
 		return false, !format.Damaged(rec.UserFlags, rec.Data), nil
 	case format.RecordKindOf(rec.UserFlags) == format.RecordChunk:
-		// Both copies of the chunk are intact, so their content is the same. Their bytes differ
-		// only because a chunk also stores the path of the file for which it was written.
+		// Chunks are immutable and the owner's copy is intact, so nothing needs to be copied. The
+		// bytes of two intact copies can differ, because a chunk's record also stores the path of
+		// the file for which the chunk was written.
 		return true, false, nil
 	}
 	c := compare(own, rec)
-	// Versions of a record with Paxos state (format.Ballot) are ordered by ballot number, not by
-	// timestamp. So rec can be newer than the owner's version, and still have an older timestamp.
-	// In that case the owner's version must be overwritten regardless of timestamps.
+	// rec can be the newer version (c < 0) and still have the older timestamp, because records with
+	// Paxos state (format.Ballot) are ordered by ballot number. The timestamp check would refuse
+	// such a write, so set over.
 	return c > 0, c < 0 && own.Timestamp.Compare(rec.Timestamp) > 0, nil
 }

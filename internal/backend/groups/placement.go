@@ -159,14 +159,14 @@ func (p *placement) viewForWrite(ctx context.Context) (*view, error) {
 	return v, err
 }
 
-// recordPending appends view.pending to the topology log, and returns the resulting view. These
-// entries announce new nodes and ring changes, which must be logged before a write. Called with
-// p.lock held.
+// recordPending appends the view's pending entries to the topology log, and returns the resulting
+// view. Pending entries announce new nodes and ring changes, and must be logged before a write.
+// Called with p.lock held.
 func (p *placement) recordPending(ctx context.Context) (*view, error) {
-	// Read the logs again before logging the ring change, because what looks like a ring change may
-	// be a node with a new disk. In that case, p.update logs a loss of records (entryLost), which
-	// voids all older entries. The ring change must then not be logged: it would be newer than the
-	// loss, and would wrongly stay in effect.
+	// Read the logs again first, because the apparent ring change may really be a loss of records:
+	// new disks come with new ids. p.update then logs the loss (entryLost), which voids all older
+	// entries. Only the entries that are still pending afterwards may be logged. An outdated one
+	// would be newer than the loss entry, so it would wrongly stay in effect.
 	v := p.update(ctx, true)
 	readErr := v.readErr
 	if p.isUnconfirmed(v, readErr) {
@@ -186,10 +186,12 @@ func (p *placement) recordPending(ctx context.Context) (*view, error) {
 	return p.record(ctx, v, v.pending...)
 }
 
-// isUnconfirmed reports whether v shows a ring change that may not be real, because no node's
-// topology log could be read. Without the log, every node appears to have just joined, and logging
-// that would unbalance the group. However, the result is false if readErr indicates damage or a
-// disk error, because such a log may never become readable. Called with p.lock held.
+// isUnconfirmed reports whether the pending entries of v must not be logged yet, because no node's
+// topology log could be read. Without the log, every node appears to have just joined. Logging
+// these false joins would make the group count as unbalanced.
+//
+// The result is false if readErr indicates damage or a disk error. Such a log may never become
+// readable, so waiting for it could block writes forever. Called with p.lock held.
 func (p *placement) isUnconfirmed(v *view, readErr error) bool {
 	return len(v.pending) > 0 && len(p.nodeLogs) == 0 && readErr != nil && !kv.IsDamage(readErr) && !errors.Is(readErr, wire.ErrIO)
 }
@@ -202,8 +204,9 @@ func (p *placement) update(ctx context.Context, reread bool) *view {
 	first := !p.started && len(v.backends) > 0
 	p.started = p.started || first
 	if first && !v.balanced {
-		// At startup, the client connects to the nodes one after the other, so the group may only
-		// appear unbalanced. Wait for the remaining connections, and then build the view again.
+		// At startup, the client connects to the nodes one after the other. The group may look
+		// unbalanced merely because some nodes are not connected yet. Wait for them, and then build
+		// the view again.
 		wait, cancel := context.WithTimeout(ctx, startTimeout)
 		defer cancel()
 		_ = p.client.Settle(wait) // ignore the error: nodes that are still not connected are treated as missing
@@ -338,9 +341,10 @@ func (p *placement) evaluate(v *view, places []elliptics.Place) {
 	if changed.Timestamp <= balanced.Timestamp || balanced.Type == 0 && p.isNew(v) {
 		return
 	}
-	// Compute the age of the ring change from the timestamp of its log entry, which works even in a
-	// process that has just started. That age is too low if the writer's clock was ahead, so also
-	// measure the time since this process first saw the entry, and use the larger value.
+	// Estimate the age of the ring change in two ways, and use the larger value. The timestamp of
+	// its log entry works even in a process that has just started, but gives too low an age if the
+	// writer's clock was ahead. The time since this process first saw the entry does not depend on
+	// that clock.
 	if changed.Timestamp != p.lastChange {
 		p.lastChange, p.lastChangeSeenAt = changed.Timestamp, p.now()
 	}
@@ -376,8 +380,8 @@ func (p *placement) previousRing(v *view, places []elliptics.Place, balancedAt f
 	return ring
 }
 
-// allConnected reports whether all known nodes are connected, so that no other node can have a part
-// of the group.
+// allConnected reports whether the client is connected to every server that it knows of. A server
+// that is not connected could hold a part of this group.
 func (p *placement) allConnected() bool {
 	return !slices.ContainsFunc(p.client.Remotes(), func(r elliptics.RemoteStatus) bool { return r.Connections == 0 })
 }

@@ -22,10 +22,10 @@ type member struct {
 }
 
 const (
-	// maxJoined and maxMembers keep ringHistory from trying too many candidate rings. maxJoined
-	// limits the disks that have joined since the group was last balanced, and maxMembers limits
-	// all disks of the group. Above either limit, ringHistory may give up. Reads then fail for more
-	// keys than necessary while a node is missing.
+	// maxJoined and maxMembers limit the work of ringHistory. It gives up if more than maxJoined
+	// disks have joined since the group was last balanced. In a group of more than maxMembers
+	// disks, it tries fewer candidate rings, and so may find no match. If the history stays
+	// unknown, any key may be on a missing node, so more reads fail than necessary.
 	maxJoined  = 8
 	maxMembers = 32
 	// creationWindow is how long a process may take to add all nodes of a new group to the topology
@@ -34,11 +34,16 @@ const (
 )
 
 // ringHistory returns the rings with which records may have been written since the group was last
-// balanced. The topology log stores only a fingerprint of each ring, so ringHistory builds
-// candidate rings and looks for their fingerprints in the log. The candidates are the rings before
-// and after each join. Because a node may have been unreachable, every candidate is also tried
-// without each of its nodes. unknown is true if the rings cannot be determined, for example because
-// a fingerprint matches no candidate. The caller must hold p.lock.
+// balanced. unknown is true if these rings cannot be determined. Called with p.lock held.
+//
+// The topology log stores only the fingerprint of each ring, so ringHistory has to guess the rings.
+// It builds these candidates:
+//
+//   - the ring before and after each join;
+//   - each of those rings with one disk left out, because that disk may have been unreachable.
+//
+// Every fingerprint that was logged since the group was last balanced must match a candidate.
+// Otherwise the history is unknown.
 func (p *placement) ringHistory(v *view, present []wire.ID) (rings [][]wire.ID, unknown bool) {
 	balanced := p.log[entryBalanced].Timestamp
 	members := p.members(v)
@@ -90,8 +95,8 @@ func (p *placement) ringHistory(v *view, present []wire.ID) (rings [][]wire.ID, 
 	return rings, false
 }
 
-// isNew reports whether all nodes of the group have joined together (within creationWindow), so
-// that no registry can know an earlier ring.
+// isNew reports whether all nodes joined the group within creationWindow of each other. Such a
+// group was created with its current ring, so no registry can be using an earlier ring.
 func (p *placement) isNew(v *view) bool {
 	list := p.members(v)
 	return len(list) < 2 || list[len(list)-1].joined.Time().Sub(list[0].joined.Time()) < creationWindow
@@ -99,11 +104,11 @@ func (p *placement) isNew(v *view) bool {
 
 // members returns the known disks of the group in the order in which they joined.
 //
-// An address does not identify a disk, because a server can have several disks, and can return with
-// a new one. A connected disk announces which ids it has. For a missing disk, the log has only the
-// address of each id, so two missing disks at one address can be mistaken for one. That is safe if
-// both joined after the group was last balanced: the rings that were logged for them then match no
-// candidate ring, and ringHistory reports that the history is unknown.
+// The log lists ids, but does not say which ids share a disk. A connected disk announces its ids.
+// The ids of missing disks can only be grouped by their logged address. That can merge two disks
+// into one, because a server may have several disks, or may have had its disk replaced. The mistake
+// is safe: a logged ring with only one of the two disks matches none of ringHistory's candidates,
+// so the history counts as unknown.
 func (p *placement) members(v *view) []*member {
 	type disk struct {
 		connected        elliptics.BackendRef
@@ -120,6 +125,8 @@ func (p *placement) members(v *view) []*member {
 		if !ok || e.Dropped() {
 			continue
 		}
+		// Never merge ids that joined before the group was last balanced with ids that joined
+		// later, because ringHistory relies on that distinction.
 		d := disk{joinedUnbalanced: e.Timestamp > p.log[entryBalanced].Timestamp}
 		d.connected, ok = connected[id]
 		if !ok {

@@ -75,8 +75,9 @@ func (s *KV) ReadID(ctx context.Context, group uint32, id wire.ID, offset, size 
 	return value(v.owner(s.sessions[group], id).Read(ctx, id, offset, size))
 }
 
-// ForgetID implements kv.Store. It overwrites the record with an empty one, because a write can be
-// conditional on the timestamp and a removal cannot.
+// ForgetID implements kv.Store. It must not delete a version that is newer than ts, but Elliptics
+// has no conditional removal. It therefore overwrites the record with an empty one, on the
+// condition that the record is not newer.
 func (s *KV) ForgetID(ctx context.Context, group uint32, id wire.ID, ts format.Timestamp) error {
 	v, err := s.placements[group].viewForWrite(ctx)
 	if err == nil {

@@ -93,22 +93,23 @@ func (*KV) Properties() kv.Properties { return kv.Properties{Partitioned: true} 
 func (s *KV) Read(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error) {
 	if size > 0 && format.IsChunk(key) {
 		// Skip the node's checksums for a partial read of a chunk, because package quorum verifies
-		// the blocks itself. An entire chunk is read only to verify the data on disk, so that read
-		// includes the node's checksums.
+		// the blocks itself. A read of an entire chunk (size 0) does use the node's checksums,
+		// because its only purpose is to check the data on disk.
 		return s.Salvage(ctx, group, key, offset, size)
 	}
 	v, err := s.read(ctx, s.sessions[group], group, key, offset, size)
 	if kv.IsNotFound(err) && format.IsChunk(key) {
-		// Retry with Salvage, which reads without checksums. If the node belongs to a member of a
-		// Raft cluster, such a read makes the node fetch the missing chunk from the other members.
+		// The node may belong to a member of a Raft cluster that has missed this chunk. Such a node
+		// fetches the chunk from the other members, but only for a read without checksums. Salvage
+		// sends such a read.
 		return s.Salvage(ctx, group, key, offset, size)
 	}
 	return v, err
 }
 
-// Salvage is like Read, but for damaged records: it skips the node's checksums, and returns the
-// damaged bytes as they are, or as zeros. The checksums are still verified if the read must go to
-// several nodes because the group is unbalanced.
+// Salvage is like Read, but skips the node's checksums, so that a damaged record can be read. The
+// damaged parts of the result contain wrong bytes or zeros. While the group is unbalanced and reads
+// go to several nodes, Salvage verifies the checksums just as Read does.
 func (s *KV) Salvage(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error) {
 	return s.read(ctx, s.raw[group], group, key, offset, size)
 }

@@ -13,17 +13,21 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// A group is in sync if the topology log on a connected node has a valid in-sync entry
-// (inSyncPrefix). The entry is valid if it names one of that node's own ids, and is newer than the
-// latest loss entry (entryLost). Because an in-sync entry names an id, a copy of the entry has no
-// effect on a node with other ids.
+// A group is in sync if it still has every write that it has acknowledged. The topology log records
+// that with an in-sync entry (inSyncPrefix) for each node. One valid entry on a connected node is
+// enough. An entry is valid if it meets two conditions:
 //
-// A process appends a loss entry in two cases:
+//   - It is newer than the latest loss entry (entryLost).
+//   - It names an id of the node on which it is stored. Copying the log to a node with other ids
+//     therefore does not make that node count as in sync.
+//
+// A process appends a loss entry in three cases:
 //
 //   - A node was wiped but kept its ids. Its disk marker is then missing (markers.go), and the
 //     topology remains valid.
 //   - All nodes have new disks with new ids. None of them has the log, and the old topology is
 //     discarded.
+//   - The operator declares that the missing nodes are lost permanently (KV.MarkLost).
 
 // SyncState implements kv.SyncTracker.
 func (s *KV) SyncState(ctx context.Context, group uint32) (kv.SyncState, error) {
@@ -37,8 +41,8 @@ func (s *KV) RefreshSyncState(ctx context.Context, group uint32) (kv.SyncState, 
 	return v.knownSyncState(group, err)
 }
 
-// knownSyncState returns the sync state of the view, or an error if the state is unknown. The
-// caller passes the error of the call that returned v.
+// knownSyncState returns the sync state of the view, or an error if the state is unknown. err is
+// the error that was returned together with v. If it is not nil, knownSyncState returns it.
 func (v *view) knownSyncState(group uint32, err error) (state kv.SyncState, _ error) {
 	if err == nil && len(v.backends) == 0 {
 		err = &elliptics.Error{Op: "read", Group: group, Err: elliptics.ErrNoRoute}
@@ -66,13 +70,16 @@ func (s *KV) MarkBootstrap(ctx context.Context, group uint32, lostAt format.Time
 	return err
 }
 
-// syncMark holds the name prefixes of the topology log entries that set one flag of kv.SyncState,
-// either InSync or Bootstrap. Setting the flag is called marking a group.
+// syncMark stands for one flag of kv.SyncState, either InSync or Bootstrap. It holds the name
+// prefixes of the topology log entries that set the flag. To mark a group is to set the flag on it.
 //
-// A new store marks its groups in two phases. The first phase only sets the flag on each group,
-// using initialPrefix. The second phase marks each group again, using prefix, and stores the number
-// of marked groups in the entry. Because the prefixes differ, a slow process that is still in the
-// first phase cannot overwrite that number.
+// A new store marks its groups in two phases:
+//
+//  1. It sets the flag on each group, with entries whose names start with initialPrefix.
+//  2. It writes a second set of entries, whose names start with prefix. These entries also store
+//     how many groups were marked.
+//
+// The names differ so that a slow process that is still in phase 1 cannot overwrite that number.
 type syncMark struct{ initialPrefix, prefix string }
 
 var (
@@ -80,9 +87,11 @@ var (
 	bootstrapMark = syncMark{initialBootstrapPrefix, bootstrapPrefix}
 )
 
-// mark sets the flag m (in sync or bootstrap) on the connected nodes. count is the number of marked
-// groups, or 0 while a new store is still marking them (see syncMark). lostAt is the time of the
-// last loss of records that the caller knows of (kv.SyncState.LostAt). If the group has lost
+// mark sets the flag m (in sync or bootstrap) on the group's connected nodes. It stores count, the
+// number of marked groups, with the flag. In a new store, count is 0 during the first phase (see
+// syncMark).
+//
+// lostAt is the group's kv.SyncState.LostAt as the caller last saw it. If the group has lost
 // records since then, mark fails with kv.ErrStale.
 func (p *placement) mark(ctx context.Context, lostAt format.Timestamp, m syncMark, count int) error {
 	if _, err := p.viewForWrite(ctx); err != nil {
@@ -105,10 +114,12 @@ func (p *placement) mark(ctx context.Context, lostAt format.Timestamp, m syncMar
 	}
 }
 
-// syncState derives the group's sync state from the logs of the connected nodes. If a node cannot
-// be read, syncState returns the previous state, provided that the connections are unchanged. If
-// they have changed, it returns the zero state (not in sync), because a node that has reconnected
-// may have been wiped. Called with p.lock held.
+// syncState derives the group's sync state from the logs of the connected nodes. Called with p.lock
+// held.
+//
+// If a node cannot be read, the previous state stays in effect, but only while the connections are
+// unchanged. After a change, the result is the zero state (not in sync), because a node that has
+// reconnected may have been wiped.
 func (p *placement) syncState(v *view) (state kv.SyncState) {
 	if v.readErr != nil {
 		if last := p.current.Load(); last != nil && last.routes.Is(v.routes) {
@@ -127,9 +138,10 @@ func (p *placement) syncState(v *view) (state kv.SyncState) {
 	return state
 }
 
-// readMark reports whether the flag m (in sync or bootstrap) was set on a connected node after
-// lostAt. count is the number of marked groups that was last stored with the flag, or 0 if none was
-// stored (see syncMark). Called with p.lock held.
+// readMark reports whether a connected node has an entry that sets the flag m (in sync or
+// bootstrap). It ignores entries from before lostAt. count is the number of marked groups according
+// to the newest entry, or 0 if there are only entries of the first phase (see syncMark). Called
+// with p.lock held.
 func (p *placement) readMark(v *view, m syncMark, lostAt format.Timestamp) (marked bool, count int) {
 	newest := lostAt
 	for _, pl := range v.routes.Places() {
@@ -143,9 +155,9 @@ func (p *placement) readMark(v *view, m syncMark, lostAt format.Timestamp) (mark
 	return marked, count
 }
 
-// markEntries returns the topology log entries that set the flag m (in sync or bootstrap) on the
-// connected nodes. Their value is count: the number of marked groups, or 0 while a new store is
-// still marking them (see syncMark). Called with p.lock held.
+// markEntries returns the topology log entries that set the flag m (in sync or bootstrap), one for
+// each connected node. Each entry stores count, the number of marked groups. A count of 0 selects
+// the entries of the first phase (see syncMark). Called with p.lock held.
 func (p *placement) markEntries(v *view, m syncMark, count int) (entries []format.ListEntry) {
 	prefix := m.prefix
 	if count == 0 {
@@ -170,14 +182,14 @@ func (p *placement) checkDisks(ctx context.Context, v *view) (_ *view, ok bool) 
 		case len(proof) > 0:
 			entries = p.wipeEntries(proof)
 		case !p.hasNewLossEntry() && p.hasNewDisks(ctx):
-			// Give the loss entry the time at which the logs were read, not the current time. Since
-			// then, another process may have recorded the same loss and marked the group as in sync
-			// again. A loss entry with a later time would void that process's in-sync entry.
+			// Backdate the loss entry to the time at which the logs were read. Since that read,
+			// another process may have recorded the same loss, and then marked the group as in sync
+			// again. A loss entry with the current time would void that in-sync entry.
 			entries = []format.ListEntry{p.entryAt(p.logsReadAt, entryLost, "")}
 		}
 		if len(entries) > 0 {
-			// Discard the current view now, so that its outdated sync state is not used even if ctx
-			// is canceled.
+			// The cached view's sync state is now outdated, so discard the view here. update
+			// normally replaces it, but does not if ctx is canceled.
 			p.current.Store(nil)
 			errs := p.append(ctx, v.backends, p.logKey, topologyKey, entries)
 			if !slices.Contains(errs, nil) {
@@ -202,10 +214,12 @@ func (p *placement) hasNewLossEntry() bool {
 	return lost != 0 && lost != p.lastLog[entryLost].Timestamp
 }
 
-// hasNewDisks reports whether all nodes have new disks. That is the case if no node has any of the
-// log entries that this process has read before. Newer entries prove nothing, because other
-// processes may already have written to the new disks. If this process has never read the log,
-// hasNewDisks checks whether the group is empty instead. Called with p.lock held.
+// hasNewDisks reports whether all nodes have new disks. The disks count as new if no node has any
+// of the log entries that this process has read before (p.lastLog). A test for empty logs would not
+// work, because other processes may already have written to the new disks.
+//
+// If this process has never read the log, the disks count as new if the group has neither a log nor
+// any records. Called with p.lock held.
 func (p *placement) hasNewDisks(ctx context.Context) bool {
 	hasLog := false
 	for _, nodeLog := range p.nodeLogs {

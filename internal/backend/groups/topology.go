@@ -35,24 +35,24 @@ const (
 	// address. The entry is dropped when the node has left.
 	idPrefix = "id:"
 	// leavePrefix starts the name of an entry for an id of a leaving node. The entry's value is the
-	// node's address. The id does not count as missing as long as that node stays connected with
-	// the disk that holds its records.
+	// node's address. Although the id is no longer in the routes, it does not count as missing
+	// while the node stays connected and keeps its disk.
 	leavePrefix = "leave:"
 	// leftPrefix starts the name of an entry for a node that has left permanently. The node's
 	// address follows the prefix.
 	leftPrefix = "left:"
-	// entryBalanced names the entry that records when the group was last balanced, which means that
-	// every record was on its owner. The entry's value is the fingerprint of the ring at that time.
+	// entryBalanced names the entry whose timestamp says when the group was last balanced. The
+	// entry's value is the fingerprint of the ring at that time.
 	entryBalanced = "clean"
 	// entryChanged names the entry that records a ring change. The entry's value is the fingerprint
 	// of the new ring. A process logs this entry before it writes with that ring.
 	entryChanged = "changed"
-	// ringPrefix starts the name of an entry for a ring with which a process has written records.
-	// The ring's fingerprint follows the prefix. These entries preserve the history of the rings,
-	// which entryChanged cannot do, because each ring change overwrites that entry.
+	// ringPrefix, followed by a fingerprint, names an entry for a ring with which a process has
+	// written records. These entries keep the history of all such rings, whereas entryChanged holds
+	// only the latest ring.
 	ringPrefix = "ring:"
-	// entryMoved names the entry that records when records were last moved. A move leaves empty
-	// records behind, which must be removed later.
+	// entryMoved names the entry whose timestamp says when records were last moved. KV.Sweep uses
+	// it to decide when to remove the empty records that the moves have left behind.
 	entryMoved = "moved"
 	// entryLost records that the group has lost records. It voids all older entries.
 	entryLost = "lost"
@@ -60,17 +60,18 @@ const (
 	// by idPrefix and one of the node's ids. The entry's value is the number of groups that the
 	// store had at that time (kv.SyncState.GroupCount).
 	inSyncPrefix = "whole:"
-	// initialSyncPrefix is used instead of inSyncPrefix while a new store is marking its groups as
-	// in sync for the first time. Such an entry does not record the number of groups. Once all
-	// groups are marked, they are marked again with inSyncPrefix and that number (see syncMark).
+	// initialSyncPrefix replaces inSyncPrefix in the first of the two phases in which a new store
+	// marks its groups as in sync (see syncMark). Such an entry does not record the number of
+	// groups.
 	initialSyncPrefix = "first:"
-	// bootstrapPrefix starts the name of an entry that sets kv.SyncState.Bootstrap. That flag means
-	// that the node's group was reachable at the first write to the store. The entry's value is the
-	// number of groups that were reachable then. initialBootstrapPrefix is used instead while these
-	// groups are still being marked (see syncMark).
+	// bootstrapPrefix starts the name of an entry that says that the group was reachable at the
+	// first write to the store (kv.SyncState.Bootstrap). The entry's value is the number of groups
+	// that were reachable then. These entries are written in two phases, and the first phase uses
+	// initialBootstrapPrefix (see syncMark).
 	//
-	// Both prefixes begin with initialSyncPrefix for the sake of older releases. Such a release
-	// does not know these entries, but discards all entries with initialSyncPrefix after a wipe.
+	// The entries must be discarded after a wipe, even by an older release that does not know them.
+	// Such a release discards all entries that start with initialSyncPrefix, so both prefixes start
+	// with it.
 	bootstrapPrefix        = initialSyncPrefix + "bootstrap:"
 	initialBootstrapPrefix = initialSyncPrefix + "prepare:"
 	// entryGroupCount names the entry that preserves the number of groups (kv.SyncState.GroupCount)
@@ -122,17 +123,18 @@ func (p *placement) entry(name, note string) format.ListEntry {
 	return p.entryAt(p.now(), name, note)
 }
 
-// entryAt is like entry, but bases the timestamp on the given time instead of the current time. The
-// timestamp is still later than that of all known entries.
+// entryAt is like entry, but uses the given time instead of the current time. If a known entry is
+// at least as new, entryAt raises the timestamp to just after the newest known entry.
 func (p *placement) entryAt(at time.Time, name, note string) format.ListEntry {
 	e := format.Add(name, max(format.Timestamp(at.UnixNano()), p.log.newest()+1))
 	e.Value = []byte(note)
 	return e
 }
 
-// record appends entries to the topology log of every node, and then reads the logs again. If two
-// processes do this concurrently, at least one of them sees the entries of both. Called with p.lock
-// held.
+// record appends entries to the topology log of every connected node, reads the logs again, and
+// returns the new view. The append counts as successful if any node accepts it. Because the read
+// follows the append, at least one of two concurrent processes sees the other's entries. Called
+// with p.lock held.
 func (p *placement) record(ctx context.Context, v *view, entries ...format.ListEntry) (*view, error) {
 	if len(v.backends) == 0 {
 		return v, nil // no node is connected, so the write that these entries precede will fail too

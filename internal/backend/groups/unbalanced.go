@@ -17,8 +17,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// While a group is unbalanced, a record may be on any of its nodes, with older versions on other
-// nodes, and the entries of a journal may be spread over several nodes.
+// This file handles the requests to an unbalanced group. In such a group, the newest version of a
+// record may be on any node, and other nodes may have older versions. The entries of a journal may
+// be spread over several nodes.
 
 // ownerOnly reports whether requests need to go only to the owner of a key, because no other node
 // of the group can have data for that key.
@@ -26,9 +27,9 @@ func (v *view) ownerOnly() bool {
 	return v.balanced || len(v.backends) == 0 || len(v.backends) == 1 && len(v.missingIDs) == 0
 }
 
-// owner returns a session for the node that owns a key in this view. It addresses the backend
-// directly, because a server could forward the request to a node that has joined since and has no
-// records yet.
+// owner returns a session for the node that owns a key in this view. The session names that node's
+// backend explicitly. Otherwise the server could forward the request by its own, newer routes, to a
+// node that has just joined and has no records yet.
 func (v *view) owner(sess *elliptics.Session, id wire.ID) *elliptics.Session {
 	if ref, ok := v.routes.Owner(id); ok {
 		return sess.WithBackend(ref)
@@ -52,8 +53,11 @@ func (v *view) writers(id wire.ID, chunk bool) (list []elliptics.BackendRef) {
 }
 
 // writeBoth writes a record to its owner on the previous ring, and then to its current owner. Both
-// nodes must accept the write, so that registries with either ring see it. The exception is a
-// previous owner whose disk is full, because no other registry can write to that node either.
+// nodes must accept the write, so that registries with either ring see it.
+//
+// If the previous owner's disk is full, the write to the current owner is enough. The registries
+// that still use the previous ring cannot make a competing write, because that disk is full for
+// them too.
 func writeBoth(ctx context.Context, sess *elliptics.Session, nodes []elliptics.BackendRef, id wire.ID, w elliptics.Write) error {
 	previous, owner := sess.WithBackend(nodes[0]), sess.WithBackend(nodes[1])
 	_, err := previous.Write(ctx, id, w)
@@ -64,9 +68,9 @@ func writeBoth(ctx context.Context, sess *elliptics.Session, nodes []elliptics.B
 	if _, err = owner.Write(ctx, id, w); !written || w.IfChecksum == nil || !kv.IsConflict(err) {
 		return err
 	}
-	// The current owner has reported a conflict, although the previous owner accepted the write.
-	// Another registry may just have copied this very write from the previous owner to the current
-	// owner. Retry with the checksum of the new data as the condition, which succeeds in that case.
+	// The previous owner accepted the compare-and-swap, but the current owner reported a conflict.
+	// The current owner may already have the new data, if another registry has just copied it from
+	// the previous owner. To test that, repeat the write, and expect the checksum of the new data.
 	sum := sha512.Sum512(bytes.Join(w.Data, nil))
 	w.IfChecksum = &sum
 	if _, err = owner.Write(ctx, id, w); kv.IsConflict(err) {
@@ -193,9 +197,11 @@ type nodeRecord struct {
 	err error
 }
 
-// readAll reads a record from every node. The owner is read last, so that a record that is being
-// moved to the owner is not missed, but the owner's result comes first in the returned slice.
-// readAll fails if any node does not reply, because that node may have the newest version.
+// readAll reads a record from every node, and returns the results with the owner's first. It fails
+// if any node does not reply, because that node may have the newest version.
+//
+// The owner is read after the other nodes. In the opposite order, a record that moves to the owner
+// between the two reads would be found on neither node.
 func (p *placement) readAll(ctx context.Context, v *view, id wire.ID, offset, size uint64) ([]nodeRecord, error) {
 	list := make([]nodeRecord, len(v.backends))
 	read := func(i int, ref elliptics.BackendRef) {
@@ -323,9 +329,9 @@ func readJournal(ctx context.Context, at *elliptics.Session, id wire.ID) (log []
 // that will check the condition. bySum is true if the condition is the record's checksum. In that
 // case, copyNewestTo fails if a missing node may have the newest version.
 //
-// If the record is a journal with entries on a node other than its owner, copyNewestTo fails with
-// wire.ErrConflict. The write's condition cannot be checked then, because the caller has read the
-// union of all nodes' entries, not the owner's copy.
+// A journal is never copied. If some of its entries are on a node other than the owner,
+// copyNewestTo fails with wire.ErrConflict. The caller has based its condition on the union of all
+// nodes' entries, and the owner cannot check that condition against its own partial copy.
 func (p *placement) copyNewestTo(ctx context.Context, v *view, id wire.ID, to elliptics.BackendRef, bySum bool) error {
 	if err := p.checkReachable(v, id); bySum && err != nil {
 		return err

@@ -60,9 +60,9 @@ func (v *view) checkBalanced() error {
 	return nil
 }
 
-// missingNodesError returns an error that explains why nodes are missing. Usually a missing node is
-// unreachable. But after the disk of a server was replaced, its address is connected with new ids,
-// and the node with the old ids counts as missing.
+// missingNodesError returns an error that explains why nodes are missing. Usually their server is
+// unreachable. A node also counts as missing if its server is connected but has a new disk, because
+// the ids of the old disk are then absent from the routes.
 func (v *view) missingNodesError() error {
 	unreachable := slices.DeleteFunc(slices.Clone(v.missing), v.isConnected)
 	if len(unreachable) > 0 {

@@ -194,8 +194,9 @@ func (s *KV) Scan(ctx context.Context, _ uint32, ids kv.Range, _ kv.MissingNodes
 	})
 }
 
-// ForgetID implements kv.Store. It overwrites the record with an empty one, because a write can be
-// conditional on the timestamp and a removal cannot.
+// ForgetID implements kv.Store. It must not delete a version that is newer than ts, but Elliptics
+// has no conditional removal. It therefore overwrites the record with an empty one, on the
+// condition that the record is not newer.
 func (s *KV) ForgetID(ctx context.Context, _ uint32, id wire.ID, ts format.Timestamp) error {
 	c := s.begin(ctx, "forget", "", id)
 	return c.end(s.put(c.limit(), reserve(ctx), wire.IOAttr{

@@ -26,8 +26,9 @@ func TuneCollector() {
 	t.adjust()
 }
 
-// containerWithGOGC is the largest container size that the tuner assumes if the environment sets
-// GOGC. With GOGC=off, only the memory limit starts a cycle, so there must always be one.
+// containerWithGOGC caps the container size that the tuner assumes if the environment sets GOGC.
+// The cap ensures that there is a memory limit even outside a container. With GOGC=off and no
+// memory limit, the collector would never run.
 const containerWithGOGC = 384 << 20
 
 // tuner applies the collector's settings. Only one call of adjust runs at a time.
@@ -90,8 +91,8 @@ func sum(names ...string) (total int64) {
 
 const (
 	// usualGarbage is how many bytes of garbage may normally accumulate between two collection
-	// cycles. garbagePercent allows less for a tiny heap, and more for a large one. A lower value
-	// would cause more cycles, whose fixed cost slows down small requests.
+	// cycles. A lower value would cause more cycles, whose fixed cost slows down small requests.
+	// The actual amount is lower for a tiny heap and higher for a large one (see garbagePercent).
 	usualGarbage = 24 << 20
 	// minGarbage is how many bytes of garbage may accumulate between two collection cycles even in
 	// a nearly full container.
@@ -101,10 +102,10 @@ const (
 	maxPercent = 300
 )
 
-// garbagePercent returns the GOGC value to use for this heap. It lets the garbage between two
-// collection cycles grow in proportion to the scanned memory rather than to the live heap, which
-// keeps the collector's share of the CPU time constant. The two sizes differ because most of a
-// large heap consists of buffers and cached blocks, which have no pointers to scan.
+// garbagePercent returns the GOGC value to use for this heap. The cost of a collection cycle
+// depends on the memory that it has to scan for pointers. Allowing garbage in proportion to that
+// memory therefore keeps the collector's share of the CPU time constant. The live heap would be a
+// poor measure, because most of a large heap is buffers and cached blocks, which have no pointers.
 func (h heap) garbagePercent() int {
 	garbage := max(usualGarbage, h.scanned)
 	percent := 100 * garbage / max(h.live, 1)

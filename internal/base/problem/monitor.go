@@ -14,11 +14,11 @@ type Source struct {
 	// Check returns the current problems, or an error if it cannot tell. It is never called
 	// concurrently, and must return when its context ends.
 	Check func(context.Context) ([]Problem, error)
-	// Interval is how long Monitor.Recent reuses a result of Check. Leave it at 0 if Check is cheap
-	// because it does no I/O.
+	// Interval is how long Monitor.Recent reuses a result of Check. A Check that does no I/O is
+	// cheap, and can leave Interval at 0.
 	Interval time.Duration
 	// Shared is true if the problems concern the whole registry rather than one machine. In a
-	// cluster, only one member then needs to run the check. Otherwise every member runs it.
+	// cluster, one member is enough to run a shared check, whereas every member runs the others.
 	Shared bool
 }
 
@@ -71,9 +71,10 @@ func (m *Monitor) Close() {
 }
 
 // Check runs all sources concurrently, waits for them until ctx ends, and returns their problems.
-// It adds an Incomplete problem for each source that fails. It also adds one for each source that
-// is still running when ctx ends, unless that source's previous result is younger than its
-// Interval.
+// It adds an Incomplete problem for each source that fails.
+//
+// If a source is still running when ctx ends, Check uses its previous result. It also adds an
+// Incomplete problem if that result is missing, or is older than the source's Interval.
 func (m *Monitor) Check(ctx context.Context) []Problem {
 	m.refresh(ctx, func(*check) bool { return true })
 	return m.results(ctx.Err() != nil)

@@ -27,8 +27,8 @@ var generated = regexp.MustCompile(`ellreg_[A-Z2-7]{33}|ellcluster_\w{20}|eyJ[\w
 	`\$2[aby]\$\d\d\$[./\w]{53}|PRIVATE KEY-----\s*[\w+/]{20}|(?i:authorization)\W+(Basic|Bearer) [\w+/]{8}`)
 
 // CheckOutput fails the test if a page, a response, or the standard output of a command contains
-// Marker. It allows secrets that the program generates, such as tokens, because such output is how
-// their owner receives them.
+// Marker. Unlike CheckLog, it allows generated secrets, because the program has to show a new
+// token, for example, to its owner.
 func CheckOutput(t testing.TB, name, text string) {
 	t.Helper()
 	check(t, marked, name, text)

@@ -8,8 +8,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 )
 
-// Duty limits a long computation to a duty cycle of 50%, by pausing it for as long as it has run.
-// It is safe for concurrent use, and its zero value is ready to use.
+// Duty limits a long computation to a duty cycle of 50%: the computation alternates between running
+// and pausing for 50 ms each. A Duty is safe for concurrent use, and its zero value is ready to
+// use.
 type Duty struct {
 	// Idle, if not nil, is called before each pause. If it returns true, nothing else needs the
 	// machine, and the pause is omitted.

@@ -7,8 +7,9 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// Limiter is a token bucket that also admits requests larger than its burst size. A nil Limiter
-// imposes no limit. It is safe for concurrent use.
+// Limiter is a token bucket. Unlike a rate.Limiter, it accepts a request that exceeds the burst
+// size, and waits for it in parts. A nil Limiter imposes no limit. A Limiter is safe for concurrent
+// use.
 type Limiter struct{ bucket *rate.Limiter }
 
 // New returns a Limiter for bytesPerSecond, or nil if that is not positive. burst is the number of

@@ -145,8 +145,8 @@ func (c *Cache) unlistIdle(e *entry) {
 func (c *Cache) fits(size int64) bool { return c.bytes-c.idleBytes+size <= c.limit }
 
 // admit makes room for an entry by removing idle entries. It is called only after the entry's first
-// block has arrived. If room were made before the request, the failing downloads during an outage
-// of the bucket would empty the cache.
+// block has arrived. Otherwise, during an outage of the bucket, downloads that are bound to fail
+// would push all other blobs out of the cache.
 func (c *Cache) admit(e *entry) error {
 	c.mu.Lock()
 	defer c.unlock()

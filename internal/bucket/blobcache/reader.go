@@ -99,9 +99,10 @@ func (r *Reader) readEntry() ([]byte, error) {
 
 // readBody reads the next block directly from the bucket.
 //
-// A reader can switch to the bucket midway, if its cache file fails. served then holds the CRCs of
-// the blocks that the reader has already returned. Verifying the digest of a whole blob needs all
-// bytes, so in that case readBody downloads those blocks again, and checks them against the CRCs.
+// If a cache file fails, the reader switches to the bucket midway, and served holds the CRCs of the
+// blocks that it has already returned. A reader of a whole blob then downloads from the start,
+// because it must verify the digest. The CRCs prove that the repeated blocks match those that it
+// has returned.
 func (r *Reader) readBody(served []uint32) (_ []byte, err error) {
 	if r.body == nil {
 		if r.whole {

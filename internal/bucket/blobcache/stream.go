@@ -5,9 +5,9 @@ import (
 	"io"
 )
 
-// These constants limit the memory of streams, which read blobs without caching them. Each stream
-// buffers parallelRanges ranges of defaultPartSize bytes. At most maxStreams streams run at once,
-// so together they need at most 96 MiB.
+// A stream reads a blob without caching it, and buffers parallelRanges (8) ranges of
+// defaultPartSize bytes. At most maxStreams streams run at once, so together they need at most 96
+// MiB.
 const (
 	defaultPartSize = 4 << 20
 	maxStreams      = 3

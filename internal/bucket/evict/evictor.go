@@ -21,9 +21,9 @@ const (
 	// evictBatch is how many blobs are evicted together. The keys that are marked for deletion are
 	// read from the bucket once for each batch.
 	evictBatch = 64
-	// recentlyUsed is how long after a blob's push or pull the evictor still expects the blob to be
-	// backed up. If such a blob is next in line for eviction, the evictor waits for the backup
-	// instead of evicting a more recently used blob.
+	// recentlyUsed is how long the evictor waits for a blob to be backed up, counted from the
+	// blob's last push or pull. During that time, it does not evict a more recently used blob in
+	// its place, unless the disk is nearly full.
 	recentlyUsed = time.Minute
 	// The pause between the evictor's requests for a backup round doubles from minRoundPause to
 	// maxRoundPause.
@@ -43,9 +43,9 @@ type Options struct {
 	Shortage func(context.Context) int64
 	// Free returns how many more bytes the disk can hold.
 	Free func() int64
-	// MayEvict returns an error if eviction must be postponed, for example because a member of the
-	// cluster is too old to read evicted blobs. begun is false when the registry is about to enable
-	// eviction, and true once it has done so.
+	// MayEvict returns an error if eviction must be postponed, for example because a cluster member
+	// runs a version that cannot read evicted blobs. begun tells whether the registry has already
+	// enabled eviction (state.State.Evicts).
 	MayEvict func(begun bool) error
 	Now      func() time.Time
 }
@@ -60,8 +60,8 @@ type Backup interface {
 	IsPublished(d digest.Digest, size int64) bool
 	// IsPending reports whether a blob is waiting for its upload.
 	IsPending(d digest.Digest) bool
-	// Unpublish makes the backup forget that a snapshot refers to a blob, so that IsPublished
-	// becomes false. It reports whether a snapshot had referred to the blob.
+	// Unpublish makes IsPublished false for a blob, until the backup finds the blob in the registry
+	// again. It returns false if there was nothing to undo, as on a repeated call.
 	Unpublish(d digest.Digest) bool
 	// Upload reads a blob through its record rec, and stores the content in the bucket under a new
 	// key.
@@ -174,11 +174,9 @@ func (e *Evictor) evictExcess(ctx context.Context, shortage int64) error {
 		if err != nil || entry.Dropped() {
 			continue
 		}
-		// Choose the blobs to evict. The variable excess is the number of bytes above the
-		// configured limit, and shortage is the number of bytes that a nearly full disk must free.
-		// A blob that will soon be backed up cannot be evicted yet, but it still reduces excess, so
-		// that a more recently used blob is not evicted in its place. It does not reduce shortage,
-		// because a nearly full disk cannot wait for the upload.
+		// A blob that is waiting for its backup cannot be evicted yet. Count it against excess (the
+		// bytes above Options.Local) anyway, so that a more recently used blob is not evicted in
+		// its place. Do not count it against shortage, because a nearly full disk cannot wait.
 		size := int64(entry.Size)
 		switch {
 		case e.backup.IsPublished(d, size):
@@ -188,10 +186,9 @@ func (e *Evictor) evictExcess(ctx context.Context, shortage int64) error {
 		case e.backup.IsPending(d):
 			excess -= size
 		case e.opt.Now().Sub(entry.Timestamp.Time()).Abs() < recentlyUsed:
-			// The blob is not backed up, but it was pushed or pulled a moment ago, so the next
-			// backup round will probably upload it. Wait for that upload. Blobs that were used
-			// longer ago get no such wait: if they are still not backed up, no manifest in the
-			// backup refers to them, so no round would upload them.
+			// The blob was just pushed or pulled, so the next round will probably back it up. Wait
+			// for that round. It is pointless to wait for an older blob: if no round has backed it
+			// up by now, no manifest in the backup refers to it.
 			excess -= size
 			needsRound = true
 		}
@@ -210,9 +207,9 @@ func (e *Evictor) evictExcess(ctx context.Context, shortage int64) error {
 	return nil
 }
 
-// requestRound asks for a backup round. The requests back off exponentially, because some blobs,
-// such as mirrored layers, are in constant use but are never backed up, and would trigger rounds
-// forever.
+// requestRound asks for a backup round, with exponential backoff. Some blobs, such as mirrored
+// layers, are in constant use but are never backed up. Without the backoff, such a blob would
+// trigger a round on every Pass.
 func (e *Evictor) requestRound() {
 	now := e.opt.Now()
 	if now.Sub(e.lastRequest).Abs() < e.roundPause {
@@ -226,9 +223,12 @@ func (e *Evictor) requestRound() {
 	}
 }
 
-// evict evicts a batch of blobs. It reads the blobs' records first, and then the keys that sweeps
-// have marked for deletion. A sweep marks keys first, and then reads the records. Either the sweep
-// sees a blob's record and keeps the object, or evict sees the mark and does not use the object.
+// evict evicts a batch of blobs.
+//
+// The order of its reads keeps a concurrent sweep from deleting a blob's only copy. evict first
+// checks that a blob has a record, and then that its object is not marked for deletion. A sweep
+// first marks objects, and then spares those whose blobs have a record. So either the sweep sees
+// the record and keeps the object, or evict sees the mark and does not use the object.
 func (e *Evictor) evict(ctx context.Context, entries []format.ListEntry) error {
 	digests := make([]digest.Digest, len(entries))
 	for i, entry := range entries {

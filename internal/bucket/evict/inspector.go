@@ -95,8 +95,8 @@ const (
 	errDamagedObject lossError = "its object in the bucket is truncated or corrupted"
 )
 
-// inspected is an evicted blob's object that is read through an Inspector. Unlike a failed read of
-// a plain object, a failed read of an inspected object never changes the blob's record.
+// inspected wraps an object for an Inspector, so that a failed read never changes the blob's
+// record.
 type inspected struct{ object }
 
 // Open opens a range of the object. If the object is missing or has the wrong size, Open falls back

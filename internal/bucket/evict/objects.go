@@ -58,13 +58,14 @@ func (o *Objects) Open(ctx context.Context, d digest.Digest, rec *format.Record,
 }
 
 // Check implements images.Bucket. It returns nil only if the bucket is known to hold the objects of
-// the evicted blobs, which requires two conditions. First, the evicted blobs must have been
-// compared with the bucket since the registry started its current branch. Second, no other registry
-// may have written to that branch, or superseded it.
+// the evicted blobs. This requires that:
 //
-// The second condition also detects that this registry's disk was rolled back, in which case its
-// records may name objects that have since been deleted. A rollback makes the registry forget its
-// own latest snapshots, so they look like the writes of another registry.
+//   - a survey has run since the registry started its current branch, and
+//   - no other registry has written to that branch, or superseded it.
+//
+// If this registry's disk was rolled back, its records may name objects that have since been
+// deleted. The second condition detects that too: the registry has forgotten its own latest
+// snapshots, so they look like another registry's.
 func (o *Objects) Check(ctx context.Context) error {
 	s, err := state.Load(ctx, o.store)
 	if err != nil {
@@ -88,10 +89,10 @@ func (o *Objects) Check(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", images.ErrBucketUnavailable, err)
 	}
-	// Load the state again, because the running backup may have written a snapshot since the first
-	// load, and that snapshot would look like another registry's. The backup stores each snapshot's
-	// name in the state before it writes the snapshot, so a state that is loaded after the listing
-	// names all listed snapshots of this registry.
+	// Load the state again. IsShared assumes that a snapshot is another registry's if the state
+	// does not name it, and this registry's backup may have written one since the first load. The
+	// new state names that snapshot, because the backup saves each name before it writes the
+	// snapshot.
 	s, err = state.Load(kv.AsOf(ctx, time.Now()), o.store)
 	if err != nil {
 		return err
@@ -204,8 +205,8 @@ func (o object) findReplacement(ctx context.Context, damaged bool) (string, erro
 		return "", err
 	}
 	if damaged && !condemned[o.key()] {
-		// Mark the damaged object for deletion. Otherwise, the backup would reuse it when the blob
-		// is pushed again.
+		// Mark the damaged object for deletion, so that the backup does not reuse it when the blob
+		// is pushed again. If this registry may not write to the bucket, only report the damage.
 		if !s.MayWrite() {
 			return "", blobcache.ErrDamaged
 		}
@@ -233,8 +234,8 @@ func (o object) confirmDamage(ctx context.Context) error {
 	}
 }
 
-// suspect is an object whose damage is being confirmed by a second download. If that download
-// fails, the error is only returned, and the blob is not quarantined.
+// suspect wraps an object for the second download in confirmDamage. Its Failed method only returns
+// the error, whereas object.Failed would try to replace the object or quarantine the blob.
 type suspect struct{ object }
 
 func (suspect) Failed(_ context.Context, cause error) error { return cause }

@@ -30,9 +30,8 @@ func (e *Evictor) LiftQuarantines(ctx context.Context, has func(d digest.Digest,
 		return err
 	}
 	slices.Sort(found)
-	// Do not decrement the stored count of lost blobs here. While that count is positive, the
-	// evictor soon repeats its comparison of all evicted blobs with the bucket, which corrects all
-	// counts.
+	// Leave the stored count of lost blobs unchanged. While it is positive, a survey runs every ten
+	// minutes, and the next survey recomputes all counts.
 	for _, d := range found {
 		if _, err := e.ensureObject(ctx, d); err != nil {
 			return err

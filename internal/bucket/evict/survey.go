@@ -18,11 +18,10 @@ import (
 const surveyRecord state.Key[survey] = "bucket:survey"
 
 // survey is the stored result of comparing the records of all evicted blobs with the objects in the
-// bucket.
+// bucket. After a survey, each evicted blob either has an object or is quarantined.
 type survey struct {
-	// Branch is the branch of snapshots that the registry was writing at the time of the survey. A
-	// survey's guarantee, that each evicted blob has an object or is quarantined, holds only while
-	// the registry stays on this branch.
+	// Branch is the registry's branch at the time of the survey. The survey is valid only while the
+	// registry stays on this branch.
 	Branch string `json:"branch"`
 	Counts
 	// Lost counts the evicted blobs that are quarantined.
@@ -44,12 +43,14 @@ func (s *survey) add(rec *format.Record) {
 	s.Bytes += rec.Size()
 }
 
-// survey checks that each evicted blob has an object in the bucket. The callback "has" looks a blob
-// up in the backup's listing of the bucket.
+// survey reads the records of all blobs, and looks each evicted blob up in the backup's inventory
+// through the callback "has". It then takes three steps:
 //
-// survey also corrects the stored list of the large blobs on the disk (package resident), from
-// which the evictor chooses the blobs to evict. Finally, it copies evicted blobs back to the disk:
-// all of them if eviction is off, and otherwise those of at most Options.MaxResident bytes.
+//   - Correct the stored list of the large blobs on the disk (package resident), from which the
+//     evictor chooses the blobs to evict.
+//   - Make sure that each evicted blob has an object, or is quarantined.
+//   - Copy evicted blobs back to the disk: all of them if eviction is off, and otherwise those of
+//     at most Options.MaxResident bytes.
 func (e *Evictor) survey(ctx context.Context, branch string, has func(d digest.Digest, size int64) bool) error {
 	onDisk, err := resident.List(ctx, e.store)
 	if err != nil {
@@ -105,9 +106,9 @@ func (e *Evictor) survey(ctx context.Context, branch string, has func(d digest.D
 			count(d, rec)
 		}
 	}
-	// If bucket.local is not set, eviction is off, and the evicted blobs return to the disk. Copy
-	// the large blobs back only if they all fit, because the setting may have been removed by
-	// mistake, and a full disk would stop all pushes.
+	// If eviction is off, the evicted blobs return to the disk. Copy the large ones back only if
+	// they all fit. An operator may have turned eviction off by mistake, and a full disk would stop
+	// all pushes.
 	e.tooLarge = e.opt.Local == 0 && found.Bytes > e.opt.Free()
 	returning := e.selectReturning(evicted)
 	found.Returning = len(returning)
@@ -145,9 +146,9 @@ func (e *Evictor) ensureObject(ctx context.Context, d digest.Digest) (*format.Re
 		case object != "":
 			_, err = e.store.SetObject(ctx, rec, object)
 		default:
-			// The blob has no usable object, so try to upload it again, by copying the object that
-			// its record names to a new key. This saves an object that is marked for deletion but
-			// still exists. If the object is already gone, the failed read quarantines the blob.
+			// The blob has no usable object. The object that its record names may be marked for
+			// deletion but still exist, so try to copy that object to a new key. If the object is
+			// already gone, the failed read quarantines the blob.
 			err = e.backup.Upload(ctx, d, rec)
 		}
 		if err != nil && !errors.Is(err, images.ErrBlobUnknown) {
@@ -157,10 +158,10 @@ func (e *Evictor) ensureObject(ctx context.Context, d digest.Digest) (*format.Re
 	return nil, fmt.Errorf("the record of %s keeps changing; the next pass tries again", d)
 }
 
-// SaveSurvey stores the counts of the evicted blobs, and records that they have been checked
-// against the bucket: each evicted blob has an object that is not marked for deletion. Pushes may
-// then reuse these blobs for as long as the registry stays on the given branch. If branch is "",
-// SaveSurvey stores only the counts.
+// SaveSurvey stores the counts of the evicted blobs. Unless branch is "", it also records a
+// successful survey, so that pushes may reuse the evicted blobs while the registry stays on that
+// branch. The caller must then have checked that each evicted blob has an object that is not marked
+// for deletion.
 func SaveSurvey(ctx context.Context, store *images.Store, branch string, n Counts) error {
 	_, err := surveyRecord.Update(ctx, store, func(s *survey) error { *s = survey{Branch: branch, Counts: n}; return nil })
 	return err
@@ -172,9 +173,9 @@ func Count(ctx context.Context, store *images.Store) (Counts, error) {
 	return last.Value.Counts, err
 }
 
-// Recount updates the stored number and total size of the evicted blobs. Otherwise, these figures
-// are corrected only by the evictor's daily survey, which never runs in a drill (a read-only
-// restored copy). If the registry evicts blobs, Recount reads the records of all blobs.
+// Recount recomputes the stored number and total size of the evicted blobs. The daily survey does
+// the same, but it never runs in a drill (a read-only trial restore). Recount reads the records of
+// all blobs, unless the registry does not use eviction.
 func Recount(ctx context.Context, store *images.Store) error {
 	saved, err := state.Load(ctx, store)
 	if err != nil || !saved.Value.Evicts {

@@ -35,9 +35,9 @@ func BlobDigest(key string) digest.Digest {
 	return ""
 }
 
-// IsUploadKey reports whether a key has a form for which the registry starts multipart uploads.
-// Uploads with other keys may belong to another application, or to a registry whose prefix is
-// nested below this registry's prefix.
+// IsUploadKey reports whether a multipart upload with this key can be the registry's own. Other
+// uploads may belong to another application, or to a registry whose prefix is nested below this
+// registry's prefix.
 func IsUploadKey(key string) bool {
 	return BlobDigest(key) != "" || strings.HasPrefix(key, probesPrefix)
 }

@@ -8,33 +8,32 @@ import (
 const (
 	// recentSnapshots is how many of the open branch's newest snapshots never expire.
 	recentSnapshots = 20
-	// recentOfOthers is how many of the newest snapshots of superseded branches, counted across all
-	// of these branches, are kept until they are a day old. The number is high because an operator
-	// may try several restores in a row. Each restore that takes over the bucket supersedes a
-	// branch, whose snapshots the operator may want to try next.
+	// recentOfOthers is how many of the newest snapshots of all superseded branches together are
+	// kept for a day. It is high because an operator may try several restores in a row. Each
+	// attempt that claims the bucket supersedes another branch, whose snapshots the next attempt
+	// may need.
 	recentOfOthers = 3 * recentSnapshots
 
 	day = 24 * time.Hour
 )
 
-// Expired returns the snapshots that can be deleted. branch must be the only branch that is not
-// superseded. Its snapshots, and the snapshots of earlier branches that it continues from, are
-// thinned out as one history. Expired keeps:
+// Expired returns the snapshots that can be deleted. branch must be the only open branch. Expired
+// thins out the chain of that branch (see Chain), and keeps:
 //
 //   - the most recent snapshots,
 //   - the last snapshot of each minute for an hour,
 //   - the first snapshot of each hour for a day, and
 //   - the first snapshot of each day for the duration keep.
 //
-// A snapshot's age is measured in two ways: by its upload time, and by its sequence number, which
-// counts the registry's hours of running time. The smaller of the two ages applies.
+// A snapshot has two ages: one by its upload time, and one in hours of running time (see PerHour).
+// The smaller age applies.
 //
-// The remaining snapshots of each other branch are thinned out in the same way, except that the
-// branch's last complete snapshot and all of its later snapshots are kept.
+// The snapshots outside the chain are thinned out in the same way, separately for each branch. Such
+// a branch also keeps its last complete snapshot, and all later ones.
 //
-// synced names the last snapshot whose blobs have all been uploaded. complete names the last
-// snapshot that is fully uploaded and also omits no unreadable data. These two snapshots never
-// expire. If complete is zero, no snapshot of another branch expires.
+// Two more snapshots never expire: synced, the last one whose blobs have all been uploaded, and
+// complete, the last such snapshot that has no Problems. If complete is zero, only the snapshots of
+// the open branch can expire.
 func (h *History) Expired(branch string, keep time.Duration, synced, complete Name) (expired []Name) {
 	own := h.Of(branch)
 	if len(own) == 0 {

@@ -42,9 +42,9 @@ func (b *Bucket) History(ctx context.Context) (*History, error) {
 		}
 		switch found, err := b.head(ctx, e.Name); {
 		case errors.Is(err, ErrDamaged), errors.Is(err, ErrExpired):
-			// This snapshot is damaged or deleted, which must not prevent a restore. Store an empty
-			// head for the branch. A later iteration replaces that head if it can read an earlier
-			// snapshot of the branch.
+			// An unreadable snapshot must not prevent a restore, so give the branch an empty head
+			// for now. The loop goes on to the branch's older snapshots, and the first readable one
+			// replaces the empty head.
 			h.heads[e.Branch] = &head{}
 		case err != nil:
 			return nil, err
@@ -56,14 +56,14 @@ func (b *Bucket) History(ctx context.Context) (*History, error) {
 	return h, nil
 }
 
-// inheritedHead works out the ancestors of an old branch from the head of a newer branch, which
-// saves reading the old branch's newest snapshot from the bucket. name identifies that snapshot,
-// and later holds the heads of the newer branches.
+// inheritedHead derives the head of an old branch from the head of a newer branch, which saves a
+// read from the bucket. name is the old branch's newest snapshot, and later holds the heads of the
+// newer branches. It returns nil unless one of them both continues from the old branch and
+// supersedes it.
 //
-// This requires a newer branch that both continues from the old branch and supersedes it, because
-// such a branch also lists the old branch's ancestors. inheritedHead returns nil if there is none.
-// The result's Supersedes list is left empty, because the newer branch already lists every branch
-// that the old one superseded.
+// For example, if branch C continues from B, and B from A, then C's ancestors are a snapshot of A
+// and a snapshot of B. B's ancestors are the entries before its own in that list. B's Supersedes
+// list can stay empty, because C also supersedes every branch that B did.
 func inheritedHead(later []*head, name Name) *head {
 	for _, l := range later {
 		i := slices.IndexFunc(l.Ancestors, name.leadsTo)
@@ -160,10 +160,9 @@ func (h *History) Abandoned(branch string) []Entry {
 	return slices.DeleteFunc(slices.Clone(h.Entries), func(e Entry) bool { return e.Branch == branch || chain.inherits(e.Name) })
 }
 
-// maxVanished limits how many vanished branches a new branch lists as superseded. A vanished branch
-// is one without any snapshot in the bucket. It must still be listed, because its registry may yet
-// write: that registry may be stopped only temporarily, or its first snapshot may still be in
-// flight.
+// maxVanished limits how many vanished branches a new branch lists as superseded. A branch has
+// vanished if it has no snapshot in the bucket. Such a branch is still worth superseding, because
+// its registry may only be stopped for a while, or its first snapshot may be in flight.
 const maxVanished = 100
 
 // ToSupersede returns the branches that a registry must list as superseded when it takes over the
@@ -207,9 +206,9 @@ func (h *History) WithTruncatedList() string {
 	return ""
 }
 
-// HourBegan returns when the latest hour of running time began (see PerHour), according to the
-// bucket's clock. That is the upload time of the first snapshot whose Name.Hour equals that of the
-// newest snapshot. It returns the zero time if there are no snapshots.
+// HourBegan returns when the registry's latest hour of running time began (see PerHour). It uses
+// the upload time of that hour's first snapshot, or returns the zero time if there are no
+// snapshots.
 func (h *History) HourBegan() time.Time {
 	for _, e := range h.Entries {
 		if e.Hour() == h.LastSequence()/PerHour {

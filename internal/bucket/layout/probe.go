@@ -27,8 +27,8 @@ func (b *Bucket) Probe(ctx context.Context) error {
 	return err
 }
 
-// ProbePart uploads one part of a multipart upload with the given size in bytes, and then aborts
-// the upload. It detects proxies that refuse large requests.
+// ProbePart starts a multipart upload, sends one part of size bytes, and aborts the upload. It
+// detects proxies that refuse large requests.
 func (b *Bucket) ProbePart(ctx context.Context, size int) error {
 	u, err := b.StartUpload(ctx, probesPrefix+b.NewID()+"/part")
 	if err != nil {

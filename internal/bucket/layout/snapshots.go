@@ -24,10 +24,9 @@ type Name struct {
 	ID       string
 }
 
-// PerHour is the size of the range of sequence numbers that belongs to one hour. After each hour of
-// running time, a registry advances its sequence number to the next multiple of PerHour. Expiry
-// measures the age of snapshots in these hours, so that neither a long shutdown nor a wrong clock
-// makes the whole history expire.
+// PerHour is how many sequence numbers belong to each hour of a registry's running time. For
+// example, the snapshots of hour 3 are numbered from 30,000. Expiry measures the age of snapshots
+// in these hours, so that neither a long shutdown nor a wrong clock makes the whole history expire.
 const PerHour = 10_000
 
 // Hour returns the hour in which the snapshot was written, counted in hours of the registry's
@@ -87,9 +86,8 @@ type Lineage struct {
 	Opened time.Time `json:"opened,omitzero"`
 }
 
-// inherits reports whether the named snapshot of another branch is part of this branch's history.
-// That is the case if the snapshot is listed in Ancestors, or is an earlier snapshot on the branch
-// of a listed one.
+// inherits reports whether a snapshot of another branch is part of this branch's history. That
+// history includes each fork in Ancestors, and the snapshots before the fork on the same branch.
 func (l Lineage) inherits(name Name) bool {
 	return slices.ContainsFunc(l.Ancestors, func(fork Name) bool { return name.leadsTo(fork) })
 }
@@ -100,9 +98,8 @@ type Snapshot struct {
 	// Time is when the writer finished reading the registry, according to the writer's clock.
 	Time time.Time `json:"time"`
 	Lineage
-	// Complete names an earlier snapshot that can be restored in full. It is the newest snapshot in
-	// this snapshot's history that had no Problems, and whose blobs had all been uploaded when this
-	// snapshot was written.
+	// Complete names the newest earlier snapshot that the writer knew to be fully restorable: all
+	// of its blobs had been uploaded, and it had no Problems.
 	Complete  Name `json:"complete,omitzero"`
 	Manifests int  `json:"manifests"`
 	Tags      int  `json:"tags"`

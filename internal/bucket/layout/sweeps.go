@@ -68,11 +68,11 @@ func (b *Bucket) readSweeps(ctx context.Context, sweeps Sweeps) (map[string]bool
 }
 
 // Condemn marks keys for deletion by writing a list of them, called a sweep object, to the bucket.
-// earlier holds the existing sweep objects, which the caller may delete afterwards.
+// earlier holds the existing sweep objects.
 //
-// The new object's key sorts after the keys of the earlier objects, and S3 lists objects in key
-// order. If a concurrent listing misses an earlier object because the caller has just deleted it,
-// the listing is therefore certain to include the new object.
+// The caller may afterwards delete the earlier objects, if the new one replaces them. A concurrent
+// listing cannot miss both the earlier objects and the new one, because S3 lists in key order, and
+// the new object's key sorts last.
 func (b *Bucket) Condemn(ctx context.Context, earlier Sweeps, keys []string) error {
 	var sequence uint64
 	if len(earlier) > 0 {

@@ -39,9 +39,10 @@ func (s *Source) newestOf(branch string) layout.Name {
 	return own[len(own)-1].Name
 }
 
-// find returns the snapshot from which to read one kind of facts, or nil if no snapshot has that
-// kind. A snapshot that an older version of the program wrote may lack the kind. In that case, find
-// returns the newest earlier snapshot that has it.
+// find returns the snapshot from which to read the facts of kind k. That is normally the restored
+// snapshot, or r.newest if k.FromNewest is set. If that snapshot is unreadable, or was written by a
+// version that lacks the kind, find falls back to earlier snapshots. It returns nil if none of them
+// has the kind.
 func (r *factReader) find(ctx context.Context, k *kinds.Kind) (*holder, error) {
 	candidates := r.history.Chain(r.Snapshot)
 	if k.FromNewest {
@@ -135,10 +136,11 @@ func (s *Source) rememberMixed(key string, facts []*layout.Line) {
 	s.mixed[key] = facts
 }
 
-// PrepareImport builds the _registry.jsonl file that an import then reads through the method File.
-// The file holds the tag histories, the list of blocked images, and the tokens. The last two come
-// from the newest snapshot of the chosen branch. They do not come from a later branch, because the
-// registry of that branch may have been restored without its tokens.
+// PrepareImport builds the _registry.jsonl file, which an import then reads through File. The file
+// holds the tag histories, the blocked images, and the tokens.
+//
+// The blocked images and the tokens come from the newest snapshot of the chosen branch. Later
+// branches are ignored, because their registries may have been restored without tokens.
 func (s *Source) PrepareImport(ctx context.Context) error {
 	start := s.spool.size
 	if _, err := s.spool.appendLine(statefile.Header(s.Time)); err != nil {

@@ -68,9 +68,9 @@ func (s *Source) resolve(ctx context.Context, h *layout.History) error {
 	return nil
 }
 
-// loadEarlier reads the given repositories from the snapshots that precede the chosen snapshot,
-// newest first. The chosen snapshot alone may not contain a tag's last complete image, because that
-// image may have been deleted, and because a tag's history has a limited length.
+// loadEarlier reads the given repositories from the snapshots that precede the chosen one, newest
+// first. fallBack needs them to find a tag's last complete image. The chosen snapshot may no longer
+// have that image, or the image may have dropped out of the tag's history, whose length is limited.
 func (s *Source) loadEarlier(ctx context.Context, h *layout.History, repositories []string) (*catalog, error) {
 	c := newCatalog(s.spool, func(name string) bool { _, ok := slices.BinarySearch(repositories, name); return ok })
 	if len(repositories) == 0 {
@@ -130,10 +130,10 @@ func (s *Source) fallBack(t *tag, r, earlier *repository) (needed []*manifest, e
 	if err != nil {
 		return nil, err
 	}
-	// A tag's history has a limited length. If it has reached that limit, its oldest entries may
-	// have been dropped, so add them back from earlier snapshots. Do not extend a shorter history,
-	// which is already complete. Any older entries would come from a different tag with the same
-	// name, which a previous restore left out.
+	// If the tag's history has reached its maximum length, add the dropped entries back from
+	// earlier snapshots. A shorter history has lost nothing, and must not be extended. An earlier
+	// snapshot may hold an unrelated tag with the same name, if a previous restore left that tag
+	// out and the name was then reused.
 	isTruncated := len(line.States) > images.MaxHistory
 	for _, old := range cmp.Or(earlier, &repository{}).tags {
 		if isTruncated && old.name == t.name {

@@ -62,10 +62,9 @@ func newLoader(source *Source, store *images.Store, opt loadOptions) *loader {
 		source: source, records: store.NewLoader(), opt: opt, slots: semaphore.NewWeighted(int64(opt.Jobs)),
 		purged: make(map[string]bool), report: importer.Report{Repositories: []importer.RepositoryReport{}},
 	}
-	// The Copier normally refuses content that has a purge marker in the store, so that erased
-	// content cannot return. Turn that check off: an interrupted restore may already have loaded
-	// markers into the store, and they can be outdated (see eachPurge). The loader uses l.purged
-	// instead to decide which content to leave out.
+	// Use CopyPurged, so that the Copier ignores the purge markers in the store. An interrupted
+	// restore may have left outdated markers there (see eachPurge). The loader itself keeps purged
+	// content out, by checking l.purged.
 	copying := transfer.Options{By: importer.Actor, Jobs: opt.Jobs, Rate: opt.Rate, Purged: transfer.CopyPurged}
 	l.copier = transfer.NewCopier(importer.Content(source), store, copying)
 	l.facts = factReader{Source: source, newest: source.newest(), report: l.problem}
@@ -200,9 +199,8 @@ func (r *repositoryLoad) loadManifests(ctx context.Context) error {
 	for waiting := r.contents.manifests; len(waiting) > 0; {
 		ready := slices.DeleteFunc(slices.Clone(waiting), isWaiting)
 		if len(ready) == 0 {
-			// Every remaining index waits for a child that will not be loaded first, for example
-			// because the indexes of a tampered backup form a cycle. Examine them anyway, so that
-			// the loop ends.
+			// Every remaining index is waiting for a child, for example because the indexes of a
+			// tampered backup form a cycle. Examine them anyway, so that the loop ends.
 			ready = waiting
 		}
 		if err := concurrently(ctx, r.loader, ready, r.examine); err != nil {

@@ -44,10 +44,10 @@ func (s *Source) follows(other layout.Name) bool {
 	return other != s.Snapshot && slices.ContainsFunc(s.history.Chain(s.Snapshot), func(e layout.Entry) bool { return e.Name == other })
 }
 
-// eachPurge calls f concurrently for each of the backup's purge markers, which name content that
-// was permanently erased and must not be restored. The markers normally come from the newest
-// snapshot. If they are found only in a snapshot that precedes the restored one, eachPurge ignores
-// them, because the content may have been pushed again on purpose since then.
+// eachPurge calls f concurrently for each of the backup's purge markers, which name erased content
+// that must not be restored. The markers normally come from the newest snapshot, but can come from
+// an earlier one (see find). If they predate the restored snapshot, eachPurge ignores them, because
+// the content may have been pushed again on purpose in between.
 func (r *factReader) eachPurge(ctx context.Context, f func(context.Context, images.PurgeMarker) error) error {
 	h, err := r.find(ctx, kinds.Purges)
 	if err != nil || h == nil || r.follows(h.Name) {
@@ -102,7 +102,8 @@ func (l *loader) loadFacts(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		// A token that is missing from a damaged or older snapshot may still be valid, and its
+		// KeepTokens revokes every token that was not loaded, so call it only if the tokens came
+		// intact from the newest snapshot. Otherwise, it could revoke a valid token, and that
 		// revocation would spread to follower registries.
 		isCurrent := intact && h.Name == l.facts.newest
 		if k == kinds.Tokens && isCurrent && l.opt.KeepTokens != nil {

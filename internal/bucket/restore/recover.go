@@ -17,27 +17,28 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Recover is the restore that a starting registry runs without an operator. It differs from Run in
-// three ways:
+// Recover is the automatic restore that an empty registry runs when it starts. It differs from Run
+// in three ways:
 //
-//   - It always loads the newest snapshot, and first erases anything that an earlier attempt has
-//     loaded.
-//   - It fails if any data is lost, except for images whose upload to the bucket had not finished.
-//     Such images are normal after a crash of the previous registry.
-//   - If Options.Claim is set, it copies no blobs, because the running registry fetches them from
-//     the bucket. In that case, the registry already owns the bucket when Recover returns.
+//   - It never continues an earlier attempt. It erases that attempt's data, and loads the newest
+//     snapshot.
+//   - It fails if any data is lost. The only exception is an image whose upload to the bucket never
+//     finished, which is normal after a crash of the previous registry.
+//   - If Options.Claim is set, it leaves the blobs in the bucket, and the registry fetches them
+//     once it is running. Recover then claims the bucket before it returns.
 //
-// If it fails with bucket.ErrOvertaken or s3.ErrUnavailable, another attempt can succeed. That
-// attempt must use a newly opened images.Store, which has cached nothing from the failed attempt.
-// After any other error, an operator must intervene.
+// After bucket.ErrOvertaken or s3.ErrUnavailable, the caller can try again. It must open a new
+// images.Store first, because the old one may have cached data from the failed attempt. After any
+// other error, an operator must intervene.
 func (r *Restore) Recover(ctx context.Context) (_ *Report, err error) {
 	begun, err := r.backup.Restoring(ctx)
 	if err != nil {
 		return nil, err
 	}
-	// Read the keys that are marked for deletion before listing the objects. A mark is removed only
-	// after its object was deleted. In the opposite order, an object could be listed, and then be
-	// deleted and unmarked, so that it would appear to exist and to be safe.
+	// Read the condemned keys before Open lists the objects. A sweep first deletes an object, and
+	// then removes its key from the condemned keys. If the listing came first, a sweep could do
+	// both between the two reads. The deleted object would then appear to exist and not to be
+	// condemned.
 	sweeps, condemned, err := r.bucket.Condemned(ctx)
 	if err != nil {
 		return nil, err
@@ -81,16 +82,16 @@ func (r *Restore) Recover(ctx context.Context) (_ *Report, err error) {
 	return r.complete(ctx, report, err)
 }
 
-// needsOperator wraps an error with the advice to run the "restore" command. That command lists
-// what is lost, and with --claim it writes an intact snapshot, from which the next automatic
-// recovery can start.
+// needsOperator wraps an error with the advice to run "restore --claim" by hand. That command
+// restores what it can, lists what is lost, and writes a new, intact snapshot. The next automatic
+// recovery can then load that snapshot.
 func (r *Restore) needsOperator(cause error) error {
 	return fmt.Errorf(`the registry cannot recover by itself: %w; run "restore %s --claim --tokens" on this or any empty data directory, and start again`, cause, r.bucket)
 }
 
-// leaveAll returns a selector that restores every blob as an evicted blob, instead of copying it to
-// the disk. The selector does not choose a blob whose object has the wrong size, or whose object's
-// key is in condemned, the set of keys that are marked for deletion.
+// leaveAll returns a selector that leaves blobs of any size in the bucket, as evicted blobs. A blob
+// must still be copied to the disk if its object has the wrong size, or if the object's key is in
+// condemned, so that a sweep may delete it.
 func (s *Source) leaveAll(condemned map[string]bool) selector {
 	return func(d digest.Digest, size int64) *format.Evicted {
 		e := s.evicted(d, size, 0)
@@ -118,9 +119,9 @@ func (r *Restore) checkIntact(ctx context.Context, source *Source) error {
 	if err != nil || snapshot.Complete.IsZero() {
 		return err
 	}
-	// Some blobs are missing from the bucket. That is acceptable if their uploads never finished.
-	// However, all blobs of the last complete snapshot were uploaded, so if that snapshot needs a
-	// missing blob, the bucket has lost data.
+	// Some blobs are missing from the bucket. Either their uploads never finished, which is
+	// acceptable, or the bucket has lost them. To tell which, read the last complete snapshot. All
+	// of its blobs were uploaded, so if one of them is missing, it was lost.
 	var lost atomic.Value
 	_, err = r.bucket.EachLine(ctx, []layout.Entry{{Name: snapshot.Complete}}, map[string]bool{}, func(_ string, l *layout.Line) {
 		if l.Manifest == nil {
@@ -161,9 +162,9 @@ func (r *Restore) checkLoaded(source *Source, report *Report) error {
 // supersedes. It fails with bucket.ErrOvertaken if another registry has written to the bucket
 // during the load, by adding a snapshot or by uploading a blob that was missing.
 func (r *Restore) claim(ctx context.Context, source *Source, sweeps layout.Sweeps) (superseded []string, err error) {
-	// Check whether any of the blobs that were missing at the start of the load has arrived since.
-	// A registry uploads blobs after it has written their snapshot, so the previous registry can
-	// add blobs without writing a new snapshot.
+	// If a missing blob has appeared during the load, the previous registry is still running.
+	// Looking for new snapshots would not reveal this, because a registry writes a snapshot first,
+	// and uploads its blobs afterwards.
 	absent := slices.Sorted(maps.Keys(source.absent))
 	err = r.bucket.Each(ctx, len(absent), func(ctx context.Context, i int) error {
 		objects, err := r.bucket.ObjectsOf(ctx, absent[i])

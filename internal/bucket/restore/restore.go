@@ -1,9 +1,10 @@
 // Package restore reads the backup in a bucket, either to fill an empty registry or as the source
 // of an import.
 //
-// A snapshot consists of parts: objects in the bucket that hold one line of JSON for each manifest,
-// tag, or fact. Facts are all other backed-up data, such as tokens and pull times. They are divided
-// into kinds, which package kinds defines. Package bucket defines the other terms.
+// A snapshot is stored as several objects, called parts. Each line of a part is a JSON value that
+// describes a manifest, a tag, or a fact. A fact is any other item of the backup, such as a token
+// or a pull time. Package kinds lists the kinds of facts, and package bucket defines the other
+// terms.
 package restore
 
 import (
@@ -51,13 +52,15 @@ type Options struct {
 	// Erase removes all records of the store, other than the record named except. It is needed if
 	// the store holds an unfinished restore that cannot be continued.
 	Erase func(ctx context.Context, except string) error
-	// Jobs limits the number of concurrent transfers, and Rate limits the bytes per second. Tokens
-	// is called to restore each access token in the backup. If Tokens is nil, no token is restored.
-	Jobs   int
-	Rate   int64
+	// Jobs limits the number of concurrent transfers.
+	Jobs int
+	// Rate limits the transfers, in bytes per second.
+	Rate int64
+	// Tokens restores one access token from the backup. If it is nil, no token is restored.
 	Tokens func(ctx context.Context, stored []byte) (restored bool, err error)
-	// KeepTokens, if not nil, revokes all tokens other than the given ones. It is called only when
-	// an interrupted restore continues, which may have loaded a token that was revoked since.
+	// KeepTokens, if not nil, revokes all tokens except the given ones. It is called only when an
+	// interrupted restore is continued. The first attempt may have loaded a token that has been
+	// revoked in the meantime.
 	KeepTokens func(ctx context.Context, saved [][]byte) error
 	// TempDir is the directory for a temporary file that holds the manifests. Default: os.TempDir.
 	TempDir string
@@ -178,9 +181,9 @@ func (r *Restore) leaveLarge(source *Source) selector {
 	return func(d digest.Digest, size int64) *format.Evicted { return source.evicted(d, size, r.opt.CopyUpTo) }
 }
 
-// load copies the snapshot of source into the store. It first saves mark in the backup's state,
-// which keeps the store from being served until the restore has finished. The function leave
-// selects the blobs that stay in the bucket.
+// load copies the snapshot of source into the store, except for the blobs that the selector "leave"
+// keeps in the bucket. Before it copies anything, it saves mark as the record of an unfinished
+// restore. The store cannot be served while that mark exists.
 func (r *Restore) load(ctx context.Context, source *Source, mark state.Restore, leave selector) (_ *Report, err error) {
 	gc.New(r.store, gc.Options{}).InitCursors(ctx)
 	if err := r.backup.BeginRestore(ctx, mark, leave != nil); err != nil {
@@ -212,9 +215,11 @@ func (r *Restore) complete(ctx context.Context, report *Report, err error) (*Rep
 	return report, err
 }
 
-// open opens the snapshot that the options select. If mark describes an interrupted restore that
-// can be continued, the options must select the snapshot with which that restore began. Otherwise,
-// open fails, because mixing two snapshots would bring deleted tags back.
+// open opens the snapshot that the options select.
+//
+// If an interrupted restore is being continued, mark names its snapshot, and open uses that
+// snapshot by default. It fails if the options select a different one, because mixing two snapshots
+// would bring deleted tags back.
 func (r *Restore) open(ctx context.Context, mark *state.Restore) (*Source, error) {
 	opt := SourceOptions{Choice: r.opt.Choice, TempDir: r.opt.TempDir}
 	if mark == nil || mark.MustErase {

@@ -25,15 +25,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Source presents a snapshot as an importer.Source. It offers only complete images, whose blobs are
-// all in the bucket. If a tag's image is incomplete, the tag points to the newest complete image in
-// its history.
+// Source presents a snapshot as an importer.Source. It offers an image only if all of the image's
+// blobs are in the bucket. If a tag's image lacks a blob, the tag falls back to the newest complete
+// image that it pointed to earlier.
 type Source struct {
 	Snapshot layout.Name
 	Time     time.Time // when the snapshot was taken
-	// Skipped lists what the Source cannot offer: each tag that points to an earlier image instead
-	// of its latest one, each image that is left out, and each unreadable snapshot or part that was
-	// passed over.
+	// Skipped lists what is missing from the Source: images that were left out, tags that fell back
+	// to an earlier image, and snapshots or parts that could not be read.
 	Skipped []images.Problem
 	// Bytes is the total size of the snapshot's blobs.
 	Bytes int64
@@ -46,14 +45,15 @@ type Source struct {
 	// unreadable is the error from reading the chosen snapshot, or nil. If it is set, the Source
 	// presents an earlier snapshot instead, or only the intact parts of a snapshot.
 	unreadable error
-	// absent holds blobs that the snapshot needs, but that the bucket lacks. If a manifest has
-	// several missing blobs, only one of them is included.
+	// absent holds blobs that the snapshot needs, but that the bucket lacks. The set may be
+	// incomplete, because only one missing blob is recorded for each manifest.
 	absent map[digest.Digest]bool
 
 	mu      sync.Mutex       // guards Bytes, damaged, and the catalogs during concurrent reads
 	damaged map[string]error // the parts that were found to be unreadable, by key
-	// mixed caches the tokens and other non-image lines that older versions of the program stored
-	// in the same parts as manifests and tags. It is indexed by the part's key.
+	// mixed caches facts, such as tokens, by the key of the part that holds them. It is used only
+	// for parts in the old format, which mixes facts with manifests and tags. The cache saves a
+	// second download of such a part.
 	mixed map[string][]*layout.Line
 	*catalog
 	// state is the section of the temporary file that holds the _registry.jsonl file, which
@@ -200,10 +200,9 @@ func (s *Source) Open(ctx context.Context, repository string, d digest.Digest) (
 	return nil, 0, fs.ErrNotExist
 }
 
-// evicted returns the location of a blob's newest object, so that the blob can be restored as an
-// evicted blob instead of being copied. It returns nil if the blob has no object, if the object's
-// size differs from statedSize (the size in the manifest), or if the blob is not larger than limit
-// bytes.
+// evicted decides whether a blob can stay in the bucket as an evicted blob. If so, it returns the
+// location of the blob's newest object, and otherwise nil. The blob can stay if it is larger than
+// limit bytes, and if that object has the size that the manifest states (statedSize).
 func (s *Source) evicted(d digest.Digest, statedSize, limit int64) *format.Evicted {
 	if objects := s.objects[db.PackDigest(d)]; len(objects) > 0 && objects[0].size == statedSize && statedSize > limit {
 		return &format.Evicted{Size: statedSize, Object: objects[0].id}

@@ -11,9 +11,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Key is the name of a record that holds a value of type T. The record is stored as an
-// images.ToolState, a general-purpose named value, so that versions of the program without bucket
-// support ignore it.
+// Key is the name of a record that holds a value of type T.
+//
+// The record is stored as an images.ToolState, which is the registry's generic storage for small
+// named values. Versions of the program without bucket support ignore such a record.
 type Key[T any] string
 
 // Record is a small value in JSON that changes only by compare-and-swap.

@@ -44,24 +44,24 @@ type State struct {
 	Origin layout.Name `json:"origin,omitzero"`
 	// SupersededBy is the branch of another registry that has claimed the bucket.
 	SupersededBy string `json:"superseded_by,omitempty"`
-	// EvictedProtected is set once this registry, after being superseded, has written the final
-	// snapshot that keeps its evicted blobs in the bucket. The flag prevents the registry from
-	// writing that snapshot again after an operator has dropped it.
+	// EvictedProtected records that this registry has written its final snapshot. A superseded
+	// registry writes that snapshot to keep its evicted blobs in the bucket. If an operator later
+	// drops the snapshot, the flag keeps the registry from writing it again.
 	EvictedProtected bool `json:"evicted_protected,omitempty"`
 	// Reserved holds the names of the latest snapshots that this registry has written or tried to
 	// write on its branch, oldest first. If the branch has a recent snapshot with any other name,
 	// that snapshot comes from another copy of the registry.
 	Reserved []layout.Name `json:"reserved,omitempty"`
 	Sequence uint64        `json:"sequence,omitempty"`
-	// HourBegan is when the registry's current hour of running time began. Each such hour has its
-	// own range of sequence numbers, from which expiry derives the age of a snapshot (see
-	// layout.PerHour).
+	// HourBegan is when the current hour began. The age of snapshots is counted in hours that the
+	// registry has been running, and each hour has its own range of sequence numbers (see Reserve).
 	HourBegan time.Time `json:"hour_began,omitzero"`
 
-	// Synced describes the last snapshot whose blobs have all been uploaded. Complete names the
-	// last snapshot that is fully uploaded and also has no Problems, which means that no unreadable
-	// data was left out of it. These two snapshots never expire.
-	Synced   Checkpoint  `json:"synced,omitzero"`
+	// Synced is the checkpoint of the last snapshot whose blobs have all been uploaded. That
+	// snapshot never expires.
+	Synced Checkpoint `json:"synced,omitzero"`
+	// Complete is the last snapshot that reached Synced without any Checkpoint.Problems, so no data
+	// was left out of it. That snapshot never expires either.
 	Complete layout.Name `json:"complete,omitzero"`
 
 	// Evicts is set before the first blob is evicted. It is cleared once eviction has been turned
@@ -121,9 +121,9 @@ const maxReserved = 32
 func (s *State) StartBranch(branch string, h *layout.History) {
 	s.Ancestors = slices.DeleteFunc(s.forks(h), func(fork layout.Name) bool { return len(h.Of(fork.Branch)) == 0 })
 	s.Origin = layout.Name{}
-	// The age of a snapshot is counted in hours of the registry's running time (layout.PerHour). A
-	// restored registry has no current hour yet. It continues the hour of the backup's newest
-	// snapshot, because starting a new hour would make all snapshots count as one hour older.
+	// A restored registry has no HourBegan yet, so take it from the backup. If it stayed zero,
+	// Reserve would begin a new hour at once, and every existing snapshot would count as one hour
+	// older.
 	if s.HourBegan.IsZero() {
 		s.HourBegan = h.HourBegan()
 	}
@@ -136,9 +136,10 @@ func (s *State) StartBranch(branch string, h *layout.History) {
 	s.Complete = layout.Name{}
 }
 
-// forks returns the Ancestors list for a new branch that starts from the registry's current
-// content. The list has one snapshot for each branch that led to this content: the last snapshot of
-// that branch whose changes the content includes.
+// forks returns the Ancestors list for a new branch: the snapshots at which the registry's history
+// moved from one branch to the next, oldest first. The last entry is the snapshot from which the
+// new branch continues. For a restored registry, that is Origin. Otherwise, it is the last snapshot
+// that this registry wrote on its current branch before any other copy wrote there.
 func (s *State) forks(h *layout.History) []layout.Name {
 	if !s.Origin.IsZero() {
 		return append(h.Ancestors(s.Origin.Branch), s.Origin)
@@ -160,9 +161,9 @@ func (s *State) Successor(h *layout.History) string {
 	if by := h.SupersededBy(s.Branch); by != "" {
 		return by
 	}
-	// No branch lists this branch as superseded. However, a Supersedes list has a limited length,
-	// so this branch may have dropped off the list after very many takeovers. Assume that this has
-	// happened if all snapshots of this branch have disappeared, and an open branch's list is full.
+	// A takeover is still possible, because a Supersedes list has a limited length, and this branch
+	// may have dropped off it. Assume so if two conditions hold: this branch once had snapshots but
+	// has none now, and an open branch has a full Supersedes list.
 	if !s.Synced.Snapshot.IsZero() && len(h.Of(s.Branch)) == 0 {
 		return h.WithTruncatedList()
 	}
@@ -172,17 +173,18 @@ func (s *State) Successor(h *layout.History) string {
 // MayWrite reports whether the registry may change the bucket.
 func (s *State) MayWrite() bool { return s.Restore == nil && !s.Drill && s.SupersededBy == "" }
 
-// IsHourOver reports whether the current hour of running time has ended, so that the next snapshot
-// starts a new range of sequence numbers (see Reserve). It is also true if the clock was set back
-// by an hour or more, because the current hour would otherwise last until the clock had caught up.
+// IsHourOver reports whether an hour has passed since HourBegan. Reserve uses it to decide when to
+// start a new range of sequence numbers.
+//
+// IsHourOver is also true if now is an hour or more before HourBegan, which means that the clock
+// was set back. Otherwise, the hour would not end until the clock had caught up.
 func (s *State) IsHourOver(now time.Time) bool { return now.Sub(s.HourBegan).Abs() >= time.Hour }
 
 // Reserve chooses the name of the next snapshot, and adds it to s.Reserved.
 //
-// Sequence numbers also measure the age of snapshots: each hour of running time has its own range
-// of numbers. When an hour is over, Reserve moves to the next range only if the bucket has a
-// snapshot in the current range. Otherwise, the existing snapshots would age during an outage of
-// the bucket, and would expire as soon as it ends.
+// Each hour that the registry runs has its own range of sequence numbers (see layout.PerHour).
+// Moving to the next range therefore makes all existing snapshots one hour older, and brings them
+// closer to expiry.
 func (s *State) Reserve(id string, now time.Time, h *layout.History) layout.Name {
 	if len(h.Of(s.Branch)) == 0 {
 		s.Opened = now.UTC()
@@ -190,6 +192,9 @@ func (s *State) Reserve(id string, now time.Time, h *layout.History) layout.Name
 	next := s.Sequence + 1
 	if hour := s.Sequence / layout.PerHour; s.IsHourOver(now) {
 		s.HourBegan = now
+		// Move to the next range only if a snapshot of the current range has reached the bucket.
+		// Otherwise, a long outage of the bucket would age the existing snapshots, and they would
+		// expire as soon as the outage ended.
 		if hour <= h.LastSequence()/layout.PerHour {
 			next = (hour + 1) * layout.PerHour
 		}
@@ -211,10 +216,10 @@ func (s *State) isForeign(e layout.Entry) bool {
 	return len(s.Reserved) == 0 || e.Sequence >= s.Reserved[0].Sequence && !slices.Contains(s.Reserved, e.Name)
 }
 
-// RequestSync asks for a full comparison of the registry with the bucket by incrementing a stored
-// counter, and returns the counter's new value. The value is higher than that of every fulfilled
-// request, even if the counter's record was lost, so that the new request is never mistaken for a
-// fulfilled one.
+// RequestSync asks for a full comparison of the registry with the bucket, and returns the number of
+// this request. The number comes from a stored counter. Even if that counter was lost, the number
+// is higher than that of the last fulfilled request, so the new request never appears to be
+// fulfilled already.
 func RequestSync(ctx context.Context, store *images.Store) (uint64, error) {
 	saved, err := Load(ctx, store)
 	if err != nil {

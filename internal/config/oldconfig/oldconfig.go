@@ -61,9 +61,11 @@ func Detect(root *yaml.Node) bool {
 	return slices.ContainsFunc(root.Content, namesStorage)
 }
 
-// Convert converts a configuration of docker-registry. It resolves environment variables as the old
-// registry would, and does not validate the values of options. sections lists the top-level
-// sections of the current format, such as auth. Convert fails if the old file contains one of them.
+// Convert converts a configuration of docker-registry to the current format. It resolves
+// environment variables as the old registry would, and does not validate the values of options.
+//
+// The caller passes the names of the current format's top-level sections, such as auth. Convert
+// fails if the old file contains such a section, because the conversion would drop it.
 func Convert(root *yaml.Node, sections []string) (_ *Converted, err error) {
 	o := &oldFile{env: os.LookupEnv, variables: make(map[string]string)}
 	o.file, _ = yamldoc.Native(root).(map[string]any)
@@ -132,8 +134,8 @@ func isSection(v any) bool {
 }
 
 // isFlavor reports whether a top-level value is a flavor, which is a named variant of the
-// configuration. It decides by the keys in the value, because a flavor may have any name, even that
-// of a current section such as "mirror".
+// configuration. It looks for typical keys inside the value, such as "storage". The value's name
+// would prove nothing: "mirror", for example, can be a flavor or a section of the current format.
 func isFlavor(v any) bool {
 	flavor, _ := v.(map[string]any)
 	for key := range flavor {
@@ -171,8 +173,9 @@ func (o *oldFile) choose() (map[string]any, error) {
 // maxIncludes limits the number of flavors that one flavor includes, directly or indirectly.
 const maxIncludes = 1000
 
-// inherit returns a flavor merged with the flavors that it includes by name, and fails for a cycle.
-// YAML merge keys (<<: *common) have already been resolved.
+// inherit returns the settings of the named flavor, merged with those of the flavors that its keys
+// "include" and "_include" list. It fails if the includes form a cycle. It need not handle YAML
+// merge keys (<<: *common), which have already been resolved.
 func (o *oldFile) inherit(name string, includedBy []string) (map[string]any, error) {
 	flavor, ok := o.file[name].(map[string]any)
 	switch {
@@ -380,9 +383,10 @@ func (o *oldFile) inFlavor() string {
 	return " in flavor " + o.flavor
 }
 
-// known maps each key of docker-registry 0.9, except the storage drivers' options, to the reason
-// why the key has no effect in this registry. The reason is empty for keys that need no notice:
-// those that are converted, and those that enable something that this registry always does.
+// known lists the keys of docker-registry 0.9, except for the options of storage drivers. Each
+// value tells the user why the key has no effect in this registry. An empty value means that no
+// notice is needed, because the key is converted, or because this registry always does what the key
+// asks for.
 var known = map[string]string{
 	"storage": "", "flavor": "", "loglevel": "", "secret_key": "", familyOption: "", "issue": "",
 	"debug":                     "see log.level",

@@ -14,10 +14,13 @@ import (
 // Action is what a rule permits.
 type Action string
 
-// These are the actions that rules can permit. Scan permits storing the results of vulnerability
-// scans. Report permits telling the registry which images are running, so that it keeps them. Push,
-// Scan, and Report each include Pull. Admin applies to the registry as a whole, and permits neither
-// pulls nor pushes.
+// These are the actions that rules can permit. Besides Pull, Push, and Delete, there are three:
+//
+//   - Scan permits storing the results of vulnerability scans.
+//   - Report permits telling the registry which images are running, so that it keeps them.
+//   - Admin applies to the registry as a whole, and permits neither pulls nor pushes.
+//
+// Push, Scan, and Report each imply Pull.
 const (
 	Pull   Action = "pull"
 	Push   Action = "push"
@@ -40,10 +43,9 @@ type User struct {
 	Name string
 	// Groups lists the user's groups at the OIDC issuer, such as "keycloak:staff".
 	Groups []string
-	// Delegated is true if the client uses a robot token that a team's manager (see
-	// RobotRule.Managers) has created, rather than an administrator. Such a client never gets the
-	// admin permission, the scan permission, or an exemption from pull rules, because only
-	// administrators may grant these rights.
+	// Delegated is true if the client's robot token was created by a team's manager (see
+	// RobotRule.Managers) and not by an administrator. Such a client never gets the rights that
+	// only administrators may grant: Admin, Scan, and exemptions from pull rules.
 	Delegated bool
 }
 
@@ -60,14 +62,16 @@ type Access struct {
 // AccessRule permits actions in repositories. For each action, it lists the clients that may
 // perform the action. An entry of such a list has one of these forms:
 //
-//	anonymous               everybody
-//	users                   everybody with a login
-//	alice, "ci-*"           local users
-//	"robot:shop-*"          robots; "keycloak:ann" is a user of an OIDC issuer
-//	"group:leads"           a local group
-//	"group:keycloak:staff"  a group of an issuer
+//	anonymous             everybody
+//	users                 everybody with a login
+//	alice, ci-*           local users
+//	robot:shop-*          robots
+//	keycloak:ann          a user of the OIDC issuer "keycloak"
+//	group:leads           a local group
+//	group:keycloak:staff  a group of the OIDC issuer "keycloak"
 //
-// A wildcard never matches the colon or the prefix before it, so "*" matches only local users.
+// A wildcard never matches a prefix such as "robot:" or "keycloak:". The entry * therefore matches
+// only local users.
 type AccessRule struct {
 	Name string
 	// Repositories are patterns for the repositories that the rule applies to. The path component
@@ -136,8 +140,8 @@ func (a *Access) permits(r *AccessRule, u User, repository string, action Action
 	case Pull:
 		return (a.names(r.Pull, u) || a.names(r.Push, u)) && r.covers(repository, u.Name) || a.permits(r, u, repository, Scan) || a.permits(r, u, repository, Report)
 	case Report:
-		// Anonymous clients never get this permission, because the registry records the reporting
-		// user as the owner of each list of running images.
+		// Anonymous clients may never report running images, because each reported list must have a
+		// named user as its owner.
 		return u.Name != "" && a.names(r.Report, u) && r.covers(repository, u.Name)
 	case Scan: // Anonymous clients never write scan results, even through a group.
 		return u.Name != "" && !u.Delegated && a.names(r.Scan, u) && r.covers(repository, u.Name)
@@ -236,9 +240,11 @@ func CheckAccessRepositories(pattern string) error {
 var escaped = regexp.MustCompile(`\\.`)
 
 // ParseClient normalizes and validates an entry of AccessRule.Pull or one of the other client
-// lists. Entries are glob patterns, in which a backslash normally escapes the next character.
-// ParseClient treats a backslash as literal unless it precedes a glob metacharacter, because Active
-// Directory has names such as ACME\ann.
+// lists.
+//
+// Entries are glob patterns, in which a backslash escapes the next character. However, Active
+// Directory names such as ACME\ann contain a literal backslash. ParseClient therefore doubles each
+// backslash that is not followed by a glob metacharacter.
 func ParseClient(entry string) (string, error) {
 	entry = escaped.ReplaceAllStringFunc(Unspaced(entry), func(pair string) string {
 		if strings.Contains(`\*?[]{},!^-`, pair[1:]) {

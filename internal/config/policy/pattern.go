@@ -123,8 +123,9 @@ func checkDoubleStar(prefix, pattern string) error {
 // as in app- or a..b, so that it cannot match any repository name.
 func CheckSeparators(pattern string) error {
 	for _, variant := range expand(pattern) {
-		// Replace each wildcard with a letter, and check whether the result is a valid name. A
-		// letter is valid anywhere in a name, so no other replacement could do better.
+		// Replace each wildcard with "x", and check the resulting name. A letter is valid anywhere
+		// in a name, so if this name is invalid, every name that the pattern matches is invalid
+		// too.
 		for part := range strings.SplitSeq(wildcard.ReplaceAllString(variant, "x"), "/") {
 			if part != "" && !component.MatchString(part) {
 				return Caveat(variant + " matches no repository name: a dot, an underscore, or a hyphen must have letters or digits on both sides")
@@ -179,9 +180,10 @@ func CheckTags(pattern string) error {
 // notRegular is the message for a pattern that looks like a regular expression.
 const notRegular = "this is a glob pattern, not a regular expression: * matches any characters"
 
-// checkCharacters returns an error if a pattern cannot match any name that consists of the given
-// characters. It returns the milder error Doubt if the pattern can match, but one of its
-// alternatives in braces cannot, or if the pattern looks like a regular expression.
+// checkCharacters checks a pattern against the characters that names may contain. It returns an
+// error if the pattern requires any other character, and so can never match. It returns only a
+// Doubt if just some alternatives in braces can never match, or if the pattern looks like a regular
+// expression.
 func checkCharacters(pattern, noun, characters string) error {
 	if c, found := unmatched(pattern, characters, false); found {
 		return errors.New(whyUnmatched(pattern, c, noun))
@@ -203,9 +205,9 @@ func checkCharacters(pattern, noun, characters string) error {
 }
 
 var (
-	// anyAfterText finds ".*" in places where names rarely have a dot, as in app.* or app-.*, which
-	// suggests that the author meant a regular expression. It does not match the common globs v1.*
-	// and *-rc.*.
+	// anyAfterText finds a ".*" that was probably meant as a regular expression, as in app.* or
+	// app-.*. In a glob, that dot is literal, and names rarely have a dot in such a place. The
+	// globs v1.* and *-rc.* are common and correct, so anyAfterText does not match them.
 	anyAfterText = regexp.MustCompile(`(?:(?:^|/)[A-Za-z]+|[_-])\.\*`)
 	// regularExpression finds two kinds of regular expression syntax in a glob pattern: escapes
 	// such as \d, which in a glob matches only the letter d, and repetition counts such as
@@ -230,12 +232,12 @@ func whyUnmatched(pattern, part, noun string) string {
 	return fmt.Sprintf("no %s name contains %q", noun, part)
 }
 
-// unmatched looks for a part of a valid pattern that can never match, because names consist only of
-// the given characters. The part is either a literal character or a character class.
+// unmatched finds a literal character or a character class in a valid pattern that matches none of
+// the given characters.
 //
-// anyAlternative selects how alternatives, as in {a,b}, are treated. If it is false, they are
-// reported only if none of them can match. If it is true, a single alternative that cannot match is
-// reported.
+// If anyAlternative is true, one bad alternative in braces is enough: for lower-case names, {a,B}
+// is reported because of B. If it is false, braces are reported only if all of their alternatives
+// are bad.
 func unmatched(pattern, characters string, anyAlternative bool) (part string, found bool) {
 	for pattern != "" {
 		size := 1

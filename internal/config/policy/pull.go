@@ -13,8 +13,8 @@ import (
 type PullRule struct {
 	Name         string
 	Repositories Patterns
-	// Signers are names of trusted keys and CAs, one of which must have signed the image. If it is
-	// empty, no signature is required.
+	// Signers lists the names of trusted keys and CAs. One of them must have signed the image. If
+	// the list is empty, no signature is required.
 	Signers []string
 	// Severity is the lowest severity at which a vulnerability violates the rule. A vulnerability
 	// is ignored while it has no fix, and for the period Grace after the registry first sees a fix.
@@ -24,9 +24,9 @@ type PullRule struct {
 	// MaxScanAge is the age after which a scan result no longer satisfies the rule. Zero means no
 	// limit.
 	MaxScanAge time.Duration
-	// RequireScan concerns the images that were pushed before scanning was introduced, that is,
-	// before the registry stored its first scan result. By default, the rule accepts these old
-	// images without a scan. If RequireScan is true, they are treated like newly pushed images.
+	// RequireScan makes the rule require a scan even for old images. An image is old if it was
+	// pushed before the registry stored its first scan result. By default, the rule accepts old
+	// images without a scan.
 	RequireScan bool
 	// Enforce makes the registry refuse pulls that violate the rule. If it is false, violations are
 	// only reported.
@@ -60,9 +60,9 @@ func (e *Exception) AppliesTo(repository string) bool {
 	return len(e.Repositories) == 0 || e.Repositories.Match(repository)
 }
 
-// ExceptedUntil returns the latest expiry time among the rule's exceptions that cover the
-// repository and name one of the given digests or vulnerability IDs. It returns the zero time if
-// there is no such exception. IDs are compared regardless of case.
+// ExceptedUntil returns the time until which the rule has an exception for any of the given IDs in
+// a repository. Each ID is a digest or a vulnerability ID, and its case is ignored. If several
+// exceptions match, the latest time counts. If none matches, the result is the zero time.
 func (r *PullRule) ExceptedUntil(repository string, ids ...string) (until time.Time) {
 	for _, e := range r.Exceptions {
 		matches := func(id string) bool { return strings.EqualFold(id, e.ID) }

@@ -34,8 +34,8 @@ func Expire(rules []*Retention, tags []Tag, now time.Time) (expired []Expired) {
 		return cmp.Or(b.Pushed.Compare(a.Pushed), strings.Compare(b.Name, a.Name))
 	})
 	seen := make([]int, len(rules)) // for each rule, the number of tags so far to which it applies
-	// imageRanks[i] ranks the images that have a tag to which rule i applies. The newest image has
-	// rank 1, the second newest has rank 2, and so on.
+	// imageRanks[i] maps an image to its rank under rule i, where 1 is the newest image. Only
+	// images with a tag that the rule applies to are ranked.
 	imageRanks := make([]map[string]int, len(rules))
 	for i := range imageRanks {
 		imageRanks[i] = make(map[string]int)
@@ -51,7 +51,7 @@ func Expire(rules []*Retention, tags []Tag, now time.Time) (expired []Expired) {
 			seen[i]++
 			imageRank := cmp.Or(imageRanks[i][t.Image], len(imageRanks[i])+1)
 			imageRanks[i][t.Image] = imageRank
-			// A push counts as a use of the tag, so the period Pulled also starts with each push.
+			// A push also counts as a pull, so it keeps the tag for the longer of the two periods.
 			period := max(r.Pushed, r.Pulled)
 			kept = kept || seen[i] <= r.Newest || imageRank <= r.NewestImages || period > 0 && now.Sub(t.Pushed) < period
 			pulled = max(pulled, r.Pulled)
@@ -65,8 +65,9 @@ func Expire(rules []*Retention, tags []Tag, now time.Time) (expired []Expired) {
 	return expired
 }
 
-// reason explains why the rule does not keep a tag. tagRank and imageRank are the positions of the
-// tag and of its image among those that the rule applies to, where 1 is the newest.
+// reason explains why the rule does not keep a tag. tagRank is the tag's position among the tags
+// that the rule applies to, where 1 is the newest. imageRank is the position of the tag's image,
+// counted in the same way.
 func (r *Retention) reason(tagRank, imageRank int, age time.Duration) string {
 	var why []string
 	if r.Newest > 0 {

@@ -58,11 +58,12 @@ func (a *Access) LifetimeRule(name string) (rule *RobotRule) {
 	return rule
 }
 
-// Privilege reports whether a user has a special right in any repository. It returns the name of
-// the configuration key that grants the right: "admin", "scan", or "exempt" (from a pull rule). It
-// returns "" if the user has no such right. Only an administrator may create tokens for a user with
-// such a right. Otherwise, a team that manages a robot's tokens could use them to evade the rules
-// that apply to the team.
+// Privilege returns a special right that the user has in some repository, or "" if there is none.
+// The result is the configuration key that grants the right: "admin", "scan", or "exempt" (from a
+// pull rule).
+//
+// Only an administrator may create tokens for a user with such a right. Otherwise a team that
+// manages a privileged robot could use the robot's tokens to evade the team's own rules.
 func (r *Rules) Privilege(u User) string {
 	if r == nil || r.Access == nil {
 		return ""
@@ -93,9 +94,9 @@ func (a *Access) Names(u User) bool {
 	})
 }
 
-// MayPermit reports whether a rule might permit an action in some repository that matches a
-// pattern. It compares only the literal prefixes of the patterns, so a result of false is certain,
-// but true may be a false positive.
+// MayPermit reports whether the user might be allowed an action in some repository that matches the
+// pattern. It compares patterns only up to their first wildcard, so it can return false positives,
+// but no false negatives.
 func (a *Access) MayPermit(u User, pattern string, action Action) bool {
 	return slices.ContainsFunc(a.Rules, func(r AccessRule) bool {
 		overlaps := slices.ContainsFunc(r.Repositories, func(other string) bool { return mayOverlap(pattern, other) })

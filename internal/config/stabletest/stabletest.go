@@ -81,8 +81,8 @@ func moduleRoot(t *testing.T) string {
 	}
 }
 
-// Fields lists the JSON fields of a Go type, each as its path and its JSON type: "tags[].name
-// string".
+// Fields lists the JSON fields of a Go type. Each entry consists of a path and a JSON type, such as
+// "tags[].name string".
 func Fields(t reflect.Type) []string { return fields(nil, t, "") }
 
 func fields(list []string, t reflect.Type, path string) []string {
@@ -122,8 +122,8 @@ func fields(list []string, t reflect.Type, path string) []string {
 	return append(list, path+" number")
 }
 
-// hidden reports whether f belongs to a struct that is embedded in t with a JSON tag. encoding/json
-// writes such a struct as a nested object, so f is not a JSON field of t itself.
+// hidden reports whether f is promoted to t from an embedded struct that has a JSON tag.
+// encoding/json writes such a struct as a nested object, so f is not a JSON field of t itself.
 func hidden(t reflect.Type, f reflect.StructField) bool {
 	for _, i := range f.Index[:len(f.Index)-1] {
 		for t.Kind() == reflect.Pointer {

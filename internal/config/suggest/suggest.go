@@ -30,11 +30,12 @@ func Nearest(name string, known []string) (string, bool) {
 	}
 	best := slices.MinFunc(known, func(a, b string) int { return distance(name, a) - distance(name, b) })
 	d := distance(name, best)
-	// Reject the best match if it needs too many edits to be a plausible typo. The limit is two
-	// edits, or a third of a long name's letters. Short names need a stricter limit, half of their
-	// letters, or else "ls" would be taken for a typo of "rm". Typos rarely change the first
-	// letter, so that limit is slightly looser if the first letters match: "led" is accepted as a
-	// typo of "leads", but "foo" is not accepted as a typo of "log".
+	// Accept the best match only if its edit distance d is within both of these limits:
+	//   - Two edits, or a third of the name's length if that is more.
+	//   - Half of the name's length, so that "ls" is not taken for a typo of "rm".
+	//
+	// Typos rarely change the first letter, so a matching first letter counts twice in the second
+	// limit. "led" is thus a typo of "leads", but "foo" is not a typo of "log".
 	letters := len(name)
 	if name != "" && strings.EqualFold(name[:1], best[:1]) {
 		letters++

@@ -9,9 +9,9 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// In a configuration, a list is written either as a YAML sequence, or as text with spaces or commas
-// between the items, optionally in brackets. HTTP headers and OIDC claims are exceptions, because a
-// single value of theirs can contain spaces and commas.
+// A list in a configuration is either a YAML sequence, or a string such as "a b", "a, b", or "[a,
+// b]" that is split into items. The values of HTTP headers and OIDC claims are not split in this
+// way, because one value can contain spaces and commas (see Texts and Claim).
 
 var number = regexp.MustCompile(`^[0-9]+$`)
 
@@ -26,9 +26,9 @@ const (
 	// Client is a user or a group in an access rule. Like FreeText, it may contain separators,
 	// because an OIDC issuer's groups can have any name.
 	Client
-	// Claim is the value of an OIDC claim, which may contain separators. A string is therefore
-	// split only if its text is a YAML sequence, such as "[a, b]", or a list of numbers, such as
-	// "12, 34".
+	// Claim is the value of an OIDC claim. A string normally counts as one item, even if it
+	// contains separators. It is split only if it looks like a YAML sequence ("[a, b]") or a list
+	// of numbers ("12, 34").
 	Claim
 )
 
@@ -143,9 +143,9 @@ func separates(s string, i int) bool {
 // "company:" in company:ann.
 var ofIssuer = regexp.MustCompile(`^[a-z0-9-]+:`)
 
-// separatesClients reports whether a comma without a following space separates two entries in a
-// list of users and groups. Such a comma could instead be part of a name from an OIDC issuer, as in
-// cn=admins,dc=example. before and after are the text on each side of the comma.
+// separatesClients reports whether a comma with no space after it separates two users or groups,
+// given the text before and after the comma. For example, the comma in "ann,bob" does. The comma in
+// "company:cn=admins,dc=example" does not, because a name from an OIDC issuer may contain commas.
 func separatesClients(before, after string) bool {
 	return !strings.Contains(before, ":") || strings.HasPrefix(strings.Trim(before, Separators), "robot:") || ofIssuer.MatchString(after)
 }

@@ -28,8 +28,9 @@ const linksAtOnce = 16
 // can fail with ErrDatabase.
 func OpenBucket(ctx context.Context, client s3.Client) (*Bucket, error) {
 	b := &Bucket{client}
-	// Check for GitLab's marker file. Ignore read errors, because the S3 permissions may cover only
-	// docker/registry/v2, and the marker is outside that prefix.
+	// Refuse the storage of a GitLab registry that keeps its tags in a database. Treat any read
+	// error as a missing databaseLock file: the S3 permissions may cover only docker/registry/v2,
+	// and the file is outside that prefix.
 	if _, err := b.readLink(ctx, databaseLock); err == nil {
 		return nil, ErrDatabase
 	}

@@ -200,9 +200,9 @@ func (s *Reader) Open(_ context.Context, repository string, d digest.Digest) (io
 	return openFile(s.path(path))
 }
 
-// resolve returns the path of the file with the content of a repository's blob or manifest d.
-// Distribution stores content under its SHA-256 digest, whichever algorithm the client used.
-// resolve therefore reads the repository's link file for d, which contains that SHA-256 digest.
+// resolve returns the path of the data file for the blob or manifest d of a repository.
+// Distribution stores all content under its SHA-256 digest, even if d uses another algorithm.
+// resolve reads that SHA-256 digest from the repository's link file for d.
 func resolve(repository string, d digest.Digest, readLink func(path string) (string, error)) (string, error) {
 	of := distpath.Digest{Algorithm: d.Algorithm().String(), Hex: d.Encoded()}
 	link, err := readLink(distpath.LayerLink(repository, of))

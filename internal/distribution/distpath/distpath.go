@@ -136,10 +136,11 @@ func Parse(p string) Path {
 	return Path{}
 }
 
-// ending finishes the parsing of a blob's or a link's path; rest holds the components after the
-// directory that is named after the digest. If the path is that directory itself, ending returns p.
-// If the path is the given file in that directory, ending returns p with File set. For any other
-// path, it returns the zero Path, whose kind is Other.
+// ending parses the end of a blob's or a link's path. rest holds the path components after the
+// digest. The result is:
+//   - p, if rest is empty, so that the path names the digest's directory;
+//   - p with File set, if rest is just the given file name;
+//   - the zero Path, whose kind is Other, in all other cases.
 func ending(p Path, rest []string, file string) Path {
 	switch {
 	case len(rest) == 0:

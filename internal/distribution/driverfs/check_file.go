@@ -122,8 +122,9 @@ func (c *Checker) checkListed(ctx context.Context, rec *format.Record) (*check.F
 		if err != nil || !now.Exists() {
 			return err
 		}
-		// Listing the file again cannot undo a concurrent deletion, because that deletion has a
-		// newer timestamp than the entry that relist appends.
+		// This repair cannot undo a concurrent deletion. relist takes the timestamp of its LINK
+		// entry from the file's record instead of from the clock, so the deletion is newer, and
+		// wins.
 		if err := c.fs.relist(ctx, now, e.Timestamp); err != nil {
 			return err
 		}

@@ -38,15 +38,15 @@ func (d directory) marks() (fence, clear, up format.Timestamp) {
 	return fence, clear, up
 }
 
-// isLinked reports whether the directory is known to be listed in its parent, and not about to be
-// removed.
+// isLinked reports whether the directory is known to be listed in its parent. An UP entry proves
+// that, unless a deletion of the directory (FENCE) has begun since.
 func (d directory) isLinked() bool {
 	fence, _, up := d.marks()
 	return d.path == "/" || up > fence
 }
 
-// lookup returns the cached state of a name. The result found reports whether the journal has any
-// entry for the name. The result visible reports whether the name appears in listings.
+// lookup returns the cached state of a name. "visible" is true if the name appears in listings.
+// "found" is true if the journal has any entry for the name, even an UNLINK.
 func (d directory) lookup(name string) (e format.NameState, visible, found bool) {
 	d.View(func(s *format.LogState) {
 		e, found = s.Names[name]
@@ -86,13 +86,13 @@ func (fs *FS) appendLog(ctx context.Context, dir string, ts format.Timestamp, en
 	return fs.groups.AppendLog(ctx, format.DirKey(dir), format.FlagsDirLog, ts, b)
 }
 
-// link adds a name to its directory's journal, and adds the directory to the journals of its
-// parents.
+// link adds the name of p to its directory's journal. If necessary, it first links that directory
+// and its ancestors in the same way. The caller must write the file's record only after link has
+// returned, so that no record is ever unlisted.
 //
-// The order of the steps keeps listings complete. The caller writes the file's record only after
-// link has returned. link appends its entry and then reads the journal again. A deletion of the
-// directory likewise appends its FENCE entry and then reads the journal. Both operations append to
-// a majority and read from a majority, so at least one of the two sees the other's entry.
+// To detect a concurrent deletion of the directory, link appends its entry and then reads the
+// journal. The deletion likewise appends its FENCE entry and then reads the journal. Every append
+// and read involves a majority, so at least one of the two sees the other's entry.
 func (fs *FS) link(ctx context.Context, p string, kind format.Kind, size int64, ts format.Timestamp) error {
 	name := path.Base(p)
 	if err := format.CheckName(name); err != nil {
@@ -142,8 +142,9 @@ func (fs *FS) link(ctx context.Context, p string, kind format.Kind, size int64, 
 	}
 	now, visible, _ := d.lookup(name)
 	if now.Timestamp > ts && (kind != format.KindDir || now.Kind != format.KindDir || !visible) {
-		// Another writer has added a newer entry, but may not have written its record yet. Fail so
-		// that the caller retries, because the listing must agree with the record.
+		// Another writer has added a newer entry for the name, but might never write its record.
+		// The listing would then describe that writer's file while the record holds ours. Make the
+		// caller retry with a newer timestamp.
 		return fs.precede(now.Timestamp, ts, p)
 	}
 	if now.Timestamp != ts || now.PrevKind == 0 || (now.PrevKind == format.KindDir) == (kind == format.KindDir) {
@@ -158,9 +159,11 @@ func (fs *FS) link(ctx context.Context, p string, kind format.Kind, size int64, 
 	return wrongKind(p, kind)
 }
 
-// relist appends a LINK entry for rec to the journal of its directory. If the journal already has
-// an entry for the name that the new one must supersede, such as one left by an interrupted
-// overwrite, "entry" is that entry's timestamp. Otherwise "entry" is 0.
+// relist appends a LINK entry for rec to the journal of its directory. The LINK normally gets the
+// timestamp of rec.
+//
+// To supersede an existing entry, such as one left by an interrupted overwrite, pass its timestamp
+// as "entry". The LINK is then made newer than that entry. Otherwise pass 0.
 func (fs *FS) relist(ctx context.Context, rec *format.Record, entry format.Timestamp) error {
 	ts := max(rec.Timestamp, entry+1) // add 1, because the existing entry may be an UNLINK, which would win a tie
 	return fs.appendLog(ctx, path.Dir(rec.Name), ts, format.LogEntry{Type: format.EntryLink, Timestamp: ts, Kind: rec.Kind(), Size: uint64(rec.Size()), Name: path.Base(rec.Name)})
@@ -176,8 +179,8 @@ func (fs *FS) linkDir(ctx context.Context, p string) error {
 	})
 }
 
-// hasOtherKind reports whether the name is listed as a directory although kind is a file, or as a
-// file although kind is a directory.
+// hasOtherKind reports whether the name is already listed with a conflicting kind: as a directory
+// when the caller wants a file, or the other way around.
 func (d directory) hasOtherKind(name string, kind format.Kind) bool {
 	e, visible, _ := d.lookup(name)
 	return visible && (e.Kind == format.KindDir) != (kind == format.KindDir)
@@ -197,8 +200,10 @@ func (fs *FS) unlink(ctx context.Context, p string, ts format.Timestamp) error {
 }
 
 // ReadJournal reads the journal of a directory from a majority of the groups. The result includes
-// deleted names, and is empty for a missing directory. Unlike List, it bypasses the cache and
-// starts no background repair, which could recreate a journal that the caller removes.
+// deleted names, and is empty for a missing directory.
+//
+// Unlike List, it bypasses the cache and starts no background repair. The caller can therefore
+// remove the journal afterwards without the risk that a repair recreates it.
 func (fs *FS) ReadJournal(ctx context.Context, dir string) (state format.LogState, err error) {
 	tails, err := fs.groups.ReadTails(ctx, format.DirKey(dir), make([]quorum.Mark, len(fs.groups.IDs)), fs.groups.Need)
 	for _, tail := range tails {

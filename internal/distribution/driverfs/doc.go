@@ -24,11 +24,13 @@
 //
 // # Timestamps
 //
-// Only a write of new content gives a file a new timestamp, which is newer than everything that the
-// writer has read. A change that depends on the current version uses the directly following
-// timestamp (format.Timestamp.Next). This applies to Renew, and to the successive writes of an
-// upload, which keep the upload's first journal entry. Even if such a change reaches only a
-// minority, or arrives late, it cannot override a concurrent deletion or Put.
+// A write of new content, such as a Put, takes a new timestamp from the clock. That timestamp is
+// newer than everything that the writer has read.
+//
+// An update of the current version instead takes the timestamp directly after that version's
+// (format.Timestamp.Next). It therefore cannot override a concurrent deletion or Put, even if it
+// arrives late or reaches only a minority. Renew is such an update. So is each further write of an
+// upload, which adds no journal entry either.
 //
 // # Deleting a directory while files are created in it
 //
@@ -37,17 +39,19 @@
 // entry. A creator whose LINK is not newer than the FENCE retries. A creator with a newer LINK
 // links the directory in its parent again, and records that with an UP entry.
 //
-// The deleter writes tombstones for the files that are older than its fence, and then appends
-// CLEAR. It unlinks the directory from its parent only if nothing newer is in it. CLEAR hides
-// entries but FENCE does not, so a crash in between leaves a smaller directory and no unlisted
-// files.
+// The deleter writes tombstones for the files that are older than its FENCE, and then appends
+// CLEAR, which hides their names. FENCE itself hides nothing, so a crash before CLEAR leaves no
+// unlisted files. Finally, the deleter unlinks the directory from its parent, unless the directory
+// contains something newer than the FENCE.
 //
 // # Move
 //
 // Move adds both paths to the content's owner log, writes the destination, and then writes the
-// source's tombstone. The tombstone supersedes the moved version and its direct successor, but no
-// later version. A crash can leave both paths with the same content. That is safe, because emptying
-// the trash reads the record of every path in the owner log.
+// source's tombstone. A crash can leave both paths with the same content. That is safe, because
+// emptying the trash reads the record of every path in the owner log.
+//
+// The source's tombstone wins over the moved version and over one concurrent update of it, such as
+// a Renew. It loses to any later version.
 //
 // # Tests
 //
@@ -62,9 +66,10 @@
 // The model makes these assumptions:
 //
 //   - A request is executed within the grace period of the trash, which is one hour.
-//   - No group is restored from a backup that predates the removal of upload tombstones, or the
-//     compaction of a journal from which a file was moved away. fsck finds the uploads and dangling
-//     names that such a restore brings back.
+//   - No group is restored from a backup that still has files whose deletion has been forgotten. A
+//     deletion is forgotten when an upload's tombstone is removed, or when compacting a journal
+//     drops the name of a moved file. fsck finds the uploads and dangling names that such a restore
+//     brings back.
 //   - Clocks differ by less than ten minutes. The code checks this.
 //   - If two writers append to one upload at the same time, one may overwrite data that was
 //     acknowledged to the other.

@@ -45,8 +45,8 @@ type Info struct {
 	Quarantined bool
 	Size        int64
 	Mtime       format.Timestamp // the modification time of a file; zero for a directory
-	// Written is the time of the file's last change, including a Renew. It is the later of Mtime
-	// and the timestamp of the file's record, and is the time that DeleteOlder compares.
+	// Written is the time of the file's last write or Renew: the later of Mtime and the record's
+	// timestamp. DeleteOlder decides by this time.
 	Written format.Timestamp
 }
 

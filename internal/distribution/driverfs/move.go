@@ -48,9 +48,10 @@ func (fs *FS) Move(ctx context.Context, from, to string) error {
 		if err := fs.writeListed(ctx, dst); err != nil {
 			return err
 		}
-		// Give the source's tombstone a timestamp that wins over the moved version, and over a
-		// concurrent update of that version, such as a Renew, but loses to a newly written file. If
-		// the update won, it would bring the source file back without a directory entry.
+		// The source's tombstone must also win over a concurrent Renew or similar update, which
+		// would bring the source back without a directory entry. Such an update uses the timestamp
+		// src.Timestamp.Next(), so choose one just after it. A newly written file still wins over
+		// the tombstone.
 		return fs.writeTombstone(ctx, src, src.Timestamp.Next().After(), format.Content{})
 	})
 }
@@ -129,10 +130,10 @@ func (fs *FS) Delete(ctx context.Context, p string) error {
 func (fs *FS) deleteTree(ctx context.Context, p string, ts format.Timestamp) error {
 	remaining, newest, err := fs.deleteDir(ctx, p, ts)
 	if err == nil && newest > ts {
-		// The directory has an entry that is newer than ts. A process whose clock is ahead may have
-		// written the entry before this deletion began, so delete again with a later timestamp.
-		// Entries that are even newer than that second timestamp were written concurrently, and are
-		// kept.
+		// The directory has an entry that is newer than ts. The entry may still predate this
+		// deletion, if its writer's clock is ahead of ours. Advance our clock past the entry, and
+		// delete once more. Any entry that survives the second pass was written concurrently, and
+		// may stay.
 		if err := fs.groups.Observe(newest, p); err != nil {
 			return err
 		}
@@ -148,12 +149,11 @@ func (fs *FS) deleteTree(ctx context.Context, p string, ts format.Timestamp) err
 // maxConcurrentDeletes limits the concurrent deletions in a directory.
 const maxConcurrentDeletes = 16
 
-// deleteDir deletes everything in a directory that is older than ts. The result remaining is true
-// if something newer remains, so that the directory must stay listed. The result newest is the
-// newest timestamp in the journals of the directory and its subdirectories.
+// deleteDir deletes everything in a directory that is older than ts. "remaining" is true if
+// something newer is left, in which case the directory must stay listed. "newest" is the highest
+// timestamp in the journals of the directory and its subdirectories.
 //
-// A name is removed from its directory only after its record was deleted, so an interruption leaves
-// a smaller directory, but no unlisted files.
+// It deletes each record before removing its name, so an interruption leaves no unlisted files.
 func (fs *FS) deleteDir(ctx context.Context, p string, ts format.Timestamp) (remaining bool, newest format.Timestamp, err error) {
 	if err := fs.appendLog(ctx, p, ts, format.LogEntry{Type: format.EntryFence, Timestamp: ts}); err != nil {
 		return false, 0, err
@@ -169,8 +169,8 @@ func (fs *FS) deleteDir(ctx context.Context, p string, ts format.Timestamp) (rem
 	g.SetLimit(maxConcurrentDeletes)
 	for i, e := range entries {
 		if e.Kind == format.KindDir {
-			// Subdirectories are deleted one at a time below, because each concurrent recursive
-			// call would start maxConcurrentDeletes more deletions.
+			// The next loop deletes the subdirectories one at a time. Deleting them in parallel
+			// would exceed maxConcurrentDeletes, because each recursive call has its own limit.
 			continue
 		}
 		g.Go(func() (err error) {
@@ -200,11 +200,12 @@ func (fs *FS) deleteDir(ctx context.Context, p string, ts format.Timestamp) (rem
 	return remaining, newest, fs.appendLog(ctx, p, ts, done...)
 }
 
-// deleteChild deletes the file p as part of a directory deletion that began at the time ts. The
-// result dead is false if the name must stay listed. That happens if the file's directory entry e
-// is newer than ts: the file was written again in the meantime, so only its earlier version is
-// deleted. If the file's record is newer than ts but its entry is not, deleteChild returns
-// kv.ErrStale, so that the deletion starts over with a newer timestamp.
+// deleteChild deletes the file p, whose directory entry is e, as part of a directory deletion with
+// the timestamp ts. It returns true if the caller may remove the name from the directory.
+//
+// If e is newer than ts, the file was written again after the deletion began. deleteChild then
+// deletes only the earlier version, and returns false. If only the file's record is newer than ts,
+// deleteChild returns kv.ErrStale, so that the deletion starts over with a newer timestamp.
 func (fs *FS) deleteChild(ctx context.Context, p string, e Entry, ts format.Timestamp) (dead bool, err error) {
 	stays := e.Mtime > ts
 	if stays || e.Kind == format.KindOpen || e.Size > format.InlineLimit {

@@ -66,10 +66,10 @@ func (fs *FS) writeListed(ctx context.Context, rec *format.Record) error {
 	if err := fs.groups.WriteRecord(ctx, rec); err != nil || rec.Content.Empty() {
 		return err
 	}
-	// Prevent rec.Content from leaking if another writer is overwriting the file concurrently. That
-	// writer trashes the content of the record that it reads, so it misses rec.Content if it read
-	// before the write above. But it adds its directory entry before it reads, so that entry is
-	// visible by now. If there is such a newer entry, move rec.Content to the trash here.
+	// A concurrent writer may overwrite the file without having seen our record. It would then not
+	// move rec.Content to the trash, and the content would leak. Every writer adds its directory
+	// entry before it reads the old record, so such a writer's entry is visible by now. If there is
+	// an entry newer than rec, move rec.Content to the trash here.
 	d := fs.dir(path.Dir(rec.Name))
 	if err := d.Refresh(ctx); err != nil {
 		return err
@@ -80,9 +80,9 @@ func (fs *FS) writeListed(ctx context.Context, rec *format.Record) error {
 	return nil
 }
 
-// precede checks that "read", a timestamp that the caller has found in a record or journal,
-// precedes ts, the timestamp of the caller's write. If it does not, precede returns kv.ErrStale,
-// and advances the clock so that a retry gets a newer timestamp.
+// precede checks that the caller's write, at the timestamp ts, is newer than a timestamp that the
+// caller has read from a record or journal. If it is not, precede advances the clock and returns
+// kv.ErrStale, so that the caller retries with a newer timestamp.
 func (fs *FS) precede(read, ts format.Timestamp, what string) error {
 	if read < ts {
 		return nil

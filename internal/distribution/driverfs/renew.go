@@ -10,8 +10,8 @@ import (
 
 // Renew updates the modification time of a finished file, so that DeleteOlder keeps the file.
 //
-// Renew loses to a concurrent write, because it increases the record's timestamp by only the
-// smallest step. It wins over a concurrent DeleteOlder, and thereby restores the file.
+// A concurrent write wins over Renew, because Renew advances the record's timestamp by only the
+// smallest step. A concurrent DeleteOlder loses, so Renew may restore a file that was just deleted.
 func (fs *FS) Renew(ctx context.Context, p string) error {
 	ctx, cancel := fs.store.Detach(ctx)
 	defer cancel()
@@ -46,9 +46,9 @@ func (fs *FS) Renew(ctx context.Context, p string) error {
 	})
 }
 
-// DeleteOlder deletes a file, or the files in a directory tree, that were last written before ts. A
-// file that is written or renewed at or after ts is kept. The result gone is false if anything
-// remains. A concurrent Renew may still bring a file back.
+// DeleteOlder deletes the file p, or each file below the directory p, unless the file was written
+// or renewed at or after ts. It returns true if nothing remains. Even then, a concurrent Renew may
+// bring a file back.
 func (fs *FS) DeleteOlder(ctx context.Context, p string, ts format.Timestamp) (gone bool, err error) {
 	ctx, cancel := fs.store.Detach(ctx)
 	defer cancel()
@@ -67,8 +67,9 @@ func (fs *FS) deleteOlder(ctx context.Context, p string, ts format.Timestamp) (g
 		if rec.Changed() >= ts {
 			return false, nil
 		}
-		// For an upload, give the tombstone the timestamp ts, so that it wins over the upload's
-		// next write. That write would otherwise bring the record back without a directory entry.
+		// An upload's tombstone gets the timestamp ts, so that it wins over a concurrent write of
+		// the upload. Such a write adds no directory entry, so it would bring the record back
+		// unlisted.
 		at := ts
 		if rec.State == format.StateLive && len(rec.Attrs) == 0 {
 			at = rec.Timestamp.After() // the tombstone of a finished file must lose to a concurrent Renew
@@ -112,8 +113,8 @@ func (fs *FS) deleteOlder(ctx context.Context, p string, ts format.Timestamp) (g
 	if err := fs.unlink(ctx, p, ts); err != nil {
 		return false, err
 	}
-	// Read the parent again, because another writer may have linked the directory again in order to
-	// create something in it.
+	// Check whether the directory is really gone. Another writer may have linked it again in order
+	// to create a file in it.
 	if err := parent.Refresh(ctx); err != nil {
 		return false, err
 	}

@@ -15,8 +15,9 @@ import (
 )
 
 // Writer writes a file. Its data is durable after Close, and readable after Commit. After Close,
-// another Writer in any process can resume the file. A Writer uses Options.ChunkSize × (1 +
-// Options.ChunksInFlight) of memory.
+// another Writer in any process can resume the file.
+//
+// A Writer holds up to Options.ChunksInFlight + 1 chunks of Options.ChunkSize bytes in memory.
 type Writer struct {
 	fs       *FS
 	path     string
@@ -73,8 +74,8 @@ func (fs *FS) newWriter(p string, base *format.Record) *Writer {
 	return w
 }
 
-// Create creates an unfinished, empty file. If an unfinished file that is still empty already
-// exists, Create continues that file and keeps its attributes.
+// Create creates an empty, unfinished file. If the path already has such a file, Create reuses it.
+// The attributes of an existing file are kept.
 func (fs *FS) Create(ctx context.Context, p string) (*Writer, error) {
 	ctx, cancel := fs.store.Detach(ctx)
 	defer cancel()
@@ -274,9 +275,9 @@ func (w *Writer) store(ctx context.Context, op string, state format.State) error
 		case !now.Same(w.base):
 			return quorum.ErrConcurrent
 		case len(w.attrs) > 0:
-			// The file has attributes, so it is an upload. An upload keeps its first directory
-			// entry until it ends, so only its record needs to be written. Use the smallest
-			// timestamp increment, so that a concurrent deletion wins over this write.
+			// The file has attributes, so it is an upload. An upload's directory entry is never
+			// updated, so write only the record. Advance its timestamp by the smallest step, so
+			// that a concurrent deletion wins over this write.
 			rec.Timestamp = now.Timestamp.Next()
 			return w.fs.groups.WriteRecord(ctx, rec)
 		}
@@ -358,8 +359,7 @@ func (w *Writer) Cancel(ctx context.Context) error {
 	return err
 }
 
-// abandon cancels a writer that has not stored a record, and moves the chunks that it has sent to
-// the trash.
+// abandon cancels a writer that has not stored a record. The writer's chunks go to the trash.
 func (w *Writer) abandon() {
 	ctx, cancel := w.fs.store.Detach(context.Background())
 	defer cancel()
@@ -369,9 +369,9 @@ func (w *Writer) abandon() {
 	w.discardSent(ctx)
 }
 
-// discardSent moves the chunks that this writer has sent to the trash. A record may still refer to
-// the chunks, if the write of that record took effect without being acknowledged. That is safe,
-// because emptying the trash checks for such records.
+// discardSent adds this writer's chunks (w.sent) to the trash. A record may refer to them after
+// all, because a write that seemed to fail may have taken effect. That is safe, because emptying
+// the trash checks for such records.
 func (w *Writer) discardSent(ctx context.Context) {
 	if err := w.trashSent(ctx); err != nil {
 		w.fs.groups.Warn("trash", "cannot discard content", "path", w.path, "error", err)

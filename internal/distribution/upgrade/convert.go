@@ -175,9 +175,9 @@ func (c *Converter) run(ctx context.Context) error {
 	return errors.Join(c.tree.files.Unlist(ctx, "/"+top), c.tree.files.Unlist(ctx, "/"+mirrorState))
 }
 
-// requireAllGroups fails unless every group is reachable and balanced, which means that each record
-// is on the node that owns its key. Otherwise a copy of an old record could escape its removal, and
-// bring the record back later.
+// requireAllGroups fails unless every group is reachable and balanced. In a balanced group, each
+// record is on the node that owns its key. Without this check, the removal of an old record could
+// miss a copy, which would bring the record back later.
 func (c *Converter) requireAllGroups(ctx context.Context) error {
 	for _, p := range c.tree.store.Probe(ctx) {
 		if p.Err != nil {
@@ -351,8 +351,7 @@ func (c *Converter) convertItem(ctx context.Context, r *repository, p images.Pro
 	return err
 }
 
-// removeRepositories removes the old records of all repositories. The result more is true if there
-// were any such records.
+// removeRepositories removes the old records of all repositories. It returns true if it found any.
 func (c *Converter) removeRepositories(ctx context.Context) (more bool, err error) {
 	names, err := c.tree.repositories(ctx)
 	if err != nil {
@@ -369,9 +368,11 @@ func (c *Converter) removeRepositories(ctx context.Context) (more bool, err erro
 	return some.Load(), err
 }
 
-// removeRepository removes the old records of a repository; the result "some" is true if there were
-// any. If the repository has changed since its conversion, it is first converted again. Each record
-// is removed before the records that it refers to, so a crash leaves no dangling references.
+// removeRepository removes the old records of a repository, and returns true if it found any. If
+// the repository has changed since its conversion, it is first converted again.
+//
+// Tags are removed before manifests, and manifests before layers, so a crash leaves no dangling
+// references.
 func (c *Converter) removeRepository(ctx context.Context, name string) (some bool, err error) {
 	for {
 		r, err := c.tree.read(ctx, name)
@@ -397,8 +398,9 @@ func (c *Converter) removeRepository(ctx context.Context, name string) (some boo
 	return true, nil
 }
 
-// discard moves the content of an old record to the trash, unless a converted blob or upload now
-// uses that content. Emptying the trash checks for other references.
+// discard moves the content of an old record to the trash, unless a converted blob or upload has
+// taken that content over. Other records may still use the content too. That is safe, because
+// emptying the trash checks for such records.
 func (c *Converter) discard(ctx context.Context, old *format.Record) error {
 	var d digest.Digest
 	if p := distpath.Parse(old.Name); p.Kind == distpath.Blob {

@@ -11,9 +11,12 @@
 //     only if it is unchanged since its conversion, and in an order that leaves no dangling
 //     references. The next run converts any remainder again.
 //
-// An old program may still be running on the same groups. Its garbage collection sees only old
-// records, and would remove chunks that only new records use. The conversion prevents that by
-// setting format.Owners.Adopted. Images that the old program stores are converted by this run or
-// the next. Old records are removed without tombstones, which would stay forever. An old registry
-// can therefore bring old names back, so stop old registries first.
+// Stop old registries before the conversion. It removes old records without leaving tombstones,
+// because those would stay forever. A running old registry could therefore bring old names back.
+//
+// Two safeguards apply if an old registry keeps running on the same groups anyway:
+//
+//   - The images that it stores are converted by this run or the next.
+//   - Its garbage collection sees only old records, so converted chunks look unused to it. The
+//     conversion sets format.Owners.Adopted, which keeps it from removing these chunks.
 package upgrade

@@ -111,9 +111,9 @@ func (t *tree) read(ctx context.Context, name string) (*repository, error) {
 	})
 }
 
-// found is called for each record that was read from the repository. It adds rec to r.sum, the hash
-// that detects changes of the repository. It then calls register while holding r.mu, so that the
-// caller can add the item to r.
+// found notes that rec was read from the repository. It adds rec to r.sum, the hash that detects
+// changes of the repository. It also calls register with r.mu held, so that register can safely
+// modify r.
 func (r *repository) found(rec *format.Record, register func()) {
 	var h maphash.Hash
 	h.SetSeed(seed)

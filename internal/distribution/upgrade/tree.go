@@ -78,8 +78,8 @@ func (t *tree) remove(ctx context.Context, dir string, beforeRemove func(context
 	}
 	err = each(ctx, slices.Collect(maps.Keys(state.Names)), func(ctx context.Context, name string) error {
 		p, e := path.Join(dir, name), state.Names[name]
-		// Also descend into a deleted name, because its UNLINK entry does not record whether it was
-		// a directory.
+		// An UNLINK entry does not record whether the deleted name was a file or a directory, so
+		// remove such a name as both.
 		if e.Kind == format.KindDir || e.Unlinked {
 			if err := t.remove(ctx, p, beforeRemove); err != nil || !e.Unlinked {
 				return err

@@ -1,6 +1,8 @@
-// Package nodelink connects an embedded node to the storage backends, without adding methods to the
-// public package node. In a cluster, the connection works in both directions. The node passes the
-// writes that it receives on its socket, such as those of command-line tools, to Raft through a
+// Package nodelink gives the storage backends access to the internals of an embedded node, without
+// adding methods to the public package node.
+//
+// In a cluster, the node and Raft call each other through two interfaces. When the node receives a
+// write on its socket, for example from a command-line tool, it passes the write to Raft through a
 // Replicator. Raft applies committed changes to the node's storage through Records.
 package nodelink
 
@@ -46,9 +48,9 @@ type Replicator interface {
 	// ReadBarrier returns once this node has applied every write that was acknowledged before the
 	// call.
 	ReadBarrier(ctx context.Context) error
-	// Restore fetches a record from another node, because the local copy is damaged or, if
-	// "damaged" is false, missing. It fails with wire.ErrNotFound or wire.ErrChecksum only if the
-	// record was removed or no node has an intact copy.
+	// Restore fetches a record from another node. The argument "damaged" is true if the local copy
+	// is damaged, and false if it is missing. The errors wire.ErrNotFound and wire.ErrChecksum mean
+	// that the record was removed, or that no node has an intact copy.
 	Restore(ctx context.Context, id wire.ID, damaged bool) error
 }
 
@@ -60,8 +62,8 @@ type Records interface {
 	// Record if there is none, and reads the data only if withData is set.
 	Get(ctx context.Context, id wire.ID, withData bool) (Record, error)
 	// Put applies the change c to a record. If appendData is set and the record exists, c.Data is
-	// appended to the record. Put returns as soon as the change is ordered before all later
-	// changes. The returned function blocks until the change is durable.
+	// appended to the record. Put returns once the change has its place in the engine's log,
+	// without waiting for a sync. The returned function blocks until the change is durable.
 	Put(ctx context.Context, id wire.ID, c engine.Change, appendData bool) (wait func(context.Context) error, err error)
 	// Erase removes a record entirely, so that Get and Scan no longer return even a tombstone for
 	// it. Erase does not wait for a sync; the removal becomes durable with the next one.
@@ -72,8 +74,10 @@ type Records interface {
 	// Err returns the error that has made the engine read-only, or nil.
 	Err() error
 	// Scan calls f, in order of ID, for the records and tombstones whose IDs are in the interval
-	// [first, last]. It stops when f returns false. Scan may miss changes that are made during the
-	// call. If Records.Err returns an error afterwards, Scan may also have missed earlier changes.
+	// [first, last]. It stops when f returns false.
+	//
+	// Scan may miss changes that are made during the call. If the engine has become read-only, Scan
+	// may also miss earlier changes, and does not report that. Call Err afterwards to find out.
 	Scan(ctx context.Context, first, last wire.ID, f func(id wire.ID, r Record, data func() ([]byte, error)) bool) error
 }
 

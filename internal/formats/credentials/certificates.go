@@ -129,8 +129,8 @@ func AddCertificates(pool *x509.CertPool, path string) error {
 		return err
 	}
 	if !pool.AppendCertsFromPEM(text) {
-		// Read the file again to get a precise error. That read succeeds only if the file has
-		// changed in the meantime; fail with a general error then.
+		// AppendCertsFromPEM gives no reason, so call ReadCertificates for a precise error. If that
+		// call succeeds, the file has just changed, and a general error must do.
 		if _, err = ReadCertificates(path); err == nil {
 			err = fmt.Errorf("%s holds no certificate in PEM", path)
 		}

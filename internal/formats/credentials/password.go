@@ -2,8 +2,8 @@ package credentials
 
 import "strings"
 
-// PasswordMistake describes a likely mistake in the content of a password file, as the rest of a
-// sentence that begins with the file's name. It returns "" if the password looks normal.
+// PasswordMistake describes a likely mistake in the content of a password file, or returns "" if
+// the password looks normal. The caller prints the description after the file's name.
 func PasswordMistake(password string) string {
 	switch {
 	case password == "":

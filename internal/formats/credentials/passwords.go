@@ -61,8 +61,8 @@ func ReadPasswords(path string) (users Passwords, problems []string, err error) 
 	return users, problems, nil
 }
 
-// IsLineOf reports whether a line of an htpasswd file is about a user. The line may have an invalid
-// hash.
+// IsLineOf reports whether a line of an htpasswd file is the entry of the given user. It does not
+// check the line's hash.
 func IsLineOf(user string, line []byte) bool {
 	before, _, ok := bytes.Cut(line, []byte(":"))
 	name := string(bytes.TrimSpace(before))

@@ -34,8 +34,11 @@ func ReadText(path string) ([]byte, error) {
 }
 
 // Plain converts a text to UTF-8 without a byte-order mark, with lines that end in \n or \r\n. It
-// also repairs two kinds of PEM blocks that a decoder would silently skip: blocks from files that
-// were concatenated without a final newline, and blocks that kept the indentation of a YAML file.
+// also repairs two mistakes that would make a PEM decoder silently skip a block:
+//
+//   - The block is indented, because it was copied from a YAML file.
+//   - The block begins on the END line of the previous block, because two files were concatenated
+//     and the first had no final newline.
 func Plain(text []byte) []byte {
 	text = ToUTF8(text)
 	if !bytes.Contains(text, []byte("\n")) {
@@ -52,8 +55,8 @@ var (
 	indentation = regexp.MustCompile(`(?m)^[ \t]+`)
 )
 
-// ToUTF8 converts a text with a byte-order mark from UTF-8 or UTF-16 to UTF-8 without the mark. It
-// returns other texts unchanged.
+// ToUTF8 removes the byte-order mark from a text, and converts the text to UTF-8 if the mark
+// indicates UTF-16. A text without a mark is returned unchanged.
 func ToUTF8(text []byte) []byte {
 	var order binary.ByteOrder
 	switch {

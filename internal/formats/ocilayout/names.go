@@ -36,9 +36,9 @@ func repositoryOf(dir string) string {
 	return strings.Join(parts, "/")
 }
 
-// repositoryIn returns the repository name in a full image reference. The name excludes the
-// registry, and has the form in which docker displays it. The result is "" if the reference is only
-// a tag.
+// repositoryIn returns the repository name in a full image reference, without the registry's host.
+// For example, ghcr.io/shop/app:1 gives "shop/app". Docker Hub's "library/" is dropped too, so
+// docker.io/library/alpine gives "alpine". The result is "" if the reference is only a tag.
 func repositoryIn(name string) string {
 	named, err := reference.ParseNormalizedNamed(name)
 	if err != nil || !strings.ContainsAny(name, ":/") {
@@ -50,9 +50,13 @@ func repositoryIn(name string) string {
 	return reference.Path(named)
 }
 
-// tagOf returns the tag in the value of the annotation org.opencontainers.image.ref.name. Some
-// programs write the image's full name into that annotation, instead of only the tag. For a full
-// name without a tag, the result is "" if the name has a digest, and "latest" otherwise.
+// tagOf extracts the tag from the annotation org.opencontainers.image.ref.name. The annotation is
+// normally just the tag, but some programs write the image's full name into it:
+//
+//	1.0                    gives "1.0"
+//	shop/app:1.0           gives "1.0"
+//	shop/app               gives "latest"
+//	shop/app@sha256:HEX    gives ""
 func tagOf(name string) string {
 	image, _, pinned := strings.Cut(name, "@")
 	last := image[strings.LastIndexByte(image, '/')+1:]

@@ -80,9 +80,11 @@ func Open(ctx context.Context, name string) (*Reader, error) {
 }
 
 // Unnamed is the repository name of a layout that is directly in the root, and so has no directory
-// to take its name from. "docker save" can write images of several repositories into such a layout.
-// If two of these images have the same tag, the Reader splits the layout into repositories called
-// Unnamed + "/" + NAME, where NAME is the repository name in an image's annotations.
+// to take its name from.
+//
+// Such a layout can mix several repositories, as after "docker save app:1 db:1". If two different
+// images have the same tag, the Reader splits the layout by the repository names in the images'
+// annotations. In the example, the repositories are then called "./app" and "./db".
 const Unnamed = "."
 
 // split divides the layout in the root (Unnamed) into one repository for each repository name in
@@ -147,7 +149,8 @@ func (e *entry) repository() string {
 const maxIndex = 256 << 20
 
 // Entries calls f for each entry of a layout's index.json. A manifest with several tags has several
-// entries. A manifest without a tag may be the subject or a referrer of another manifest.
+// entries. An entry may also have no tag, as for a referrer or for an untagged image that has
+// referrers.
 func (r *Reader) Entries(ctx context.Context, repository string, f func(d digest.Digest, mediaType, tag string) error) error {
 	return r.entries(ctx, repository, func(e *entry) error {
 		if name := e.repository(); name != "" && r.layouts[repository].name != "" && name != r.layouts[repository].name {

@@ -22,8 +22,11 @@ type tarFile struct {
 }
 
 // tarEntry locates a file in the archive. For an ordinary file, the field "sparse" is 0, and the
-// data begins at offset. A sparse file can be read only through a tar.Reader, which fills in its
-// holes. To reach such a file, start a tar.Reader at offset, and call Next "sparse" times.
+// data begins at offset.
+//
+// A sparse file can be read only through a tar.Reader, which fills in its holes. For such a file,
+// offset is where the tar.Reader must start, and "sparse" is the number of calls to Next that it
+// takes to reach the file.
 type tarEntry struct {
 	offset, size int64
 	sparse       int

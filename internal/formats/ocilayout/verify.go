@@ -12,9 +12,9 @@ import (
 	"github.com/opencontainers/go-digest"
 )
 
-// Verify checks the digest of every blob, and calls the function damaged for each blob that is
-// unreadable or does not match. Hard links are checked once. Verify copies all bytes that it reads
-// to progress.
+// Verify checks the digest of every blob, and calls the function "damaged" for each blob that is
+// unreadable or does not match. A file with several hard links is checked only once. All bytes that
+// Verify reads are also written to the writer "progress".
 func (r *Reader) Verify(ctx context.Context, progress io.Writer, damaged func(name string, err error)) error {
 	return r.files.blobs(ctx, func(name string, d digest.Digest) error {
 		f, _, err := r.files.open(name)

@@ -73,9 +73,9 @@ func (d *decoder) nested(member func(name string) error) error {
 	return d.members(member)
 }
 
-// onePackage reads an SPDX 2 package, a CycloneDX component, or a Syft artifact. One function
-// handles all three formats, because the document may declare its format only after the package
-// list. That works because their member names do not conflict.
+// onePackage reads an SPDX 2 package, a CycloneDX component, or a Syft artifact. It accepts the
+// JSON members of all three formats at once, because a document may declare its format only after
+// the package list. The formats have no conflicting member names.
 func (d *decoder) onePackage() error {
 	if d.PeekKind() == 'n' { // The list of packages itself may be null, which Go writes for a nil slice.
 		return d.SkipValue()
@@ -113,8 +113,10 @@ func (d *decoder) onePackage() error {
 }
 
 // packageURL reads a list of external references, and stores the first package URL (purl) among
-// them in *purl, unless *purl is already set. Each reference is a JSON object with its type in the
-// member typeKey and its value in the member valueKey. A package URL has the type purlType.
+// them in *purl, unless *purl is already set. The other arguments describe how the SBOM format
+// spells such a reference:
+//
+//	{typeKey: purlType, valueKey: "pkg:npm/left-pad@1.3.0"}
 func (d *decoder) packageURL(purl *string, typeKey, purlType, valueKey string) error {
 	return d.each(func() error {
 		var kind, value string

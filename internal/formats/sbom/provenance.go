@@ -8,9 +8,9 @@ type Provenance struct {
 	Commit  string `json:"commit,omitempty"`
 	Builder string `json:"builder,omitempty"` // the URL of the build or of the build platform
 
-	// These unexported fields are fallbacks for Source and Commit. "source" and "commit" come from
-	// BuildKit's metadata for a build from a local directory. "dependency" is the Git commit of the
-	// build's first resolved dependency, which on GitHub Actions is the source repository.
+	// These fields are fallbacks for an empty Source or Commit. BuildKit reports "source" and
+	// "commit" for a build from a local directory. "dependency" is the Git commit of the build's
+	// first resolved dependency. On GitHub Actions, that dependency is the source repository.
 	source, commit, dependency string
 }
 
@@ -36,8 +36,9 @@ var provenanceFields = map[string]func(*Provenance) *string{
 	buildKit1 + "revision":                                  func(p *Provenance) *string { return &p.commit },
 }
 
-// parentPaths are the JSON paths of the objects and arrays that the decoder must enter, because
-// they contain a provenance field or a list of packages.
+// parentPaths are the JSON paths of the objects and arrays that the decoder must enter instead of
+// skipping. They are the ancestors of the paths in provenanceFields, and "metadata/component",
+// below which CycloneDX can list packages.
 var parentPaths = func() map[string]bool {
 	all := map[string]bool{"metadata/component": true}
 	for path := range provenanceFields {
@@ -49,8 +50,8 @@ var parentPaths = func() map[string]bool {
 	return all
 }()
 
-// provenance reads the JSON value at the given path, if that value is a field of Provenance or
-// contains such a field.
+// provenance reads the JSON value at the given path, and recursively collects the fields of
+// Provenance in it. It skips values that cannot contain anything of interest (see parentPaths).
 func (d *decoder) provenance(path string) error {
 	if path == "metadata/component/components" {
 		// CycloneDX can also list packages here, as children of the component that the SBOM

@@ -38,13 +38,13 @@ const (
 	maxText = 500
 	// maxWrappers bounds the nesting of statements, envelopes, and other wrappers.
 	maxWrappers = 8
-	// maxEmbeddedBytes limits the total size of the documents that are embedded as strings, because
-	// these documents are kept in memory. It is twice MaxBytes because a document can be embedded
-	// twice: as a string in an in-toto statement, which is itself the payload of a DSSE envelope.
+	// maxEmbeddedBytes limits the total size of the documents that are embedded as JSON strings,
+	// because they are kept in memory. It is twice MaxBytes to allow for two levels of embedding: a
+	// DSSE envelope embeds an in-toto statement, which may in turn embed the SBOM.
 	maxEmbeddedBytes = 2 * MaxBytes
 )
 
-// Read wraps one of these errors if the fault lies with the document rather than with the reader.
+// Read wraps one of these errors if the document itself is at fault, as opposed to an I/O error.
 // Each message begins with "it" or "its", because the caller prints the document's name first.
 var (
 	ErrTooLarge    = fmt.Errorf("it is larger than %d MiB", MaxBytes>>20)

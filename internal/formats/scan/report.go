@@ -63,8 +63,8 @@ const (
 var ErrInvalid = errors.New("invalid scan report")
 
 // Normalize sorts the packages by name and the findings by descending severity, removes duplicates,
-// and applies CleanText to all text. It fails with ErrInvalid instead of dropping entries, because
-// a shortened report would hide findings.
+// and applies CleanText to all text. If an entry is invalid or there are too many, it fails with
+// ErrInvalid. It does not drop such entries, because a shortened report would hide findings.
 func (r *Report) Normalize() error {
 	r.Scanner = CleanText(r.Scanner)
 	if r.Scanner == "" {
@@ -111,9 +111,9 @@ func (f *Finding) normalize() error {
 	return nil
 }
 
-// mergeFindings merges the findings for the same vulnerability in the same package. Such duplicates
-// exist because scanners report one finding for each file and each advisory. A merged finding gets
-// the highest severity among its duplicates.
+// mergeFindings merges the findings that have the same vulnerability ID, package, and version. Such
+// duplicates exist because scanners report one finding for each file and each advisory. A merged
+// finding gets the highest severity among its duplicates.
 func mergeFindings(findings []Finding) []Finding {
 	byIdentity := func(a, b Finding) int {
 		return cmp.Or(strings.Compare(a.ID, b.ID), strings.Compare(a.Package, b.Package), strings.Compare(a.Version, b.Version))
@@ -170,9 +170,10 @@ func Count(findings []Finding) (all, fixable Counts) {
 	return all, fixable
 }
 
-// Subtract returns the findings that have no counterpart in others. Two findings are counterparts
-// if they name the same package and their vulnerabilities share a name. Versions are ignored, so an
-// upgrade to a version that is still vulnerable neither adds nor fixes a finding.
+// Subtract returns the findings that do not also appear in the slice "others". Two findings count
+// as the same if they are for the same package, and have a vulnerability ID or alias in common. The
+// package's version is ignored, so an upgrade to a version that is still vulnerable neither adds
+// nor fixes a finding.
 func Subtract(findings, others []Finding) []Finding {
 	type key struct{ vulnerability, pkg string }
 	known := make(map[key]bool)

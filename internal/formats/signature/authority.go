@@ -29,8 +29,10 @@ type Source struct {
 	// Timestamps is an optional PEM file with the certificates of timestamp authorities.
 	Timestamps string
 	// Issuer is the OIDC issuer that a signing certificate must name. Identities are glob patterns,
-	// one of which must match the certificate's subject. An empty field imposes no restriction. If
-	// File is a Sigstore trusted root, both fields are required, because anyone can get a
+	// one of which must match the signer's identity (see identityOf). An empty field imposes no
+	// restriction.
+	//
+	// If File is a Sigstore trusted root, both fields are required, because anyone can get a
 	// certificate from Sigstore.
 	Issuer     string
 	Identities []string

@@ -22,9 +22,9 @@ const (
 	// as opposed to an attestation.
 	PlainPredicate    = "https://sigstore.dev/cosign/sign/v1"
 	inTotoPayloadType = "application/vnd.in-toto+json"
-	// maxEntries limits the number of JSON values in a bundle. The same limit applies separately to
-	// the body of a log entry, and to the subjects of an in-toto statement. The rest of a bundle's
-	// payload does not count.
+	// maxEntries limits the number of JSON values in each of three documents: a bundle, the body of
+	// a log entry, and the list of subjects in an in-toto statement. The statement's predicate has
+	// no such limit.
 	maxEntries = 4000
 )
 
@@ -171,8 +171,8 @@ func (b *bundle) validate() error {
 // readStatement records the subjects and the predicate type of an in-toto statement. It returns
 // false if payload is not a statement.
 func (s *Signature) readStatement(payload []byte) bool {
-	// Keep the subjects as raw JSON, so that maxEntries can limit the number of JSON values in them
-	// alone. The limit must not apply to the predicate, which may be a large SBOM.
+	// Parse the subjects in a second step, so that the limit maxEntries applies only to them. The
+	// limit must not apply to the predicate, which may be a large SBOM.
 	var statement struct {
 		Subject       json.RawMessage `json:"subject"`
 		PredicateType string          `json:"predicateType"`

@@ -2,12 +2,13 @@
 // that the operator trusts. It reads Sigstore bundles, cosign's legacy format, and Notary Project
 // envelopes.
 //
-// A signature is verified only if cosign or notation would accept it with the same trust material.
-// Package signaturetest has the cases on which the verdicts are compared. Verification is offline
-// and corresponds to these settings:
+// The package accepts a signature only if cosign or notation would accept it with the same keys and
+// CAs. Package signaturetest has the test cases for that comparison. Verification is offline, and
+// corresponds to these commands:
 //
-//   - cosign verify --insecure-ignore-sct. The transparency log is consulted only to date a
-//     signature whose certificate has expired; otherwise --insecure-ignore-tlog applies.
+//   - cosign verify --insecure-ignore-sct --insecure-ignore-tlog. A transparency log entry is thus
+//     optional. If the certificate has expired, however, an entry can prove that the signature was
+//     made in time.
 //   - notation verify with "verifyTimestamp": "afterCertExpiry", and without revocation checks.
 //
 // Anyone with push access can write a signature, so time and memory are bounded for every input.

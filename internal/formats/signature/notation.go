@@ -47,8 +47,8 @@ func (s *TrustStore) Notation(now time.Time, mediaType string, content []byte) *
 		times:       []timeSource{notationTimestamp(signer.UnsignedAttributes.TimestampSignature, signer.Signature)},
 		chainTo: func(ca *certificateAuthority, _ time.Time) []*x509.Certificate {
 			// notation's library has already validated the chain up to its root, so only check that
-			// the chain contains a trusted certificate. As in notation, that certificate must be a
-			// CA, or a self-signed certificate that is the whole chain.
+			// the chain contains a trusted certificate. As in notation, the trusted certificate
+			// must be a CA, unless the chain is just one self-signed certificate.
 			trusted, err := notary.VerifyAuthenticity(signer, ca.roots)
 			if err != nil || !trusted.IsCA && len(chain) > 1 {
 				return nil

@@ -40,17 +40,18 @@ func (p period) intersect(q period) period {
 	return p
 }
 
-// timeSource is a function that returns the time at which a signature is known to have existed,
-// according to one timestamp or log entry. It returns false if the authority does not trust that
-// timestamp or log entry, or if the timestamp or log entry belongs to another signature.
+// A timeSource checks one timestamp or transparency log entry of a signature, and returns the time
+// of signing that it proves. The time is a period, because a timestamp may have a margin of error.
+// The result is false if the proof is for another signature, or if the given authority does not
+// trust it.
 type timeSource func(*authority) (period, bool)
 
 // maxTimeSources limits the number of timestamps of one signature. The same limit applies to its
 // log entries.
 const maxTimeSources = 8
 
-// sigstoreTimestamp returns the time source for a timestamp in a Sigstore signature, which is an
-// RFC 3161 response.
+// sigstoreTimestamp returns the time source for a timestamp in a Sigstore signature. der is the
+// timestamp, as an RFC 3161 response.
 func sigstoreTimestamp(der, signature []byte) timeSource {
 	return func(a *authority) (period, bool) {
 		var response tspclient.Response

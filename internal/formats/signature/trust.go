@@ -33,8 +33,9 @@ type Signature struct {
 	// that format, the caller must check that they match the actual manifest.
 	MediaType string
 	Size      int64
-	// Identity is the subject of the signing certificate, and Issuer is its OIDC issuer. Both are
-	// unauthenticated claims unless Verified is set, and may be empty.
+	// Identity is the signer that the certificate names (see identityOf), and Issuer is the OIDC
+	// issuer that it names. Either may be empty. Both are unauthenticated claims unless Verified is
+	// set.
 	Identity, Issuer string
 	// Statement is the predicate type of an attestation, or "" for a plain signature.
 	Statement string
@@ -52,8 +53,8 @@ type Signature struct {
 	Problem string
 }
 
-// At returns the signature's verdict as of a later time, which takes Expires into account. This
-// lets callers cache a Signature.
+// At returns the verdict as of the given time: a signature that has expired by then is no longer
+// verified. Callers can therefore cache a Signature, and call At whenever they use it.
 func (s Signature) At(now time.Time) Signature {
 	if !s.Expires.IsZero() && now.After(s.Expires) {
 		s.Verified = ""
@@ -125,9 +126,9 @@ type evidence struct {
 	// signedBy reports whether the given public key verifies the signature. It is used only for a
 	// signature without a certificate.
 	signedBy func(crypto.PublicKey) bool
-	// chainTo returns the chain from the signing certificate to a CA, or nil if there is none. The
-	// chain need not be valid at the given time; the time is used only to choose among several
-	// chains.
+	// chainTo returns a chain from the signing certificate to the CA, or nil if it finds none. For
+	// Sigstore, it finds only chains that are valid at the given time. For notation, it ignores the
+	// time, so the caller must check the validity periods itself.
 	chainTo func(ca *certificateAuthority, at time.Time) []*x509.Certificate
 	// times are the signature's timestamps and transparency log entries, which can prove when the
 	// signature was made.
@@ -198,18 +199,21 @@ func (a *authority) checkIdentity(c *x509.Certificate) error {
 	return nil
 }
 
-// verify checks that the CA issued the certificate, and that the CA and the whole chain were valid
-// at each of trustedTimes, the times of signing that timestamps or log entries prove. Without such
-// a time, the CA and the chain must be valid now, and the signature expires when they do.
+// verify checks that the CA issued the signing certificate, and that the CA and the chain were
+// valid when the signature was made. trustedTimes are the times of signing that timestamps or log
+// entries prove, and each of them is checked.
+//
+// If no time of signing is proven, the CA and the chain must be valid now. The signature then
+// expires as soon as the CA or a certificate in the chain does.
 func (ca *certificateAuthority) verify(now time.Time, e *evidence, trustedTimes []period) (expires time.Time, err error) {
 	at := now
 	if len(trustedTimes) > 0 {
 		at = trustedTimes[0].start
 	}
 	var chain []*x509.Certificate
-	// Look for a chain at the time "at" and, failing that, at the start and at the end of the
-	// certificate's validity period. An expired chain to a trusted CA is then reported as expired,
-	// rather than as errUntrusted.
+	// chainTo may find no chain merely because a certificate is not valid at the time "at". So also
+	// try the start and the end of the signing certificate's validity period. This lets the code
+	// below report an expired certificate as expired, rather than as untrusted.
 	for _, t := range []time.Time{at, e.certificate.NotBefore, e.certificate.NotAfter} {
 		chain = e.chainTo(ca, t)
 		if chain != nil {

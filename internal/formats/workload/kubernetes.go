@@ -64,9 +64,9 @@ func (p *parser) item() error {
 	if err != nil {
 		return err
 	}
-	// A container's status may report the right digest with a different repository name than the
-	// container's spec, if the Kubernetes node has pulled the same image under several names.
-	// Therefore, also record that digest under the repository from the spec.
+	// If a Kubernetes node has pulled the same image under several names, a container's status may
+	// name a different repository than its spec. The digest in the status is still right, so also
+	// record that digest with the repository from the spec.
 	for container, resolved := range p.resolved {
 		if r := p.specified[container]; r.Path != "" && !r.hasDigest() && resolved.hasDigest() {
 			r.Version = resolved.Version

@@ -69,8 +69,8 @@ type item struct {
 	// entry has not changed, the item's record has not changed either, so a scan need not read it.
 	// A stamp of 0 makes the next scan read the record again.
 	stamp uint64
-	// line is the item's line in the backup, encoded as JSON. It is nil for a manifest, whose
-	// content is immutable and is therefore read again when the line is written to the bucket.
+	// line is the item's line in the backup, encoded as JSON. It is nil for a manifest, to save
+	// memory. A manifest's content never changes, so it can be read again when the line is needed.
 	line []byte
 	size int32 // the length of the line, or 0 if the item is left out of the catalog
 	// place is a salted hash of the item's name, which is used to divide the catalog into parts
@@ -87,9 +87,9 @@ type item struct {
 	mirrored bool
 	sum      [16]byte        // a hash of the encoded line
 	needs    []digest.Digest // the manifests that a tag or an index points to
-	// times holds a manifest's timestamps as of the scan, and is nil for other items. The manifest
-	// is read again when its part is written. Its record may have newer timestamps by then, so
-	// these saved ones are used, to keep the line the same as in the scan.
+	// times holds a manifest's timestamps as of the scan, and is nil for other items. When a part
+	// is written, each manifest's line is rebuilt, and must be the same as during the scan. The
+	// rebuild uses these saved timestamps, because those in the record may have changed since.
 	times *images.ManifestTimes
 }
 
@@ -144,8 +144,8 @@ func (c *Catalog) Scan(ctx context.Context) error {
 // Problems returns the items that the last scan could not read.
 func (c *Catalog) Problems() []images.Problem { return c.problems }
 
-// setLine encodes l as JSON, and stores the result in it.line. It also sets the item's size, the
-// hash of its content, and the hash of its name.
+// setLine encodes l as JSON, and stores the result in the item's field line. It also computes the
+// fields size, sum, and place.
 func (c *Catalog) setLine(it *item, repository string, l statefile.Line) (err error) {
 	if it.line, err = l.Encode(); err != nil {
 		return err

@@ -27,14 +27,14 @@ func (c *Catalog) RefreshHourly() { c.hourlyDue = true }
 // scanFacts reads the backed-up data other than manifests and tags, such as tokens. There is no
 // cheap way to detect changes in this data, so it is read in full.
 //
-// scanFacts must run after the images were read. If a purge has removed an image, the snapshot is
-// then certain to contain the record of that purge (images.PurgeMarker), which keeps a restore from
-// bringing the image back.
+// The facts include the records of purges (images.PurgeMarker), which keep a restore from bringing
+// purged images back. scanFacts must therefore run after the images were read. In the opposite
+// order, a snapshot taken during a purge could lack both the image and the record of its purge.
 func (c *Catalog) scanFacts(ctx context.Context, repositories []string) error {
 	if c.hourlyDue {
-		// Write the pending pull times, and complete the list of purged content, so that the scan
-		// finds both in the store. Ignore the errors, because they must not stop the backup, and
-		// the calls are repeated in an hour.
+		// Bring the store up to date before reading it: flush the buffered pull times, and add the
+		// purges of earlier releases to db.PurgedList. Ignore the errors, because they must not
+		// stop the backup, and the calls are repeated in an hour.
 		_ = c.store.StorePulls(ctx)
 		_ = c.store.ListEarlierPurges(ctx)
 	}
@@ -63,9 +63,9 @@ func (c *Catalog) scanFacts(ctx context.Context, repositories []string) error {
 	return nil
 }
 
-// divideFacts divides the lines of one kind of data, such as pull times, into parts. Most lines are
-// tiny, so the number of parts depends on their total size rather than on their count. Fewer parts
-// mean fewer uploads in an hour in which many pull times have changed.
+// divideFacts divides the lines of one kind of data, such as pull times, into parts. The number of
+// parts depends on the total size of the lines, not on their count. Most lines are tiny, so this
+// yields few parts, and thus few uploads even if many lines have changed.
 func (c *Catalog) divideFacts(k *kinds.Kind, facts []*fact) []Part {
 	bytes := 0
 	for _, f := range facts {

@@ -10,10 +10,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Fingerprint returns a value that changes with each push, deletion, and change of a token, no
-// matter which process makes it. It costs much less than a scan. A push changes the value shortly
-// before it writes its tag, so a scan that starts immediately may still miss the tag. The function
-// tokens lists the stored tokens, and may be nil.
+// Fingerprint returns a value that changes with each push, each deletion, and each change of a
+// token, in any process. It costs much less than a scan. tokens lists the stored tokens, and may be
+// nil.
+//
+// A push changes the value shortly before it writes its tag. A scan that starts as soon as the
+// value changes may therefore still miss that tag.
 func Fingerprint(ctx context.Context, store *images.Store, tokens func(context.Context, func(stored []byte) error) error) (string, error) {
 	ctx = kv.AsOf(ctx, time.Now())
 	names, _, err := store.Repositories(ctx, "", math.MaxInt)

@@ -54,9 +54,9 @@ func (c *Catalog) describe(ctx context.Context, repository string, d digest.Dige
 	return line, sizes, nil
 }
 
-// isNeeded reports whether a restore needs ref, which is a blob or child that a manifest refers to.
-// parent is the record of that manifest. A reference that is allowed to be missing, such as a
-// foreign layer, is needed only if the repository has it.
+// isNeeded reports whether restoring a manifest requires ref, one of the manifest's blobs or
+// children. parent is the manifest's record. A reference that is allowed to be missing, such as a
+// foreign layer, is required only if the repository has it.
 func (c *Catalog) isNeeded(ctx context.Context, repository string, parent *format.Record, ref images.Reference) (bool, error) {
 	switch {
 	case db.ValidateDigest(ref.Digest) != nil:
@@ -79,8 +79,8 @@ func (c *Catalog) isNeeded(ctx context.Context, repository string, parent *forma
 }
 
 // isDamaged reports whether a record or its content is unreadable. Clients see such a record as
-// missing, but the backup must report it as a problem. If the backup treated it as deleted, the
-// older snapshots that hold the last intact copy would expire.
+// missing, but the backup must report it as a problem. Otherwise, the new snapshot would look
+// complete, and the older snapshots, which hold the last intact copy, would be allowed to expire.
 func isDamaged(rec *format.Record) bool { return rec.Unknown() || db.Unreadable(rec) }
 
 func isMirrored(d digest.Digest, rec *format.Record) bool {

@@ -36,8 +36,8 @@ type entry struct {
 	read func(context.Context) (statefile.Line, error)
 }
 
-// bytesPerEntry keeps parts with long lines from growing too large. The size of a part is counted
-// in entries (Options.PartSize), and every bytesPerEntry bytes of a line count as one extra entry.
+// bytesPerEntry converts bytes into entries, the unit of Options.PartSize. A line counts as one
+// extra entry for every bytesPerEntry bytes, so that parts with long lines do not grow too large.
 const bytesPerEntry = 4 << 10
 
 // Parts divides the catalog into parts, each of which the backup stores as one object. The parts
@@ -50,23 +50,24 @@ func (c *Catalog) Parts() []Part {
 	return parts
 }
 
-// Kinds returns the names of the types of data besides images that the catalog holds, such as
+// Kinds returns the names of all kinds of facts (backed-up data other than images), such as
 // "tokens".
 func (c *Catalog) Kinds() []string { return kinds.Names() }
 
 // divideByAge sorts the manifests and tags by the time of their last change, and cuts that sequence
-// into parts, each of which is stored as one object. It returns the newest part first.
+// into parts. It returns the newest part first.
 //
-// The manifest and the tag of a push thus land in the same part, and only that part is uploaded
-// again. If entries were assigned to parts by hash, each push would change two parts. The cut
-// points depend on the entries themselves, as in content-defined chunking, so that a deletion
-// rarely changes more than one part.
+// Sorting by time puts the manifest and the tag of a push into the same part, so only one part has
+// to be uploaded again. Assigning entries to parts by hash would change two parts for each push.
+//
+// As in content-defined chunking, the cut points depend on the entries rather than on their
+// positions. Deleting an entry therefore rarely changes more than one part.
 func (c *Catalog) divideByAge() (parts []Part) {
 	entries := slices.Collect(c.entries())
 	slices.SortFunc(entries, func(a, b entry) int { return cmp.Or(cmp.Compare(a.changed, b.changed), cmp.Compare(a.place, b.place)) })
-	// A part is not cut before it has PartSize/2 entries. From then on, each entry's hash triggers
-	// a cut with a probability of 2/PartSize, so the average part has about PartSize entries. A
-	// long entry counts as several entries.
+	// Each part first takes PartSize/2 entries. After that, each entry ends the part with a
+	// probability of 2/PartSize, decided by its hash. That adds another PartSize/2 entries on
+	// average. A long entry counts as several entries.
 	half := (c.opt.PartSize + 1) / 2
 	start, total := 0, 0
 	for i, e := range entries {

@@ -36,10 +36,11 @@ func find(items []*item, name string) *item {
 
 var stampSeed = maphash.MakeSeed()
 
-// stamp returns a hash of the list entry e. If the next scan finds the same hash, it skips reading
-// the record that e names. rec is that record, as this scan has read it. A push writes the list
-// entry first, so rec may still be nil or older than e. In that case, stamp returns 0, which makes
-// the next scan read the record again.
+// stamp returns the value for item.stamp, which is a hash of the list entry e. The next scan skips
+// the entry's record if the hash is unchanged.
+//
+// A push writes the list entry before the record, so the record that this scan has read (rec) may
+// be nil or outdated. In that case, stamp returns 0, which makes the next scan read it again.
 func stamp(e *format.ListEntry, rec *format.Record) uint64 {
 	if db.Pending(e, rec) {
 		return 0
@@ -188,8 +189,8 @@ func (s *repositoryScan) addManifest(ctx context.Context, e *format.ListEntry) e
 }
 
 // readManifest reads a manifest's record, passes the manifest's blobs to Options.Need, and returns
-// the manifest as a catalog item. The argument e is the manifest's entry in the repository's list
-// of manifests, or nil if the list lacks it.
+// the manifest as a catalog item. e is the manifest's entry in the repository's list of manifests,
+// or nil if the list lacks it.
 func (s *repositoryScan) readManifest(ctx context.Context, d digest.Digest, e *format.ListEntry) (*item, error) {
 	it := &item{name: db.PackDigest(d)}
 	rec, err := s.store.DB().Records().Read(ctx, db.ManifestKey(s.next.name, d))

@@ -26,16 +26,17 @@ type Uses struct {
 // it was sent, and clocks differ by minutes.
 const PendingUseTimeout = 7 * timescale.Hour / 6
 
-// mayStillRefer is called for a back-reference that was added at ts, but whose manifest or link
-// (the record rec) does not exist now. It reports whether that record may still come to exist. That
-// is the case if rec is only marked for deletion, so that a push can revive it, or if the push that
-// added the back-reference may still be in progress.
+// mayStillRefer reports whether a back-reference may yet become valid, although the manifest or
+// link that it names does not exist now. rec is the record of that manifest or link, and ts is when
+// the back-reference was added. There are two such cases: rec is only marked for deletion, so a
+// push can revive it, or the push that added the back-reference may still write rec.
 func (db *DB) mayStillRefer(rec *format.Record, ts format.Timestamp) bool {
 	return Revivable(rec) || db.pendingUntil(ts).After(db.opt.Now()) && !Superseded(rec, ts)
 }
 
 // MayArrive reports whether a push that added a back-reference or list entry at ts may still write
-// its record. A push is assumed to be able to do so for one grace period (Options.Grace).
+// its record. It allows the push a whole grace period (Options.Grace), which is a more cautious
+// limit than PendingUseTimeout.
 func (db *DB) MayArrive(ts format.Timestamp) bool {
 	return ts.Time().Add(db.opt.Grace).After(db.opt.Now())
 }
@@ -118,10 +119,11 @@ func (db *DB) LinkUses(ctx context.Context, d digest.Digest) (Uses, error) {
 	return u, nil
 }
 
-// TagsEverSet lists the tags in a manifest's back-references: the tags that ever pointed to the
-// manifest, and the tags of unfinished or failed pushes. As a side effect, it advances the logical
-// clock, so every timestamp that this process issues afterwards is newer than these
-// back-references.
+// TagsEverSet returns the tags in a manifest's back-references. These are all tags that have ever
+// pointed to the manifest, plus the tags of unfinished or failed pushes.
+//
+// Reading the back-references also advances the logical clock, so any later timestamp of this
+// process is newer than theirs.
 func (db *DB) TagsEverSet(ctx context.Context, repository string, d digest.Digest) (tags []string, err error) {
 	list, err := db.records.List(ctx, BackrefList(repository, d))
 	if err != nil {

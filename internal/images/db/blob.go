@@ -20,11 +20,11 @@ func (db *DB) ReadBlob(ctx context.Context, repository string, d digest.Digest) 
 }
 
 // Announce tells garbage collection that a repository is about to get a blob. It adds the
-// repository to the blob's back-references, and schedules a later check (a review) of the link
-// between the two. It must be called before every write of a link.
+// repository to the blob's back-references, and schedules a review of the blob's link. It must be
+// called before every write of a link.
 //
-// uploadKey is the key of the upload record that holds the content so far. It is "" if the content
-// was written directly for the blob's own record.
+// If the content still belongs to an upload's record, uploadKey is the key of that record, and
+// Announce also notes that the content is moving to the blob's record. Otherwise, uploadKey is "".
 func (db *DB) Announce(ctx context.Context, ts format.Timestamp, repository string, d digest.Digest, content format.ContentID, uploadKey string) error {
 	return Concurrently(
 		func() error { return db.records.AppendAll(ctx, db.announcement(ts, repository, d, content)...) },
@@ -37,10 +37,11 @@ func (db *DB) Announce(ctx context.Context, ts format.Timestamp, repository stri
 	)
 }
 
-// AnnounceAndLink performs the writes of Announce, and then writes a new link of the blob to the
-// repository. A cluster commits all of them as one log entry. The link does not protect a blob that
-// was already marked for deletion, so the caller must afterwards read the blob's record and pass it
-// to KeepBlob.
+// AnnounceAndLink performs the writes of Announce, and then links the blob to the repository. A
+// cluster commits all of these writes as one log entry.
+//
+// Garbage collection may already have marked the blob for deletion, and the new link does not clear
+// that mark. The caller must therefore read the blob's record afterwards, and pass it to KeepBlob.
 func (db *DB) AnnounceAndLink(ctx context.Context, repository string, d digest.Digest, actor string) error {
 	announce := store.Step{Appends: db.announcement(db.records.Now(), repository, d, format.ContentID{})}
 	link := store.Step{Records: []*format.Record{NewLink(repository, d, db.records.Now(), actor)}}

@@ -7,12 +7,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// AddToCatalog makes sure that a repository is in the catalog after a manifest was added to it.
+// AddToCatalog makes sure that a repository is in the catalog. The caller must already have added a
+// manifest to the repository's list of manifests.
 //
-// AddToCatalog is safe against a concurrent RemoveIfEmpty. RemoveIfEmpty appends a fence (a
-// timestamp marker) to the list of manifests, checks that the list is empty, and drops the catalog
-// entry with the fence's timestamp. Either RemoveIfEmpty sees the manifest, or AddToCatalog sees
-// the fence and appends a newer entry.
+// A concurrent RemoveIfEmpty cannot make the repository disappear from the catalog. RemoveIfEmpty
+// appends a fence (a timestamp marker) to the list of manifests, and then checks that the list is
+// empty. If it sees the new manifest, it stops. If it does not, it drops the catalog entry with the
+// fence's timestamp. In that case, AddToCatalog is certain to see the fence, and adds a catalog
+// entry with a newer timestamp, which wins.
 func (db *DB) AddToCatalog(ctx context.Context, repository string) error {
 	var manifests, catalog *store.List
 	err := Concurrently(
@@ -44,9 +46,9 @@ func (db *DB) RemoveIfEmpty(ctx context.Context, repository string) error {
 	if empty, err := db.isEmpty(ctx, repository); err != nil || !empty {
 		return err
 	}
-	// Read the catalog only to advance the logical clock past the timestamps of its entries. The
-	// fence below then gets a timestamp that is newer than the repository's catalog entry. This is
-	// needed because the removal of that entry uses the fence's timestamp.
+	// The catalog entry is dropped below with the fence's timestamp, so the fence must be newer
+	// than that entry. Reading the catalog ensures this, because the read advances the logical
+	// clock past the timestamps of all entries.
 	if _, err := db.records.List(ctx, CatalogList); err != nil {
 		return err
 	}

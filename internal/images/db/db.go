@@ -169,8 +169,8 @@ func Concurrently(steps ...func() error) error {
 	return err
 }
 
-// maxAttempts bounds how often a conflicting operation is retried. Each conflict means that another
-// request has made progress.
+// maxAttempts limits how often an operation is tried if it keeps conflicting with other requests.
+// Retries cannot livelock, because each conflict means that another request has made progress.
 const maxAttempts = 30
 
 // ErrConflict means that another request has changed a record concurrently. DB.Retry repeats an
@@ -178,8 +178,8 @@ const maxAttempts = 30
 var ErrConflict = errors.New("changed by another request at the same time")
 
 // Retry calls f until it returns something other than ErrConflict or kv.ErrStale, but at most
-// maxAttempts times. Each call gets a new timestamp. what describes the operation in error
-// messages.
+// maxAttempts times. Each call gets a new timestamp. Error messages begin with the string what,
+// which names the operation.
 func (db *DB) Retry(ctx context.Context, what string, f func(ts format.Timestamp) error) error {
 	return db.RetryFrom(ctx, db.records.Now(), what, f)
 }

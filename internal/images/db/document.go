@@ -243,9 +243,9 @@ func parse(content []byte, contentType string, strict bool, validation *Validati
 	return d, nil
 }
 
-// unmarshal parses JSON as strictly as encoding/json/v2: names are case-sensitive and unique.
-// Otherwise, a manifest with "layers" and "Layers" could hide its layers from the registry, since
-// encoding/json uses the last one.
+// unmarshal parses JSON with case-sensitive field names, and rejects duplicate names. Package
+// encoding/json would treat "layers" and "Layers" as the same field, and use the last one. A
+// manifest with both fields could then hide its real layers from the registry.
 func unmarshal(content []byte, v any) error {
 	err := json.Unmarshal(content, v, jsontext.AllowInvalidUTF8(true))
 	var typ *json.SemanticError

@@ -52,9 +52,9 @@ func ReferrersList(r string, d digest.Digest) string  { return "referrers:" + r 
 func BackrefList(repo string, d digest.Digest) string { return "users:" + repo + "@" + string(d) }
 func BlobBackrefList(d digest.Digest) string          { return "users:@" + string(d) }
 
-// CatalogList is the key of the list of repositories. The colon keeps the key from colliding with
-// the records that the Python docker-registry 0.9 may have stored in the same namespace, such as
-// "repositories".
+// CatalogList is the key of the list of repositories. The Python docker-registry 0.9 may have
+// stored plain keys such as "repositories" in the same namespace. The trailing colon avoids a
+// collision with these keys.
 const CatalogList = "catalog:"
 
 // SharedSecretKey is the key of the secret that all registries on the same storage share.
@@ -67,8 +67,8 @@ var algorithms = map[digest.Algorithm]byte{digest.SHA256: codeSHA256, digest.SHA
 
 const codeSHA256 = 2
 
-// ValidateDigest returns the same result as d.Validate. It accepts a valid SHA-256 digest without
-// that method's regular expression, because nearly every operation validates several digests.
+// ValidateDigest is a faster equivalent of d.Validate. It avoids a regular expression match for
+// valid SHA-256 digests, which matters because nearly every operation validates several digests.
 func ValidateDigest(d digest.Digest) error {
 	if hash, ok := strings.CutPrefix(string(d), "sha256:"); ok && len(hash) == 64 && strings.TrimLeft(hash, "0123456789abcdef") == "" {
 		return nil
@@ -106,9 +106,8 @@ func UnpackDigest(s string) (digest.Digest, error) {
 	return "", fmt.Errorf("invalid digest in a list: %d bytes", len(s))
 }
 
-// These prefixes begin the names of the entries in a BackrefList, which lists the back-references
-// of one blob or manifest in a repository. Each entry names a manifest or a tag that uses this
-// object. The prefix tells whether the entry names a manifest or a tag.
+// Each entry of a BackrefList names either a manifest or a tag that refers to the list's object.
+// The entry's name begins with one of these prefixes, to tell the two kinds apart.
 const (
 	manifestBackrefPrefix = "m"
 	TagBackrefPrefix      = "t"
@@ -117,8 +116,8 @@ const (
 func ManifestBackref(d digest.Digest) string { return manifestBackrefPrefix + PackDigest(d) }
 func TagBackref(tag string) string           { return TagBackrefPrefix + tag }
 
-// ParseBackref decodes the name of a back-reference, which denotes either a manifest or a tag. On
-// success, one of the results manifest and tag is set, and the other is "".
+// ParseBackref decodes the name of a back-reference. On success, it returns either a manifest's
+// digest or a tag, and leaves the other result empty.
 func ParseBackref(name string) (manifest digest.Digest, tag string, err error) {
 	if tag, ok := strings.CutPrefix(name, TagBackrefPrefix); ok {
 		return "", tag, nil
@@ -180,8 +179,8 @@ const CollectorLeaseKey = "review:lease"
 func OwnerKey(repository string) string { return "source:" + repository }
 
 // FollowedList is the key of the list of repositories that are, or once were, replicated from a
-// source registry. An entry gets a new timestamp when an operator changes the repository, which
-// makes the follower compare the repository with its source again.
+// source registry. Renewing the timestamp of an entry tells the follower to compare that repository
+// with the source again. Operator commands use this after they change a repository.
 const FollowedList = "followed:"
 
 // ImportedList is the key of the list of repositories into which an export was imported. The Size
@@ -189,10 +188,11 @@ const FollowedList = "followed:"
 // nanoseconds since 1970.
 const ImportedList = "imported:"
 
-// PurgedList is the key of the list of the manifests and blobs that an operator has purged from a
-// repository. Each entry is named after the key of the purge's tombstone, and stays even if the
-// content is pushed again. Earlier releases did not write this list. Once their purges have been
-// added to it, a fence (a timestamp marker) is appended to mark the list as complete.
+// PurgedList is the key of the list of manifests and blobs that an operator has purged. The name of
+// an entry is the key of the purged record. The entry stays even if the content is pushed again.
+//
+// Earlier releases did not write this list. images.Store.ListEarlierPurges adds their purges, and
+// then appends a fence (a timestamp marker) to mark the list as complete.
 const PurgedList = "purged:"
 
 // RetentionPauseKey is the key of the record whose Mtime is when retention was last paused.

@@ -22,11 +22,12 @@ import (
 
 // A ledger lists the items (blobs, manifests, and tags) that count towards a quota, with their
 // sizes. A request that adds an item first appends a claim, which is a reservation with a unique
-// name, and then reads the ledger. Of several concurrent requests, the one that reads the ledger
-// last sees all claims, so together they never exceed the quota.
+// name. It then reads the ledger, and proceeds only if the total is within the quota. Concurrent
+// requests cannot exceed the quota together, because the last one to read sees all their claims.
 //
 // Once the item exists, a permanent entry replaces the claim. The entry has the same timestamp as
-// the item's record, so a late removal of an older version of the item cannot remove the entry.
+// the item's record. If the item was deleted and pushed again, a delayed removal of the old entry
+// therefore does not affect the new entry.
 //
 // A crash can make a ledger overcount, but never undercount. The ledger is therefore reconciled
 // with the records before a request is refused.
@@ -173,7 +174,8 @@ const (
 
 // Claim reserves quota for blobs, manifests, or tags that are about to be written to a repository.
 // It fails with *PolicyError if that would exceed a quota. The caller must later call Confirm or
-// Withdraw on the result.
+// Withdraw on the result. If the repository has no quota, the result is nil, and both methods do
+// nothing.
 func (db *DB) Claim(ctx context.Context, repository string, items ...QuotaItem) (*Claim, error) {
 	scopes := db.Rules().Scopes(repository)
 	if len(scopes) == 0 {
@@ -329,8 +331,8 @@ func newestFirst(entries []format.ListEntry) {
 }
 
 // RemoveFromLedgers removes a blob, manifest, or tag from the quota ledgers, so that it no longer
-// counts towards a quota. It is called after the object's record was removed. ts is the timestamp
-// of that record.
+// counts towards a quota. Call it after deleting the object's record, with the timestamp of that
+// deletion as ts.
 func (db *DB) RemoveFromLedgers(ctx context.Context, t QuotaItem, ts format.Timestamp) error {
 	for _, scope := range db.Rules().Scopes(t.Repository) {
 		if err := db.records.Append(ctx, LedgerList(&scope), format.Drop(t.Entry(), ts)); err != nil {

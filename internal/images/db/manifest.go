@@ -128,8 +128,9 @@ func DescribeManifest(d digest.Digest, rec *format.Record) (*Manifest, error) {
 	}, nil
 }
 
-// WasMirrored reports whether a manifest's record or tombstone belongs to a mirrored manifest,
-// which the upstream registry may still have.
+// WasMirrored reports whether a manifest was fetched from an upstream registry rather than pushed.
+// rec is the manifest's record, and may be a tombstone. Upstream may still have such a manifest
+// even after it was removed here.
 func WasMirrored(rec *format.Record) bool {
 	var a ManifestAttr
 	return rec.Attrs[AttrMirrored] != nil || json.Unmarshal(rec.Attrs[AttrManifest], &a) == nil && a.Origin != ""

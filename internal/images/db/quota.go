@@ -61,9 +61,11 @@ func (db *DB) spaceRemedy(ctx context.Context, r *refusal) string {
 func formatSize(bytes int64) string { return humanize.IBytes(uint64(bytes)) }
 
 // QuotaUsed returns the current usage of a scope's quotas, without the reservations of pushes in
-// progress. It writes nothing, so it works on a full or read-only disk. The ledger of a new quota
-// is incomplete until the first push fills it, so in that case QuotaUsed adds up the contents of
-// the repositories in memory.
+// progress. It writes nothing, so it works on a full or read-only disk.
+//
+// The usage normally comes from the ledger. However, the ledger of a new quota is incomplete until
+// the first push fills it. Until then, QuotaUsed also reads the repositories, and adds the items
+// that the ledger lacks.
 func (db *DB) QuotaUsed(ctx context.Context, scope *policy.Scope) (Tally, error) {
 	ledger, err := db.records.List(ctx, LedgerList(scope))
 	if err != nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Removal records the removal of a repository. A separate list (see ManifestsList) names the
-// manifests that an undelete restores.
+// Removal records the removal of a repository. The manifests that it has deleted are stored in a
+// separate list (see Removal.ManifestsList), so that an undelete can restore them.
 type Removal struct {
 	Started time.Time  `json:"begun"`
 	Ended   *time.Time `json:"ended,omitempty"` // nil if the removal has not finished

@@ -16,9 +16,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
-// A Review is a scheduled task of garbage collection: when it is due, the collector removes the
-// object that the review names if nothing refers to that object. An operation schedules its reviews
-// before the write that may leave garbage, so the collector misses no garbage. A superfluous review
+// A Review is a scheduled garbage collection check of one object. When the review is due, the
+// collector removes the object unless it is still referenced. An operation that may leave garbage
+// schedules its reviews before it writes, so the collector misses no garbage. A superfluous review
 // does no harm.
 //
 // Reviews are stored in lists, by the hour in which they are due, with ReviewShards lists per hour.
@@ -32,9 +32,9 @@ type Review struct {
 	// instead.
 	Name   string
 	Digest digest.Digest
-	// Content is set in a ReviewLink, and identifies the chunks that the push of the blob has
-	// uploaded. Garbage collection discards these chunks if the blob's record refers to other
-	// content.
+	// Content is set only for the kind ReviewLink. It identifies the chunks that the blob's push
+	// has uploaded. If the blob's record uses other chunks, such as those of a concurrent push,
+	// garbage collection discards the uploaded chunks.
 	Content format.ContentID
 }
 
@@ -49,20 +49,19 @@ const (
 	ReviewRemoval  ReviewKind = 'r' // the stored record of a repository's removal (see Removal)
 )
 
-// ReviewShards is the number of lists into which the scheduled garbage collection checks (reviews)
-// of one hour are split. Splitting spreads the checks over the nodes of a group.
+// ReviewShards is the number of lists that hold the reviews of one hour. Using several lists
+// spreads the reviews over the nodes of a group.
 const ReviewShards = 8
 
-// ReviewList returns the key of one shard of the list of garbage collection checks (reviews) that
-// are due in the given hour. Hours are counted from the Unix epoch.
+// ReviewList returns the key of one of the ReviewShards lists that hold the reviews due in the
+// given hour. Hours are counted from the Unix epoch.
 func ReviewList(hour int64, shard int) string {
 	key := append(make([]byte, 0, 32), "review:"...) // one allocation, because a scan builds thousands of keys
 	key = append(strconv.AppendInt(key, hour, 10), ':')
 	return string(strconv.AppendInt(key, int64(shard), 10))
 }
 
-// ReviewLists returns the keys of all shards of the list of garbage collection checks (reviews)
-// that are due in the given hour.
+// ReviewLists returns the keys of all lists that hold the reviews due in the given hour.
 func ReviewLists(hour int64) []string {
 	lists := make([]string, ReviewShards)
 	for shard := range lists {
@@ -114,8 +113,8 @@ func (db *DB) ReviewEntries(ts format.Timestamp, reviews ...Review) store.Entrie
 // HourOf returns the number of hours from 1970 to t.
 func HourOf(t time.Time) int64 { return format.TrashHour(format.Timestamp(t.UnixNano())) }
 
-// NextReviewHour returns the hour, counted from the Unix epoch, in which garbage collection runs a
-// check (a review) that is scheduled now. That is the first full hour after the grace period.
+// NextReviewHour returns the hour in which a review is due if it is scheduled now. That is the
+// first full hour after the grace period has passed. Hours are counted from the Unix epoch.
 func (db *DB) NextReviewHour() int64 {
 	return HourOf(db.opt.Now().Add(db.opt.Grace)) + 1
 }
@@ -158,10 +157,10 @@ func ParseReview(s string) (c Review, ok bool) {
 	return c, true
 }
 
-// CurrentReviewList repairs the key of a list of reviews (scheduled garbage collection checks) that
-// was chosen while a clock was wrongly far ahead. The key contains the hour in which the reviews
-// are due. If that hour is later than a correct clock could have chosen, the function returns the
-// key that a review scheduled now would get. It returns any other key unchanged.
+// CurrentReviewList corrects the key of a review list that is due too far in the future, because a
+// registry's clock was wrong. If the hour in the key is later than a correct clock could have
+// chosen, the result has the hour of a review that is scheduled now. Any other key is returned
+// unchanged.
 func CurrentReviewList(list string, now time.Time, grace time.Duration) string {
 	rest, ok := strings.CutPrefix(list, "review:")
 	if !ok {
@@ -177,8 +176,8 @@ func CurrentReviewList(list string, now time.Time, grace time.Duration) string {
 	return ReviewList(due, n)
 }
 
-// MaxReviewDelay is the longest time that can pass between choosing the hourly list for a review (a
-// scheduled garbage collection check) and the review's arrival in that list. It covers three
-// causes: the storage may execute a request an hour after it was sent, clocks differ by minutes,
-// and a single step may take a long time.
+// MaxReviewDelay is the longest time that scheduling a review can take, from computing the hour in
+// which it is due until its list entry is stored. The time is long because the storage may execute
+// a request an hour after it was sent, clocks differ by minutes, and an operation may be slow
+// between the two steps.
 const MaxReviewDelay = 3 * timescale.Hour

@@ -58,8 +58,7 @@ const ruleActorPrefix = "(rule "
 // RuleActor returns the user name that tag histories record for deletions by a retention rule.
 func RuleActor(rule string) string { return ruleActorPrefix + rule + ")" }
 
-// IsRuleActor reports whether a user name stands for a retention rule, as the names that RuleActor
-// returns do.
+// IsRuleActor reports whether a user name stands for a retention rule (see RuleActor).
 func IsRuleActor(user string) bool { return strings.HasPrefix(user, ruleActorPrefix) }
 
 // MarkExpired returns a copy of a manifest's record, marked as deleted by a retention rule.

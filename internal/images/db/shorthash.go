@@ -5,9 +5,9 @@ import (
 	"encoding/binary"
 )
 
-// ShortHash is a 64-bit hash that stands for a digest or a key in the large in-memory sets that
-// measure the use of space. A collision is very unlikely, and would only make the measurement omit
-// one blob.
+// ShortHash is a 64-bit hash of a digest or a key. A measurement of disk usage keeps large sets in
+// memory, and stores these hashes in place of the full strings. A collision is very unlikely, and
+// would only make the measurement omit one blob.
 type ShortHash uint64
 
 // MaxShortHashes is the number of hashes that a measurement of disk usage keeps in memory, at about

@@ -21,14 +21,13 @@ func (db *DB) RestorableUntil(rec *format.Record) time.Time {
 	return rec.Mtime.Time().Add(db.opt.Grace)
 }
 
-// When the state of a record changes, for example to deleted, the write does not take its timestamp
-// from the clock. It adds one of these offsets to the timestamp of the version that it changes. Any
-// newer version, such as a concurrent push, therefore wins over all state changes of an older
-// version. This is true in each group and in every repair, even if the two writes reached different
-// groups.
+// These constants are timestamp offsets for state changes, such as a deletion. A state change does
+// not take its timestamp from the clock, but adds its offset to the timestamp of the version that
+// it changes. Any newer version, such as a concurrent push, therefore wins over the state change.
+// This holds even if the two writes reach different groups, and meet only during a repair.
 //
-// Each state of a record needs its own offset. Otherwise, a delayed write of an earlier state would
-// have the same timestamp as the current state, and would replace it.
+// The states that a record passes through need increasing offsets. If two of them had the same
+// offset, a delayed write of the earlier state could replace the later state.
 const (
 	// Offset 1 is reserved for package store, which uses it to quarantine a damaged version.
 	StepDeleting  = 2
@@ -39,14 +38,15 @@ const (
 	StepPurged    = 6 // marks an existing tombstone as purged
 )
 
-// Superseded reports whether a back-reference with the timestamp ts is permanently obsolete. r is
-// the record that the back-reference names, such as the manifest that refers to a layer. The
-// back-reference is obsolete if r was deleted with a timestamp newer than ts. The push that added
-// the back-reference writes r with the same timestamp ts, so that write loses to the deletion even
-// if it is still in flight.
+// Superseded reports whether the record r was deleted with a timestamp newer than ts.
 //
-// The test compares timestamps rather than wall-clock times, because a registry with a slow clock
-// may add such a back-reference after the deletion has happened.
+// Callers use it to recognize an obsolete back-reference. For example, a push adds a back-reference
+// from a layer to a manifest, and then writes the manifest, both with the timestamp ts. If the
+// manifest's record r is superseded, that write loses to the deletion even if it is still in
+// flight. The back-reference is therefore permanently obsolete.
+//
+// The comparison uses r.Timestamp rather than the time of the deletion (r.Mtime). If a registry's
+// clock is slow, a push that follows the deletion can have a ts below r.Mtime, and still win.
 func Superseded(r *format.Record, ts format.Timestamp) bool {
 	return r != nil && !Visible(r) && r.Timestamp > ts
 }
@@ -67,9 +67,9 @@ func Unreadable(r *format.Record) bool {
 	return r != nil && r.State == format.StateQuarantined && !r.Unknown()
 }
 
-// NeedsRefresh reports whether a repeated push of a manifest must rewrite the manifest's record to
-// reset its age. Without the rewrite, a retention rule might remove the manifest before the index
-// or tag that needs it arrives.
+// NeedsRefresh reports whether a manifest's record is older than Options.Renewal. If so, pushing
+// the manifest again must rewrite the record to reset its age. Otherwise, a retention rule could
+// remove the manifest as too old before the client has pushed the index or tag that refers to it.
 func (db *DB) NeedsRefresh(r *format.Record) bool {
 	return r.Mtime.Time().Add(db.opt.Renewal).Before(db.opt.Now())
 }
@@ -128,10 +128,12 @@ func (db *DB) KeepBlob(ctx context.Context, lastRead *format.Record) (*format.Re
 	return nil, fmt.Errorf("%s: %w", lastRead.Name, ErrConflict)
 }
 
-// StoreBlob returns the current record of a blob. It revives a blob that is marked for deletion,
-// and writes a new record with the given content if the blob does not exist or is evicted. old is
-// the record that the caller has read. Of several concurrent pushes, the last writer wins, and
-// garbage collection removes the content of the others.
+// StoreBlob makes sure that a pushed blob exists, and returns its record. old is the blob's record
+// as the caller has read it, or nil.
+//
+// If the blob is marked for deletion, StoreBlob revives it. If the blob is missing or evicted,
+// StoreBlob writes a new record with the given content. If several pushes write a record
+// concurrently, the last writer wins, and garbage collection removes the content of the others.
 func (db *DB) StoreBlob(ctx context.Context, d digest.Digest, old *format.Record, content format.Content, inline []byte) (*format.Record, error) {
 	rec, isNew, err := db.blobVersion(ctx, d, old, content, inline)
 	if err != nil || !isNew {
@@ -162,9 +164,9 @@ func (db *DB) StoreAndLink(
 	return blob, link, db.records.WriteAll(ctx, changed)
 }
 
-// blobVersion returns the record for a pushed blob, and whether it still has to be written. If the
-// existing blob is evicted, the new record stores the pushed bytes on the disk, because the blob's
-// object in the bucket may be damaged.
+// blobVersion returns the record for a pushed blob, and whether it still has to be written. It
+// reuses an existing blob unless that blob is evicted. The copy of an evicted blob in the bucket
+// may be damaged, so such a blob gets a new record, which keeps the pushed bytes on the disk.
 func (db *DB) blobVersion(
 	ctx context.Context, d digest.Digest, old *format.Record, content format.Content, inline []byte,
 ) (rec *format.Record, isNew bool, err error) {
@@ -178,9 +180,9 @@ func (db *DB) blobVersion(
 	return &format.Record{State: format.StateLive, Timestamp: ts, Mtime: ts, Name: BlobKey(d), Content: content, Inline: inline}, true, nil
 }
 
-// DiscardContent moves the content of an old record to the trash. It must be called before that
-// record is replaced by a record with other content, or the old content would leak. If the
-// replacing write fails, the content is kept, because the old record still refers to it.
+// DiscardContent moves the content of an old record to the trash. Call it before replacing that
+// record with one that has other content, or the old content would leak. This is safe even if the
+// replacement then fails, because the trash never erases content that a record still refers to.
 func (db *DB) DiscardContent(ctx context.Context, old *format.Record) error {
 	if old == nil || old.Content.Empty() {
 		return nil
@@ -196,9 +198,11 @@ func (db *DB) SetState(ctx context.Context, old *format.Record, state format.Sta
 }
 
 // WithState returns a copy of the record old with the given state, without writing it. The copy's
-// Mtime is the current time. Its timestamp is only just above that of the version that it changes,
-// so the state change overrides that version but loses to any newer version, such as a concurrent
-// push. offset is a constant such as StepDeleted, and orders the state changes of one version.
+// Mtime is the current time.
+//
+// The copy's timestamp is that of the old version plus offset, a small constant such as
+// StepDeleted. The state change therefore overrides the old version, but loses to any newer
+// version, such as a concurrent push.
 func (db *DB) WithState(old *format.Record, state format.State, offset format.Timestamp) *format.Record {
 	next := *old
 	next.State = state

@@ -14,10 +14,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// DeletedVersion returns the timestamp of the version of a manifest that was deleted, given the
-// manifest's record after the deletion. That is normally the record's own timestamp. However,
-// earlier releases advanced that timestamp after a refused PUT, and kept the original in the
-// attribute AttrVersion.
+// DeletedVersion takes the record of a deleted manifest, and returns a timestamp that identifies
+// the version that was deleted. That is normally the record's own timestamp. However, earlier
+// releases advanced a record's timestamp after a refused PUT. They saved the original timestamp in
+// the attribute AttrVersion, so that attribute takes precedence.
 func DeletedVersion(deleted *format.Record) format.Timestamp {
 	if ts, err := strconv.ParseUint(string(deleted.Attrs[AttrVersion]), 10, 64); err == nil {
 		return format.Timestamp(ts)
@@ -47,9 +47,9 @@ type TagChange struct {
 	// Undeleted is true if an undelete set the tag. Earlier releases did not have this field, and
 	// marked an undelete by setting By to ByUndelete.
 	Undeleted bool `json:"u,omitempty"`
-	// Version is set if the tag was deleted together with the manifest named by With. It is the
-	// timestamp of the manifest's version that was deleted, and tells that deletion apart from
-	// other deletions of the same manifest.
+	// Version is set only if the field With is set. A manifest can be deleted, pushed again, and
+	// deleted again, so Version identifies which of these deletions removed the tag. It is the
+	// timestamp of the manifest version that was deleted.
 	Version format.Timestamp `json:"v,omitempty"`
 }
 
@@ -61,9 +61,10 @@ const MaxHistory = 50
 type tagValue struct {
 	TagChange
 	History []TagChange `json:"h,omitempty"`
-	// Rule is the version of the timestamp scheme that the tag's writer used (see the constant
-	// rule). It is 0 if the writer was an earlier release, which can undo the pushes of other
-	// registries on the same storage. WarnOfOldRegistry uses the field to detect such a writer.
+	// Rule is the version of the timestamp scheme that wrote the tag (see the constant rule). It is
+	// 0 for old releases, which assign timestamps differently and can therefore undo the pushes of
+	// other registries on the same storage. WarnOfOldRegistry uses the field to detect such a
+	// release.
 	Rule int `json:"r,omitempty"`
 }
 
@@ -86,8 +87,9 @@ func (t *Tag) Pusher() string {
 	return lastSet(append([]TagChange{t.TagChange}, t.History...), t.Digest).By
 }
 
-// lastSet returns the newest of the states in which the tag points to d, or the zero TagChange if
-// there is none. It skips the states that an undelete wrote to restore the deleted tag.
+// lastSet returns the newest state in which the tag points to d, or the zero TagChange if there is
+// none. states must be ordered newest first. An undelete that merely brought back the deleted tag
+// is skipped.
 func lastSet(states []TagChange, d digest.Digest) TagChange {
 	for i, c := range states {
 		restored := c.undeleted() && i+1 < len(states) && states[i+1].Digest == ""
@@ -98,9 +100,9 @@ func lastSet(states []TagChange, d digest.Digest) TagChange {
 	return TagChange{}
 }
 
-// TagEntryValue returns the bytes to store in the Value field of a tag's list entry. They encode
-// set, the time at which the tag was set. That time must be stored when it differs from the entry's
-// own timestamp, for example after a conditional write or an undelete.
+// TagEntryValue encodes the time at which a tag was set, for the Value field of the tag's list
+// entry. TagSet decodes it. The Value is needed only if that time differs from the entry's
+// timestamp, as it does after a conditional write or an undelete.
 func TagEntryValue(set time.Time) []byte {
 	if set.IsZero() {
 		return nil
@@ -109,17 +111,20 @@ func TagEntryValue(set time.Time) []byte {
 }
 
 // Announced returns the time at which an entry was added to a tag list or a back-reference list.
-// That is usually the entry's timestamp. However, a conditional write, a repeated push, or a
-// restore gives the entry the timestamp of the record that it names, which can be years old. Such
-// an entry stores the time at which it was really added in its Size field.
+// That is usually the entry's timestamp.
+//
+// However, some entries copy their timestamp from a record that may be years old, and keep the real
+// time in their Size field. Conditional writes, repeated pushes, and restores add such entries.
 func Announced(e *format.ListEntry) format.Timestamp {
 	return max(e.Timestamp, format.Timestamp(e.Size))
 }
 
-// Pending reports whether the push that wrote a list entry has not written its record yet. rec is
-// the record that the entry names, or nil if there is none. Writing the record changes no list, so
-// a caller that watches only the lists would miss the write, and must read the record again later.
-// After a failed push, the entry stays pending.
+// Pending reports whether a push has added the list entry e, but has not yet written the record
+// that e names. rec is that record, or nil if there is none. If the push has failed, the entry
+// stays pending.
+//
+// A caller that watches lists for changes must reread the record of a pending entry later, because
+// the list does not change again when the record is written.
 func Pending(e *format.ListEntry, rec *format.Record) bool {
 	return !e.Dropped() && (rec == nil || rec.Timestamp < e.Timestamp)
 }
@@ -228,10 +233,12 @@ func (t *Tag) ChangedSince(earlier *Tag) bool {
 	return earlier != nil && (t.Digest != earlier.Digest || !t.Set.Equal(earlier.Set))
 }
 
-// RemoveTagName removes the entry e from the tag list if the tag does not exist, which happens when
-// the push that added the entry crashed or was refused. It first writes a tombstone for the tag,
-// with a timestamp just above the entry's. A delayed write of the failed push therefore cannot
-// create the tag, whereas any newer push can.
+// RemoveTagName removes the entry e from the tag list if the tag does not exist. A push that
+// crashed or was refused leaves such an entry.
+//
+// A delayed write of that push could still create the tag. To prevent this, RemoveTagName first
+// writes a tombstone with a timestamp just above the entry's. Any newer push still wins over the
+// tombstone.
 func (db *DB) RemoveTagName(ctx context.Context, repository string, e format.ListEntry) error {
 	t, err := db.ReadTag(ctx, repository, e.Name)
 	if err != nil || t.Digest != "" {
@@ -253,9 +260,9 @@ func (db *DB) RemoveTagName(ctx context.Context, repository string, e format.Lis
 	return db.records.Append(ctx, TagsList(repository), format.Drop(e.Name, ts))
 }
 
-// DeletedWith reports whether the tag was deleted as part of the deletion of manifest d. If so, it
-// also returns the digest that the tag pointed to before. rec is the manifest's record after that
-// deletion.
+// DeletedWith reports whether the tag was deleted together with the manifest d. rec is the record
+// of that deleted manifest. If ok is true, before is the digest that the tag last pointed to. It
+// differs from d for an attached tag, such as a cosign signature of d.
 func (t *Tag) DeletedWith(d digest.Digest, rec *format.Record) (before digest.Digest, ok bool) {
 	version := DeletedVersion(rec)
 	if t.Digest != "" || t.With != d || len(t.History) == 0 {

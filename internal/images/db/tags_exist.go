@@ -6,12 +6,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
-// AllTagsExist reports, for each of several manifests, whether every tag that ever pointed to the
-// manifest still exists. The manifests are given as reviews (scheduled garbage collection checks).
+// AllTagsExist takes the reviews of several manifests. For each manifest, it reports whether every
+// tag that ever pointed to the manifest still exists. A search for deleted tags uses it as a cheap
+// filter: it needs only two batches of reads, and the result is true for nearly all manifests.
 //
-// The result is true for nearly all manifests, so a search for deleted tags can rule them out with
-// just two batches of reads. If a read fails, all results are false. The caller then examines each
-// manifest individually, and gets the error from that examination.
+// False means only that the caller must examine the manifest individually. If a read fails,
+// AllTagsExist therefore returns false for all manifests instead of an error.
 func (db *DB) AllTagsExist(ctx context.Context, reviews []Review) []bool {
 	lists := make([]string, len(reviews))
 	for i, review := range reviews {

@@ -6,8 +6,8 @@ import (
 	"github.com/opencontainers/go-digest"
 )
 
-// Image describes an image to which an upstream tag has moved, but that the mirror does not serve
-// under that tag until the delay has passed. Commands and web pages display it.
+// Image describes a delayed image, for display in commands and web pages. The upstream tag has
+// moved to this image, but the mirror serves the previous image until the delay has passed.
 type Image struct {
 	Repository string        `json:"repository"`
 	Tag        string        `json:"tag"`

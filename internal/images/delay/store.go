@@ -91,9 +91,8 @@ func (s *Store) list(ctx context.Context) (*store.List, error) {
 	return list, nil
 }
 
-// Write stores next as the new state of a tag. old is the previous state, as returned by Read.
-// Write adds at most one served digest, next.Current(), so every other digest in next.Served must
-// already be in old.Served.
+// Write stores next as the new state of a tag. old is the previous state, as returned by Read. Of
+// the digests in next.Served, only the last may be new. All others must be in old.Served.
 func (s *Store) Write(ctx context.Context, old Stored, next Tag) error {
 	name := func(d digest.Digest) string { return images.Name(old.Repository, old.Name, d) }
 	var entries []format.ListEntry
@@ -116,13 +115,13 @@ func (s *Store) Write(ctx context.Context, old Stored, next Tag) error {
 	if len(entries) == 0 {
 		return nil
 	}
-	// Use the reserved disk space. A mirror keeps serving on a full disk, so it must still record
-	// which digest a new tag serves, and which of the waiting digests upstream has withdrawn.
+	// Use the reserved disk space, because a mirror keeps serving on a full disk. It must still be
+	// able to record the first digest of a new tag, and the withdrawal of a waiting digest.
 	if err := s.records.Append(kv.UseReserve(ctx), db.DelayedList, entries...); err != nil {
 		return err
 	}
-	// Read falls back to the last list that was read if the storage fails. Reread the list now, so
-	// that the fallback includes this write. An error does not affect the write.
+	// Reread the list to refresh s.last, so that Read's fallback for storage failures includes this
+	// write. The write has succeeded even if this read fails.
 	_, _ = s.list(ctx)
 	return nil
 }

@@ -25,8 +25,8 @@ const (
 // return a new state, and do not modify the receiver's slices.
 type Tag struct {
 	// Served lists the digests that were served, with the current digest last. If upstream returns
-	// to an earlier digest, the later digests are removed from the list. If one of them was a
-	// hijacker's image and reappears, it therefore counts as new and must wait for the delay again.
+	// to an earlier digest, the later digests are removed, because they may be a hijacker's images.
+	// A removed digest that reappears counts as new, and must wait for the delay again.
 	Served []digest.Digest
 	// Waiting lists the digests that the tag has had upstream after the current digest, oldest
 	// first.
@@ -74,10 +74,10 @@ func (t Tag) Current() digest.Digest {
 }
 
 // Next returns the tag's new state, given what the mirror has just observed upstream. The tag
-// switches to the newest digest that has waited for the delay and that upstream still has. The
-// delay is skipped if the tag serves no digest yet, or if its current digest is blocked. The tag
-// never switches if o has no digest, that is, if the request to upstream has failed or upstream has
-// deleted the tag.
+// switches to the newest digest whose delay has passed, provided that upstream still has it.
+//
+// The delay is skipped if the tag serves no digest yet, or if its current digest is blocked. The
+// tag never switches if the request to upstream has failed, or if upstream has deleted the tag.
 func (t Tag) Next(o Observation, delay time.Duration) Tag {
 	t = t.observe(o)
 	t.Waiting = slices.DeleteFunc(slices.Clone(t.Waiting), func(c Candidate) bool { return o.IsBlocked(c.Digest) })
@@ -106,9 +106,10 @@ func (t Tag) Next(o Observation, delay time.Duration) Tag {
 	return t
 }
 
-// observe updates the state with the digest that the tag now has upstream. A new digest begins to
-// wait. If the tag has returned to a digest that was served or is waiting, the digests that
-// appeared after that digest count as withdrawn, and are removed.
+// observe updates the state with the digest that the tag now has upstream. A new digest is added to
+// Waiting. If the tag has returned to an earlier digest, upstream has withdrawn the digests in
+// between, so observe forgets them. For example, if the tag moves from A to B and back to A, B
+// stops waiting.
 func (t Tag) observe(o Observation) Tag {
 	position := t.Position(o.Digest)
 	switch {

@@ -20,8 +20,8 @@ type change struct {
 	// signature is the digest of a signature that the source has revoked, that is, deleted while
 	// keeping the signed image. If signature is set, the fields local and to are unset.
 	signature digest.Digest
-	// suspicion is the reason why this change needs an operator's confirmation even if no other
-	// tags have changed. It is "" if there is no such reason.
+	// suspicion is the reason why this particular change needs an operator's confirmation, or "". A
+	// change without a suspicion can still be held back if too many tags change at once.
 	suspicion string
 	held      bool // the change is held back until an operator confirms it
 	confirmed bool
@@ -75,9 +75,9 @@ func (c *comparison) suspect(ctx context.Context, local *db.Tag, theirs images.T
 	moved, extended := theirs.Digest != "", c.source.extended
 	switch {
 	case local.Undeleted && slices.ContainsFunc(local.History, func(h db.TagChange) bool { return h.By == c.actor }):
-		// The local tag was undeleted, and its history shows that the follower has set it before.
-		// The follower leaves an undeleted tag alone until an operator runs "follow resume", so
-		// that command must have been run. No further confirmation is needed.
+		// The follower once set this tag, and it was later undeleted here. Such a tag is paused,
+		// and gets this far only after an operator has run "follow resume". That command counts as
+		// the confirmation.
 		return "", nil
 	case extended && theirs.Changed.Before(c.pushed[local.Name]):
 		if local.By != c.actor {
@@ -95,12 +95,12 @@ func (c *comparison) suspect(ctx context.Context, local *db.Tag, theirs images.T
 	case c.replaced:
 		return newID, nil
 	case !extended && moved && slices.ContainsFunc(local.History, func(h db.TagChange) bool { return h.Digest == theirs.Digest }):
-		// The tag has moved back to one of its earlier images. The source may have been restored
-		// from a backup, or someone may have rolled the tag back on purpose. This source reports no
-		// registry ID that would reveal a restore, so an operator must decide.
+		// The tag has moved back to one of its earlier images. That may be a deliberate rollback,
+		// or the source may have been restored from a backup. Only an elliptics-registry reports an
+		// ID that reveals a restore, so for any other source an operator must decide.
 		return olderImage, nil
-	// If the follower did not set this tag, a client pushed it to this registry before the
-	// repository began to follow the source. The source may never have received that image.
+	// In the next case, the follower did not set the tag, so a client must have pushed it here
+	// before following began. If the source lacks that image, this registry may have the only copy.
 	case local.By != c.actor && (moved || theirs.Changed.Before(c.owner.Since)):
 		if missing, err := c.source.isDeleted(ctx, c.r.offered.Name, string(local.Digest)); err != nil || missing {
 			return unreplicated, err
@@ -116,9 +116,11 @@ func (c *comparison) suspect(ctx context.Context, local *db.Tag, theirs images.T
 }
 
 // isNeededByRunningImage reports whether a tag that the source has deleted must stay, because its
-// image is reported as running (see package running). If the tag holds a signature or another
-// attachment of a running image, it stays only if the source has deleted that image too. If the
-// source still has the image, it has revoked the signature on purpose, and the tag must go.
+// image is reported as running (see package running).
+//
+// An attached tag, such as the signature of a running image, stays only if the source has deleted
+// the image too. If the source has deleted only the signature, it has revoked the signature on
+// purpose, so the local copy must be deleted as well.
 func (c *comparison) isNeededByRunningImage(ctx context.Context, local *db.Tag) (bool, error) {
 	subject := images.AttachedTo(local.Name)
 	c.runningMu.Lock()
@@ -131,13 +133,15 @@ func (c *comparison) isNeededByRunningImage(ctx context.Context, local *db.Tag) 
 }
 
 // apply moves and deletes the tags of a repository as planned in r.changes, except for changes that
-// await an operator's confirmation. Tags that are attached to an image, such as cosign signatures,
-// come last. If their image is deleted too, that deletion therefore takes them along, and an
-// undelete of the image restores them.
+// await an operator's confirmation. If reachable is false, it also postpones the deletions, because
+// each deletion must first be verified with the source.
 //
-// If reachable is false, the source cannot be contacted. Deletions are then postponed, because each
-// deletion must first be verified with the source. The failure of a single change is recorded in r.
-// apply returns an error only if the source is unavailable or ctx has ended.
+// Attached tags, such as cosign signatures, are handled last. If an image and its signature are
+// both to be deleted, the image's deletion then removes the signature, so an undelete of the image
+// restores both.
+//
+// If a single change fails, apply records the failure in r and continues. It returns an error only
+// if the source is unavailable or ctx has ended.
 func (f *Follower) apply(ctx context.Context, r *repository, reachable bool) (err error) {
 	isAttached := func(c *change) int { return min(1, len(images.AttachedTo(c.reference()))) }
 	slices.SortStableFunc(r.changes, func(a, b *change) int { return isAttached(a) - isAttached(b) })
@@ -194,9 +198,9 @@ func (f *Follower) setTag(ctx context.Context, r *repository, c *change) error {
 	return err
 }
 
-// deleteTag deletes a local tag, provided that the source states that the tag does not exist. It
-// also deletes the tag's image if the source has deleted the image and nothing in this registry
-// refers to it.
+// deleteTag deletes a local tag, after confirming with the source that the tag no longer exists
+// there. If the source has deleted the tag's image too, deleteTag also deletes the local image,
+// unless it is still referenced here.
 func (f *Follower) deleteTag(ctx context.Context, r *repository, c *change) error {
 	if deleted, err := f.source.isDeleted(ctx, r.offered.Name, c.local.Name); err != nil || !deleted {
 		return cmp.Or(err, errors.New("the source does not list it, but still serves it"))

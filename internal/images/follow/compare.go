@@ -24,10 +24,9 @@ import (
 
 const (
 	maxConcurrentTags = 4
-	// searchInterval is how often the follower asks the source for the referrers of each image, in
-	// order to find new ones. This search is not needed if the source is an elliptics-registry,
-	// which lists all referrers of a repository in one response. Newly copied images are checked
-	// more often.
+	// searchInterval is how often the follower asks the source for new referrers of each image.
+	// Newly copied images are checked more often. The search is not needed if the source is an
+	// elliptics-registry, which lists all referrers of a repository in one response.
 	searchInterval = time.Hour
 	// maxRetryDelay limits the backoff for an image that the source cannot deliver.
 	maxRetryDelay = 15 * time.Minute
@@ -44,8 +43,8 @@ const (
 type result struct {
 	replaced bool // the source has a new registry ID, and the local tags do not match the new source yet
 	tags     int  // the number of selected tags that exist locally
-	// arrived holds the times at which local tags first appeared, for the tags that appeared within
-	// the last guardWindow. Follower.newTags counts them.
+	// arrived holds the creation time of each local tag that was created within the last
+	// guardWindow. Follower.newTags uses it to count the new tags.
 	arrived []time.Time
 	copying map[digest.Digest]*download // images that are being copied
 	// pending holds, for each tag, the oldest change whose image is still being copied (see
@@ -86,8 +85,9 @@ func isInterruption(ctx context.Context, err error) bool {
 	return err != nil && ctx.Err() != nil || errors.Is(err, remote.ErrUnavailable)
 }
 
-// failure records that the source could not deliver an image. The delay until the next attempt
-// doubles after each failure, so that a large, damaged layer is not downloaded in every pass.
+// failure records when the source first and last failed to deliver an image. The next attempt waits
+// for last minus first, up to maxRetryDelay, so the delay doubles with each failure. This keeps the
+// follower from downloading a large, damaged layer in every pass.
 type failure struct {
 	first, last time.Time
 	err         error
@@ -175,14 +175,13 @@ func (f *Follower) compare(ctx context.Context, r *repository) error {
 		// followed yet, because the follower never removes that mark.
 		return nil
 	}
-	// Detect whether the source was replaced, for example by a restore, in which case changes must
-	// be held back until an operator confirms them. The source was replaced if it now reports a
-	// different registry ID than the stored one. The stored ID is the last entry of Owner.Via,
-	// which lists the registries that the repository was copied through. Keep the old ID in that
-	// position, so that the follower detects the replacement again after a restart.
+	// The last entry of Via is the source's registry ID. If it differs from the stored ID, the
+	// source was replaced, for example by a restore, and its changes need an operator's
+	// confirmation.
 	via := r.offered.Via
 	replaced := r.followed.Load() && len(via) > 0 && len(owner.Via) > 0 && via[len(via)-1] != owner.Via[len(owner.Via)-1]
 	if replaced {
+		// Keep the old ID last, so that the replacement is detected again after a restart.
 		via = append(slices.Clone(via), owner.Via[len(owner.Via)-1])
 	}
 	if err := f.claim(ctx, r, &owner, via, start); err != nil {
@@ -202,10 +201,9 @@ func (f *Follower) compare(ctx context.Context, r *repository) error {
 		return err
 	})
 	err = c.run(ctx, inventory)
-	// If the source was replaced by a registry with a new ID, the old ID can be forgotten once the
-	// local tags match the new source. They match if the comparison was complete, and found no
-	// changes to apply. Deletions that an operator has confirmed do not count as such changes if
-	// Options.Deletions is off, because they will never be applied.
+	// After the source was replaced, its old ID stays stored until the local tags match the new
+	// source. They match once a complete comparison finds nothing left to apply. If
+	// Options.Deletions is off, confirmed deletions are never applied, so they may remain.
 	matched := replaced && err == nil && c.behind == nil && len(c.failures) == 0 && slices.EqualFunc(c.changes, r.changes, func(now, before *change) bool {
 		return before.confirmed && now.reference() == before.reference() && now.to.Digest == "" && !f.opt.Deletions
 	})
@@ -223,9 +221,9 @@ func (f *Follower) compare(ctx context.Context, r *repository) error {
 	return f.claim(ctx, r, &owner, r.offered.Via, start)
 }
 
-// examples returns a sample of the source's tags: the first selected tag in the inventory, and the
-// first match of each tag pattern. The sample is enough to tell later whether the repository has
-// any selected tags, and which tag patterns match.
+// examples returns a small sample of the source's tags, so that the follower need not keep the
+// whole inventory. The sample has the first tag that matches each configured tag pattern, which
+// shows later which patterns are in use. It is empty only if no tag is selected.
 func (f *Follower) examples(inventory images.Inventory) (tags []string) {
 	coverage := f.selection.Coverage()
 	for _, t := range inventory.Tags {
@@ -263,10 +261,10 @@ func (f *Follower) isMirrored(name string) bool { return f.opt.Mirrored != nil &
 // claim records that a repository follows this source (see images.Owner), or updates the source's
 // details in that record.
 //
-// start is recorded as the time at which following began. The caller must read it from the clock
-// before checking that the repository has no local images. If that check misses a concurrent push,
-// the pushed tag is then newer than start, so the follower treats the tag as changed locally and
-// does not overwrite it.
+// start is stored as the time at which following began. The follower does not overwrite a tag that
+// a client has pushed after that time. The caller must therefore take start before it checks that
+// the repository has no local images, so that a concurrent push that the check misses is still
+// protected.
 func (f *Follower) claim(ctx context.Context, r *repository, owner *images.Owner, via []string, start time.Time) (err error) {
 	if r.followed.Load() && owner.URL == f.opt.Client.URL && (via == nil || slices.Equal(owner.Via, via)) {
 		return nil
@@ -372,16 +370,17 @@ func (c *comparison) noteItem(ctx context.Context, item string, err error) error
 		case !errors.Is(err, errCopying):
 			c.fail(item, err)
 		case c.behind == nil || named.Error() < c.behind.Error():
-			// Several tags or referrers may still be being copied. Report the alphabetically first
-			// one, so that the message stays the same from pass to pass.
+			// If several tags or referrers are unfinished, report the alphabetically first one, so
+			// that the message stays the same from pass to pass.
 			c.behind = named
 		}
 	})
 	return named
 }
 
-// runAll runs steps concurrently. If steps fail, it returns the error of the failed step that comes
-// first in the list. It skips the remaining steps once the source is unavailable.
+// runAll runs steps concurrently. If a step finds the source unavailable or is canceled, runAll
+// skips the remaining steps and returns that error. Otherwise, it runs all steps, and returns the
+// first error in the order of the list.
 func runAll(steps []func() error) error {
 	errs := make([]error, len(steps))
 	g, unavailable := errgroup.WithContext(context.Background())
@@ -460,10 +459,11 @@ func (c *comparison) record(change func()) {
 	change()
 }
 
-// countLocal adds a tag to the count of local tags, if the tag exists locally. The follower may
-// move or delete only a percentage of that count without an operator's confirmation. All tags are
-// counted before any is synced, because an interrupted comparison would otherwise leave the count
-// too low, and ordinary changes would be held back.
+// countLocal counts a tag if it exists locally. The count sets the limit on changes: the follower
+// may move or delete only a percentage of the tags without an operator's confirmation.
+//
+// Call it for all tags before syncing any of them. Otherwise, an interrupted comparison would leave
+// the count too low, and ordinary changes would be held back.
 func (c *comparison) countLocal(t *db.Tag) {
 	if n := len(t.History); t.Digest != "" && n > 0 {
 		c.count(t.History[n-1].Set)

@@ -35,9 +35,8 @@ type TagDiff struct {
 	Name   string        `json:"name"`             // REPOSITORY:TAG, with the local name
 	Source digest.Digest `json:"source,omitempty"` // "" if the source lacks the tag
 	Local  digest.Digest `json:"local,omitempty"`  // "" if this registry lacks the tag
-	// Lacks is the digest of a referrer or a platform image that the source serves for this tag,
-	// but this registry does not have. It is set only if the tag has the same digest in both
-	// registries.
+	// Lacks is set if the tag has the same digest in both registries, but the local image is
+	// incomplete. It is the digest of a referrer or platform image that only the source has.
 	Lacks digest.Digest `json:"lacks,omitempty"`
 	// Revoked is the digest or tag of a signature that this registry still has, but the source has
 	// deleted. It is set only if the image is otherwise identical in both registries.
@@ -58,9 +57,10 @@ type differ struct {
 	coverage *transfer.Coverage
 }
 
-// Diff compares every selected tag with the source, and copies nothing. Unlike Pass, it also
-// compares repositories that appear unchanged or that do not follow the source, and it reports
-// differences that an operator has acknowledged. It must not run concurrently with Pass.
+// Diff compares every selected tag with the source, and copies nothing. It is more thorough than
+// Pass, because it also covers repositories that appear unchanged, repositories that are not
+// followed, and differences that an operator has acknowledged. It must not run concurrently with
+// Pass.
 func (f *Follower) Diff(ctx context.Context, selected Selection) (*Diff, error) {
 	offered, problems, err := f.offered(ctx)
 	if err != nil {
@@ -179,10 +179,10 @@ func (d *differ) repository(ctx context.Context, name, sourceName string) error 
 	return runAll(steps)
 }
 
-// lackingFinder returns a function that checks whether the local copy of an image is complete. That
-// function returns the digest of a child manifest or referrer that the source serves, but that is
-// missing locally. If nothing is missing, it returns "" and the digests of all manifests that it
-// has visited.
+// lackingFinder returns a function that checks whether the local copy of an image has all the child
+// manifests and referrers that the source serves. If one is missing, the function's first result is
+// its digest. Otherwise, the first result is "", and the second lists all manifests of the image,
+// including its referrers.
 func (d *differ) lackingFinder(ctx context.Context, name, sourceName string, theirs images.Inventory) func(digest.Digest) (digest.Digest, []digest.Digest, error) {
 	inventoried := make(map[digest.Digest][]digest.Digest)
 	for referrer, subject := range theirs.Subjects {

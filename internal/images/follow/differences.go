@@ -13,9 +13,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// difference is a way in which this registry would not serve exactly what the source serves if
-// clients switched to it. The status is not "in sync" until every difference has been resolved or
-// acknowledged by an operator.
+// difference describes one mismatch between this registry and the source that clients could notice
+// after a failover, such as a missing tag. The status is not "in sync" until every difference has
+// been resolved, or acknowledged by an operator.
 type difference struct {
 	kind    kind
 	name    string // the local repository, or the configured pattern, that the difference concerns
@@ -116,8 +116,8 @@ func unmatched(coverage *transfer.Coverage) (list []difference) {
 }
 
 // report builds the Report after all repositories have been compared, and stores the differences
-// that were found. It collects the differences of each repository in all. The argument differences
-// supplies additional ones that the caller has found, such as invalid repository names.
+// that were found. It starts from the differences that the caller passes, such as invalid
+// repository names, and adds those of each repository.
 func (f *Follower) report(ctx context.Context, all []*repository, differences []difference) (report Report, err error) {
 	coverage := f.selection.Coverage()
 	for _, r := range all {
@@ -142,17 +142,16 @@ func (f *Follower) report(ctx context.Context, all []*repository, differences []
 	return report, nil
 }
 
-// describe adds a repository's counts, running downloads, and changes that await confirmation to a
-// report. The repository's differences are added separately.
+// describe adds the state of one repository to a report: its tag counts, its running downloads, and
+// the changes that await confirmation. The repository's differences are added separately.
 func (f *Follower) describe(r *repository, report *Report) {
 	if r.behind != nil && r.err == nil {
 		report.add(&report.Copying, r.name, r.behind.Error())
 	}
 	if r.promoted && f.failedOver {
-		// A failover has promoted all repositories, so nothing follows the source any more. Count
-		// the repository directly instead of storing a difference for it. If it were stored as a
-		// difference, an operator could acknowledge it, and the status would wrongly become "in
-		// sync".
+		// After a failover, nothing follows the source, so the status must not be "in sync". The
+		// repository is therefore only counted, and not stored as a difference, because an operator
+		// could acknowledge a difference and make the status "in sync" again.
 		report.Promoted++
 	}
 	if !r.followed.Load() {
@@ -168,9 +167,8 @@ func (f *Follower) describe(r *repository, report *Report) {
 		if c.held {
 			report.add(&report.Held, c.name(r.name), c.describe(f.opt.Deletions))
 		} else {
-			// The only changes that remain without being held back are deletions that an operator
-			// has confirmed. They are not applied if Options.Deletions is off, so the local tag
-			// counts as kept.
+			// A remaining change that is not held back must be a confirmed deletion, which was not
+			// applied because Options.Deletions is off. The local tag therefore counts as kept.
 			report.Kept++
 		}
 	}

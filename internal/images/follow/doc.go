@@ -1,25 +1,26 @@
 // Package follow keeps local repositories in step with another registry, the source.
 //
-// The follower compares the state of both registries instead of consuming events, so there are no
-// events that it could miss. It works in passes. Each pass lists the source's repositories and
-// compares those that may have changed (pass.go). If the source is an elliptics-registry, it offers
-// a fingerprint for each repository, a hash that changes when the repository does. Any other source
-// is compared in full (source.go). A comparison copies complete images and creates new tags
-// (compare.go). Moves and deletions of tags are applied at the end of the pass. However, if there
-// are unusually many of them, or if the source appears to have been restored to an older state,
-// they are held back until an operator confirms them (guard.go).
+// The follower compares the state of both registries instead of consuming events, so it cannot miss
+// an event. It works in passes. Each pass lists the source's repositories, and compares those that
+// may have changed (pass.go). If the source is an elliptics-registry, it reports a fingerprint for
+// each repository: a hash that changes when the repository does. With any other source, each pass
+// compares every repository (source.go).
 //
-// The status describes the result. Anything that the source serves but this registry would not
-// serve after a failover is reported as a difference, which an operator can resolve or acknowledge
+// A comparison copies complete images and creates new tags (compare.go). Moves and deletions of
+// tags wait until the end of the pass. They need an operator's confirmation if there are unusually
+// many of them, or if the source appears to have been restored to an older state (guard.go).
+//
+// The follower's status reports differences: anything that the source serves, but that this
+// registry would not serve after a failover. An operator can resolve or acknowledge each difference
 // (differences.go).
 //
-// If several processes share the storage, a lease selects the process that follows the source
-// (follower.go), but safety does not depend on the lease. A follower reads the local tag, then the
-// source's tag, and writes only if the local tag is still unchanged. A process that was paused
-// therefore cannot move a tag backward.
+// If several processes share the storage, a lease selects the one that follows the source
+// (follower.go). Safety does not depend on the lease. A follower reads the local tag, then the
+// source's tag, and writes only if the local tag is still unchanged. A process that stalls and
+// loses its lease therefore cannot move a tag backward.
 //
-// The follower is the only writer of its repositories (images.Owner). If a tag is changed locally
-// nevertheless, for example by an undelete, the follower leaves that tag alone until an operator
+// Normally, only the follower writes to its repositories (images.Owner). If a tag is changed
+// locally anyway, for example by an undelete, the follower leaves that tag alone until an operator
 // runs "follow resume" (operator.go).
 //
 // The package uses these terms:

@@ -64,18 +64,18 @@ func (c *comparison) download(ctx context.Context, image digest.Digest) error {
 	}
 }
 
-// catchUp lets a tag make progress if the source moves the tag faster than the follower can copy
-// its images. A follower that always switched to the newest image would never finish a copy.
+// catchUp handles a tag that the source moves faster than the follower can copy its images. If the
+// follower always switched to the newest image, it would never finish a copy. catchUp therefore
+// keeps copying the image of the tag's oldest unapplied change as well.
 //
-// newest is the tag's latest change, whose image is still being copied. catchUp keeps copying the
-// image of the tag's oldest unapplied change as well. Once that image is complete, it returns the
-// oldest change for the caller to apply. Until then, it returns errCopying.
+// newest is the tag's latest change, whose image is still being copied. catchUp returns errCopying
+// until the older image is complete. It then returns the older change, for the caller to apply.
 func (c *comparison) catchUp(ctx context.Context, newest *change) (*change, error) {
 	name := newest.local.Name
 	oldest := newest
 	err := errCopying
-	// Continue with the change from an earlier pass only if the local tag has not changed since
-	// that pass read it.
+	// A change that an earlier pass left pending is valid only if the local tag is still the same
+	// as in that pass.
 	if earlier := c.r.pending[name]; earlier != nil && earlier.local.Digest == newest.local.Digest && earlier.local.Set.Equal(newest.local.Set) {
 		oldest = earlier
 		if earlier.to.Digest != newest.to.Digest {

@@ -74,10 +74,9 @@ type Follower struct {
 	// repositories is keyed by local name. The map changes only at the start of a pass. Changes
 	// require mu, because background downloads read the map.
 	repositories map[string]*repository
-	// failedOver is true if an operator has run "follow promote", which turns followed repositories
-	// into ordinary ones, and no repository follows the source any more. Clients now push to this
-	// registry, so the follower must not start to follow new repositories. The value changes only
-	// at the start of a pass.
+	// failedOver is true after a complete failover: an operator has run "follow promote", and no
+	// repository follows the source any more. Clients now push to this registry, so the follower
+	// must not start to follow new repositories. The value changes only at the start of a pass.
 	failedOver bool
 	// pollStart is when the follower began its current check of all the source's repositories (a
 	// poll). If a rate limit interrupts the check, pollStart stays set, so that the next call of

@@ -13,10 +13,11 @@ import (
 )
 
 // The guard holds back unusual moves and deletions of tags until an operator confirms them. It
-// stores its decisions in db.FollowChangesList, so that they survive a restart. The list has an
-// entry for each moved or deleted tag. The entry's name is REPOSITORY:TAG, and its value is the new
-// digest. A revoked signature counts as a deleted tag, and is named REPOSITORY@DIGEST. The entry's
-// Size field holds one of the following states.
+// stores its decisions in db.FollowChangesList, so that they survive a restart.
+//
+// The list has one entry for each change. The entry's name is REPOSITORY:TAG, or REPOSITORY@DIGEST
+// for the deletion of a revoked signature. Its value is the tag's new digest, or empty for a
+// deletion. Its Size field does not hold a size, but one of these states.
 const (
 	admitted         = iota // the change was allowed, and counts towards Options.MaxChanged for guardWindow
 	heldByLimit             // the changes together exceed Options.MaxChanged, so all of them are held back
@@ -26,9 +27,9 @@ const (
 
 const (
 	guardWindow = 24 * time.Hour
-	// minLimit is the number of moves and deletions that the limit on changes always allows. That
-	// limit is a percentage of all tags (Options.MaxChanged), so without a minimum, a registry with
-	// few tags would need a confirmation for every change.
+	// minLimit is the number of moves and deletions that are allowed even if they exceed
+	// Options.MaxChanged. MaxChanged is a percentage of all tags, so without this minimum, a
+	// registry with few tags would need a confirmation for every change.
 	minLimit = 5
 )
 
@@ -62,8 +63,8 @@ func (f *Follower) admit(ctx context.Context, all []*repository, complete bool) 
 		case e.Size == admitted && f.now().Sub(e.Timestamp.Time()) < guardWindow:
 			counted[e.Name] = true
 			if len(e.Value) == 0 && c == nil {
-				// This tag was deleted recently. Count it anyway, so that deletions do not lower
-				// the limit, which is a percentage of the number of tags.
+				// The follower has recently deleted this tag. Add it back to the total, because the
+				// limit is a percentage of that total, and deletions should not lower it.
 				tags++
 			}
 		case c == nil && !complete:
@@ -103,10 +104,10 @@ func (f *Follower) admit(ctx context.Context, all []*repository, complete bool) 
 	return appendAll(ctx, records, db.FollowChangesList(f.opt.Name), updates)
 }
 
-// newTags counts the tags that have arrived within guardWindow, not including the initial copy of
-// the source. The caller subtracts them from the number of tags on which the limit on changes is
-// based. Otherwise, a source could raise the limit by adding many tags, and could then delete all
-// older tags without confirmation.
+// newTags counts the tags that have arrived within guardWindow, except for those of the initial
+// copy. The limit on changes is a percentage of all tags, and the caller leaves new tags out of
+// that total. Otherwise, a source could raise the limit by adding many tags, and could then delete
+// all older tags without confirmation.
 func (f *Follower) newTags(all []*repository) (n int) {
 	copied, now := f.Status().FirstCopied, f.now()
 	for _, r := range all {

@@ -13,8 +13,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
-// Selection selects the local repositories for an operator's command. The commands return the
-// repositories that they have changed, and can be repeated after an interruption.
+// Selection selects the local repositories for Promote, Resume, or Failback. Each of these commands
+// returns the repositories that it has changed, and can be repeated after an interruption.
 type Selection struct {
 	Repositories policy.Patterns // patterns for local repository names; empty selects all
 	DryRun       bool
@@ -37,13 +37,13 @@ func Resume(ctx context.Context, s *images.Store, source string, selected Select
 }
 
 // Failback reverses a failover: it makes the selected repositories follow the source, even if they
-// have local images or were promoted. It changes only the repositories that the source offers. If
-// the source itself follows a repository from this registry, it does not offer that repository, so
-// the two registries cannot end up following each other.
+// have local images or were promoted. It changes only the repositories that the source offers. This
+// rules out a cycle, because the source never offers a repository that it copies from this
+// registry.
 //
-// The result localOnly lists the selected local repositories that the source does not offer, and
-// that therefore remain ordinary repositories. The source may have deleted them after the failover.
-// The follower's status does not list them.
+// localOnly lists the selected local repositories that the source does not offer, perhaps because
+// it has deleted them since the failover. They remain ordinary repositories, and do not appear in
+// the follower's status.
 func (f *Follower) Failback(ctx context.Context, selected Selection) (changed, localOnly []string, err error) {
 	offered, _, err := f.offered(ctx)
 	if err != nil {
@@ -63,8 +63,7 @@ func (f *Follower) Failback(ctx context.Context, selected Selection) (changed, l
 	return changed, localOnly, err
 }
 
-// localOnly returns the selected local repositories that follow no source, and that this source
-// does not offer although their names match the follower's configuration.
+// localOnly is like unoffered, but returns only the repositories that do not follow any source.
 func (f *Follower) localOnly(ctx context.Context, selected Selection, offered map[string]images.RepositorySummary) (names []string, err error) {
 	unoffered, err := f.unoffered(ctx, selected, offered)
 	if err != nil {
@@ -132,10 +131,10 @@ func (selected Selection) update(ctx context.Context, s *images.Store, names []s
 	return changed, nil
 }
 
-// setOwner stores the owner record of a repository, and writes the repository's entry in
-// db.FollowedList both before and after that. The first write ensures that Promote finds the
-// repository even after a crash. The second write gives the entry a new timestamp, which makes the
-// follower read the new owner record.
+// setOwner stores the owner record of a repository. It also writes the repository's entry in
+// db.FollowedList twice, with Recheck. The write before the record ensures that Promote finds the
+// repository in that list even after a crash. The write after the record gives the entry a new
+// timestamp, which makes the follower read the new record.
 func setOwner(ctx context.Context, s *images.Store, repository string, owner images.Owner) error {
 	if _, err := s.Recheck(ctx, repository); err != nil {
 		return err

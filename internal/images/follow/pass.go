@@ -21,11 +21,11 @@ import (
 )
 
 const (
-	// recheckWindow is how long the follower keeps comparing a repository after its fingerprint has
-	// changed. The fingerprint is a hash that the source reports to signal changes. One comparison
-	// is not enough, because the source sets a tag in two writes: it first updates its tag list,
-	// which changes the fingerprint, and then writes the tag itself. The second write can take
-	// effect up to an hour later, and does not change the fingerprint again.
+	// recheckWindow is how long the follower keeps comparing a repository after its fingerprint
+	// (the hash with which the source signals changes) has changed. One comparison is not enough,
+	// because the source sets a tag in two writes. The first write updates the tag list, and
+	// changes the fingerprint. The second write stores the tag itself, and does not change the
+	// fingerprint. In the worst case, the source's storage delays that second write by an hour.
 	recheckWindow = 70 * time.Minute
 	// As a safety net, each pass also compares up to maxOverdue repositories whose fingerprints are
 	// unchanged, but whose last comparison is older than overdueAfter.
@@ -58,8 +58,9 @@ type repository struct {
 	// that resumes after a rate limit can skip the repository.
 	polled time.Time
 	// tagged is set when the follower writes a tag, and makes the next pass compare the repository
-	// again. The local fingerprint alone is not enough to trigger that comparison: if the new tag
-	// is purged before the next pass, the fingerprint returns to its old value.
+	// again. Normally the changed local fingerprint does that too. But if the new tag is purged
+	// before the next pass, the fingerprint returns to its old value, and the purge would go
+	// unnoticed.
 	tagged atomic.Bool
 	// verified holds the source's digest for each tag that the current comparison has already
 	// checked. If a rate limit interrupts the comparison, the next pass skips these tags. The map
@@ -69,13 +70,13 @@ type repository struct {
 	// checked. With a slow source, the search takes several passes, and would otherwise start over
 	// in each of them.
 	searchedImages map[digest.Digest]bool
-	// revoked holds the tags and digests of the local signatures that the source has revoked. It is
-	// kept between comparisons, because with some sources revocations are discovered only by the
-	// periodic search for referrers. Between searches, only these signatures are rechecked.
+	// revoked holds the local signatures that the source has revoked, by tag or digest. With some
+	// sources, only the hourly search for referrers discovers revocations. The comparisons between
+	// two searches recheck just the signatures in this map.
 	revoked map[string]bool
-	// deletedImages holds the images that have local signatures, but that the source has deleted.
-	// Their signatures do not count as revoked. The follower remembers these images to avoid asking
-	// the source about them again, until the next periodic search for referrers has ended.
+	// deletedImages holds the signed images that the source has deleted. A signature that
+	// disappeared together with its image does not count as revoked. The map saves asking the
+	// source about these images in every pass. It is cleared after each search for referrers.
 	deletedImages map[digest.Digest]bool
 	result
 
@@ -89,8 +90,8 @@ func (r *repository) noteOwner(owner *images.Owner, source string) {
 
 // isDue reports whether a repository must be compared with the source. A comparison is always due
 // if the source reports no fingerprint for the repository, or if the last comparison has left work
-// to do. Otherwise, comparisons are due only after the fingerprint has changed: they repeat at
-// doubling intervals, and the last one is due when recheckWindow has passed since the change.
+// to do. Otherwise, the repository is compared when its fingerprint changes, and then again at
+// doubling intervals until recheckWindow has passed.
 func (r *repository) isDue(now time.Time) bool {
 	if r.compared.IsZero() || r.offered.Fingerprint == "" || r.isUnsettled() || len(r.failures) > 0 || r.replaced {
 		return true
@@ -99,8 +100,8 @@ func (r *repository) isDue(now time.Time) bool {
 	return age < recheckWindow && now.Sub(r.changed) >= min(2*age, recheckWindow)
 }
 
-// isUnsettled reports whether the repository's last comparison failed or left downloads running. In
-// both cases, more tags may differ from the source than that comparison has recorded.
+// isUnsettled reports whether the repository's last comparison failed or left downloads running.
+// The result of such a comparison is incomplete: it may not list every tag that differs.
 func (r *repository) isUnsettled() bool { return r.err != nil || r.behind != nil }
 
 var (
@@ -344,8 +345,8 @@ func (f *Follower) plan(ctx context.Context, offered map[string]images.Repositor
 }
 
 // noteLocalChanges marks a repository for comparison if its local copy has changed, for example
-// through a retention rule or a purge. Otherwise, a pass would compare a repository only when the
-// source's fingerprint of it changes, and would miss local changes.
+// through a retention rule or a purge. The source's fingerprint does not reveal such changes, so a
+// pass would otherwise skip the repository.
 func (f *Follower) noteLocalChanges(ctx context.Context, offered map[string]images.RepositorySummary) error {
 	var names []string
 	for name, r := range f.repositories {
@@ -367,13 +368,13 @@ func (f *Follower) hasRetention(repository string) bool {
 	return len(f.store.Rules().Retained(repository)) > 0
 }
 
-// noteSourceID prevents a cycle in which two registries follow each other's copy of a repository.
-// It is called for a followed repository that the source no longer offers.
+// noteSourceID keeps two registries from following each other's copy of a repository. It is called
+// for a followed repository that the source no longer offers.
 //
-// The source may have been rebuilt, empty and with a new registry ID, and may now follow this
-// registry. If it copied its former repository back, each registry would treat the repository as a
-// copy and refuse pushes to it. This registry never offers a repository to the registries in its
-// Owner.Via, so noteSourceID adds the source's new ID to that list.
+// Suppose that the source was lost, was rebuilt empty with a new registry ID, and now follows this
+// registry. If it copied the repository back, each registry would treat the repository as a copy,
+// and neither would accept pushes. To prevent this, noteSourceID adds the source's new ID to
+// Owner.Via. This registry never offers the repository to a registry in that list.
 func (f *Follower) noteSourceID(ctx context.Context, r *repository) error {
 	if f.source.id == "" || f.source.id == r.sourceID {
 		return nil

@@ -20,7 +20,7 @@ func (c *comparison) repair(ctx context.Context, local []*db.Tag) error {
 	if err != nil {
 		return err
 	}
-	// The keys are all manifests to check. A value is true if a tag points to the manifest.
+	// tagged maps each manifest that must be checked to whether a tag points to it.
 	tagged := make(map[digest.Digest]bool)
 	for e := range manifests.All() {
 		if d, err := db.UnpackDigest(e.Name); err == nil {
@@ -61,9 +61,9 @@ func (c *comparison) repairImage(ctx context.Context, d digest.Digest, tagged bo
 	if err == nil {
 		err = c.lookUpReferences(ctx, m, true)
 	} else if !tagged && errors.Is(err, images.ErrManifestUnknown) {
-		// This untagged manifest is listed, but does not exist. It may never have existed, because
-		// a crash can leave such a list entry behind, so do not copy it. If an index needs the
-		// manifest, the repair of that index restores it.
+		// The repository lists this untagged manifest, but it has no record. Do not copy it,
+		// because it may never have existed: a crashed push can leave such a list entry behind. If
+		// an index needs the manifest, the repair of that index restores it.
 		return nil
 	}
 	if !errors.Is(err, images.ErrManifestUnknown) && !errors.Is(err, images.ErrBlobUnknown) {

@@ -14,10 +14,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/signatures"
 )
 
-// A signature is revoked if the source has deleted it, but still has the signed image. A copy of
-// such a signature would make this registry's pull rules accept an image that the source refuses.
-// The follower therefore deletes the copy if it follows deletions, and otherwise reports it as a
-// difference.
+// A signature is revoked if the source has deleted it, but still has the signed image. If this
+// registry kept its copy of the signature, its pull rules would accept an image that the source
+// refuses. The follower therefore deletes the copy if Options.Deletions is set. Otherwise, it
+// reports the signature as a difference.
 
 // signature is a signature that is stored locally.
 type signature struct {
@@ -27,10 +27,10 @@ type signature struct {
 	by        string // who stored the referrer
 }
 
-// unconfirmedSignatures returns the local signatures that the source may have revoked, because they
-// are missing from theirs, the source's list of tags and referrers. Only an elliptics-registry
-// includes referrers in that list. For any other source, the result therefore contains every local
-// signature that is stored as a referrer.
+// unconfirmedSignatures returns the local signatures that are missing from the source's inventory,
+// and that the source may therefore have revoked. Only an elliptics-registry lists referrers in its
+// inventory. With any other source, the result includes every signature that is stored as a
+// referrer.
 func (f *Follower) unconfirmedSignatures(ctx context.Context, repository string, theirs images.Inventory) (list []signature, err error) {
 	ours, err := f.store.Inventory(ctx, repository)
 	if err != nil && !errors.Is(err, images.ErrNameUnknown) {
@@ -145,9 +145,8 @@ func (c *comparison) suspectRevocation(s signature) string {
 	return ""
 }
 
-// deleteSignature deletes the local copy of a signature that is stored as a referrer, and that the
-// source has revoked. It first asks the source again, and does nothing unless the source confirms
-// that the signature does not exist.
+// deleteSignature deletes the local copy of a revoked signature, which must be a referrer. It first
+// asks the source again, and does nothing unless the source confirms that the signature is gone.
 func (f *Follower) deleteSignature(ctx context.Context, r *repository, d digest.Digest) error {
 	rec, err := f.store.DB().Records().Read(ctx, db.ManifestKey(r.name, d))
 	if err != nil || !db.Visible(rec) {

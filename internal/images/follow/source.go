@@ -23,9 +23,9 @@ const (
 	// smallResponse is the size limit, in bytes, for responses that are read concurrently.
 	// Repositories with longer tag lists are compared one at a time.
 	smallResponse = 1 << 20
-	// bytesPerValue bounds the memory for decoding a response that consists of many tiny JSON
-	// values. A response may contain at most one value for every bytesPerValue bytes of its size
-	// limit.
+	// bytesPerValue limits the number of JSON values in a response to the size limit divided by
+	// bytesPerValue. Without this limit, a response with many tiny values would take too much
+	// memory to decode.
 	bytesPerValue = 32
 	maxVia        = 16 // the maximum number of registries in a chain of followers
 	maxID         = 64 // the maximum length of a registry ID or of a fingerprint, in bytes
@@ -49,12 +49,12 @@ func newSource(opt remote.ClientOptions) (*source, error) {
 	return &source{Client: client}, err
 }
 
-// list returns the repositories that the source offers to this registry, whose ID is follower. The
-// Via field of each repository ends with the source's ID.
+// list returns the repositories that the source offers to this registry. follower is this
+// registry's ID. The Via field of each result ends with the source's ID.
 //
-// If the source lacks the extension endpoints, list returns only names, which it does not validate.
-// Patterns without wildcards are then taken as names. The source's catalog is read only if a
-// pattern has a wildcard, or if there are no patterns.
+// If the source lacks the extension endpoints, the results have only names, which list does not
+// validate. If no pattern has a wildcard, the patterns themselves are the names. If there is a
+// wildcard, or there are no patterns, list reads the source's catalog.
 func (s *source) list(ctx context.Context, follower string, patterns []string) ([]images.RepositorySummary, error) {
 	list, err := s.summary(ctx, follower)
 	if status := statusOf(err); status/100 != 4 && !errors.Is(err, errMalformed) || status == http.StatusTooManyRequests {
@@ -158,8 +158,8 @@ func (s *source) inventory(ctx context.Context, repository string, limit int) (i
 	if err == nil && len(names) == 0 { // some registries list no tags instead of responding with 404
 		err = images.ErrNameUnknown
 	} else if maxTags := limit / bytesPerValue / 4; len(names) > maxTags {
-		// Apply the same limit as to an elliptics-registry. Its response may contain at most
-		// limit/bytesPerValue JSON values, and it needs four values to describe one tag.
+		// Accept no more tags than an elliptics-registry could send. Its inventory may contain at
+		// most limit/bytesPerValue JSON values, and each tag takes four of them.
 		return inventory, fmt.Errorf("%w: the source lists more than %d tags", jsonlimit.ErrTooManyValues, maxTags)
 	}
 	tags := make([]remote.Tag, len(names))

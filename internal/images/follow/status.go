@@ -187,8 +187,8 @@ func (s Settings) digest() digest.Digest {
 	return d
 }
 
-// storedStatus is the content of the record db.FollowStatusKey, which holds both the status and the
-// lease that selects the following process.
+// storedStatus is the content of the record db.FollowStatusKey. That record holds both the status
+// and the lease, which decides which process follows the source.
 type storedStatus struct {
 	Status
 	Holder   string        `json:"holder"`   // the process that holds the lease; "" if it was released
@@ -204,9 +204,9 @@ func readStatus(ctx context.Context, store *images.Store, source string) (stored
 	return s, rec, err
 }
 
-// ReadStatus returns the status that the process with the lease stored most recently. Its state is
-// StateStopped if that process runs with settings that differ from the given settings, because the
-// process may not be copying the images that the caller expects.
+// ReadStatus returns the last status that the lease holder has stored. If the holder runs with
+// other settings than the given ones, the state is StateStopped, because the holder may not be
+// copying the images that the caller expects.
 func ReadStatus(ctx context.Context, store *images.Store, source string, settings Settings) (Status, error) {
 	s, _, err := readStatus(ctx, store, source)
 	s.otherSettings = s.Holder != "" && s.Settings != settings.digest()

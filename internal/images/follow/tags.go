@@ -16,8 +16,9 @@ import (
 
 // syncTag brings one tag in step with the source. If the tag exists only at the source, syncTag
 // creates it. If an existing local tag must be moved or deleted, syncTag only plans that change.
-// local is the state of the local tag. Because it was read before the call, it is never newer than
-// the state that syncTag reads from the source.
+//
+// local is the state of the local tag. The caller reads it before syncTag reads the source's tag,
+// so that an outdated answer from the source cannot overwrite a newer local tag.
 func (c *comparison) syncTag(ctx context.Context, local *db.Tag) error {
 	name := local.Name
 	listed, isListed := c.listed[name]
@@ -150,9 +151,9 @@ func (c *comparison) isSearchDue(local *db.Tag) bool {
 }
 
 // completeIndex copies the child manifests that are missing from a local index. The source may have
-// lacked them when the index was first copied, and received them since. completeIndex acts only if
-// the source is an elliptics-registry. With other sources, the periodic search for referrers
-// already copies the missing children.
+// received them only after the index was copied. completeIndex runs once per searchInterval, and
+// only if the source is an elliptics-registry. With other sources, the search for referrers copies
+// the missing children.
 func (c *comparison) completeIndex(ctx context.Context, d digest.Digest) error {
 	if !c.search || !c.source.extended {
 		return nil
@@ -167,10 +168,10 @@ func (c *comparison) completeIndex(ctx context.Context, d digest.Digest) error {
 	return err
 }
 
-// pushTime returns when a tag was pushed to the source, which retention rules need in order to find
-// the newest tags. It prefers the time from the source's product-specific API, and then the
-// Last-Modified header. If neither gives a plausible time, it derives one from the order of the tag
-// names.
+// pushTime returns when a tag was pushed to the source. Retention rules need this time to find the
+// newest tags. pushTime prefers the time from the source's vendor-specific API, and falls back to
+// the Last-Modified header. If it gets no plausible time, it makes one up, assuming that tags with
+// higher version numbers were pushed later.
 func (c *comparison) pushTime(theirs images.TagState) (time.Time, error) {
 	pushed := theirs.Changed
 	if !c.source.extended && len(c.listed) > 1 {
@@ -223,15 +224,15 @@ func (c *comparison) submit(ctx context.Context, ch *change) (err error) {
 	return nil
 }
 
-// changedLocally reports whether someone other than the follower has changed a tag since following
-// began or was last resumed.
+// changedLocally reports whether a tag's last change did not come from the follower. It ignores
+// changes from before following began or was last resumed.
 func (c *comparison) changedLocally(t *db.Tag) bool {
 	return t.By != c.actor && t.Set.After(c.owner.Since)
 }
 
-// wasRemoved reports whether the local tag was deleted on purpose, by a retention rule or a purge,
-// and the source's tag still points to the same image as the deleted tag did. The follower must not
-// copy such a tag again, because that would undo the deletion.
+// wasRemoved reports whether a retention rule or a purge has deleted the local tag. The follower
+// must not copy such a tag again, because that would undo the deletion. The result is false if the
+// source has since moved the tag to a different image.
 func (c *comparison) wasRemoved(local *db.Tag, theirs images.TagState) bool {
 	if local.Digest != "" || len(local.History) == 0 || theirs.Digest == "" || local.History[0].Digest != theirs.Digest {
 		return false
@@ -245,8 +246,8 @@ func (c *comparison) wasRemoved(local *db.Tag, theirs images.TagState) bool {
 	return c.changedLocally(local)
 }
 
-// copyWithAttachedTags copies an image for a tag, and then the image's cosign tags, so that the tag
-// never appears without its signatures.
+// copyWithAttachedTags copies the image d, and then its attached tags, such as cosign signatures.
+// The caller sets the tag only afterwards, so the tag never appears without its signatures.
 func (c *comparison) copyWithAttachedTags(ctx context.Context, tag string, d digest.Digest) error {
 	err := c.copy(ctx, d)
 	if err == nil {

@@ -46,11 +46,12 @@ func (c *Collector) readLastRun(ctx context.Context) {
 	}
 }
 
-// InitCursors initializes the cursors of a new storage, which record the hours that garbage
-// collection and the trash have already processed. It must be called before any data is written to
-// the storage. Without the cursors, the first run and the commands fsck, scrub, and du would query
-// the review and trash lists of every hour since timescale.Epoch. A failure only makes them slower,
-// so it is just logged.
+// InitCursors initializes the cursors of a new storage. The cursors record up to which hour the
+// reviews and the trash have been processed. Without them, the first garbage collection and the
+// commands fsck, scrub, and du would look up the lists of every hour since timescale.Epoch.
+//
+// Call InitCursors before writing any data to the storage. It only logs a failure, because missing
+// cursors cost nothing but time.
 func (c *Collector) InitCursors(ctx context.Context) {
 	if err := c.initCursors(ctx); err != nil && ctx.Err() == nil {
 		c.opt.Logger.Debug("cannot find out whether the storage is new; the first garbage collection takes longer", "error", err)
@@ -168,9 +169,9 @@ const (
 	minRunInterval = timescale.Hour / 12
 )
 
-// waitForNextRun waits for the given pause, or until a write is refused for lack of space. The
-// caller has already reacted to all refusals up to the time handledUntil. The result full is true
-// if there was a later refusal.
+// waitForNextRun waits for the given pause. If a write is refused for lack of space, it returns
+// early, with full set to true. It ignores refusals up to handledUntil, because the caller has
+// already reacted to them.
 func (c *Collector) waitForNextRun(ctx context.Context, pause time.Duration, handledUntil time.Time) (full bool) {
 	if c.background.Refused == nil {
 		_ = sleep.For(ctx, pause) // the caller checks ctx
@@ -284,8 +285,8 @@ func (c *Collector) runOnce(ctx context.Context) {
 		trash, err = c.records.EmptyTrash(ctx)
 		err = cmp.Or(err, skipped)
 	}
-	// Report ignores err if ctx is canceled, so a run that was interrupted by the end of the
-	// garbage collection window does not count as a failure.
+	// If the garbage collection window has ended, so has ctx, and Report then ignores err. The
+	// interrupted run therefore does not count as a failure.
 	c.task().Report(ctx, err)
 	chunks := trash.Chunks
 	if !errors.Is(err, context.Canceled) {
@@ -351,10 +352,11 @@ func (c *Collector) takeLease(ctx context.Context, l *lease.Lease) (bool, error)
 	return err == nil && rec != nil && (rec.Unknown() || string(rec.Inline) == l.Holder()), err
 }
 
-// LastRun returns the time at which a registry last took the garbage collection lease, and the time
-// by which a running registry will have taken it again. Both times are zero if the lease was never
-// taken. LastRun ignores a lease with a time in the future, because a registry with a correct clock
-// would have replaced that lease.
+// LastRun returns when a registry last took the garbage collection lease (at), and when that lease
+// expires (again). If any registry is still running, it will take the lease again by then.
+//
+// Both times are zero if the lease was never taken. They are also zero if the lease has a time in
+// the future, because a running registry with a correct clock would have replaced that lease.
 func (c *Collector) LastRun(ctx context.Context) (at, again time.Time, err error) {
 	rec, err := c.records.Read(ctx, db.CollectorLeaseKey)
 	if err != nil || rec == nil || c.records.FromTheFuture(rec.Timestamp) {

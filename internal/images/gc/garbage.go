@@ -17,9 +17,9 @@ import (
 // Garbage is the size of unreferenced data that has not been removed yet. Data is counted once,
 // however many replicas it has.
 type Garbage struct {
-	// Blobs and Bytes count the blobs of deleted images, and the blobs that were uploaded more than
-	// an hour ago but that no manifest references. Bytes also includes the manifests that belong to
-	// deleted images. All of this is removed after the grace period.
+	// Blobs counts the blobs of deleted images, and the blobs that still have no manifest an hour
+	// after their upload. Bytes is the size of these blobs plus the size of the deleted images'
+	// manifests. All of this is removed after the grace period.
 	Blobs int   `json:"blobs"`
 	Bytes int64 `json:"bytes"`
 	// Trash is the size in bytes of the content that was removed, but is kept so that downloads in
@@ -27,22 +27,21 @@ type Garbage struct {
 	Trash int64 `json:"trash"`
 }
 
-// Garbage measures the unreferenced data. It reads everything that was pushed or deleted within a
-// grace period and writes nothing.
+// Garbage measures the unreferenced data. To do so, it examines every object that was pushed or
+// deleted during the last grace period. It writes nothing.
 func (c *Collector) Garbage(ctx context.Context) (Garbage, error) {
 	return c.WeightedGarbage(ctx, countOnce)
 }
 
-// Weight lets the garbage be estimated from a sample of the blobs. For the review of a sampled
-// blob, it returns how many blobs that blob represents, such as 10 if every tenth blob is sampled.
-// A result of 0 skips the blob or manifest, because it is known to be in use or is not in the
-// sample. A manifest that is not skipped counts once, whatever its weight.
+// Weight lets WeightedGarbage estimate the garbage from a sample. It returns how many times to
+// count the object that a review names. For example, if the sample contains every tenth blob, it
+// returns 10 for these blobs and 0 for all others. It may also return 0 for an object that is known
+// to be in use. A manifest is never counted more than once.
 type Weight func(db.Review) int
 
 func countOnce(db.Review) int { return 1 }
 
-// WeightedGarbage is like Garbage, but counts each blob, and its size, as many times as the
-// function weight says.
+// WeightedGarbage is like Garbage, but multiplies each blob's count and size by its weight.
 func (c *Collector) WeightedGarbage(ctx context.Context, weight Weight) (Garbage, error) {
 	return c.garbage(ctx, weight, db.MaxShortHashes, true)
 }
@@ -100,8 +99,8 @@ type garbageSum struct {
 	orphans map[string]map[digest.Digest]bool
 }
 
-// firstInPart returns a filter for names. The filter accepts a name only if the name's hash falls
-// into the partition with the number part, and only the first time that it sees the name.
+// firstInPart returns a filter that accepts only the names that hash into the given partition. The
+// filter accepts each name only once.
 func (w *garbageSum) firstInPart(part int) func(name string) bool {
 	known := make(map[db.ShortHash]bool)
 	return func(name string) bool {
@@ -114,9 +113,8 @@ func (w *garbageSum) firstInPart(part int) func(name string) bool {
 	}
 }
 
-// addDeletedManifests adds the sizes of the deleted manifests that can still be restored to the
-// garbage total. It considers only the manifests whose hash falls into the partition with the
-// number part.
+// addDeletedManifests adds the size of each deleted but restorable manifest to the garbage total.
+// It considers only the manifests that hash into the given partition.
 func (w *garbageSum) addDeletedManifests(ctx context.Context, part int) error {
 	first := w.firstInPart(part)
 	manifests := w.recordReader(ctx, func(review db.Review, rec *format.Record) {
@@ -221,10 +219,9 @@ func (w *garbageSum) addBlobs(ctx context.Context, reviews []db.Review) error {
 	return err
 }
 
-// examineNextLinks checks one more repository for each suspect (a blob that may be garbage). It
-// removes that repository from the front of suspect.links, which lists the blob's unchecked
-// repositories. It marks the blob as needed if a manifest of that repository refers to the blob, or
-// may be about to.
+// examineNextLinks checks one more repository for each suspect (a blob that may be garbage), by
+// popping the first entry of suspect.links. It marks the blob as needed if a manifest in that
+// repository refers to the blob, or if such a manifest may be about to arrive.
 func (w *garbageSum) examineNextLinks(ctx context.Context, suspects []*suspect) error {
 	keys := make([]string, len(suspects))
 	for i, c := range suspects {
@@ -234,8 +231,8 @@ func (w *garbageSum) examineNextLinks(ctx context.Context, suspects []*suspect) 
 	if err != nil {
 		return err
 	}
-	// wanted collects the blobs that the examined repository uses. Each of them is needed, unless
-	// its link to that repository has been removed, which is checked below.
+	// wanted collects the blobs that appear to be in use. Their links are read after the loop,
+	// because a blob is needed only if its link to the repository still exists.
 	var wanted []*suspect
 	keys = keys[:0]
 	for i, c := range suspects {
@@ -273,9 +270,8 @@ func referencedSince(backrefs *store.List, ts format.Timestamp) bool {
 const (
 	// measureInterval is how often a registry measures garbage for its metrics.
 	measureInterval = 6 * timescale.Hour
-	// maxMeasured limits the cost of measuring garbage for the metrics. The measurement examines
-	// about this many of the objects that await a check by garbage collection, and extrapolates to
-	// the rest.
+	// maxMeasured limits the cost of measuring garbage for the metrics. If more reviews than this
+	// are pending, the measurement examines a sample of about this size, and extrapolates.
 	maxMeasured = 20_000
 )
 

@@ -11,22 +11,22 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// collectNow immediately removes the garbage that would otherwise wait for the end of a grace
-// period: deleted manifests, and the data that only these manifests need. Every group must be
-// reachable. It keeps an object with a recent back-reference, because the push that added the
-// back-reference may still be in progress. It also keeps a recently pushed layer that no manifest
-// has referred to yet.
+// collectNow removes garbage without waiting for grace periods: deleted manifests, and the data
+// that only these manifests need. Every group must be reachable.
 //
-// A client that has just found a layer in this registry, but has not pushed its manifest yet, may
-// have to push the layer again.
+// To protect pushes in progress, it keeps objects with a recent back-reference, and recently pushed
+// layers that no manifest has referred to yet. It cannot protect a client that has skipped a
+// layer's upload because the layer already existed. If collectNow removes that layer before the
+// manifest arrives, the client has to push the layer again.
 //
-// Manifests that are deleted after collectNow has started remain restorable. The run therefore ends
+// collectNow does not remove manifests that are deleted after it has started. It therefore ends
 // even if clients keep deleting manifests.
 func (r *collection) collectNow(ctx context.Context) error {
 	r.immediate = true
-	// r.start must be later than all earlier deletions, even those by a registry whose clock is
-	// ahead. Every deletion schedules a review, and reading a review advances the logical clock
-	// past its timestamp, so read all pending reviews first.
+	// r.start must be later than every past deletion, even if the deleting registry's clock is
+	// ahead of ours. Every deletion has scheduled a review, and reading that review advances our
+	// logical clock past the review's timestamp. So read all pending reviews before taking the
+	// time.
 	if err := r.eachPendingReview(ctx, nil, func(db.Review) error { return nil }); err != nil {
 		return err
 	}
@@ -60,8 +60,8 @@ func (r *collection) collectNow(ctx context.Context) error {
 		_, err = p.removeBlob(ctx, review.Digest)
 		return r.countPurged(p, review, err)
 	})
-	// Only FreeQuota limits a run to certain repositories. It can stop here, because neither
-	// uploads nor blobs that belong to no repository count towards a quota.
+	// If r.only is set, the caller is FreeQuota, and its work is done. The remaining steps remove
+	// uploads and blobs that are in no repository, and neither counts towards a quota.
 	if err != nil || r.only != nil {
 		return err
 	}
@@ -126,9 +126,9 @@ func (r *collection) awaitsManifest(ctx context.Context, review db.Review) (bool
 	return true, err
 }
 
-// countPurged adds what the purge p has removed to the counters of the garbage collection run, and
-// resets p.result. err is the error of the removal. If it is ErrPushInProgress, countPurged counts
-// the object as postponed and returns nil. Otherwise, it returns err.
+// countPurged moves the results of the purge p into the run's counters. err is the error that the
+// purge returned. If err is ErrPushInProgress, countPurged counts the object as postponed and
+// returns nil. Otherwise, it returns err.
 func (r *collection) countPurged(p *purge, review db.Review, err error) error {
 	if errors.Is(err, ErrPushInProgress) {
 		r.Postponed++
@@ -145,7 +145,7 @@ func (r *collection) countPurged(p *purge, review db.Review, err error) error {
 }
 
 // withinGrace reports whether less than a grace period has passed since ts. It is always false
-// while the run ignores grace periods.
+// during collectNow, which ignores grace periods.
 func (r *collection) withinGrace(ts format.Timestamp) bool {
 	return !r.immediate && ts.Time().Add(r.opt.Grace).After(r.now)
 }
@@ -158,12 +158,12 @@ func (r *collection) staysRestorable(ctx context.Context, repository string, d d
 	return r.spared(ctx, repository, d, rec)
 }
 
-// spared reports whether a deleted manifest must stay restorable even in a run that ignores grace
-// periods. There are three such cases:
-//   - A retention rule deleted the manifest, and r.sparesExpired is set. No user chose this
-//     deletion, so the owner needs time to notice it.
-//   - An environment, such as a Kubernetes cluster, reports the image as running.
-//   - The manifest was deleted during the run.
+// spared reports whether a deleted manifest must stay restorable even during collectNow, which
+// ignores grace periods. There are three such cases:
+//   - The manifest was deleted after collectNow started.
+//   - A deployment, such as a Kubernetes cluster, reports the image as running.
+//   - A retention rule deleted the manifest, and r.sparesExpired is set. The deletion was
+//     automatic, so users need time to notice it.
 func (r *collection) spared(ctx context.Context, repository string, d digest.Digest, rec *format.Record) (bool, error) {
 	if r.deletedMeanwhile(rec) {
 		return true, nil
@@ -171,8 +171,8 @@ func (r *collection) spared(ctx context.Context, repository string, d digest.Dig
 	if !db.Restorable(rec) || !r.db.RestorableUntil(rec).After(r.now) {
 		return false, nil
 	}
-	// Both immediate garbage collection and purges call this method. Garbage collection keeps an
-	// image that is reported as running, whereas a purge removes it.
+	// Only collectNow spares running images. Purge also calls this method, but must remove an
+	// image's data even if the image is running.
 	if r.immediate {
 		if runs, err := r.running.Protects(ctx, r.images, repository, d); err != nil || runs {
 			return runs, err
@@ -184,8 +184,8 @@ func (r *collection) spared(ctx context.Context, repository string, d digest.Dig
 	if db.Expired(rec) {
 		return true, nil
 	}
-	// Earlier releases did not mark the manifest's record when a retention rule deleted it. They
-	// only recorded the rule as the user who deleted the manifest's tags, so check that user too.
+	// Records from earlier releases lack the mark that db.Expired looks for. For these records,
+	// check whether the history of the manifest's tags names a retention rule as the deleter.
 	by, _, err := r.images.DeletedBy(ctx, repository, d, rec)
 	return db.IsRuleActor(by), err
 }
@@ -199,10 +199,9 @@ func (r *collection) deletedMeanwhile(rec *format.Record) bool {
 	return rec.State == format.StateDeleted || rec.State == format.StateDeleting
 }
 
-// sparedTag reports whether the manifest d must be kept so that its deleted tag t can be restored.
-// That is the case if r.sparesExpired is set, and a retention rule deleted t from d less than a
-// grace period ago. (A rule deletes a tag without its manifest if, for example, an index lists the
-// manifest.)
+// sparedTag reports whether the manifest d must be kept so that an undelete can restore its tag t.
+// A retention rule sometimes deletes a tag but not the manifest, for example if an index lists the
+// manifest. If r.sparesExpired is set, such a tag stays restorable for a grace period.
 func (r *collection) sparedTag(t *db.Tag, d digest.Digest) bool {
 	expired := t.Digest == "" && db.IsRuleActor(t.By) && len(t.History) > 0 && t.History[0].Digest == d
 	return r.sparesExpired && expired && t.Set.Add(r.opt.Grace).After(r.now)

@@ -12,8 +12,8 @@ import (
 )
 
 // This file is the fast path for reviews, the scheduled checks of whether an object is garbage.
-// Every pushed object is reviewed once, and nearly all of them are still referenced. Confirming
-// that takes a few small reads, so the reads of many reviews are batched.
+// Every pushed object is reviewed once, and nearly all reviews find that the object is still in
+// use. Such a review takes only a few small reads, so this file batches the reads of many reviews.
 
 const (
 	// reviewBatch is the number of reviews (checks for garbage) whose records are read together.
@@ -32,7 +32,7 @@ type subject struct {
 	digest       digest.Digest
 	// backrefs holds the keys of the manifests and tags that may refer to this object.
 	backrefs []string
-	// tags[i] is the name of the tag that backrefs[i] comes from, or "" if backrefs[i] comes from a
+	// tags[i] is the tag's name if backrefs[i] is the key of a tag, and "" if it is the key of a
 	// manifest.
 	tags []string
 }

@@ -12,13 +12,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
-// A tag's list entry is added before its record is written and dropped after its record is removed,
-// so the list never misses a tag. A process that crashes in between leaves an orphaned name: an
-// entry without a tag.
+// Each tag has a record, and an entry in its repository's tag list. A push adds the entry before it
+// writes the record, and a deletion removes the record before the entry. The list therefore never
+// misses a tag. However, a crash between the two steps leaves an orphaned name: an entry without a
+// record.
 //
-// Pushes and deletions schedule a review of the manifest before they change its tags. The pending
-// reviews therefore lead the collector to all tags that may have such an entry, long before these
-// reviews are due.
+// The collector finds orphaned names without checking every tag. A push or deletion schedules a
+// review of the manifest before it changes the manifest's tags. It is therefore enough to check the
+// tags of manifests with a pending review. The collector does not wait until these reviews are due.
 
 // removeOrphanedNames removes the orphaned names (entries whose tag does not exist) that
 // interrupted pushes and deletions left in the tag lists during the given time range.
@@ -54,9 +55,9 @@ func (r *collection) removeOrphanedNames(ctx context.Context, from, to time.Time
 	return manifests.flush()
 }
 
-// removeOrphanedNamesOf removes stale entries from the tag list of a repository. The review names a
-// manifest, and the function examines each tag in that manifest's back-references. It removes the
-// tag's entry if the tag does not exist and the entry was added before the time until.
+// removeOrphanedNamesOf checks the tags in the back-references of the manifest under review. If
+// such a tag does not exist, it removes the tag's entry from the repository's tag list. It keeps
+// entries that were added at or after until, because their push may still be in progress.
 func (r *collection) removeOrphanedNamesOf(ctx context.Context, review db.Review, until format.Timestamp) error {
 	backrefs, err := r.records.List(ctx, db.BackrefList(review.Repository, review.Digest))
 	if err != nil {
@@ -80,8 +81,8 @@ func (r *collection) removeOrphanedNamesOf(ctx context.Context, review db.Review
 	return nil
 }
 
-// pushTimeout returns the longest time that a push can last after adding a list entry, including
-// clock skew. If an entry is older than this by the local clock, its push has ended.
+// pushTimeout returns the longest time that a push can last after adding a list entry, plus an
+// allowance for clock skew. If an entry is older than this, the push that added it has ended.
 func (c *Collector) pushTimeout() time.Duration { return c.opt.Timeout + format.MaxAhead }
 
 // orphanedNamesDelay is how long a registry waits after startup, in addition to pushTimeout, before

@@ -61,8 +61,8 @@ func (r *collection) eachReviewDueIn(ctx context.Context, hour int64, kinds []db
 // eachEntryDueIn is like eachReviewDueIn, but also passes the list entry that stores each review.
 func (r *collection) eachEntryDueIn(ctx context.Context, hour int64, kinds []db.ReviewKind, f func(format.ListEntry, db.Review) error) error {
 	scan := r.records.ScanList
-	// A run that ignores grace periods schedules new reviews while it reads these lists. Use a scan
-	// that skips the entries that are added in the meantime.
+	// collectNow schedules new reviews while it reads these lists. ScanSnapshot hides the entries
+	// that are added during the scan.
 	if r.immediate {
 		scan = r.records.ScanSnapshot
 	}
@@ -175,7 +175,8 @@ func (c *Collector) Pending(ctx context.Context, found func(Decision)) (reviews 
 }
 
 // LastReviewDue returns when the last pending review (scheduled check for garbage) becomes due, or
-// the zero time if all reviews are due. Unlike Pending, it stops at the first review that it finds.
+// the zero time if all reviews are already due. It is cheaper than Pending, because it searches
+// backward from the latest hour, and stops at the first review that it finds.
 func (c *Collector) LastReviewDue(ctx context.Context) (time.Time, error) {
 	r, found := &collection{Collector: c, now: c.opt.Now()}, errors.New("found a review")
 	for hour := c.db.NextReviewHour(); hour > db.HourOf(r.now); hour-- {

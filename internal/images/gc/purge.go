@@ -51,15 +51,16 @@ type SharedBlob struct {
 	User   string // what still refers to the blob: a manifest's digest, or a repository's name
 }
 
-// Purge removes a blob, or a manifest with the blobs that only it needs, from every group. There is
-// no grace period, and nothing can be restored. It fails with *InUseError while the target is
-// referenced, with *PolicyError if one of its tags is immutable, and with ErrManifestUnknown if the
-// repository has no such manifest or blob. Every group must answer. Reads of the removed blobs that
-// are in progress fail.
+// Purge removes a blob or a manifest from every group. With a manifest, it also removes the blobs
+// that nothing else needs. There is no grace period: nothing can be restored, and running downloads
+// of the removed blobs fail. Every group must answer.
 //
-// Like a deletion, Purge marks its target before it reads the target's back-references. With a
-// concurrent push, either Purge therefore sees the push's back-reference, or the push finds that
-// the content is missing.
+// Purge fails with *InUseError while the target is referenced, with *PolicyError if one of its tags
+// is immutable, and with ErrManifestUnknown if the repository has no such manifest or blob.
+//
+// A concurrent push is safe, because Purge marks its target for deletion before it reads the
+// target's back-references. Either Purge sees the push's back-reference, or the push finds that the
+// content is missing.
 func (c *Collector) Purge(ctx context.Context, request Purge) (done Purged, err error) {
 	if err := images.CheckRepository(request.Repository); err != nil {
 		return done, err
@@ -134,11 +135,13 @@ type Eviction struct {
 	MirroredAt func(blob digest.Digest) format.Timestamp
 }
 
-// Evict permanently removes a mirrored manifest, and the blobs that only it needs. Unlike Purge, it
-// ignores the rules that protect tags, and never removes pushed content. It fails with ErrPushed if
-// a client has pushed the manifest, and with *images.InUseError while an index lists it. The caller
-// must first check with store.Records.VerifyBalanced that no records are being rebalanced between
-// nodes, because a misplaced record would look missing.
+// Evict permanently removes a manifest from the pull-through cache, together with the blobs that
+// nothing else needs. Unlike Purge, it ignores the rules that protect tags, and never removes
+// content that a client has pushed. It fails with ErrPushed if a client has pushed the manifest,
+// and with *images.InUseError while an index lists it.
+//
+// The caller must first call store.Records.VerifyBalanced, because a record that is being
+// rebalanced between nodes could look missing.
 func (c *Collector) Evict(ctx context.Context, e Eviction) error {
 	p := &purge{
 		collection: &collection{Collector: c, now: c.opt.Now()},
@@ -154,10 +157,10 @@ type purge struct {
 	*collection
 	request Purge
 	result  Purged
-	// evicts is true if the purge evicts a mirrored image from the cache. Rules do not protect the
-	// tags of such an image, because the image can be fetched again. An eviction never removes
-	// pushed content, not even a deleted but restorable image, or a blob whose manifest has not
-	// arrived yet.
+	// evicts is true if the purge evicts an image from the pull-through cache. An eviction ignores
+	// the rules that protect tags, because the image can be fetched again. It never removes content
+	// that a client has pushed. That includes deleted images that can still be restored, and blobs
+	// whose manifest has not arrived yet.
 	evicts bool
 	// mirrored returns the time at which a blob was mirrored. It is used only if the field evicts
 	// is true.
@@ -193,9 +196,9 @@ func (p *purge) manifest(ctx context.Context) (found bool, err error) {
 	return true, p.blobs(ctx, references)
 }
 
-// blobs removes the blobs of an erased manifest. If a push in progress may need a blob, it skips
-// that blob and continues with the rest. The returned error names each skipped blob, because the
-// operator can no longer find it through the erased manifest.
+// blobs removes the blobs of an erased manifest. It skips the blobs that a push in progress may
+// need, and returns an error that lists their digests. The operator needs these digests to purge
+// the blobs later, because the manifest that listed them is gone.
 func (p *purge) blobs(ctx context.Context, references []db.Reference) error {
 	var delayed []string
 	for _, r := range references {
@@ -342,7 +345,8 @@ func (p *purge) delete(ctx context.Context) error {
 }
 
 // blob removes a blob from the repository. It also removes the blob's content if no other
-// repository has the blob. If a manifest still needs the blob, the result user names that manifest.
+// repository has the blob. If a manifest still needs the blob, the blob stays, and that manifest's
+// digest is returned as user.
 func (p *purge) blob(ctx context.Context, d digest.Digest) (user string, err error) {
 	repository := p.request.Repository
 	// Schedule a review (a later check by garbage collection) of the blob in this repository, so
@@ -459,15 +463,15 @@ func (p *purge) removeContent(ctx context.Context, d digest.Digest) error {
 	return nil
 }
 
-// mayReturn reports whether a blob's content must be kept because an undelete may still restore the
-// given removed link (the record that makes the blob part of a repository). Only evictions and
-// FreeQuota keep content for this reason, so in any other purge the result is false.
+// mayReturn reports whether an undelete may still restore a removed link (the record that makes a
+// blob part of a repository). If so, the blob's content must be kept. Only evictions and FreeQuota
+// keep content for an undelete, so mayReturn is false for any other purge.
 func (p *purge) mayReturn(link *format.Record) bool {
 	return (p.evicts || p.only != nil) && link.Attrs[db.AttrPurged] == nil && p.db.RestorableUntil(link).After(p.now)
 }
 
-// userName returns the name of a back-reference for use in messages: the digest if it comes from a
-// manifest, and otherwise the unchanged name.
+// userName formats a back-reference for use in messages. If the back-reference names a manifest,
+// the result is that manifest's digest. Any other back-reference is returned unchanged.
 func userName(user string) string {
 	if d, tag, err := db.ParseBackref(user); err == nil && tag == "" {
 		return string(d)
@@ -476,11 +480,11 @@ func userName(user string) string {
 }
 
 // currentUses finds out whether an object is in use, by reading its back-reference list from all
-// groups. Each entry of the list names a record. The callback needs reads that record, and reports
-// whether it needs the object.
+// groups. For each entry, it calls the given function, which reads the record that the entry names,
+// and reports whether that record needs the object.
 //
 // u.Current is the newest entry whose record needs the object. u.Pending is a recent entry whose
-// record may not have been written yet. An old entry without a record is ignored.
+// record a push may be about to write. An old entry without a record is ignored.
 func (p *purge) currentUses(ctx context.Context, list string, needs func(user string) (*format.Record, bool, error)) (u db.Uses, err error) {
 	l, err := p.records.ListEverywhere(ctx, list)
 	if err != nil {
@@ -510,10 +514,9 @@ func (p *purge) currentUses(ctx context.Context, list string, needs func(user st
 // ErrPushInProgress means that a push may be about to refer to the target of a purge.
 var ErrPushInProgress = errors.New("a push or undelete that needs a blob may be in progress")
 
-// condemnAndErase permanently removes an unreferenced record from all groups. It condemns the
-// record (marks it for deletion), calls find to check the back-references again, and then erases
-// the record. If the record is still referenced, it stays, and the result user names what refers to
-// it.
+// condemnAndErase permanently removes a record from all groups, unless it is referenced. It calls
+// find to check for references both before and after it condemns the record (marks it for
+// deletion). If find reports a reference, the record stays, and that reference is returned as user.
 func (p *purge) condemnAndErase(ctx context.Context, key string, find func() (db.Uses, error)) (user string, err error) {
 	unused := func() (bool, error) {
 		u, err := find()
@@ -546,9 +549,8 @@ func (p *purge) condemnAndErase(ctx context.Context, key string, find func() (db
 	return user, err
 }
 
-// erase replaces a record with a tombstone in all groups and removes its content. It first rereads
-// the record, and passes it to the callback, which reports whether it is still the expected
-// version. erase fails with db.ErrConflict if the record is missing or is another version.
+// erase replaces a record with a tombstone in all groups, and removes its content. It first rereads
+// the record, and fails with db.ErrConflict unless the record exists and is(rec) returns true.
 func (p *purge) erase(ctx context.Context, key string, is func(rec *format.Record) bool) error {
 	rec, err := p.records.ReadEverywhere(ctx, key)
 	if err != nil {

@@ -42,9 +42,10 @@ func (e *Expired) String() string {
 }
 
 // ApplyRetention deletes the tags and manifests that the retention rules do not keep, and calls
-// report for each of them. Deleted images can be restored within the grace period. It reads the
-// lists of all repositories that have rules, and deletes nothing unless all groups answer. A dry
-// run discards its changes, and needs only a majority of the groups.
+// report for each of them. Deleted images can be restored within the grace period.
+//
+// ApplyRetention reads the lists of every repository that has rules. It deletes nothing unless all
+// groups answer. A dry run discards its changes, and needs only a majority of the groups.
 func (c *Collector) ApplyRetention(ctx context.Context, dry bool, report func(Expired)) error {
 	if !dry {
 		if err := c.awaitPulls(ctx); err != nil {
@@ -203,10 +204,9 @@ func (r *retainer) readCandidates(ctx context.Context) error {
 
 func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
 
-// expiredTags returns the tags that no rule keeps, oldest first. A tag that was restored by an
-// undelete keeps its original age, so that it does not displace newer tags under a rule that keeps
-// the newest N tags. Whatever its age, such a tag does not expire for one grace period after the
-// undelete.
+// expiredTags returns the tags that no rule keeps, oldest first. A tag's age counts from its last
+// push. An undelete does not reset that age, because the restored tag would otherwise displace a
+// newer tag under a rule that keeps the newest N tags.
 func (r *retainer) expiredTags(ctx context.Context) (expired []Expired, err error) {
 	if err := r.readCandidates(ctx); err != nil {
 		return nil, err
@@ -219,8 +219,8 @@ func (r *retainer) expiredTags(ctx context.Context) (expired []Expired, err erro
 	}
 	for _, e := range policy.Expire(r.rules, tags, r.now) {
 		c := r.tags[e.Name]
-		// If a tag was set after its last known push, it was either undeleted or changed since the
-		// tag list was read. Keep such a tag for one grace period after it was set.
+		// A tag that was set after its last known push has been undeleted, or has changed since the
+		// tag list was read. Whatever its age, keep it for one grace period from that change.
 		if c.Set.After(c.pushed) && r.now.Sub(c.Set) < r.opt.Grace {
 			continue
 		}
@@ -252,8 +252,8 @@ func (r *retainer) lastUse(ctx context.Context, d digest.Digest) (time.Time, err
 	return latest(pulled, images.Repushed(rec, backrefs).Time()), err
 }
 
-// lastPull returns the latest time at which a manifest may have been pulled, or zero if it never
-// was.
+// lastPull returns an upper bound for the time of a manifest's last pull, because pull times are
+// recorded only approximately. It returns the zero time if the manifest was never pulled.
 func (r *retainer) lastPull(ctx context.Context, d digest.Digest) (time.Time, error) {
 	if r.pulled.Damaged() {
 		// The damaged list of pull times may have lost a pull of this manifest, so assume that the
@@ -330,10 +330,10 @@ func (r *retainer) expire(ctx context.Context, d digest.Digest, tags []Expired) 
 // untag deletes an expired tag, and leaves the tag's manifest in place. It keeps the tag if a
 // client has pushed it again.
 //
-// A concurrent push of the tag is safe. The push renews the tag's entry in the manifest's
-// back-references, and then reads the tag. untag does the reverse: it deletes the tag, and then
-// reads that entry. Either the push therefore sees the deletion and sets the tag again, or untag
-// sees the push and restores the tag.
+// A concurrent push of the tag is safe. The push renews the manifest's back-reference to the tag,
+// and then reads the tag. untag does the reverse: it deletes the tag, and then reads the
+// back-reference. At least one of the two sees the other's write. If the push sees the deletion, it
+// sets the tag again. If untag sees the push, it restores the tag.
 func (r *retainer) untag(ctx context.Context, e Expired) (deleted bool, err error) {
 	ctx, cancel := r.db.Detach(ctx)
 	defer cancel()
@@ -360,9 +360,9 @@ func (r *retainer) untag(ctx context.Context, e Expired) (deleted bool, err erro
 	return false, err
 }
 
-// deleteUnlessUsed deletes the manifest d, whose record was read as rec, together with its expired
-// tags (the set expiring). It keeps the manifest if a concurrent push has added an index or a tag
-// that refers to it, or has pushed one of the expired tags again.
+// deleteUnlessUsed deletes the manifest d together with the tags in expiring. rec is the manifest's
+// record as the caller read it. The manifest is kept if a concurrent push has added an index or tag
+// that refers to it, or has pushed one of the expiring tags again.
 func (r *retainer) deleteUnlessUsed(
 	ctx context.Context, d digest.Digest, rec *format.Record, actor string, expiring map[string]bool,
 ) (deleted bool, err error) {
@@ -438,9 +438,10 @@ func (r *retainer) deleteUntagged(ctx context.Context) error {
 	return nil
 }
 
-// untaggedSince returns the time from which the age of an untagged manifest is measured: the latest
-// time at which it may have been pushed, pulled, or tagged. It returns the zero time if the
-// manifest must not be deleted, for example because a tag or an index still refers to it.
+// untaggedSince returns the time from which the age of an untagged manifest counts. That is its
+// last push, pull, or tag change, rounded up where the exact time is unknown. It returns the zero
+// time if the manifest must not be deleted, for example because a tag or an index still refers to
+// it.
 func (r *retainer) untaggedSince(ctx context.Context, d digest.Digest, rec *format.Record) (since time.Time, err error) {
 	if !db.Visible(rec) {
 		return since, nil
@@ -449,10 +450,10 @@ func (r *retainer) untaggedSince(ctx context.Context, d digest.Digest, rec *form
 	if err != nil || h.Holder != "" {
 		return since, err
 	}
-	// If the manifest is a child or attachment of an image that a user has deleted, leave it to
-	// garbage collection. The user may want to free the image's space at once with an immediate run
-	// (RunOptions.Now). By default, such a run spares whatever a retention rule deleted, so
-	// deleting the manifest here would keep that run from freeing its space.
+	// If a user has deleted the manifest's index or subject, leave the manifest to garbage
+	// collection. The user may want to free the whole image at once with an immediate run
+	// (RunOptions.Now). If a retention rule deleted the manifest here, that run would by default
+	// keep it for a grace period.
 	if slices.ContainsFunc(h.Parents, func(p images.Parent) bool { return db.Restorable(p.Record) && !db.Expired(p.Record) }) {
 		return since, nil
 	}

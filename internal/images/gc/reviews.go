@@ -13,9 +13,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// reviewRemoval cleans up after a deleted repository. Once nothing of the repository can be
-// restored any more, it deletes the record that describes the repository's removal, and the list of
-// what was removed.
+// reviewRemoval cleans up after a repository was removed. A removal leaves two things for undelete:
+// a record that describes the removal, and a list of what was removed. reviewRemoval deletes both
+// once the repository can no longer be restored.
 func (r *collection) reviewRemoval(ctx context.Context, review db.Review) error {
 	rec, err := r.records.ReadEverywhere(ctx, db.RemovalKey(review.Repository))
 	if err != nil {
@@ -39,11 +39,11 @@ func (r *collection) reviewRemoval(ctx context.Context, review db.Review) error 
 }
 
 // usesEverywhere finds out whether an object is in use, by reading its back-reference list from all
-// groups. Each entry of the list names a record. The callback lookUp reads that record, and reports
-// whether it needs the object.
+// groups. For each entry, it calls lookUp, which reads the record that the entry names, and reports
+// whether that record needs the object.
 //
-// u.Current is the newest entry whose record needs the object. u.Pending is an entry whose record
-// may yet be written by a push in progress, or restored by an undelete.
+// u.Current is the newest entry whose record needs the object. u.Pending is an entry that may come
+// to need it, because a push may be about to write the record, or an undelete may restore it.
 func (r *collection) usesEverywhere(ctx context.Context, list string, lookUp func(user string) (*format.Record, bool, error)) (u db.Uses, err error) {
 	l, err := r.records.ListEverywhere(ctx, list)
 	if err != nil {
@@ -87,9 +87,9 @@ func (r *collection) neededByManifest(ctx context.Context, repository string) fu
 	}
 }
 
-// reviewLink checks whether a manifest of a repository still needs a blob. If none does, it removes
-// the blob from the repository in two steps: the first review marks the link between the two for
-// deletion, and a later review removes the link.
+// reviewLink removes a blob from a repository if no manifest of that repository needs it. This
+// takes two reviews. The first marks the link (the record that makes the blob part of the
+// repository) for deletion, and the second removes the link.
 func (r *collection) reviewLink(ctx context.Context, review db.Review) error {
 	rec, err := r.records.ReadEverywhere(ctx, db.LinkKey(review.Repository, review.Digest))
 	if err != nil {
@@ -183,9 +183,9 @@ func (r *collection) reviewBlob(ctx context.Context, review db.Review) error {
 	return r.remove(ctx, rec)
 }
 
-// reviewManifest does one of two things. It deletes an untagged manifest whose index or subject was
-// deleted. If the manifest itself is already deleted, it erases the manifest's content after the
-// grace period.
+// reviewManifest deletes a manifest if it is an orphan, that is, if it is untagged and its index or
+// subject was deleted. If the manifest is already deleted, reviewManifest erases its content once
+// the grace period has passed.
 func (r *collection) reviewManifest(ctx context.Context, review db.Review) error {
 	rec, err := r.records.ReadEverywhere(ctx, db.ManifestKey(review.Repository, review.Digest))
 	if err != nil || rec == nil {
@@ -222,9 +222,9 @@ func (r *collection) reviewManifest(ctx context.Context, review db.Review) error
 // Names of real users have no parentheses.
 const collectorActor = "(review)"
 
-// countDeletion takes the result err of an attempt to delete a manifest, and counts the deletion if
-// it succeeded. It returns err, except that it returns nil if the manifest was kept because it is
-// in use again or is protected by a rule.
+// countDeletion handles err, the result of an attempt to delete a manifest. If err is nil, it
+// counts the deletion. It ignores errors that mean that the manifest is in use again or is
+// protected by a rule, and returns any other error.
 func (r *collection) countDeletion(review db.Review, err error) error {
 	var used *images.InUseError
 	var held *db.PolicyError
@@ -252,12 +252,13 @@ func (r *collection) reportManifest(review db.Review) {
 	r.reportDecision(Removed, review, 0, time.Time{})
 }
 
-// manifestNeeded reports whether a manifest must be kept. It is needed unless it is an orphan: a
-// manifest that nothing keeps, and that belonged to a deleted index or image.
+// manifestNeeded reports whether a manifest must be kept. Every manifest is needed except an
+// orphan. An orphan belonged to an index or image that has been deleted, and nothing else refers to
+// it.
 //
-// The result later is true if an orphan must be reviewed again instead of being deleted now. This
-// is the case if a push in progress or an undelete may make the orphan needed again, or if a
-// deployment, such as a Kubernetes cluster, reports the orphan as running.
+// For an orphan, the second result (later) is true if its deletion must wait for another review.
+// This is the case if a push in progress or an undelete may make the orphan needed again, or if a
+// deployment, such as a Kubernetes cluster, reports it as running.
 func (r *collection) manifestNeeded(ctx context.Context, review db.Review, rec *format.Record) (needed, later bool, err error) {
 	h, err := r.images.Holds(ctx, images.HoldQuery{Repository: review.Repository, Digest: review.Digest, Record: rec, Everywhere: true})
 	if err != nil || !h.Orphaned {
@@ -296,8 +297,8 @@ func (r *collection) eraseDeleted(ctx context.Context, review db.Review, rec *fo
 	}
 	if stays || !same {
 		r.Postponed++
-		// A run that ignores grace periods executes reviews before they are due. This review
-		// therefore stays in its list, and need not be scheduled again.
+		// collectNow executes reviews early, and leaves them in their lists. A later run will
+		// execute this review again when it is due, so there is no need to reschedule it.
 		if r.immediate {
 			return nil
 		}
@@ -363,7 +364,7 @@ func (r *collection) reviewUpload(ctx context.Context, review db.Review) error {
 }
 
 // abandonUpload ends an upload and discards its content. It fails with kv.ErrStale if a client has
-// resumed the upload, because resuming first rewrites the upload's record.
+// resumed the upload since rec was read, because a resumed upload starts by rewriting its record.
 func (r *collection) abandonUpload(ctx context.Context, rec *format.Record) error {
 	if !rec.Content.Empty() {
 		if err := r.records.Discard(ctx, rec.Content, rec.Name); err != nil {

@@ -82,14 +82,14 @@ const (
 type collection struct {
 	*Collector
 	Result
-	// ignoresGrace is true if the run ends with an immediate collection (collectNow), which ignores
-	// grace periods. It is set from the start of such a run.
+	// A run with RunOptions.Now has two phases. It first executes the due reviews as usual, and
+	// then calls collectNow, which ignores grace periods. ignoresGrace is true during both phases
+	// of such a run.
 	ignoresGrace bool
-	// immediate is true once the run has entered its final phase, collectNow, which removes garbage
-	// without waiting for grace periods.
+	// immediate is true only while collectNow runs.
 	immediate bool
-	// If sparesExpired is true, the images that retention rules deleted stay restorable for their
-	// grace period, even while the field immediate is true.
+	// sparesExpired makes collectNow keep the images that retention rules deleted. These images
+	// then stay restorable for their grace period.
 	sparesExpired bool
 	// only, if not nil, is the set of repositories that an immediate run is limited to.
 	only   map[string]bool
@@ -102,8 +102,8 @@ type collection struct {
 	removedManifests map[string]bool
 	running          running.Guard
 
-	// skips collects the errors for unreadable records that the run has skipped. If it is nil, such
-	// an error ends the run.
+	// skips lets the run continue past unreadable records, and remembers the first such error. If
+	// skips is nil, an unreadable record ends the run.
 	skips *store.Skips
 	// start is the time at which the run's final phase, collectNow, began. It is 0 until then.
 	start format.Timestamp
@@ -112,17 +112,17 @@ type collection struct {
 	done, all int                 // the numbers of finished and of due reviews, for progress
 }
 
-// Run executes the reviews (scheduled checks of objects that may be garbage) that are due, and
-// removes unreferenced data. It is safe while clients push and pull, and on several registries
-// concurrently. It removes nothing if a group does not answer, or if records are still being
-// rebalanced between the nodes of a group. The cost depends on the number of pushes and deletions,
-// not on the size of the registry.
+// Run executes the reviews (scheduled checks for garbage) that are due, and removes unreferenced
+// data. Clients may push and pull meanwhile, and several registries may call Run concurrently. Run
+// removes nothing if a group does not answer, or if records are still being rebalanced between the
+// nodes of a group. Its cost depends on the number of pushes and deletions, not on the size of the
+// registry.
 //
 // Reviews are stored in lists, by the hour in which they are due. Each list is executed in that
-// hour, and again a grace period later to include reviews that arrived late. The list is then
-// removed. If a run is interrupted, the next run continues its work.
+// hour. To catch reviews that arrived late, the list is executed again after a grace period plus
+// db.MaxReviewDelay, and is then removed. If a run is interrupted, the next run continues its work.
 //
-// If a review needs an unreadable record, it is postponed by a grace period. The run still executes
+// A review that needs an unreadable record is postponed by a grace period. The run still executes
 // the other reviews, and then returns an error that wraps store.ErrSkipped.
 func (c *Collector) Run(ctx context.Context, opt RunOptions) (result Result, err error) {
 	if !opt.DryRun {
@@ -194,10 +194,11 @@ func (c *Collector) run(ctx context.Context, opt RunOptions) (Result, error) {
 }
 
 // reviewCursor records the progress of the collector. Reviews (scheduled checks for garbage) are
-// stored by the hour in which they are due, and each hour is processed twice: when it is due, and
-// again later to catch reviews that were added late. The field due is the last hour that has been
-// processed once. All hours before the field final have been processed twice.
+// stored by the hour in which they are due. Each hour is processed twice: when it is due, and again
+// later to catch reviews that were added late.
 type reviewCursor struct {
+	// due is the last hour that has been processed at least once. All hours before final have been
+	// processed twice.
 	due, final int64
 	// reset is true if the stored cursor has a timestamp in the future. An ordinary write would
 	// lose to that timestamp, so writeCursor then overwrites the record unconditionally.
@@ -217,8 +218,8 @@ func (r *collection) readCursor(ctx context.Context) (c reviewCursor, err error)
 	}
 	hour := db.HourOf(r.now)
 	if db.Visible(rec) {
-		// strays receives the third stored number, which is orphansUntil in Unix seconds. It stays
-		// 0 if the cursor comes from an earlier release, which stored only two numbers.
+		// The record holds three numbers: due, final, and orphansUntil in Unix seconds. Earlier
+		// releases stored only the first two, in which case strays stays 0.
 		var strays int64
 		if n, _ := fmt.Sscanf(string(rec.Inline), "%d %d %d", &c.due, &c.final, &strays); n >= 2 && c.due <= hour && c.final <= hour {
 			c.orphansUntil = r.notBeforePending(time.Unix(strays, 0))
@@ -229,9 +230,9 @@ func (r *collection) readCursor(ctx context.Context) (c reviewCursor, err error)
 	return reviewCursor{back, back, rec != nil && r.records.FromTheFuture(rec.Timestamp), r.notBeforePending(time.Time{})}, nil
 }
 
-// notBeforePending limits how far back a search of the pending reviews (checks for garbage) goes. A
-// review becomes due at most one grace period and one hour after it was scheduled. If t lies
-// further in the past than that, the function returns that limit. Otherwise, it returns t.
+// notBeforePending returns t, but no earlier than one grace period and one hour ago. A search for
+// pending reviews need not go back further, because every review that was scheduled before that
+// time is already due.
 func (r *collection) notBeforePending(t time.Time) time.Time {
 	if oldest := r.now.Add(-r.opt.Grace - timescale.Hour); t.Before(oldest) {
 		return oldest
@@ -268,9 +269,9 @@ func (r *collection) runHour(ctx context.Context, hour int64, removeLists bool) 
 		name := db.ReviewList(hour, shard)
 		list, err := r.records.ListEverywhere(ctx, name)
 		if err != nil && r.skips.Tolerate(err) == nil {
-			// Fall back to a majority read. Such a read can miss only an entry that a minority of
-			// the groups has. The write of that entry was never acknowledged, so the request that
-			// wrote it has failed.
+			// A replica of the list is unreadable, so fall back to a majority read. That read still
+			// finds every review whose write was acknowledged. It can miss only the reviews of
+			// requests that failed.
 			list, err = r.records.List(ctx, name)
 		}
 		if kv.IsUnreadable(err) {
@@ -326,9 +327,9 @@ func (r *collection) markSeen(key string) {
 	r.seen[key] = true
 }
 
-// review executes a review: it checks whether an object is garbage, and if so, marks it for
-// deletion or removes it. A failed compare-and-swap is not an error: it means that a concurrent
-// request is using the object and has scheduled another review.
+// review checks whether an object is garbage, and if so, marks it for deletion or removes it. If a
+// concurrent request changes the object, the compare-and-swap fails. That is not an error: the
+// check is then postponed.
 func (r *collection) review(ctx context.Context, review db.Review) error {
 	err := r.wait(ctx)
 	if err != nil {
@@ -359,8 +360,8 @@ func (r *collection) review(ctx context.Context, review db.Review) error {
 // review.
 func (r *collection) postpone(ctx context.Context, review db.Review) error {
 	r.Postponed++
-	// A run that ignores grace periods executes reviews before they are due. This review therefore
-	// stays in its list, and need not be scheduled again.
+	// collectNow executes reviews early, and leaves them in their lists. A later run will execute
+	// this review again when it is due, so there is no need to reschedule it.
 	if r.immediate {
 		return nil
 	}
@@ -407,15 +408,16 @@ func (r *collection) reportDecision(done string, review db.Review, bytes int64, 
 // FreeBy returns the time by which the space of deleted images will have been reclaimed.
 // lastReviewDue is when the last pending review (scheduled check for garbage) is due.
 //
-// Removing a blob takes four reviews, a grace period apart: two to remove it from its repository,
-// and two more to remove the blob itself. The first of them is due by lastReviewDue, so FreeBy adds
-// the waits for the other three, and the time that content spends in the trash.
+// Removing a blob takes four reviews: two to remove it from its repository, and two more to remove
+// the blob itself. The first review is due by lastReviewDue. Each of the other three follows up to
+// a grace period and an hour later. The content then spends up to two hours in the trash.
 func (c *Collector) FreeBy(lastReviewDue time.Time) time.Time {
 	return lastReviewDue.Add(3*(c.opt.Grace+timescale.Hour) + 2*timescale.Hour)
 }
 
-// unanimous reports whether every group stores the same version of a record as rec. If a group has
-// another version, a repair could bring the record back after its removal.
+// unanimous reports whether every group stores exactly the version rec. Garbage collection removes
+// a record only in that case. Otherwise, a repair could later bring the record back from a group
+// with a different version.
 func (r *collection) unanimous(ctx context.Context, rec *format.Record) (bool, error) {
 	return r.records.Unanimous(ctx, rec)
 }

@@ -35,9 +35,9 @@ func (s *Interrupted) Interrupt(operations int64, action func()) {
 	s.Left.Store(operations)
 }
 
-// Stride returns how many storage operations a test should skip between two points at which it
-// interrupts a request. That is normally the given number. With -short, as used for the race
-// detector, it is five times as many.
+// Stride returns the step size for a test that interrupts a request at every nth storage operation.
+// It normally returns its argument. With -short, which is used with the race detector, it returns
+// five times that, so that the test tries fewer points.
 func Stride(operations int64) int64 {
 	if testing.Short() {
 		return 5 * operations

@@ -27,8 +27,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
-// Contents returns a function for integrity.Options.Each. That function calls values to get the
-// stored records and lists, and iterates over them as a scan of the storage servers would.
+// Contents returns an implementation of integrity.Options.Each that simulates a scan of the storage
+// servers. On each call, it iterates over the records and lists that values() returns.
 func Contents(values func() map[string][]byte) func(context.Context, func(string, *format.Record) error) error {
 	return func(_ context.Context, f func(string, *format.Record) error) error {
 		all := values()
@@ -203,11 +203,12 @@ func CollectedUntil(t testing.TB, records *store.Records, now time.Time) {
 	}
 }
 
-// StartEpochNow moves timescale.Epoch, the time before which no record can exist, to the present.
-// This speeds up tests: the first garbage collection of a store searches the hourly lists back to
-// the epoch, so it would get slower every year. After this call, the search covers only its minimum
-// of 40 days (format.FirstHour). Call StartEpochNow from TestMain if the package's tests use no
-// store that is older than the test run.
+// StartEpochNow speeds up tests by moving timescale.Epoch, the time before which no record can
+// exist, to the present. The first garbage collection of a store searches the hourly lists back to
+// the epoch, so it would otherwise get slower every year. After this call, it searches only 40
+// days, the minimum that format.FirstHour allows.
+//
+// Call StartEpochNow from TestMain, and only if no test uses a store that predates the test run.
 func StartEpochNow() { timescale.Epoch = time.Now() }
 
 // Advance moves the clock.

@@ -14,17 +14,17 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// chain tracks which earlier exports the target has imported, so that a missing blob in an
-// incremental export can be explained. An incremental export lists all images, but leaves out the
-// blobs that earlier exports contain. If the target lacks such a blob, it has either missed an
-// export, which is an error, or deleted the image on purpose.
+// chain tracks which exports the target has already imported. An incremental export lists all
+// images, but omits the blobs that earlier exports contain. The target can lack an omitted blob for
+// two reasons: it has missed an export, which is an error, or the image was deleted from it on
+// purpose. The import uses chain to tell these cases apart.
 type chain struct {
 	// imported holds, for each repository, the time of the newest export that was imported without
 	// a problem.
 	imported map[string]time.Time
 	moment   time.Time // the time of this export; zero if the source is not an export
-	// newTags holds the tags, as REPOSITORY:TAG, that were set later than the newest export that
-	// the target has already imported into their repository.
+	// newTags holds the tags that were set in the source after their repository's newest imported
+	// export was made. The keys are REPOSITORY:TAG.
 	newTags map[string]bool
 }
 
@@ -57,9 +57,10 @@ func (c *chain) add(l statefile.Line) {
 }
 
 // wasImported reports whether earlier imports have already copied all blobs of the image d to the
-// target. For each blob that it omits, an incremental export names the earlier export that contains
-// the blob. The result is true if all of the image's blobs are omitted, and none of the named
-// exports is newer than the last export imported into this repository.
+// target. That is the case if every blob meets two conditions:
+//
+//   - This export omits the blob, because an earlier export contains it.
+//   - That earlier export is no newer than the newest export imported into this repository.
 func (r *repositoryImport) wasImported(ctx context.Context, d digest.Digest, mediaType string) bool {
 	imported, visited := r.chain.imported[r.name], map[digest.Digest]bool{d: true}
 	source, isFiles := r.source.(Source)

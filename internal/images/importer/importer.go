@@ -1,6 +1,6 @@
 // Package importer copies images into a registry from files, from the backup in a bucket, or from
-// another running registry. The target may keep serving during an import. Package backup opens the
-// files, and its tests cover both packages.
+// another running registry. The target may keep serving during an import. The code that opens the
+// files is in internal/admin/backup, whose tests also cover this package.
 //
 // The package uses these terms:
 //
@@ -90,9 +90,9 @@ type Importer struct {
 	// selection determines which repositories and tags are imported. It combines opt.Repositories
 	// with the Filter that was passed to NewForRegistry, if any.
 	selection transfer.Selection
-	// salvage makes the import store an index even if some of its children are damaged. It is set
-	// for imports from files, because the files may be the last copy of an image. It is not set for
-	// imports from a running registry, whose failures are usually temporary.
+	// salvage makes the import store an index even if some of its children are damaged. New sets
+	// it, because the files may be the last copy of an image. It is false for a running registry,
+	// whose failures are usually temporary, and also for a bucket and an incremental export.
 	salvage bool
 	// fromFiles is true unless the source is a running registry.
 	fromFiles bool
@@ -124,10 +124,10 @@ func New(source Source, target *images.Store, opt Options) *Importer {
 	return im
 }
 
-// NewForBucket returns an Importer that reads from files in a bucket. It differs from the Importer
-// that New returns in two ways: it refuses an index if one of the index's children is unreadable,
-// and it ends the import if the bucket has an outage. known lists problems that the caller has
-// already found, which are added to the report.
+// NewForBucket returns an Importer that reads from files in a bucket. Unlike the Importer that New
+// returns, it refuses an index if one of the index's children is unreadable. An outage of the
+// bucket ends the import. known lists problems that the caller has already found, which are added
+// to the report.
 func NewForBucket(source Source, known []Problem, target *images.Store, opt Options) *Importer {
 	im := New(source, target, opt)
 	im.salvage = false
@@ -217,11 +217,12 @@ func (im *Importer) checkWritable(ctx context.Context, name string) error {
 	return transfer.RetryStorage(ctx, func() error { return im.target.CheckWriter(ctx, name, Actor) })
 }
 
-// tagsInOrder is how many of a repository's newest tags are set one after the other, in the
-// source's order. The order matters to retention rules that keep the newest tags. Older tags are
-// set concurrently, and keep their order through artificial push times just before the present. As
-// a side effect, retention treats these backdated tags like undeleted tags, and spares them for one
-// grace period.
+// tagsInOrder is how many of a repository's newest tags are set one at a time, in the source's
+// order. The order matters to retention rules that keep the newest tags.
+//
+// Any older tags are set concurrently. To preserve their order, the import gives them artificial
+// push times just before the present. As a side effect, retention spares these tags for one grace
+// period, as it does with any tag that was set later than its push time.
 const tagsInOrder = 1000
 
 // tagAttempts limits the attempts to set a tag that clients are changing concurrently.

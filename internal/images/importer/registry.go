@@ -42,8 +42,9 @@ type registryCatalog struct {
 	listed   []string // the repositories that the registry lists, sorted
 }
 
-// Repositories returns the registry's catalog, plus any requested names that match no entry of the
-// catalog. A catalog may omit repositories that can still be pulled.
+// Repositories returns the names in the registry's catalog. It adds each name in
+// Options.Repositories that matches nothing in the catalog, because a catalog may omit repositories
+// that can still be pulled.
 func (c *registryCatalog) Repositories(ctx context.Context) (names []string, err error) {
 	requested := c.importer.opt.Repositories
 	if c.listed, err = c.client.Repositories(ctx, requested...); err == nil && len(c.listed) == 0 {
@@ -131,9 +132,9 @@ func (c *registryCatalog) sort(ctx context.Context, repository string, tags []re
 	remote.SortByPush(tags)
 }
 
-// cover records in im.coverage that the source has the given repository and tags, so that the
-// import does not report the requested patterns that match them as unmatched. It ignores the tags
-// that the import does not select, and records the repository only if it has a selected tag.
+// cover records in im.coverage which of a repository's tags the import selects. If there are any,
+// it records the repository too. reportUnmatched later uses im.coverage to find the requested names
+// and patterns that have matched nothing.
 func (im *Importer) cover(repository string, tags []string) {
 	im.mu.Lock()
 	defer im.mu.Unlock()
@@ -145,9 +146,9 @@ func (im *Importer) cover(repository string, tags []string) {
 	}
 }
 
-// missingAttachment returns the name of an attached tag, such as a cosign signature, that belongs
-// to the image of t and could not be imported, or "" if there is none. If an attachment is missing,
-// the caller does not set t, so that an image is never tagged without its signature.
+// missingAttachment checks the attached tags, such as cosign signatures, of the image that t points
+// to. It returns the name of one that could not be imported, or "" if none has failed. The caller
+// uses the result to avoid tagging an image without its signature.
 func (r *repositoryImport) missingAttachment(t tag) string {
 	if r.fromFiles || images.AttachedTo(t.name) != "" {
 		// An image from files is tagged even if an attachment is missing, because the files may be

@@ -30,9 +30,10 @@ type repositoryImport struct {
 
 	mu      sync.Mutex
 	refused map[digest.Digest]string // reasons why manifests could not be imported
-	// deleted holds the manifests in refused that are not reported as problems. An earlier import
-	// had already copied these images, so this incremental export omits their blobs. The target no
-	// longer has the blobs, so the images must have been deleted from it on purpose.
+	// deleted holds the manifests that an earlier import copied, and that were then deleted from
+	// the target on purpose. They cannot be imported again, because this incremental export omits
+	// their blobs. They are in refused too, but count as problems only if a tag in chain.newTags
+	// points to them.
 	deleted map[digest.Digest]bool
 	done    RepositoryReport
 	pulled  []digest.Digest // manifests that this import has tagged, and will record as pulled
@@ -93,9 +94,9 @@ func (im *Importer) repository(ctx context.Context, from string) error {
 	return err
 }
 
-// noteUnscanned adds a warning to the report if a pull rule that limits vulnerability severity will
-// accept the imported images unchecked. An import copies no scan results, and such a rule accepts
-// images without a result as long as the target has never run a scan.
+// noteUnscanned warns in the report if the imported images will bypass a pull rule that limits
+// vulnerability severity. That happens if the target has never run a scan: the rule then accepts
+// unscanned images, and an import copies no scan results.
 func (r *repositoryImport) noteUnscanned(ctx context.Context) error {
 	for _, rule := range r.target.Rules().PullRules(r.name) {
 		if !rule.LimitsSeverity() || r.copy.Counts().Manifests == 0 {
@@ -154,9 +155,9 @@ func (r *repositoryImport) add(t tag) (first bool) {
 	return first
 }
 
-// copyAttached imports attached tags, such as cosign signatures, if the target has the image that
-// they belong to. copyAttached goes through the tags twice, because an attachment such as an SBOM
-// can have a signature of its own.
+// copyAttached imports each of the given attached tags, such as a cosign signature, if the target
+// has the image that the tag belongs to. It makes two passes, because an SBOM can have a signature
+// of its own, which qualifies only after the SBOM has been imported.
 func (r *repositoryImport) copyAttached(ctx context.Context, tags []tag) error {
 	for range 2 {
 		for _, t := range tags {
@@ -172,9 +173,9 @@ func (r *repositoryImport) copyAttached(ctx context.Context, tags []tag) error {
 	return nil
 }
 
-// setTags sets the tags whose manifests were imported, from oldest to newest. In an import from a
-// running registry, it sets attached tags, such as cosign signatures, first, so that no image is
-// tagged before its signature is.
+// setTags sets the tags whose manifests were imported, from oldest to newest (see tagsInOrder). If
+// the source is a running registry, attached tags such as cosign signatures go first, so that an
+// image never appears without its signature.
 func (r *repositoryImport) setTags(ctx context.Context) error {
 	var attached, ordinary []tag
 	for _, t := range r.tags {
@@ -314,13 +315,15 @@ func (r *repositoryImport) setTag(ctx context.Context, t tag) error {
 	return nil
 }
 
-// checkTag returns an error if the tag t must not be set. There are two reasons: an attachment of
-// its image, such as a signature, could not be imported, or t points to an index whose images are
-// all missing. current is the tag's digest in the target, or "" if the tag is new.
+// checkTag returns an error if the tag t must not be set. current is the tag's digest in the
+// target, or "" if the tag is new. A tag is refused in two cases:
 //
-// Files may be the last copy of a registry, so an import from files is more lenient. It ignores
-// missing attachments, and refuses an index without images only if t would replace a different
-// image.
+//   - An attachment of its image, such as a signature, could not be imported.
+//   - It points to an index whose images are all missing.
+//
+// An import from files is more lenient, because the files may be the last copy of a registry. It
+// ignores missing attachments, and refuses an index without images only if t would replace a
+// different image.
 func (r *repositoryImport) checkTag(t tag, current digest.Digest) error {
 	if r.fromFiles && (current == "" || current == t.digest) {
 		return nil

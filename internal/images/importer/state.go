@@ -40,9 +40,8 @@ func (im *Importer) readState(ctx context.Context, presentRepositories []string)
 		}
 		if o := l.Omitted; o != nil {
 			im.omitted[o.Digest] = o.Export
-			// This export is incremental, so a blob that it lacks may still be in an earlier
-			// export. Refuse an index if one of its children lacks a blob, instead of storing the
-			// index without that child.
+			// This export is incremental, so it is not the last copy of its images: a missing blob
+			// may be in an earlier export. Do not store an index without some of its children.
 			im.salvage = false
 		}
 		if l.End != nil {
@@ -81,10 +80,10 @@ func (im *Importer) recordMove(repository string, old images.Tag) {
 // noteRollbacks warns about tags that were moved back to an earlier image because an older export
 // was imported. This is not an error, because a restore does it on purpose.
 //
-// Comparing push times would not detect such a rollback, because the target knows only when it
-// imported an image, not when the image was first pushed. Instead, noteRollbacks looks for the
-// tag's previous image in the tag's history in the export. If the history lacks that image, the
-// export was made before the image was pushed.
+// Suppose that the import has moved a tag from image B to image A. Push times cannot show which
+// image is older, because the target knows only when it imported B, not when B was first pushed.
+// noteRollbacks therefore looks for B in the export's history of the tag. If B is not there, the
+// export predates B, so the move was a rollback.
 func (im *Importer) noteRollbacks(ctx context.Context) {
 	if len(im.moved) == 0 {
 		return

@@ -13,10 +13,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// checkBackrefs checks that the back-reference list of the digest d in a repository contains the
-// names in wantBackrefs, and that d exists if anything refers to it. The string existsAs contains
-// 'b' if the repository has d as a blob, and 'm' if it has d as a manifest. The argument referrers
-// lists the manifests whose subject is d.
+// checkBackrefs checks the back-reference list of the digest d in a repository. The list must
+// contain the names in wantBackrefs, and d must exist if anything refers to it.
+//
+// existsAs says how the repository has d: it contains 'b' for a blob, 'm' for a manifest, and
+// neither if d is missing. referrers lists the manifests whose subject is d.
 func (a *analysis) checkBackrefs(ctx context.Context, repository string, d digest.Digest, existsAs string, wantBackrefs, referrers [][]byte) error {
 	blob, manifest := slices.Contains([]byte(existsAs), 'b'), slices.Contains([]byte(existsAs), 'm')
 	if len(wantBackrefs) > 0 || manifest {
@@ -78,10 +79,11 @@ func (a *analysis) checkBackrefs(ctx context.Context, repository string, d diges
 	return nil
 }
 
-// reportUnrecordedUse reports a missing back-reference, without which garbage collection could
-// remove the blob or manifest d although it is in use. The repair adds an entry with the timestamp
-// of the referring record, so that a later deletion of that record is newer than the entry, and
-// makes it obsolete.
+// reportUnrecordedUse reports that a manifest or tag uses d, but is missing from d's back-reference
+// list. Garbage collection could therefore remove d although it is in use.
+//
+// The repair adds the back-reference with the timestamp of that manifest or tag, rather than the
+// current time. A later deletion of the manifest or tag is then sure to supersede the entry.
 func (a *analysis) reportUnrecordedUse(ctx context.Context, repository string, d digest.Digest, name string, m listEntry) error {
 	user, tag, err := db.ParseBackref(name)
 	if err != nil {
@@ -122,10 +124,10 @@ func (a *analysis) whileUnchanged(ctx context.Context, key string, inspect func(
 	return err == nil && db.Visible(after) && after.Timestamp == before.Timestamp, err
 }
 
-// reportDanglingTag reports a tag whose manifest is missing. It ignores a tag whose manifest is
-// deleted but restorable. Such a tag was set by a push that raced with the deletion, and crashed
-// before it could restore the manifest. The next pull of the tag, or garbage collection, will
-// restore the manifest.
+// reportDanglingTag reports a tag whose manifest is missing. It ignores the tag if the manifest is
+// deleted but restorable, because the next pull of the tag, or garbage collection, will restore the
+// manifest. That state arises when a push races with the deletion, and crashes after setting the
+// tag but before restoring the manifest.
 func (a *analysis) reportDanglingTag(ctx context.Context, repository, tag string, d digest.Digest) error {
 	wrong, err := a.whileUnchanged(ctx, db.TagKey(repository, tag), func(rec *format.Record) (bool, error) {
 		if t, err := db.ParseTag(repository, tag, rec); err != nil || t.Digest != d {
@@ -151,9 +153,9 @@ func (a *analysis) isManifest(ctx context.Context, repository string, d digest.D
 	return db.Visible(rec) || db.Revivable(rec) || db.Unreadable(rec), err
 }
 
-// reportMissingReference reports that the repository lacks the blob or child manifest d, although
-// the manifest with the digest user requires it. If d is a blob that is stored but not linked to
-// this repository, the repair restores the link.
+// reportMissingReference reports that a manifest requires the blob or child manifest d, which the
+// repository lacks. user is the digest of the requiring manifest. If d is a blob that is stored but
+// not linked to this repository, the repair restores the link.
 func (a *analysis) reportMissingReference(ctx context.Context, repository string, user, d digest.Digest) error {
 	var r *db.Reference
 	var link, blob *format.Record
@@ -193,9 +195,9 @@ func (a *analysis) reportMissingReference(ctx context.Context, repository string
 
 const remedyPushAgain = "push or import the image again, or delete this manifest"
 
-// remedy returns the advice for lost content in a repository. Normally, it returns the given advice
-// unchanged. However, a repository that follows another registry refuses pushes, imports, and
-// deletions, so its advice is to fetch the content from that registry again.
+// remedy returns the advice for lost content in a repository, which is normally the text in
+// ordinary. A repository that follows another registry needs different advice, because it refuses
+// pushes, imports, and deletions. Its content must be fetched from that registry again.
 func (a *analysis) remedy(ctx context.Context, repository, ordinary string) string {
 	if owner, err := a.images.Owner(ctx, repository); err == nil && owner.Followed() {
 		return fmt.Sprintf(`run "follow resume %s %s" to fetch it again; if the source no longer has it, run "follow promote", "rm", and "follow failback"`, owner.Source, repository)
@@ -284,10 +286,12 @@ func (a *analysis) checkLinks(ctx context.Context, d digest.Digest, blobExists b
 	return nil
 }
 
-// reportLostBlob reports each manifest of a repository that needs the blob d, whose content is
-// lost. If no manifest needs the blob, there is nothing to report, because garbage collection will
-// unlink the blob from the repository. Unless includeRecent is set, it ignores a blob that was
-// linked to the repository only recently, because the blob may still be being written.
+// reportLostBlob handles a blob d whose content is lost, by reporting each manifest of the
+// repository that needs the blob. If no manifest needs it, there is nothing to report, because
+// garbage collection will unlink it from the repository.
+//
+// A blob that was linked only recently may still be being written, so it is skipped unless
+// includeRecent is set.
 func (a *analysis) reportLostBlob(ctx context.Context, repository string, d digest.Digest, includeRecent bool) error {
 	link, err := a.records.Read(ctx, db.LinkKey(repository, d))
 	if err != nil || !db.Visible(link) || !includeRecent && !a.stable(link.Timestamp) {

@@ -61,7 +61,7 @@ func (a *analysis) checkAllLists(ctx context.Context) error {
 }
 
 // checkTogether checks a batch of lists of the same kind. If they are back-reference lists, it
-// first prefetches the beginning of all of them together.
+// first prefetches the first bytes of every list in one batched read.
 func (a *analysis) checkTogether(ctx context.Context, batch []listFacts) error {
 	var lists []string
 	for _, p := range batch {

@@ -49,9 +49,9 @@ type Options struct {
 	// several times, and gathers a different range of facts in each pass.
 	Memory   int
 	InPasses bool
-	// ResumeFrom is "" for a new check. To resume an interrupted check, set it to the last position
-	// that Checkpoint received. Checkpoint, if not nil, is called with the position of the check
-	// whenever a pass has finished and another follows.
+	// ResumeFrom and Checkpoint make a check resumable. Checkpoint, if not nil, is called between
+	// passes with the position that the check has reached. To resume an interrupted check, set
+	// ResumeFrom to the last such position. For a new check, leave it empty.
 	ResumeFrom string
 	Checkpoint func(position string) error
 }
@@ -67,8 +67,8 @@ type analysis struct {
 	starts sync.Map
 
 	mu sync.Mutex
-	// suspects holds the objects that may be garbage, each encoded as the db.Review that garbage
-	// collection should have scheduled for it.
+	// suspects is the set of objects that may be garbage. Each key is an encoded db.Review, which
+	// here serves only to identify the object.
 	suspects map[string]bool
 	// unowned holds the stored blobs that a manifest needs, but that are not linked to the
 	// manifest's repository.
@@ -97,9 +97,10 @@ const (
 // These are the kinds of facts. A fact is a statement about a list, derived from the scan of all
 // records. It is encoded as one of these bytes, followed by a name.
 const (
-	// factExists states that an object exists. The letter after this byte says which object. In a
-	// fact about a back-reference list, 'b' or 'm' means the blob or manifest that the list belongs
-	// to. The letter 'l' means the list itself.
+	// factExists states that an object exists. One letter follows this byte, and names the object:
+	//   - 'b': the blob that this back-reference list belongs to
+	//   - 'm': the manifest that this back-reference list belongs to
+	//   - 'l': the list itself
 	factExists = '0'
 	factListed = '1' // the list must contain the name that follows this byte
 	// factReferrer is a fact about a manifest's back-reference list. It states that the manifest
@@ -123,10 +124,15 @@ func parseListKey(listKey []byte) (kind byte, repository string, d digest.Digest
 	return listKey[0], repository, d
 }
 
-// Run finds inconsistencies, and repairs them if opt.Repair is set. It looks for missing
-// back-references first, and then for references to missing content, list entries without records,
-// records without list entries, and garbage that garbage collection is not scheduled to examine. It
-// may run while registries serve. Every group must answer.
+// Run finds inconsistencies, and repairs them if opt.Repair is set. It looks for the following,
+// starting with the back-references:
+//
+//   - missing back-references
+//   - references to missing content
+//   - list entries without records, and records without list entries
+//   - garbage that garbage collection is not scheduled to examine
+//
+// Registries may keep serving during the check. Every replica group must be reachable.
 func (checker *Checker) Run(ctx context.Context, opt Options) error {
 	if opt.Parallel == 0 {
 		opt.Parallel = 4
@@ -199,12 +205,12 @@ func (a *analysis) isDamaged(list string) bool {
 	return a.damaged[list]
 }
 
-// rewriteDamaged rewrites the damaged lists after the check has restored their entries, so that
-// they no longer count as damaged.
+// rewriteDamaged rewrites the damaged lists, so that they no longer count as damaged. It runs after
+// the check has restored their lost entries.
 //
 // If a record was unreadable or a repair failed, some entries may still be missing, and a rewrite
-// would hide that. rewriteDamaged then only reports the lists. For example, the check cannot
-// restore the entry of an unreadable manifest, yet the manifest may become readable again when a
+// would hide that. rewriteDamaged then only reports the lists. For example, a manifest on an
+// offline disk is unreadable, so its entries cannot be restored. They will still be needed when the
 // disk returns.
 func (a *analysis) rewriteDamaged(ctx context.Context) {
 	gaps := a.incomplete

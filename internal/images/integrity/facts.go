@@ -9,10 +9,10 @@ import (
 	"sync"
 )
 
-// A fact is a statement that a record implies about a list: either that the list must contain a
-// name, or that the blob or manifest that the list belongs to exists. The records that concern one
-// list are spread over the storage, so the facts are gathered, sorted, and then checked list by
-// list.
+// A fact is a statement about a list, derived from a record. For example, a tag's record implies
+// that the repository's tag list must contain the tag's name. See factExists for the kinds of
+// facts. The records that concern one list are spread over the storage, so the facts are gathered,
+// sorted, and then checked list by list.
 //
 // Facts are ordered bytewise, first by fact.listKey and then by fact.entry.
 type fact struct{ listKey, entry []byte }
@@ -21,9 +21,9 @@ func (f fact) compare(o fact) int {
 	return cmp.Or(bytes.Compare(f.listKey, o.listKey), bytes.Compare(f.entry, o.entry))
 }
 
-// facts is a memory-bounded set of facts. Facts that do not fit spill to a temporary file, which is
-// read back in parts. Without a file, each pass over the records gathers only one range of facts,
-// and the next pass gathers the following range.
+// facts is a memory-bounded set of facts. Normally, facts that do not fit spill to a temporary
+// file, which is read back in batches. If inPasses is set, there is no file. The records are then
+// scanned several times, and each pass gathers the next range of facts that fits into memory.
 type facts struct {
 	size     int  // the maximum length of data, in bytes
 	inPasses bool // gather the facts in several passes, without a temporary file
@@ -125,10 +125,12 @@ func (f *facts) addOnce(listKey, entry string) {
 
 const maxSeenFacts = 20_000
 
-// belongs reports whether the fact x is in the sorted range that the current pass over the records
-// gathers. The facts about one list can be split across several passes. Each of these passes needs
-// to know whether the list's blob or manifest exists, so it also accepts the list's facts of kind
-// factExists.
+// belongs reports whether the current pass handles the fact x. A pass handles the facts from f.from
+// up to, but not including, f.to.
+//
+// If the pass starts in the middle of one list's facts, it also handles that list's factExists
+// facts, although they sort before f.from. It needs them to know whether the list's blob or
+// manifest exists.
 func (f *facts) belongs(x fact) bool {
 	again := len(x.entry) > 0 && x.entry[0] == factExists && bytes.Equal(x.listKey, f.from.listKey)
 	return (again || x.compare(f.from) >= 0) && (len(f.to.listKey) == 0 || x.compare(f.to) < 0)

@@ -149,9 +149,9 @@ func (f *facts) gathered() error {
 	return f.load()
 }
 
-// load reads the next batch of facts from the temporary file: the facts about as many lists as fit
-// into memory. It splits the facts about one list across batches only if they alone exceed the
-// memory limit. Each of these batches then repeats the list's facts of kind factExists.
+// load reads the next batch of facts from the temporary file, as many as fit into memory. It keeps
+// all facts about one list in the same batch if it can. If one list has too many facts for that,
+// load splits them across batches, and repeats the list's factExists facts in each batch.
 func (f *facts) load() error {
 	file := f.file
 	f.data = append(f.data[:0], f.data[file.tail:]...)

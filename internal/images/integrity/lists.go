@@ -40,10 +40,9 @@ func (u *unmatched) add(e *format.ListEntry) {
 	if !known && len(u.names) >= maxUnmatched {
 		for name, m := range u.names {
 			if m.dropped {
-				// Forget the names that were removed from the list, to save memory. If the scan
-				// later meets an older entry that added such a name, the name wrongly looks
-				// present. That is harmless, because the name is checked again before it is
-				// reported.
+				// Forget the names that were removed from the list, to save memory. If an older
+				// addition of such a name is read later, the name wrongly looks present. That is
+				// harmless, because the name is checked again before it is reported.
 				delete(u.names, name)
 			}
 		}
@@ -61,9 +60,9 @@ func (u *unmatched) add(e *format.ListEntry) {
 func (u *unmatched) eachStable(f func(name string, m listEntry) error) error {
 	for _, name := range slices.Sorted(maps.Keys(u.names)) {
 		m := u.names[name]
-		// db.Announced returns the time at which the entry was added: the larger of its Timestamp
-		// and Size, because some entries store that time in Size. An entry whose Size really is a
-		// number of bytes does no harm, because that number is far smaller than any timestamp.
+		// An entry's Timestamp can be much older than the entry itself. Such an entry stores the
+		// time at which it was added in Size, so db.Announced takes the larger of the two fields.
+		// If Size is a real byte count instead, it is far smaller than any timestamp.
 		if m.present() && u.stable(db.Announced(&format.ListEntry{Timestamp: m.ts, Size: m.size})) {
 			if err := f(name, m); err != nil {
 				return err
@@ -126,19 +125,19 @@ func (a *analysis) checkList(ctx context.Context, listKey []byte, wantEntries []
 	}
 }
 
-// reportUnlisted reports a record that is missing from its list. The repair adds an entry with the
-// record's timestamp, so that removing the record also removes the entry.
-//
-// The list may hold a removal of the name that is newer than the record, and would override the new
-// entry. The repair then first advances the record's timestamp past that removal. This could
-// override a write of the record that is still in flight, so the repair does it only if the removal
-// is older than the grace period, by which time all earlier writes have finished.
+// reportUnlisted reports a record that is missing from its list. m is the list's newest entry for
+// the name, if any. The repair adds an entry with the record's timestamp, so that removing the
+// record also removes the entry.
 func (a *analysis) reportUnlisted(ctx context.Context, k *listKind, name string, m listEntry) error {
 	rec, err := a.records.Read(ctx, k.key(name))
 	if err != nil || !db.Visible(rec) || !a.stable(rec.Timestamp) && !a.isDamaged(k.list) {
 		return err
 	}
 	a.report(check.Finding{Problem: "unlisted " + k.item, Path: k.path(name)}, func() error {
+		// The list has a removal of the name that would override the new entry, so first advance
+		// the record's timestamp past that removal. Doing so could override a write of the record
+		// that is still in flight. Give up unless the removal is older than the grace period, by
+		// which time all earlier writes have finished.
 		if m.ts >= rec.Timestamp {
 			if !a.stable(m.ts) {
 				return db.ErrConflict
@@ -165,13 +164,13 @@ func (a *analysis) reportUnlisted(ctx context.Context, k *listKind, name string,
 
 // removed reports whether the record with the given key is missing, or was deleted long enough ago
 // for the deletion to have finished. It returns false if an undelete may be restoring the record.
-// An undelete is recognized by listedAt, the timestamp of the record's list entry: the undelete
-// gives that entry the timestamp that directly follows the deletion's.
+// listedAt is the timestamp of the record's list entry.
 func (a *analysis) removed(ctx context.Context, key string, listedAt format.Timestamp) (bool, error) {
 	rec, err := a.records.Read(ctx, key)
 	if err != nil || rec == nil {
 		return err == nil, err
 	}
+	// An undelete writes the list entry with the timestamp that directly follows the deletion's.
 	if db.Restorable(rec) && listedAt == rec.Timestamp.Next() {
 		return false, nil
 	}

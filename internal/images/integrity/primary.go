@@ -9,18 +9,20 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// primaryLists are the lists that hold the only copy of their data, so that lost entries cannot be
-// rebuilt from records. While such a list is damaged, the features that read it take the safe
-// choice: for example, retention treats every image as running. The repair rewrites the list, which
-// gives up the lost entries and makes these features work normally again. The text in loss tells
-// the operator the consequences of that repair.
+// primaryLists are the lists that hold the only copy of their data, so their lost entries cannot be
+// rebuilt from records.
+//
+// While such a list is damaged, the features that read it make the safe choice. For example,
+// retention treats every image as running. The repair rewrites the list without the lost entries,
+// after which these features work normally again. The field loss tells the operator what the repair
+// will cost.
 var primaryLists = []struct{ key, loss string }{
 	{db.RunningList, "once it is rewritten, a running image whose entry is lost is unprotected until it is reported again"},
 	{db.DelayedList, "once it is rewritten, a delayed tag whose entries are lost counts as new, unless it is cached"},
 }
 
-// checkPrimaryLists reports which of the lists that cannot be rebuilt from records (primaryLists)
-// are damaged. The repair rewrites such a list with the entries that are still readable.
+// checkPrimaryLists reports each damaged list in primaryLists. These lists cannot be rebuilt from
+// records, so the repair rewrites them with the entries that are still readable.
 func (a *analysis) checkPrimaryLists(ctx context.Context) error {
 	for _, list := range primaryLists {
 		damaged, err := a.records.HasDamagedReplica(ctx, list.key)

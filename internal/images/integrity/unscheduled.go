@@ -18,8 +18,8 @@ import (
 // maxSuspects limits the number of suspects (objects that may be garbage) that are kept in memory.
 const maxSuspects = 50_000
 
-// suspect notes that the object that c names may be garbage. checkSuspects later verifies that
-// garbage collection has scheduled a review (a check) of that object.
+// suspect notes that an object may be garbage. c identifies the object. checkSuspects later
+// verifies that garbage collection is scheduled to examine it.
 func (a *analysis) suspect(ctx context.Context, c db.Review) error {
 	a.mu.Lock()
 	a.suspects[c.Encode()] = true
@@ -40,10 +40,9 @@ func (a *analysis) checkSuspects(ctx context.Context) error {
 	a.suspects = make(map[string]bool)
 	a.mu.Unlock()
 	garbage := make(map[string]gc.Decision)
-	// An operation schedules a review (a check by garbage collection) before it makes an object
-	// garbage. Both steps can happen just after this function has read the lists of reviews, so
-	// that the garbage seems to have no review. So read these lists a second time before reporting
-	// a review as missing.
+	// Read the scheduled reviews twice, to avoid a false report. Just after the first read, a
+	// concurrent request may schedule a review and then turn the object into garbage. The object
+	// would seem to have no review, but the second read finds it.
 	for range 2 {
 		if len(suspects) == 0 {
 			return nil
@@ -51,9 +50,8 @@ func (a *analysis) checkSuspects(ctx context.Context) error {
 		if err := a.eachScheduledReview(ctx, func(c db.Review) {
 			c.Content = format.ContentID{}
 			delete(suspects, c.Encode())
-			// A ReviewLink checks whether a repository still needs a blob. If it removes the blob
-			// from the repository, it then schedules a ReviewBlob, so a blob with a pending
-			// ReviewLink is no longer a suspect.
+			// A pending ReviewLink also covers the blob itself. If that review unlinks the blob
+			// from its repository, it goes on to schedule a ReviewBlob.
 			if c.Kind == db.ReviewLink {
 				blob := db.Review{Kind: db.ReviewBlob, Digest: c.Digest}
 				delete(suspects, blob.Encode())
@@ -84,8 +82,8 @@ func (a *analysis) checkSuspects(ctx context.Context) error {
 }
 
 // eachScheduledReview calls f for every review (a check of one object) that garbage collection has
-// scheduled. It misses no review that is rescheduled concurrently, because a review only ever moves
-// to a later hour.
+// scheduled. It cannot miss a review that is rescheduled concurrently: it reads the schedule from
+// the earliest hour to the latest, and a review only ever moves to a later hour.
 func (a *analysis) eachScheduledReview(ctx context.Context, f func(c db.Review)) error {
 	for hour, err := range a.collector.PendingHours(ctx) {
 		if err != nil {

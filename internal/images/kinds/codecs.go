@@ -116,8 +116,8 @@ func eachFollowed(ctx context.Context, from Source, f func(*statefile.Followed) 
 }
 
 // findingCodec saves and loads the results of vulnerability scans. A result can be large, so the
-// codec detects changes by looking only at the repository's list of scans (db.ScansList). It reads
-// a result itself only when the backup has to upload it.
+// codec reads it only when the backup has to upload it. To detect which results have changed, the
+// codec reads just each repository's list of scans (db.ScansList).
 var findingCodec = Codec{
 	Save: func(ctx context.Context, _ *Kind, from Source, add func(Fact) error) error {
 		attempts := &Kind{Keys: []string{db.ScansList("")}}

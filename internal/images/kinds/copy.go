@@ -11,8 +11,9 @@ import (
 
 // This file has the codecs for records and lists that can be copied as they are.
 
-// suffixes is a function that lists the variable endings of a kind's record or list names. Each
-// full name is one of the prefixes in Kind.Keys followed by one of these suffixes.
+// suffixes is a function that helps to list the names of a kind's records or lists. Each name is a
+// prefix from Kind.Keys followed by a suffix, such as a repository's name. The function returns all
+// of the suffixes.
 type suffixes func(ctx context.Context, from Source) ([]string, error)
 
 // once is the suffixes function for a kind whose Keys are already complete names. It returns a
@@ -24,9 +25,8 @@ func once(context.Context, Source) ([]string, error) { return []string{""}, nil 
 // repositories.
 func perRepository(_ context.Context, from Source) ([]string, error) { return from.Repositories, nil }
 
-// perSource is the suffixes function for a kind that has one record or list per source registry,
-// named by the kind's prefix followed by the source's name. It returns the names of all sources,
-// which are the registries that this registry follows or once followed.
+// perSource is the suffixes function for a kind that has one record or list per source registry. It
+// returns the names of the registries that this registry follows or once followed.
 func perSource(ctx context.Context, from Source) (sources []string, err error) {
 	err = eachFollowed(ctx, from, func(f *statefile.Followed) error {
 		sources = append(sources, f.Source)

@@ -1,6 +1,7 @@
-// Package kinds classifies every kind of record and list that a registry stores by whether and how
-// the backup in a bucket saves it. The backed-up items other than images, such as tokens and pull
-// times, are called facts. This package also saves and loads the facts.
+// Package kinds classifies the records and lists that a registry stores. For each kind, it
+// specifies whether the backup in a bucket saves that kind, and how. Backed-up items other than
+// images, such as tokens and pull times, are called facts. This package also saves and loads the
+// facts.
 //
 // A snapshot in the bucket consists of objects called parts, which hold lines of JSON
 // (statefile.Line). Each kind of fact is stored in its own parts, and the snapshot lists the kinds
@@ -53,10 +54,9 @@ type Kind struct {
 	// older snapshot. Restoring older images must not undo a security decision, such as the
 	// revocation of a token.
 	FromNewest bool
-	// InMixedParts is for restoring snapshots that older versions wrote. These snapshots mix images
-	// and all kinds of facts in the same parts (objects), so a restore must classify each line.
-	// InMixedParts reports whether such a line belongs to this kind. It is nil if those versions
-	// did not save the kind.
+	// InMixedParts reports whether a line of an old-format snapshot belongs to this kind. A restore
+	// needs this test because the old format mixes images and all kinds of facts in the same
+	// objects. InMixedParts is nil if the old format does not include this kind.
 	InMixedParts func(*statefile.Line) bool
 }
 

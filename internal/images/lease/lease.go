@@ -54,11 +54,14 @@ func (l *Lease) Holder() string { return l.opt.Holder }
 
 // Available reports whether this process may take the lease, given the term that is stored now.
 //
-// A term normally expires Options.Duration after its renewal time. That time comes from the
-// holder's clock, which may be ahead. A term therefore also expires once this process has watched
-// it for Duration without seeing a renewal, and it expires immediately if its renewal time is far
-// in the future. If this process's own clock is ahead, it takes over the lease too early, but then
-// keeps it, so the lease does not alternate between processes.
+// Another process's term normally expires Options.Duration after its renewal time. That time comes
+// from the holder's clock, which may be ahead, so the term also expires in two other cases:
+//
+//   - This process has watched the term for Duration without seeing a renewal.
+//   - The renewal time is more than format.MaxAhead in the future.
+//
+// If this process's own clock is ahead, it takes over the lease too early. It then keeps the lease,
+// so the lease does not alternate between processes.
 func (l *Lease) Available(stored Term) bool {
 	if stored.Holder == "" || stored.Holder == l.opt.Holder || l.opt.Exclusive {
 		return true

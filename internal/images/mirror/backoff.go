@@ -20,16 +20,18 @@ const allKeys = ""
 // requests to it.
 type upstream struct {
 	*remote.Endpoint
-	// backoffs holds the keys of the cached tags, manifests, and lists that upstream must not be
-	// asked about for a while. A value is true if the last request failed, and false if it
-	// succeeded.
+	// backoffs has an entry for each cached tag, manifest, or list that upstream must not be asked
+	// about for a while. Both failed and successful requests create an entry. Its value is true if
+	// the request failed.
 	backoffs expiring.Map[bool]
 }
 
-// backOff suppresses upstream requests about a cached tag, manifest, or list for the given
-// interval. key identifies that content, and failed is the error of the last request, or nil if the
-// request succeeded. After a failure, the interval is at least minPause. If upstream is unreachable
-// or is rate-limiting requests, backOff also suppresses requests about all other cached content.
+// backOff records the outcome of a request about the cached tag, manifest, or list that key
+// identifies, and suppresses further requests about it for the given interval. failed is the
+// request's error, or nil if it succeeded.
+//
+// After a failure, the interval is at least minPause. If upstream is unreachable or is
+// rate-limiting requests, backOff also suppresses requests about all other cached content.
 func (u *upstream) backOff(key string, interval time.Duration, failed *remote.Error) {
 	if failed == nil {
 		u.backoffs.Put(key, false, interval)
@@ -47,9 +49,9 @@ func (u *upstream) backOffKey(key string, interval time.Duration) {
 	u.backoffs.Put(key, true, max(interval, minPause))
 }
 
-// isBackingOff reports whether upstream requests about the cached tag, manifest, or list that key
-// identifies are suppressed. The result failed is true if the reason is a failure, rather than a
-// recent successful request.
+// isBackingOff reports whether upstream must not be asked about the cached tag, manifest, or list
+// that key identifies. failed gives the reason. It is true after a failure or during a rate limit,
+// and false if a recent successful request makes another one unnecessary.
 func (u *upstream) isBackingOff(key string) (active, failed bool) {
 	failed, active = u.backoffs.Get(key)
 	if active {

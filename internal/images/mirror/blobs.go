@@ -26,8 +26,8 @@ func blobsOf(m *images.Manifest) []v1.Descriptor {
 	return slices.DeleteFunc(list, func(d v1.Descriptor) bool { return len(d.URLs) > 0 })
 }
 
-// isBlobType reports whether an entry of an index is a layer or the configuration of a BuildKit
-// cache.
+// isBlobType reports whether an index entry with this media type is a blob rather than a manifest.
+// The index of a BuildKit cache lists such blobs: its layers and its configuration.
 func isBlobType(mediaType string) bool {
 	return strings.Contains(mediaType, ".tar") || strings.HasPrefix(mediaType, "application/vnd.buildkit.cacheconfig.")
 }
@@ -46,8 +46,8 @@ func (m *Mirror) fetchBlobs(ctx context.Context, repository string, of *images.M
 	return nil
 }
 
-// fetchBlob waits until a blob is stored. While it waits, it reports progress by calling cached
-// with the number of bytes that have arrived so far.
+// fetchBlob waits until a blob is stored. cached is a progress callback, which receives the number
+// of bytes that have arrived so far.
 func (m *Mirror) fetchBlob(ctx context.Context, repository string, d digest.Digest, cached func(int64)) error {
 	b, err := m.Blob(ctx, repository, d)
 	if err != nil {

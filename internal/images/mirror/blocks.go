@@ -43,8 +43,9 @@ type blockList struct {
 }
 
 // current returns the blocked images. If the cached list has expired, one request refreshes it
-// while concurrent requests use the old list. The mirror must work even if its storage has failed,
-// so nothing is blocked until the list has been read once.
+// while concurrent requests use the old list. If reading fails, the old list stays in use. If no
+// read has ever succeeded, nothing is blocked, because the mirror must work even without its
+// storage.
 func (b *blocks) current(ctx context.Context) *blockList {
 	last := b.last.Load()
 	if last != nil && (time.Since(last.at) < blocksTTL || !b.reading.TryLock()) {
@@ -120,8 +121,9 @@ func (m *Mirror) blocked(ctx context.Context, repository, tag string, d digest.D
 	return found.Refusal()
 }
 
-// blockedManifest is like blocked, but also recognizes a manifest whose digest was blocked with a
-// different hash algorithm.
+// blockedManifest is like blocked, but hashes the manifest with every algorithm that the blocked
+// digests use. For example, a manifest that is blocked by its SHA-256 digest is also refused under
+// its SHA-512 digest.
 func (m *Mirror) blockedManifest(ctx context.Context, repository, tag string, got *images.Manifest) error {
 	for a := range m.blocks.current(ctx).algorithms {
 		if a != got.Digest.Algorithm() {

@@ -78,9 +78,8 @@ func (s cache) blob(ctx context.Context, repository string, d digest.Digest) (*i
 }
 
 // mount links a blob into a repository from another cached repository of the same upstream
-// registry. It never links blobs that were pushed or that came from another upstream registry.
-// Otherwise, upstream could expose such a blob, which may be private, by claiming to have its
-// digest.
+// registry. It does not look in any other repositories, which may hold private blobs. If it did,
+// upstream could expose such a blob by claiming to have its digest.
 func (s cache) mount(ctx context.Context, repository string, d digest.Digest) (*images.Blob, error) {
 	var from func(string) bool
 	if s.origin != "" {

@@ -31,8 +31,8 @@ func keyOf(p *v1.Platform) platformKey {
 	if p.Variant != "" && (p.Architecture != "arm64" || p.Variant != "v8") {
 		name += "/" + p.Variant
 	}
-	// Include only the build number of a Windows version, because the revision that follows it
-	// changes every month.
+	// Cut a Windows version such as 10.0.17763.5329 after the build number, 17763. The last number
+	// is the revision, which changes every month.
 	if version := strings.SplitN(p.OSVersion, ".", 4); p.OSVersion != "" {
 		name += ":" + strings.Join(version[:min(len(version), 3)], ".")
 	}
@@ -141,9 +141,9 @@ func (m *Mirror) hasBlobs(ctx context.Context, repository string, manifest *imag
 	return true, nil
 }
 
-// configuredPlatform returns the platform of an image that is not part of an index. It reads the
-// platform from the image's cached configuration blob. If the image's tag moves to an index, this
-// platform determines which of the index's images is downloaded.
+// configuredPlatform returns the platform of a single-platform image, which it reads from the
+// image's cached configuration blob. The mirror needs the platform when a tag moves from such an
+// image to an index, to decide which of the index's images to download.
 func (m *Mirror) configuredPlatform(ctx context.Context, repository string, image *images.Manifest) platformKey {
 	manifest := image.Document()
 	if manifest.Config == nil {
@@ -162,10 +162,9 @@ func (m *Mirror) configuredPlatform(ctx context.Context, repository string, imag
 	return keyOf(&platform)
 }
 
-// entriesFor returns the entries of an index that are for the given platforms, and the entries that
-// are nested indexes. If the index has no exact match for a platform, clients may choose another
-// variant of the same architecture, so entriesFor then returns the entries for all variants of that
-// architecture.
+// entriesFor returns the entries of an index that match the given platforms. It always includes
+// nested indexes. If a platform has no exact match, it includes every variant of that platform's
+// architecture, because a client may fall back to another variant.
 func entriesFor(index *images.Manifest, platforms map[platformKey]bool) []indexEntry {
 	entries := entriesOf(index)
 	missing := maps.Clone(platforms)

@@ -14,8 +14,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/remote"
 )
 
-// maxClockSkew is the tolerance for clocks that differ between registries. If a delayed tag's last
-// move is recorded as further in the future than this, the local clock counts as wrong.
+// maxClockSkew is how far the clocks of registries may differ. If a delayed tag seems to have moved
+// more than maxClockSkew in the future, the local clock is assumed to be wrong.
 const maxClockSkew = time.Minute
 
 // isDelayed reports whether Options.Delay applies to a tag. Tags that hold another image's
@@ -63,10 +63,12 @@ func (m *Mirror) delayedManifest(ctx context.Context, repository, tag string, ca
 	return manifest, err
 }
 
-// checkServed checks whether a delayed tag may serve the image now.Current(), which can be older
-// than the tag's image upstream. It returns an error if the tag has no image to serve, if upstream
-// refuses the image to be served, or if the tag could not be resolved upstream. It is not an error
-// if upstream refuses only the tag's newer image.
+// checkServed returns an error if a delayed tag must not serve the image now.Current(). That image
+// can be older than the one that the tag points to upstream. There are three reasons for an error:
+//
+//   - The tag has no image to serve.
+//   - Upstream refuses the image now.Current().
+//   - Resolving the tag upstream has failed, unless upstream refuses only the tag's newer image.
 func (m *Mirror) checkServed(ctx context.Context, repository, tag string, now advanced) error {
 	served := now.Current()
 	var failed *remote.Error
@@ -75,8 +77,8 @@ func (m *Mirror) checkServed(ctx context.Context, repository, tag string, now ad
 	case now.upstreamErr != nil && (!isRefused || served == ""):
 		return now.upstreamErr
 	case served == "":
-		// A tag that is seen for the first time is served without a delay. A tag can therefore lack
-		// a digest to serve only because an operator has blocked its image.
+		// The tag has no image to serve. The delay cannot be the reason, because a tag's first
+		// image is served at once. An operator must have blocked the image.
 		return m.checkBlocked(ctx, repository, tag, now.upstream)
 	case served == now.upstream:
 		return nil
@@ -98,8 +100,8 @@ type advanced struct {
 	delay.Tag
 	upstream    digest.Digest // the digest that the tag points to upstream
 	upstreamErr error         // why the tag could not be resolved upstream
-	// When the delay of an image ends, upstream is asked whether it still has that image. checkErr
-	// is the error if that request gave no answer.
+	// checkErr is the error of the request that checks, at the end of an image's delay, whether
+	// upstream still has the image. "Not found" is a valid answer, and leaves checkErr nil.
 	checkErr error
 }
 
@@ -166,9 +168,9 @@ func (m *Mirror) resolve(ctx context.Context, repository, reference string) (dig
 	return got.Digest, nil
 }
 
-// readDelayed returns the delay state of a tag. If the tag was cached or moved while Options.Delay
-// was off, that state is missing or outdated. readDelayed then first records the cached digest as
-// the digest being served.
+// readDelayed returns the delay state of a tag. That state is missing or outdated if the tag was
+// cached or moved while Options.Delay was off. In that case, readDelayed first updates the state to
+// serve the digest of the cached tag.
 func (m *Mirror) readDelayed(ctx context.Context, repository, tag string) (delay.Stored, error) {
 	name := m.cache.name(repository)
 	stored, err := m.delayed.Read(ctx, name, tag)

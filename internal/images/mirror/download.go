@@ -21,10 +21,10 @@ const (
 	// making partial data available. If the first request for such a blob fails, the retry stores
 	// it in parts like a large blob.
 	smallBlob = 1 << 20
-	// A download is stored in parts, and clients can read a part only after it has ended. A part
-	// ends after partSize bytes, or after a time limit between minPartTime and maxPartTime. Each
-	// part needs its own record in the storage, so the time limit grows as the download goes on,
-	// which keeps the number of parts small.
+	// A download is stored in parts, and clients can read a part only once it is complete. A part
+	// ends after partSize bytes or at a time limit, whichever comes first. The time limit grows
+	// from minPartTime to maxPartTime as the download goes on. That keeps the number of parts
+	// small, which matters because each part needs its own record in the storage.
 	partSize    = 32 << 20
 	minPartTime = 200 * time.Millisecond
 	maxPartTime = 5 * time.Second
@@ -312,8 +312,10 @@ var errTooFarAhead = errors.New("the range is too far ahead of the download")
 
 // afterIfNear waits until the download has passed the given offset, and returns the data received
 // so far. It returns errTooFarAhead instead if the offset is more than maxWaitAhead bytes ahead of
-// the download. If whole is true, the client needs the entire blob. afterIfNear then waits for such
-// a distant offset too, unless the download's speed suggests a wait of more than maxPartWait.
+// the download.
+//
+// whole means that the client needs the entire blob, and can therefore wait longer. Such a client
+// gets errTooFarAhead only if, in addition, the estimated wait exceeds maxPartWait.
 func (d *download) afterIfNear(ctx context.Context, offset int64, whole bool) (*images.Blob, error) {
 	return d.await(ctx, offset, func(have int64) bool {
 		ahead, since := offset-have, have-d.first

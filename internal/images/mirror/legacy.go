@@ -9,10 +9,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/remote"
 )
 
-// A legacy cache is a storage that used to cache a single registry, and therefore has names without
-// the registry: library/alpine instead of docker.io/library/alpine. When such an image is first
+// A legacy cache is a storage that used to cache a single registry. Its old images have short
+// names, such as library/alpine instead of docker.io/library/alpine. When such an image is first
 // requested under its full name, it is linked to that name, so that nothing is downloaded again.
-// Images that clients later pushed to the short names are not reused in this way.
+// This applies only to images that were stored before the configuration changed, and not to images
+// that clients have pushed to the short names since then.
 
 // legacyCache reports whether the storage was formerly configured to cache only this mirror's
 // upstream registry, and so holds images under names without a registry prefix. If so, f.Until is

@@ -30,7 +30,7 @@ type cachedList struct {
 }
 
 // fetchList returns the list of tags or referrers that key identifies. If that list is not cached,
-// fetchList calls read, waits up to the duration limit for it, and caches the result.
+// fetchList calls read and caches the result. limit is the longest time to wait for read.
 func fetchList[T any](ctx context.Context, m *Mirror, limit time.Duration, key string, read func(context.Context) ([]T, error)) ([]T, error) {
 	r := &m.lastList
 	r.mu.Lock()
@@ -81,9 +81,9 @@ func (m *Mirror) cachedTags(ctx context.Context, repository, after string, n int
 	return page, more, err == nil
 }
 
-// Tags lists the tags that upstream has, because clients use the list to find new versions. If
-// upstream is unavailable, it returns the cached tags together with an error that has a Warning
-// method.
+// Tags lists upstream's tags rather than the cached ones, because clients use the list to find new
+// versions. If upstream is unavailable, it returns the cached tags together with an error. That
+// error's Warning method provides the text for the response's Warning header.
 func (m *Mirror) Tags(ctx context.Context, repository, after string, n int) (page []string, more bool, err error) {
 	repository = m.up.Name(repository)
 	if err := errors.Join(m.blocked(ctx, repository, "", ""), m.checkNamespace(ctx, repository, images.ErrNameUnknown)); err != nil {

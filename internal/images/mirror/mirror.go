@@ -41,7 +41,7 @@ type Options struct {
 	Lookup func(ctx context.Context, network, host string) ([]netip.Addr, error)
 	URL    string // the upstream registry's URL, such as https://registry-1.docker.io
 	// Aliases are other host names, with optional ports, that clients may use for the upstream
-	// registry. They are needed if upstream is itself a mirror.
+	// registry. For example, if upstream is itself a mirror of Docker Hub, docker.io is an alias.
 	Aliases []string
 	// Credentials returns the user and password for upstream, and is called for each request. Its
 	// parameter refused is true if upstream rejected the previous credentials. If Credentials is
@@ -353,8 +353,8 @@ func (m *Mirror) Blob(ctx context.Context, repository string, d digest.Digest) (
 	case m.opt.ReadOnly && size >= 0:
 		return m.proxiedBlob(repository, d, size), nil
 	}
-	// Upstream has just confirmed that this repository has the blob. It is therefore safe to reuse
-	// a copy of the blob that is cached in another repository.
+	// Reuse the blob if it is cached in another repository. That gives the client no extra access,
+	// because upstream has just confirmed that the requested repository has the blob too.
 	if have := m.mounted(ctx, repository, d); have != nil {
 		m.counters.hits.Add(1)
 		return have, nil
@@ -374,10 +374,9 @@ func (m *Mirror) Blob(ctx context.Context, repository string, d digest.Digest) (
 	}), nil
 }
 
-// mounted tries to link a blob from another cached repository of the same upstream registry, and
-// returns nil if no such repository has the blob. It never links blobs that were pushed or that
-// came from another upstream registry. Otherwise, upstream could expose any stored blob by claiming
-// to have its digest.
+// mounted tries to link a blob from another cached repository of the same upstream registry. It
+// returns nil if no such repository has the blob. cache.mount explains why other repositories are
+// excluded.
 func (m *Mirror) mounted(ctx context.Context, repository string, d digest.Digest) *images.Blob {
 	if m.cache.check(ctx) != nil {
 		return nil

@@ -13,9 +13,11 @@ type otherRegistry struct{}
 
 // Namespace handles the ns query parameter, in which a client names the registry that an image
 // comes from. It returns the context for such a request, and reports whether the named registry is
-// this mirror's upstream. If it is another registry, tags are reported as unknown, so that the
-// client falls back to that registry. Requests by digest are then served from the cache, but never
-// fetched.
+// this mirror's upstream.
+//
+// If the client names another registry, the mirror fetches nothing for the request. It reports
+// every tag as unknown, so that the client falls back to that registry. It still serves cached
+// content by digest.
 func (m *Mirror) Namespace(ctx context.Context, ns string) (context.Context, bool) {
 	if slices.Contains(m.up.Names, remote.HostName(ns, m.up.URL.Scheme)) {
 		return ctx, true

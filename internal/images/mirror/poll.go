@@ -14,19 +14,18 @@ import (
 )
 
 const (
-	// maxPollInterval is the longest interval at which a tag is compared with upstream while a new
-	// image of that tag waits for Options.Delay to pass. The interval is a tenth of the delay if
-	// that is shorter.
+	// maxPollInterval caps the interval at which tags with waiting images are compared with
+	// upstream. Below this cap, the interval is a tenth of Options.Delay, but at least a second.
 	maxPollInterval = 10 * time.Minute
 	// toleratedPolls is how many consecutive polls may fail before the failure is reported to the
 	// operator. A short outage needs no report, because it only makes images wait a little longer.
 	toleratedPolls = 6
 )
 
-// Poll starts to compare the delayed tags that have waiting images with upstream, so that each tag
-// moves when its delay ends even if no client pulls it. Polling runs in the background until Close
-// is called. Several registries that share a storage may poll at the same time, because the state
-// of a delayed tag needs no lock.
+// Poll starts a background loop, which runs until Close is called. The loop checks upstream for
+// each delayed tag that has a waiting image, so that the tag moves when its delay ends even if no
+// client pulls it. Several registries that share a storage may poll at the same time, because the
+// state of a delayed tag needs no lock.
 func (r *Registries) Poll() {
 	for _, m := range r.mirrors {
 		if m.opt.Delay > 0 {

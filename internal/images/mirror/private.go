@@ -15,8 +15,8 @@ const publicTTL = 24 * time.Hour
 
 // checkPublic returns an error if a repository is private and Options.Private does not allow
 // serving it. A repository is private if upstream shows it only with the mirror's credentials. The
-// returned error wraps unknown, the caller's "not found" error, so that the repository appears not
-// to exist.
+// caller passes a "not found" error as unknown. checkPublic wraps that error, so that the
+// repository appears not to exist.
 func (m *Mirror) checkPublic(ctx context.Context, repository string, unknown error) error {
 	if m.anonymous == nil || m.opt.Private(repository) {
 		return nil

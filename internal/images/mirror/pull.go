@@ -111,8 +111,8 @@ type Pulled struct {
 // ErrNotKept means that content was fetched, but cannot be stored.
 var ErrNotKept = errors.New("the image cannot be stored: mirror.space is used up, or the storage has failed (see the log)")
 
-// Mirrored returns the name that a repository has in the storage, or an error if the repository is
-// not mirrored.
+// Mirrored returns the name that a repository has in the storage. It never fails, because a Mirror
+// covers every repository. The error result exists for the Cache interface.
 func (m *Mirror) Mirrored(repository string) (string, error) {
 	if host, rest, ok := strings.Cut(repository, "/"); ok && slices.Contains(m.up.Names, remote.HostName(host, m.up.URL.Scheme)) {
 		repository = rest
@@ -208,10 +208,9 @@ func (m *Mirror) newest(ctx context.Context, repository string, i Image) (resolv
 		return resolved{}, err
 	}
 	result, err := m.coalesce(ctx, newTagTimeout, "newest "+key, func(ctx context.Context) (any, error) {
-		// Skip the request to upstream only if this tag was recently compared with upstream
-		// successfully. In that case, backoffs has an entry for the tag that is not marked as
-		// failed. Do not use isBackingOff here, because during an outage it returns true for every
-		// tag, even for a tag that was never compared.
+		// Skip the request to upstream only if a recent comparison of this tag has succeeded, and
+		// no update is running. Read backoffs directly, because during an outage isBackingOff
+		// returns true even for a tag that was never compared.
 		m.mu.Lock()
 		failed, checked := m.up.backoffs.Get(key)
 		isCurrent := checked && !failed && m.updates[key] == nil
@@ -271,7 +270,8 @@ func (m *Mirror) withChildren(ctx context.Context, repository string, top *image
 const attestedBy = "vnd.docker.reference.digest"
 
 // selectPlatforms returns the entries of an index for the given platforms, with their attestations.
-// It fails if one of the platforms is missing.
+// It fails if the index lacks one of the platforms. If no platforms are given, it returns all
+// entries.
 func selectPlatforms(all []v1.Descriptor, platforms []v1.Platform) (list []v1.Descriptor, err error) {
 	if len(platforms) == 0 || len(all) == 0 {
 		return all, nil

@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	// maxWaitAhead is how many bytes ahead of a blob's download a requested range may start for the
-	// client to wait for the download. A range further ahead is normally proxied from upstream.
-	// Otherwise, a lazy-pulling client, which reads the end of an archive first, would wait for the
-	// whole blob.
+	// maxWaitAhead decides whether a range request waits for the blob's download. If the range
+	// starts at most this many bytes ahead of the download, the client waits. A range further ahead
+	// is normally proxied from upstream. Without this limit, a lazy-pulling client, which reads the
+	// end of an archive first, would wait for the whole blob.
 	maxWaitAhead = 8 << 20
 	// maxPiece is the largest range, in bytes, that a lazy-pulling client is expected to request. A
 	// larger range suggests that the client is downloading the whole blob in parallel ranges. Such
@@ -32,8 +32,9 @@ type reader struct {
 	from   *download
 	offset int64
 	left   int64
-	// now is the open reader for the data that had been downloaded at the last call of next, or a
-	// reader that proxies from upstream. If it is nil, next must be called before reading further.
+	// now is the underlying reader, which next opens. It reads either the part of the blob that is
+	// already downloaded, or directly from upstream. If it is nil, next must be called before
+	// reading further.
 	now images.BlobReader
 }
 

@@ -22,10 +22,12 @@ func (m *Mirror) refusalIn(ctx context.Context, repository string, err error) *r
 }
 
 // dropRefused removes a tag from the cache after upstream has refused it, and returns the error for
-// the client. It also removes the cached image, so that later pulls fail even by digest, on other
-// machines, and during an outage. However, the tag may have moved upstream, and the refusal may
-// concern only its new image. dropRefused therefore requests the cached image by digest, and keeps
-// the image if upstream serves it or reports it as not found.
+// the client. It also removes the cached image, so that no later pull can get the image: not by
+// digest, not from another machine, and not during an outage.
+//
+// However, the tag may have moved upstream, and the refusal may concern only its new image.
+// dropRefused therefore first asks upstream for the cached image by digest. If upstream serves that
+// image or answers "not found", the image stays, and only the tag is removed.
 func (m *Mirror) dropRefused(ctx context.Context, repository, tag string, cached *images.Manifest, refusal *remote.Error) error {
 	m.opt.Logger.Warn("the upstream registry refuses a cached tag; removing it from the cache", "repository", repository, "tag", tag, "error", refusal)
 	m.cancelUpdate(repository + ":" + tag)
@@ -49,9 +51,9 @@ func passOn(refusal *remote.Error) *images.PolicyError {
 	return &images.PolicyError{Rule: "upstream", Message: message}
 }
 
-// guardedTTL is how long pulls by digest from a repository are checked with upstream, after
-// upstream has refused any manifest of that repository. Normally, a cached image that is requested
-// by digest is served without such a check.
+// guardedTTL is how long a repository stays guarded after upstream has refused one of its
+// manifests. In a guarded repository, even pulls of cached images by digest are checked with
+// upstream. Elsewhere, such pulls are served without a check.
 const guardedTTL = 7 * 24 * time.Hour
 
 // noteRefusal marks a repository if err shows that upstream has refused one of its manifests. Pulls
@@ -96,16 +98,16 @@ func (m *Mirror) checkDigest(ctx context.Context, repository string, cached *ima
 		return err
 	}
 	var failed *remote.Error
-	// If upstream serves the image or has deleted it, err is not a *remote.Error. In both cases,
-	// failed stays nil, so backOff records the check as successful.
+	// The check counts as failed only if err is a *remote.Error. "Not found" is not such an error,
+	// so backOff records a success even if upstream has deleted the image.
 	errors.As(err, &failed)
 	m.up.backOff(key, m.opt.CheckInterval, failed)
 	return nil
 }
 
-// dropImage deletes a cached manifest and its tags and, if it is an index, its children down to the
-// given depth. It keeps any of these manifests that a client has pushed, or that is still in use,
-// for example by another index. The children of a kept index stay too.
+// dropImage deletes a cached manifest and its tags. For an index, it also deletes the children,
+// recursively down to the given depth. It skips a manifest that a client has pushed or that is
+// still in use, for example by another index. The children of a skipped index stay too.
 func (m *Mirror) dropImage(ctx context.Context, repository string, image *images.Manifest, depth int) error {
 	if m.cache.isPushed(image) {
 		return nil

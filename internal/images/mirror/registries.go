@@ -126,9 +126,10 @@ func (r *Registries) find(ctx context.Context, repository string) (*mirrored, st
 
 // source decides where a repository is read from. For a mirrored repository, it returns the mirror
 // and the repository's name upstream. For any other repository, it returns a nil mirror and the
-// name in the storage. If the client's ns query parameter named a registry that is not mirrored,
-// source fails. Its error then wraps unknown, which is the "not found" error that suits the
-// caller's request.
+// name in the storage.
+//
+// source fails if the client's ns query parameter named a registry that is not mirrored. The caller
+// passes a suitable "not found" error as unknown, and source wraps that error.
 func (r *Registries) source(ctx context.Context, repository string, unknown error) (m *mirrored, name string, err error) {
 	if ns, ok := ctx.Value(otherRegistry{}).(string); ok {
 		return nil, "", fmt.Errorf("%s: %w here: %s is not among mirror.registries", repository, unknown, ns)
@@ -211,9 +212,7 @@ func (r *Registries) Tags(ctx context.Context, repository, after string, n int) 
 }
 
 // Referrers lists the referrers of a manifest, using Mirror.Referrers if the repository is
-// mirrored. For a private upstream repository that the mirror must not serve, it returns an empty
-// list. However, if the client named the upstream registry in the ns query parameter, Referrers
-// returns an error instead, which makes the client fall back to upstream.
+// mirrored.
 func (r *Registries) Referrers(ctx context.Context, repository string, d digest.Digest, artifactType string, after digest.Digest, n int) ([]v1.Descriptor, bool, error) {
 	m, name, err := r.source(ctx, repository, images.ErrNameUnknown)
 	if err != nil {
@@ -223,6 +222,9 @@ func (r *Registries) Referrers(ctx context.Context, repository string, d digest.
 		return r.Store.Referrers(ctx, name, d, artifactType, after, n)
 	}
 	page, more, err := m.Referrers(ctx, name, d, artifactType, after, n)
+	// The mirror returns ErrNameUnknown for a private repository that it must not serve. Answer
+	// with an empty list, unless the client named the upstream registry in the ns query parameter.
+	// Such a client gets the error, which makes it fall back to upstream.
 	if errors.Is(err, images.ErrNameUnknown) && ctx.Value(requestedRegistry{}) == nil {
 		err = nil
 	}
@@ -283,9 +285,9 @@ func (r *Registries) Finish(ctx context.Context, repository, id string, offset i
 	return r.Store.Finish(ctx, repository, id, offset, from, d, by)
 }
 
-// Mount links a blob into a repository from the source repository from, or from any repository if
-// from is "". It fails if the target's name begins with the name of a mirrored registry, or if an
-// operator has blocked the blob in the source.
+// Mount links a blob into a repository. from names the source repository; if it is "", any
+// repository can be the source. Mount fails if the target's name begins with the name of a mirrored
+// registry, or if an operator has blocked the blob in the source.
 func (r *Registries) Mount(ctx context.Context, repository, from string, d digest.Digest, by string) (*images.Blob, error) {
 	if err := r.refuseMirrored(ctx, repository); err != nil {
 		return nil, err

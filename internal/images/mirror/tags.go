@@ -76,9 +76,9 @@ func (m *Mirror) tagged(ctx context.Context, repository, tag string) (*images.Ma
 }
 
 // choose selects the manifest to serve for a tag. Normally, that is now.manifest, which the tag was
-// just resolved to. The exception is a moved tag whose new image is still being downloaded. If
-// upstream appears unable to deliver that image's layers, choose returns cached, the tag's previous
-// manifest, unless it is nil.
+// just resolved to. cached is the tag's previous manifest, or nil if there is none. choose falls
+// back to cached if the new image is being downloaded, and upstream appears unable to deliver its
+// layers.
 func (m *Mirror) choose(ctx context.Context, cached *images.Manifest, now resolved) *images.Manifest {
 	if now.update == nil || cached == nil || m.isServable(ctx, now.update) {
 		return now.manifest

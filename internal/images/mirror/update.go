@@ -46,9 +46,12 @@ type resolved struct {
 	update   *update // the background download of the manifest's image; nil if none was running
 }
 
-// moveTag moves a stored tag from the manifest have to the manifest next, and schedules the tag's
-// next comparison with upstream. If the old image is fully cached for some platform, the tag moves
-// only after a background update has downloaded the new image. Otherwise, the tag moves at once.
+// moveTag moves a stored tag from its old manifest, have, to its new manifest, next. It also
+// schedules the tag's next comparison with upstream.
+//
+// If the old image is fully cached for some platform, the tag can be pulled during an outage. To
+// keep it that way, the tag moves only after a background update has downloaded the new image.
+// Otherwise, the tag moves at once.
 func (m *Mirror) moveTag(ctx context.Context, repository, tag string, have, next *images.Manifest) resolved {
 	key := repository + ":" + tag
 	if platforms, err := m.cachedPlatforms(ctx, repository, have); err == nil && len(platforms) == 0 {
@@ -171,18 +174,20 @@ func (m *Mirror) endUpdate(repository, tag string, u *update) {
 		m.up.backOffKey(key, m.opt.CheckInterval)
 		m.opt.Logger.Warn("cannot download the new image of a tag; serving the previous image", "repository", repository, "tag", tag, "digest", u.to.Digest, "error", failed)
 	case u.err != nil:
-		// The update failed locally, for example in the storage, so the new image is not cached and
-		// can only be proxied. Proxying requires a working upstream. Clear the backoff, so that
-		// each request for the tag contacts upstream, and gets the previous image if that fails.
+		// The update failed locally, for example in the storage. The new image can still be
+		// proxied, but only while upstream works. Clear the backoff, so that each request for the
+		// tag checks upstream, and falls back to the previous image if upstream is down.
 		m.up.backoffs.Remove(key)
 	}
 }
 
-// isServable reports whether a client that receives the new manifest of a moved tag can expect to
-// receive its layers too. u is the job that downloads the new image. isServable waits until u has
-// finished, or until upstream has sent data in two consecutive periods of progressWindow. One
-// period is not enough, because the data in it may be just the manifests. The client loses little
-// by waiting, because the layers that it needs are being downloaded in the meantime.
+// isServable reports whether it is safe to give a client the new manifest of a moved tag, that is,
+// whether the layers are likely to arrive too. u is the job that downloads the new image.
+//
+// isServable waits until u has finished, or until upstream has sent data in two consecutive periods
+// of progressWindow. One period is not enough, because its data may be just the manifests. If
+// neither happens within knownTagTimeout, the result is false. The wait costs the client little,
+// because its layers are being downloaded in the meantime.
 func (m *Mirror) isServable(ctx context.Context, u *update) bool {
 	ctx, cancel := context.WithTimeout(ctx, m.knownTagTimeout)
 	defer cancel()

@@ -12,9 +12,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/delay"
 )
 
-// Waiting lists the images that a tag points to upstream, or has pointed to, but that are not
-// served yet because of Options.Delay. It covers one repository, or all repositories if repository
-// is "". The images of each tag are listed together, the oldest first.
+// Waiting lists the new upstream images that are not served yet because of Options.Delay. A tag
+// that has moved several times can have several waiting images. They are listed together, the
+// oldest first. If repository is "", the list covers all repositories.
 func (r *Registries) Waiting(ctx context.Context, repository string) ([]delay.Image, error) {
 	list := []delay.Image{}
 	for _, m := range r.mirrors {
@@ -81,16 +81,16 @@ func (m *Mirror) release(ctx context.Context, repository, tag string, d digest.D
 		if !old.Damaged || d != "" {
 			return "", ErrNotWaiting
 		}
-		// The tag has no digest to serve, and its stored delay state is damaged, so the digest may
-		// have been lost. Pulls do not treat such a tag as new, because that would skip the delay.
-		// A release by an operator may skip the delay, so serve upstream's current image.
+		// The tag's delay state is damaged, and may have lost the digest to serve. Pulls cannot
+		// recover from this, because treating the tag as new would skip the delay. An operator's
+		// release is allowed to skip the delay, so serve upstream's current image.
 		if d, err = m.resolve(ctx, repository, tag); err != nil {
 			return "", err
 		}
 		return d, m.writeDelayed(ctx, old, old.Serve(d))
 	}
-	// Compare the tag with upstream first, because the stored state can be outdated. The tag may
-	// have moved without anyone pulling it since, or upstream may have withdrawn the image.
+	// Compare the tag with upstream first, because the stored state can be outdated. Since the last
+	// comparison, the tag may have moved, or upstream may have withdrawn the image.
 	now, err := m.advance(ctx, repository, tag)
 	if err := errors.Join(err, now.upstreamErr); err != nil {
 		return "", err
@@ -117,8 +117,8 @@ func (m *Mirror) release(ctx context.Context, repository, tag string, d digest.D
 	return d, m.writeDelayed(ctx, stored, stored.Serve(d))
 }
 
-// catchUp moves a cached tag to the image that its delay state says it should now serve, and waits
-// until that image is downloaded.
+// catchUp brings a cached tag in line with its delay state, by moving the tag to the image that
+// should now be served. It waits until that image is downloaded.
 func (m *Mirror) catchUp(ctx context.Context, repository, tag string) error {
 	m.up.backoffs.Remove(repository + ":" + tag)
 	now, err := m.newest(ctx, repository, Image{Tag: tag})

@@ -41,9 +41,9 @@ type Options struct {
 // and running images are never evicted.
 //
 // Any number of registries may run a Cache on the same storage. They share the list of cached
-// content (db.MirroredList). A registry adds a manifest or blob to the list before fetching it, and
-// then reads the list to check the limit. If several registries do so concurrently, at least the
-// last registry to read the list sees all of the additions.
+// content (db.MirroredList). To reserve space, a registry first adds the manifest or blob to the
+// list, and then reads the list to check the limit. Concurrent reservations therefore cannot all
+// miss each other: the registry that reads last sees all of them.
 //
 // The methods of a nil Cache do nothing.
 type Cache struct {
@@ -116,8 +116,8 @@ func (c *Cache) Reserve(ctx context.Context, p Part) error {
 		return fmt.Errorf("%s: %w: the disk is nearly full", p.Digest, ErrNoSpace)
 	}
 	if c.limits.Space > 0 && !p.Manifest {
-		// Cache a layer only if a stored manifest refers to it. Otherwise, its manifest presumably
-		// did not fit into the cache, and the layer alone would only waste space.
+		// Cache a layer only if a stored manifest refers to it. If none does, the manifest
+		// presumably did not fit into the cache, and the layer alone would waste space.
 		u, err := c.db.ManifestUses(ctx, p.Repository, p.Digest)
 		if err == nil && u.Current == "" {
 			err = errSpaceUsed
@@ -167,9 +167,9 @@ func (c *Cache) Release(ctx context.Context, p Part) {
 	item, ts := p.item(), c.records.Now()
 	_, is, err := c.isMirrored(ctx, &item)
 	if err == nil && !is {
-		// Remove the entry from the list of cached content only if the manifest or blob is not
-		// stored. It can be stored although this fetch has failed: another registry may have
-		// fetched it, or a deleted copy may still take up space.
+		// The content is not stored, so remove its entry from the list of cached content. The
+		// failed fetch alone would not prove that, because another registry may have fetched the
+		// same content, or a deleted copy may still take up space.
 		err = c.records.Append(ctx, db.MirroredList, format.Drop(item.Entry(), ts))
 	}
 	c.account(p, err)
@@ -195,9 +195,9 @@ func (c *Cache) mirrored(ctx context.Context, selected func(repository string) b
 	if err != nil {
 		return 0, err
 	}
-	// A digest has one entry for each repository that contains it, but must be counted only once.
-	// These entries are adjacent in the list, so it is enough to compare each entry with the
-	// previous one.
+	// Count each digest only once, although it has an entry for each repository that contains it.
+	// The entries of one digest are adjacent in the list. If their sizes differ, the largest size
+	// counts.
 	last := ""
 	size := uint64(0)
 	sum := uint64(0)

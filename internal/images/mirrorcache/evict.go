@@ -20,9 +20,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
-// beingPulled is how long after its last pull an image is protected from eviction. During that time
-// the client may still request the image's layers, which could not be fetched again if the upstream
-// registry is down.
+// beingPulled is how long an image is protected from eviction after a pull of its manifest. The
+// client may still need the layers during that time, and evicted layers cannot be fetched again if
+// upstream is down.
 const beingPulled = timescale.Hour / 6
 
 // shrink evicts the least recently pulled images until the cache's size is within Options.Space. It
@@ -37,8 +37,9 @@ func (c *Cache) shrink(ctx context.Context) error {
 			if used, err = c.size(ctx); err != nil || used <= c.limits.Space {
 				return err
 			}
-			// A shared layer frees space only when it is evicted from all repositories, so one call
-			// of evict may not free enough.
+			// One call of evict may not be enough. It counts the layers that it removes from a
+			// repository as freed, but a layer still takes up space if another repository has it
+			// too.
 			freed, err := c.evict(ctx, eviction{bytes: used - c.limits.Space, by: "(mirror.space)"})
 			if err != nil {
 				return err
@@ -86,8 +87,8 @@ type eviction struct {
 }
 
 // evict runs an eviction, and returns the total size in bytes of the entries that it removed from
-// the list of cached content. c.evicting must be held. The eviction fails unless every replica
-// group of the storage is reachable.
+// the list of cached content. It fails unless every replica group of the storage is reachable and
+// balanced (see store.Records.VerifyBalanced). The caller must hold c.evicting.
 func (c *Cache) evict(ctx context.Context, e eviction) (freed int64, err error) {
 	ctx = kv.Reclaim(ctx)
 	if err := c.records.VerifyBalanced(ctx); err != nil {
@@ -140,10 +141,12 @@ func (e *eviction) readList(ctx context.Context) (err error) {
 	return err
 }
 
-// consider decides whether to evict the image that contains the manifest t, and evicts it if so.
-// entry is the manifest's entry in the list of cached content, and holds the time of its last pull.
-// The image stays if any of its manifests was pulled after that time, is reported as running, or
-// was pushed rather than mirrored.
+// consider evicts the image that the manifest t belongs to, unless the image must stay. entry is
+// the list entry of t, and its timestamp is the time of the last pull of t.
+//
+// An image can have several manifests, such as an index, its platforms, and their signatures. The
+// whole image stays if any of them was pulled more recently than t, is running, or was pushed
+// rather than mirrored.
 func (e *eviction) consider(ctx context.Context, entry *format.ListEntry, t *db.QuotaItem) error {
 	if err := e.readList(ctx); err != nil { // reread, because clients keep pulling during a long eviction
 		return err
@@ -196,9 +199,10 @@ func (e *eviction) consider(ctx context.Context, entry *format.ListEntry, t *db.
 // maxParts limits the number of manifests that are evicted as one image.
 const maxParts = 10_000
 
-// top returns the root manifest of the image that the manifest d belongs to. To find the root, it
-// repeatedly steps from a manifest to an index that lists it, to its subject, or to the image that
-// its cosign tag (such as sha256-HEX.sig) names. It returns "" if d no longer exists.
+// top returns the root manifest of the image that the manifest d belongs to, or "" if d no longer
+// exists. It follows parents until it reaches a manifest that has none. The parent of a manifest is
+// its subject, an index that lists it, or the image that its cosign tag (such as sha256-HEX.sig)
+// names.
 func (e *eviction) top(ctx context.Context, repository string, d digest.Digest) (digest.Digest, error) {
 	seen := make(map[digest.Digest]bool)
 	for !seen[d] {
@@ -308,8 +312,9 @@ func (e *eviction) parts(ctx context.Context, repository string, top digest.Dige
 	return parts, nil
 }
 
-// remove permanently removes an image and the blobs that only it used. It reports false if the
-// image was concurrently pushed or referenced.
+// remove permanently removes the manifests of an image, and the blobs that no other image uses.
+// parts[0] is the root manifest. If the root turns out to be in use, or a client has pushed it in
+// the meantime, remove keeps the image and returns false.
 func (e *eviction) remove(ctx context.Context, repository string, parts []part) (removed bool, err error) {
 	ctx, cancel := e.db.Detach(ctx) // a partly removed image is useless, so ignore cancellation
 	defer cancel()

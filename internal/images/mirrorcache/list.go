@@ -151,9 +151,9 @@ const (
 )
 
 // compare reconciles the list of cached content (db.MirroredList) with the manifests and blobs that
-// are actually stored. It adds content that is missing from the list, because it was imported, or
-// was mirrored before the list existed. It removes the entries of content that was deleted, or
-// whose download never finished.
+// are actually stored, at most once per listInterval. It adds entries for content that was
+// imported, or was mirrored before the list existed. It removes the entries of deleted content and
+// of downloads that never finished.
 func (c *Cache) compare(ctx context.Context) error {
 	list, err := c.records.List(ctx, db.MirroredList)
 	if err != nil || list.Fence().Time().Add(listInterval).After(c.opt.Now()) {

@@ -18,18 +18,18 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
-// An attachment is a signature, an attestation, an SBOM, or another referrer. It is served without
-// a signature of its own, so that clients can verify images for themselves. Content that a client
-// can run or install must therefore never be classified as an attachment. Tools write attachments
-// in three forms:
+// An attachment is a signature, an attestation, an SBOM, or another referrer. Attachments are
+// exempt from the pull rules, because clients need them to verify images for themselves. Content
+// that a client can run or install must therefore never be classified as an attachment. Three forms
+// of attachment are accepted:
 //
-//   - An artifact has a subject and the configuration {}, and has no media type that would make a
+//   - An artifact has a subject and the empty configuration {}. None of its media types makes a
 //     client treat it as an image or a chart.
-//   - A document has the layout of an image, as cosign's legacy format and BuildKit's attestations
-//     do. Media types prove nothing here, because some runtimes unpack layers of any type. The
-//     layers must really be text, and the configuration must name no other layers, which a runtime
-//     might find in its cache.
-//   - An index lists only attachments.
+//   - A document is laid out like an image, but its layers are text. Examples are cosign's legacy
+//     signatures and BuildKit's attestations. The content of each layer is checked, because some
+//     runtimes unpack layers of any media type. The configuration must name no other layers,
+//     because a runtime might find those in its cache.
+//   - An index counts as an attachment if it lists only attachments.
 
 // attachmentWalk holds the state for classifying one manifest with its children.
 type attachmentWalk struct {
@@ -53,16 +53,16 @@ func (c *Checker) isExempt(ctx context.Context, p Pull) (ok bool, err error) {
 		ok, err = w.manifest(ctx, p.Manifest, 0)
 	}
 	if errors.Is(err, images.ErrManifestUnknown) || errors.Is(err, images.ErrBlobUnknown) {
-		// Missing content cannot be shown to be harmless, and a client could get it from another
-		// registry, so the pull is not exempt.
+		// A manifest or blob that the check needs is missing, so the pull is not exempt. The
+		// missing content might be runnable, and a client could get it from another registry.
 		return false, nil
 	}
 	return ok && err == nil, err
 }
 
-// decodeStrictly decodes JSON, and reports false if it is invalid or has unknown fields. Go clients
-// match field names case-insensitively, so they might use a field "Layers" instead of the field
-// "layers" that this package has checked.
+// decodeStrictly decodes JSON, and reports false if it is invalid or has unknown fields. An unknown
+// field could hide content from the check. For example, this decoder is case-sensitive and would
+// skip a field "Layers", but Go clients would read that field as "layers".
 func decodeStrictly(content []byte, v any) bool {
 	return json.Unmarshal(content, v, json.RejectUnknownMembers(true)) == nil
 }
@@ -76,8 +76,9 @@ func (w *attachmentWalk) manifest(ctx context.Context, m *images.Manifest, depth
 		return false, nil
 	}
 	isEmpty := doc.Config.Digest == v1.DescriptorEmptyJSON.Digest
-	// Accept an artifact only in an OCI manifest. In a Docker manifest, podman ignores the media
-	// type of the configuration, and would treat the artifact as an image.
+	// Check for the first form of attachment, the artifact. It must be an OCI manifest: in a Docker
+	// manifest, podman ignores the media type of the configuration, and would treat the artifact as
+	// an image.
 	if m.MediaType == v1.MediaTypeImageManifest && doc.Subject != nil && isEmpty && !mayBeImageConfig(doc.Config.MediaType) {
 		return true, nil
 	}
@@ -129,9 +130,10 @@ func (w *attachmentWalk) countRead() error {
 
 const chartConfigType = "application/vnd.cncf.helm.config.v1+json"
 
-// isChart reports whether a manifest is a Helm chart that no runtime can use as an image. Helm's
-// media type on the configuration is not enough, because Docker 20.10 and containerd unpack an
-// image regardless of that type. The configuration must therefore also list no file system layers.
+// isChart reports whether a manifest is a Helm chart that no runtime can use as an image. The
+// configuration must have Helm's media type, and must list no layers in rootfs.diff_ids. The media
+// type alone is not enough, because Docker 20.10 and containerd ignore it when they unpack an
+// image.
 func (w *attachmentWalk) isChart(ctx context.Context, m *images.Manifest) (bool, error) {
 	var doc v1.Manifest
 	if m.MediaType != v1.MediaTypeImageManifest || !decodeStrictly(m.Content, &doc) || doc.Config.MediaType != chartConfigType {
@@ -140,8 +142,8 @@ func (w *attachmentWalk) isChart(ctx context.Context, m *images.Manifest) (bool,
 	return w.namesOnlyTextLayers(ctx, &doc)
 }
 
-// isInstallable reports whether Helm would use a descriptor as part of a chart, or follow it to
-// another manifest.
+// isInstallable reports whether Helm could install a chart through the descriptor d. That is the
+// case if d has a Helm media type, or points to another manifest, which Helm would follow.
 func isInstallable(d v1.Descriptor) bool {
 	return strings.Contains(strings.ToLower(d.MediaType), "helm") || db.IsManifestType(d.MediaType)
 }
@@ -198,9 +200,9 @@ const (
 	maxConfigValues = 20_000
 )
 
-// namesOnlyTextLayers reports whether every layer that the manifest's configuration lists in
-// rootfs.diff_ids has passed isText. Text layers are not compressed, so their diff IDs equal their
-// blob digests.
+// namesOnlyTextLayers reports whether the manifest's configuration lists, in rootfs.diff_ids, only
+// layers that isText has already accepted. An empty list passes. A diff ID can be looked up in
+// w.texts directly, because a text layer is uncompressed, so its diff ID equals its blob digest.
 func (w *attachmentWalk) namesOnlyTextLayers(ctx context.Context, doc *v1.Manifest) (bool, error) {
 	content, err := w.readBlob(ctx, doc.Config.Digest, maxConfigBytes+1)
 	if err != nil {

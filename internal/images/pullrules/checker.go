@@ -56,9 +56,9 @@ type Checker struct {
 	// entries caches whether a given index lists a given manifest.
 	entries memo.Cache[indexEntry, bool]
 	fixable memo.Cache[scanKey, []vulnerability]
-	// scanned lets Checker.Unscanned skip repositories. It holds the repositories in which no image
-	// is accepted without a scan, each with the fingerprint (a hash of its contents) that it had
-	// when that was determined. An entry is valid while the fingerprint stays the same.
+	// scanned holds the repositories in which Checker.Unscanned has found no unscanned images to
+	// report. It maps each name to the repository's fingerprint (a hash of its contents) at that
+	// time. Unscanned skips the repository until the fingerprint changes.
 	scanned  memo.Cache[string, string]
 	decoding ctxlock.Mutex // held while a scan report is decoded
 }
@@ -138,9 +138,9 @@ type Violation struct {
 	// Reason explains the violation to users, in a clause such as "it is not signed by release",
 	// where "it" is the image and "release" is a signer.
 	Reason string `json:"reason"`
-	// Vulnerabilities lists the vulnerability IDs that Reason names. Platforms lists the platforms
-	// of an index that have these vulnerabilities. Tables show these fields as a short form of
-	// Reason. Both may be empty.
+	// Platforms and Vulnerabilities are a short form of Reason, for use in tables. Vulnerabilities
+	// lists the IDs that Reason names. If the image is an index, Platforms lists the affected
+	// platforms. Both may be empty.
 	Platforms       []string `json:"-"`
 	Vulnerabilities []string `json:"-"`
 	// Err is the storage error that prevented a decision, or nil. It is only for the log.

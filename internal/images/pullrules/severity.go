@@ -33,13 +33,13 @@ type scanKey struct {
 	scanned int64 // the time of the scan, in Unix nanoseconds
 }
 
-// severity checks the images of a manifest against the rule's limit on severity. An image fails if
-// it has a fixable vulnerability of at least that severity, and the grace period for applying the
-// fix has ended.
+// severity checks the manifest m against the rule's limit on severity. If m is an index, it checks
+// each image that m lists. An image fails if it has a fixable vulnerability of at least that
+// severity, and the grace period for applying the fix has ended.
 //
-// If several images of an index fail, severity returns only one failure. It prefers a failure that
-// is already in effect and was not caused by an error. Otherwise it returns the failure that begins
-// first.
+// severity returns at most one failure. If several images fail, it prefers a definite failure,
+// which is already in effect and was not caused by an error. If there is none, it returns the
+// failure that begins first.
 func (k *check) severity(ctx context.Context, m *images.Manifest) []failure {
 	platforms, err := k.platforms(ctx, k.repository, m)
 	if err != nil {
@@ -154,8 +154,9 @@ func (k *check) checkResult(ctx context.Context, p platform, result scans.Result
 	}
 	f, failed = k.checkFindings(ctx, p, result)
 	isOverdue := failed && !f.from.After(k.now)
-	// Refuse a scan result that is already too old. Unlike other failures, this one is not
-	// announced in advance, because a rescan normally replaces the result in time.
+	// Fail if the scan result is older than MaxScanAge, unless a vulnerability or an error already
+	// makes the image fail now. There is no advance warning for a result that will soon be too old,
+	// because a rescan normally replaces it in time.
 	scanned := result.Summary.Scanned
 	if !isOverdue && k.rule.MaxScanAge != 0 && k.now.Sub(scanned) > k.rule.MaxScanAge {
 		return needsScan(p, result, "has not been scanned since "+scanned.UTC().Format("2 January 2006")), true
@@ -163,10 +164,9 @@ func (k *check) checkResult(ctx context.Context, p platform, result scans.Result
 	return f, failed
 }
 
-// needsScan returns the failure for an image that has no usable scan result. If the last attempt to
-// scan the image has failed, the image is refused. Otherwise the check is undecided until a result
-// arrives. state is the explanation for that second case, such as "has not been scanned since 2 May
-// 2026".
+// needsScan returns the failure for an image that has no usable scan result. If the last scan
+// attempt has failed, the image is refused. Otherwise the check is undecided until a result
+// arrives, and state supplies the explanation, such as "has not been scanned yet".
 func needsScan(p platform, result scans.Result, state string) failure {
 	if result.Failure != nil {
 		return failure{reason: p.noun() + " could not be scanned: " + result.Failure.Reason}
@@ -183,8 +183,9 @@ func (k *check) checkFindings(ctx context.Context, p platform, result scans.Resu
 	if err != nil {
 		return failure{err: err}, true
 	}
-	// A vulnerability is overdue once its grace period and any exception have ended. Collect the
-	// IDs of the overdue vulnerabilities or, if there are none, of those that become overdue first.
+	// A vulnerability begins to block the image once its grace period and any exception have ended.
+	// Collect the IDs of the vulnerabilities that block the image now. If there are none, collect
+	// those that will block it first. f.from is the time at which the blocking begins.
 	var ids []string
 	for _, v := range list {
 		if v.severity < k.rule.Severity {
@@ -210,9 +211,9 @@ func (k *check) checkFindings(ctx context.Context, p platform, result scans.Resu
 }
 
 // predatesScans reports whether an image was pushed before began, the time of the registry's first
-// scan. It also returns true if began is zero, which means that nothing has been scanned yet. An
-// image that predates scans is accepted without a scan result, because turning scans on must not
-// block existing images.
+// scan. A zero began means that nothing has been scanned yet, so every image qualifies. Such an
+// image is accepted without a scan result unless the rule sets RequireScan, because turning scans
+// on must not block existing images.
 func predatesScans(pushed, began time.Time) bool { return began.IsZero() || pushed.Before(began) }
 
 // vulnerabilities returns the fixable findings of a scan, the most severe first.

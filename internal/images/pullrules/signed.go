@@ -66,8 +66,8 @@ func (k *check) signature(ctx context.Context, signers *signature.TrustStore, d 
 	return k.fail(ctx, d, f)
 }
 
-// explainIncomplete converts the reason why a search for signatures was incomplete into an
-// undecided error, whose text clients see. It returns storage errors unchanged.
+// explainIncomplete takes the error that cut a search for signatures short, and converts it into an
+// undecided error, whose text is shown to clients. Storage errors are returned unchanged.
 func explainIncomplete(err error) error {
 	var limit signatures.LimitError
 	switch {

@@ -14,20 +14,22 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 )
 
-// A pull rule that limits the severity of vulnerabilities accepts an image without a scan result if
-// the image was pushed before the registry's first scan. Followers and imports copy no scan
-// results, so such a rule may accept every copied image, even an image that the original registry
-// refuses. This file finds the images that are accepted without a scan, so that the registry's
-// status can report them.
+// This file finds the images that pull rules accept without a scan, so that the registry's status
+// can report them.
+//
+// By default, a rule that limits the severity of vulnerabilities accepts an unscanned image if the
+// image was pushed before the registry's first scan. That is a risk for followers and imports,
+// which copy images without their scan results. The rule may then accept every copied image, even
+// one that the original registry refuses.
 
 // MaxUnscanned is the maximum number of images that Checker.Unscanned returns.
 const MaxUnscanned = 100
 
 func mayAcceptUnscanned(r *policy.PullRule) bool { return r.LimitsSeverity() && !r.RequireScan }
 
-// AcceptedUnscanned returns the names of the rules that limit the severity of vulnerabilities, but
-// accept the pull although the image has no scan result. A rule that has an exception for the image
-// is left out, because it accepts the image on purpose.
+// AcceptedUnscanned returns the names of the severity-limiting rules that accept a pull although
+// the image has no scan result. It omits a rule that has an exception for the image, because that
+// rule accepts the image on purpose.
 func (c *Checker) AcceptedUnscanned(ctx context.Context, p Pull) (names []string, err error) {
 	rules := slices.DeleteFunc(c.config.Load().rulesFor(p), func(r *policy.PullRule) bool { return !mayAcceptUnscanned(r) })
 	if len(rules) == 0 {
@@ -35,8 +37,8 @@ func (c *Checker) AcceptedUnscanned(ctx context.Context, p Pull) (names []string
 	}
 	platforms, err := c.platforms(ctx, p.Repository, p.Manifest)
 	if errors.As(err, new(undecided)) {
-		// The index is too large to check. Check already reports that as a violation, so the image
-		// does not count as accepted.
+		// The index is too large or too deeply nested to check. Check reports that as a violation,
+		// so no rule accepts the image.
 		return nil, nil
 	}
 	if err != nil {
@@ -58,9 +60,9 @@ func (c *Checker) AcceptedUnscanned(ctx context.Context, p Pull) (names []string
 	return names, nil
 }
 
-// Unscanned returns up to MaxUnscanned images, as REPOSITORY@DIGEST, that have no scan result but
-// are nevertheless accepted by an enforced rule that limits the severity of vulnerabilities. A
-// repository that has no such images is not examined again until it changes.
+// Unscanned lists the images that an enforced severity-limiting rule accepts although they have no
+// scan result. It returns up to MaxUnscanned names of the form REPOSITORY@DIGEST. A repository
+// without unscanned images is not examined again until it changes.
 func (c *Checker) Unscanned(ctx context.Context) (list []string, err error) {
 	config := c.config.Load().rules
 	isIrrelevant := func(r *policy.PullRule) bool { return !r.Enforce || !mayAcceptUnscanned(r) }
@@ -117,9 +119,10 @@ func (c *Checker) unscannedIn(ctx context.Context, r images.RepositorySummary) (
 	return list, err
 }
 
-// acceptedUnscanned returns the digests of the given manifests that need a scan, have no scan
-// result, and were pushed before the registry's first scan. complete is false if one of the
-// manifests is listed but not stored yet, which happens during a push.
+// acceptedUnscanned filters digests. It keeps the images that need a scan, have no scan result, and
+// were pushed before the registry's first scan. complete is false if a manifest could not be
+// examined because it is not stored. That happens during a push, which lists a manifest before
+// storing it.
 func (c *Checker) acceptedUnscanned(ctx context.Context, repository string, digests []digest.Digest) (list []digest.Digest, complete bool, err error) {
 	began, err := c.scans.Began(ctx)
 	if err != nil {

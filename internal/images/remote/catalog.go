@@ -15,8 +15,9 @@ import (
 )
 
 const (
-	// maxNameLength is the length in bytes to which listed repository names are truncated. It
-	// exceeds the length of any valid name, so that a truncated name is still invalid.
+	// maxNameLength limits the length in bytes of a listed repository name. Longer names are
+	// truncated. Every valid name is shorter than the limit, so truncation cannot turn an invalid
+	// name into a valid one.
 	maxNameLength = 300
 	// maxNested limits the number of repositories that Client.descendants lists below one parent.
 	maxNested = 200_000
@@ -24,12 +25,14 @@ const (
 
 // Repositories returns the registry's catalog, sorted but not validated.
 //
-// Many registries show their catalog only to administrators. Harbor and Google's registries can
-// still list the repositories below a parent name, such as a project. If the catalog is unavailable
-// or empty, Repositories therefore returns the repositories below the given parents, which must be
-// valid repository names. If that is not possible, because there are no parents or a parent cannot
-// be listed, it returns ErrNoCatalog together with the names that it has found. If a parent could
-// be listed only in part, the error is ErrPartialCatalog.
+// Many registries show their catalog only to administrators. If the catalog is unavailable or
+// empty, Repositories lists the repositories below the given parents instead. A parent is a valid
+// repository name, such as the name of a project. This fallback works with Harbor and with Google's
+// registries.
+//
+// If the catalog is unavailable and no parents are given, or if a parent cannot be listed, the
+// error is ErrNoCatalog. If a parent can be listed only in part, the error is ErrPartialCatalog.
+// With either error, Repositories still returns the names that it has found.
 func (c *Client) Repositories(ctx context.Context, parents ...string) ([]string, error) {
 	names, noCatalog := c.catalog(ctx)
 	if len(names) > 0 || len(parents) == 0 || noCatalog != nil && !errors.Is(noCatalog, ErrNoCatalog) {

@@ -28,10 +28,11 @@ import (
 
 const (
 	// requestTimeout limits the duration of a request, excluding the transfer of a blob's content.
-	// If a Retry-After header asks for a longer pause than requestTimeout, the request fails
-	// instead of waiting. listTimeout limits the time to read all pages of a catalog or a tag list.
+	// It is also the longest Retry-After pause that a Client waits for; a longer pause makes the
+	// request fail.
 	requestTimeout = 2 * time.Minute
-	listTimeout    = 10 * time.Minute
+	// listTimeout limits the time to read all pages of a catalog or a tag list.
+	listTimeout = 10 * time.Minute
 	// The pause between the attempts of a request doubles from firstRetryPause to maxRetryPause.
 	firstRetryPause = 250 * time.Millisecond
 	maxRetryPause   = 30 * time.Second
@@ -64,9 +65,8 @@ var (
 type ClientOptions struct {
 	URL         string
 	Credentials Credentials // nil for anonymous requests
-	// LoginHint is a text that tells the user how to supply a password. It appears in the error if
-	// the registry requires a password and none is configured. If it is set, it is also appended to
-	// any other error with status 401 for an anonymous request.
+	// LoginHint tells the user how to supply a password. It is added to the error when the registry
+	// responds to an anonymous request with status 401.
 	LoginHint string
 	RootCAs   *x509.CertPool // nil selects the system's root CAs
 	Header    http.Header    // added to every request
@@ -147,7 +147,8 @@ type Tag struct {
 }
 
 // Resolve looks up a tag or a digest. It fails with images.ErrManifestUnknown only if the registry
-// states that the manifest does not exist, because a proxy may send status 404 for other reasons.
+// states that the manifest does not exist. Status 404 alone is not enough, because a proxy may send
+// it for other reasons.
 func (c *Client) Resolve(ctx context.Context, repository, name string) (Tag, error) {
 	invalid := images.CheckRepository(repository)
 	if invalid == nil && digest.Digest(name).Validate() != nil {
@@ -204,9 +205,9 @@ func (c *Client) Manifest(ctx context.Context, repository string, d digest.Diges
 	return m.Content, m.MediaType, nil
 }
 
-// manifest reads a manifest. Harbor sends the error code NOT_FOUND both for a missing manifest and
-// for a missing repository. After that code, the method therefore tries to list the repository's
-// tags, and returns errManifestUnknown only if the listing succeeds.
+// manifest reads a manifest. Harbor sends the same error code, NOT_FOUND, for a missing manifest
+// and for a missing repository. To tell them apart, manifest then requests the repository's tag
+// list. If that succeeds, the repository exists, and the error is errManifestUnknown.
 func (c *Client) manifest(ctx context.Context, repository, reference string) (*images.Manifest, error) {
 	m, err := c.up.Manifest(ctx, repository, reference, maxManifest)
 	if errors.Is(err, errHarborNotFound) {
@@ -296,10 +297,14 @@ func (c *Client) blobError(err error) error {
 	return c.unexplained(err)
 }
 
-// unexplained keeps a caller from mistaking err for proof that content is missing. For example, a
-// 404 without a registry's error code may come from a proxy. If err matches ErrNotFound,
-// unexplained wraps it in an *Error, which stands for a failed request. If err matches
-// fs.ErrNotExist, only its text is kept. Other errors are returned unchanged.
+// unexplained converts an error that looks like "not found", but does not prove that the content is
+// missing, into an ordinary failure:
+//
+//   - ErrNotFound is wrapped in an *Error, because the 404 may come from a proxy.
+//   - fs.ErrNotExist is reduced to its text, because callers take that error to mean that the
+//     registry lacks the content.
+//
+// Other errors are returned unchanged.
 func (c *Client) unexplained(err error) error {
 	switch {
 	case errors.Is(err, ErrNotFound):

@@ -91,7 +91,7 @@ type Endpoint struct {
 }
 
 // Origin returns the canonical name of the registry with the given URL: its host and path, without
-// a trailing /v2. It returns a URL that cannot be parsed unchanged.
+// a trailing /v2. If the URL cannot be parsed, Origin returns it unchanged.
 func Origin(address string) string {
 	u, err := parse(address)
 	if err != nil {

@@ -24,8 +24,8 @@ var ErrNotFound = errors.New("not found")
 // errManifestUnknown is a 404 with the code MANIFEST_UNKNOWN, or with Quay's code TAG_EXPIRED.
 var errManifestUnknown = fmt.Errorf("%w", ErrNotFound)
 
-// errHarborNotFound is a 404 with the code NOT_FOUND. Harbor sends this code whatever is missing,
-// be it a manifest or a whole repository.
+// errHarborNotFound is a 404 with the code NOT_FOUND. Harbor sends this code both for a missing
+// manifest and for a missing repository.
 var errHarborNotFound = fmt.Errorf("%w", ErrNotFound)
 
 // ErrProxyNotFound is a 404 whose body is not in a registry's error format. Reverse proxies send
@@ -95,8 +95,9 @@ func (e *Error) fault() string {
 	return "cannot be reached"
 }
 
-// describeContent returns a phrase for an error message about unexpected content, such as "a web
-// page instead of a manifest". In this example, the argument named instead is "a manifest".
+// describeContent describes unexpected content for an error message. instead names the expected
+// content. For example, if instead is "a manifest", the result may be "a web page instead of a
+// manifest".
 func describeContent(content []byte, instead string) string {
 	if text := bytes.TrimSpace(content); len(text) > 0 && text[0] == '<' { // such as a login or maintenance page
 		return "a web page instead of " + instead

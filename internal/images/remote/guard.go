@@ -79,8 +79,8 @@ func (g *dialGuard) addresses(ctx context.Context, host string) ([]netip.Addr, e
 // sharedAddressSpace is used for carrier-grade NAT (RFC 6598).
 var sharedAddressSpace = netip.MustParsePrefix("100.64.0.0/10")
 
-// nat64 is the prefix of IPv4 hosts on IPv6-only networks (RFC 6052). The last four bytes are the
-// IPv4 address.
+// nat64 is the prefix through which an IPv6-only network reaches IPv4 hosts (RFC 6052). The last
+// four bytes of an address with this prefix are the IPv4 address.
 var nat64 = netip.MustParsePrefix("64:ff9b::/96")
 
 // isPublic reports whether all addresses are public.

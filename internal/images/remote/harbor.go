@@ -36,8 +36,8 @@ func (c *Client) isHarbor(ctx context.Context) (bool, error) {
 	return is, nil
 }
 
-// harborList reads all pages of a list in Harbor's own API, which needs the password in each
-// request because it sends no authentication challenge.
+// harborList reads all pages of a list in Harbor's own API. That API sends no authentication
+// challenge, so harborList includes the password in every request.
 func harborList[T any](ctx context.Context, c *Client, path string, add func(T)) error {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()

@@ -78,8 +78,8 @@ func (l *limits) wait(kind requestKind) time.Duration {
 	return time.Until(l.until[kind])
 }
 
-// refused records that a rate limit has refused a request of the given kind, and pauses requests
-// for as long as retryAfter, the response's Retry-After header, says. A refused blob request pauses
+// refused pauses requests after a rate limit has refused a request of the given kind. retryAfter,
+// the response's Retry-After header, gives the length of the pause. A refused blobRequest pauses
 // only blob requests. Any other refused request pauses both tagRequest and digestRequest.
 func (l *limits) refused(kind requestKind, retryAfter string) {
 	pause, ok := ParseRetryAfter(retryAfter)

@@ -110,9 +110,10 @@ func (u *Endpoint) resumePages(ctx context.Context, repository, path string, at 
 }
 
 // withoutManifests reads a tag list, and returns it without its JSON field "manifest". Google's
-// registries describe every manifest of the repository in that field, so it can be very large. The
-// argument limit bounds the size in bytes of the result, and of each skipped manifest description,
-// but not of the skipped field as a whole.
+// registries describe every manifest of the repository in that field, so it can be very large.
+//
+// The result may have at most limit bytes. The skipped field may be larger, as long as each single
+// description in it stays within the limit.
 func withoutManifests(r io.Reader, limit int64) ([]byte, error) {
 	limited := &io.LimitedReader{R: r, N: limit}
 	d, kept := json.NewDecoder(limited), make(map[string]json.RawMessage)
@@ -169,9 +170,9 @@ func (u *Endpoint) Tags(ctx context.Context, repository string) ([]string, error
 	return slices.Compact(all), err
 }
 
-// parseTagList returns the tags in a page of a tag list. If the list is empty, the "tags" field may
-// be null, and some registries omit the field. However, JSON with neither "tags" nor "name" is some
-// other document, such as a proxy's status message.
+// parseTagList returns the tags in a page of a tag list. The field "tags" may be null or missing if
+// the list is empty. If the field "name" is missing too, parseTagList fails, because the JSON is
+// then some other document, such as a proxy's status message.
 func parseTagList(content []byte) (tags []string, err error) {
 	var page struct{ Name, Tags json.RawMessage }
 	switch err := json.Unmarshal(content, &page); {

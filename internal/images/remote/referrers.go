@@ -83,8 +83,8 @@ func referrersTag(d digest.Digest) string {
 	}, algorithm[:min(32, len(algorithm))]+"-"+encoded[:min(64, len(encoded))])
 }
 
-// isIndex reports whether content is an OCI image index. Some servers send an index with a generic
-// Content-Type.
+// isIndex reports whether content is an OCI image index. The content must be inspected because some
+// servers send an index with a generic Content-Type.
 func isIndex(content []byte) bool {
 	var index struct {
 		SchemaVersion int

@@ -83,8 +83,8 @@ func (u *Endpoint) Manifest(ctx context.Context, repository, reference string, l
 	case d.Validate() != nil:
 		return wrong(fmt.Sprintf("a manifest with the invalid digest %q", u.redact(string(d), resp.Request.Header)))
 	case d.Algorithm().FromBytes(content) != d && schemaVersion(content) == 1:
-		// The digest of a schema 1 manifest excludes the manifest's embedded signature, so this
-		// mismatch does not indicate damage.
+		// The manifest is not damaged: the digest of a schema 1 manifest excludes its embedded
+		// signature, which explains the mismatch. Report the unsupported format instead.
 		return wrong("a schema 1 manifest, which is not supported; push the image again with a current client")
 	case d.Algorithm().FromBytes(content) != d:
 		return wrong("a manifest that does not match its digest")

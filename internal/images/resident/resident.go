@@ -33,11 +33,12 @@ const (
 type Recorder struct {
 	store     *images.Store
 	timestamp func() format.Timestamp
-	// maxResident is a size in bytes. Blobs up to this size are never evicted, so only larger blobs
-	// are recorded. background runs a function that writes to the store, normally in another
-	// goroutine. For simulation tests, RecordUseNow replaces both fields.
+	// maxResident is the size in bytes up to which blobs are never evicted. Only larger blobs are
+	// recorded.
 	maxResident int64
-	background  func(f func(context.Context))
+	// background runs a write to the store in another goroutine. In simulation tests, RecordUseNow
+	// replaces it with a synchronous call.
+	background func(f func(context.Context))
 
 	mu      sync.Mutex
 	enabled bool
@@ -131,9 +132,8 @@ func List(ctx context.Context, from *images.Store) (*store.List, error) {
 	return from.DB().Records().List(ctx, residentList)
 }
 
-// Append adds entries to, or removes entries from, the list of the blobs that are on the disk and
-// could be evicted. It may use the reserved disk space, so it works even if the disk is full. It
-// sorts the slice entries in place.
+// Append applies additions and removals to the list of the evictable blobs on the disk. It may use
+// the reserved disk space, so it works even if the disk is full. It reorders entries in place.
 func Append(ctx context.Context, store *images.Store, entries []format.ListEntry) error {
 	// Sort the entries newest first, as the store's Append requires.
 	slices.SortFunc(entries, func(a, b format.ListEntry) int { return b.Timestamp.Time().Compare(a.Timestamp.Time()) })

@@ -10,8 +10,10 @@
 //
 // An image is protected for as long as it has an entry, in any state. An entry never expires by
 // itself: only a later report or Remove deletes it. The protection therefore continues if the
-// reporter stops. A report is suspicious if it is much shorter than the previous report. An entry
-// goes through these states:
+// reporter stops.
+//
+// A report that is much shorter than the previous report is suspicious, so an operator must confirm
+// that the omitted images have stopped running. An entry goes through these states:
 //
 //	          a report omits it               a report omits it seven days later
 //	listed ----------------------> departed -------------------------------------> removed
@@ -19,7 +21,7 @@
 //	   | a suspicious report omits it | Confirm
 //	   +-------> unconfirmed ---------+
 //
-// Reports need no lock. When a report removes an entry, it gives the tombstone the timestamp of the
-// version that it has read. If a concurrent report lists the image again, the new entry is
-// therefore newer than the tombstone, and wins.
+// Reports need no lock. A report removes an entry by writing a tombstone with the timestamp of that
+// entry, rather than the current time. If a concurrent report lists the image again, its new entry
+// is therefore newer than the tombstone, and wins.
 package running

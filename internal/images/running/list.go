@@ -21,9 +21,9 @@ const (
 	StaleAfter = 48 * time.Hour
 )
 
-// state says why an entry is kept: its image is in the last report (listed), was omitted by a
-// report that is not trusted (unconfirmed), or has stopped running (departed). The numbers are
-// stored, so they must not change.
+// state says why an entry is kept. Its image is in the last report (listed), is missing from that
+// report but may still run (unconfirmed), or has stopped running and is kept for a rollback
+// (departed). The numbers are stored, so they must not change.
 type state uint64
 
 const (
@@ -103,8 +103,8 @@ func (l *List) withPrefix(prefix string) iter.Seq[format.ListEntry] {
 	}
 }
 
-// entries yields the decoded entries for tags and digests whose names begin with prefix. It skips
-// the headers, which describe the last report of each environment.
+// entries decodes and yields the entries whose names begin with prefix. It yields only the entries
+// for tags and digests, and skips the environments' headers.
 func (l *List) entries(prefix string) iter.Seq[entry] {
 	return func(yield func(entry) bool) {
 		for e := range l.withPrefix(prefix) {
@@ -172,9 +172,9 @@ type Environment struct {
 	Stale    bool      `json:"stale"`    // the last report is older than StaleAfter
 	// Images is the number of references in the last report.
 	Images int `json:"images"`
-	// Unconfirmed is the number of tags and digests that a report has omitted, but that may still
-	// run. This applies if the report was much shorter than the previous report, or if the reporter
-	// had lost the permission for the image's repository. These images count as running until
+	// Unconfirmed is the number of references that a report has omitted, but that may still run. An
+	// omission is in doubt if the report was much shorter than the previous report, or if the
+	// reporter had lost the permission for the repository. These references count as running until
 	// Confirm is called.
 	Unconfirmed int `json:"unconfirmed"`
 	// Departed is the number of references that no longer run, but stay protected for
@@ -197,10 +197,9 @@ func (l *List) Environments() []Environment {
 	for e := range l.entries("") {
 		i, ok := positions[e.environment]
 		if !ok {
-			// This entry's environment has no header, the entry that records the time and the user
-			// of the last report. That means that the list is damaged. The environment's remaining
-			// entries still protect their images. Show the environment as stale, which prompts an
-			// operator to report it again or remove it.
+			// The list is damaged: this entry's environment has no header, so the time of its last
+			// report is unknown. Its entries still protect their images. Show the environment as
+			// stale, which prompts an operator to report it again or remove it.
 			i = len(all)
 			positions[e.environment] = i
 			all = append(all, Environment{Name: e.environment, Reported: e.since.Time().UTC().Truncate(time.Second), Stale: true})

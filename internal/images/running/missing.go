@@ -30,9 +30,9 @@ type Missing struct {
 	Until time.Time `json:"until,omitzero"`
 }
 
-// FindMissing returns those of the given images that this registry lacks, in the given order. An
-// image may be listed twice, by a deleted tag and by the digest to which that tag last pointed.
-// FindMissing then returns only the tag, because restoring the tag also restores the manifest.
+// FindMissing returns the images in list that this registry lacks, in the same order. If list has
+// both a deleted tag and the digest to which that tag last pointed, FindMissing returns only the
+// tag, because restoring the tag also restores the manifest.
 func FindMissing(ctx context.Context, s *images.Store, list []Image) (missing []Missing, err error) {
 	results, manifests := make([]*Missing, len(list)), make([]digest.Digest, len(list))
 	err = concurrently(ctx, len(list), func(ctx context.Context, i int) (err error) {
@@ -55,9 +55,9 @@ func FindMissing(ctx context.Context, s *images.Store, list []Image) (missing []
 	return slices.DeleteFunc(missing, func(m Missing) bool { return covered[m.Image] }), nil
 }
 
-// checkImage returns nil if the image exists in the registry, and a description of the missing
-// image otherwise. The second result is then the digest of the missing image's manifest. For a tag,
-// that is the digest to which it last pointed, or "" if none is known.
+// checkImage returns nil if the image exists in the registry. For a missing image, it returns a
+// description and the digest of the image's manifest. The digest of a missing tag is the one to
+// which the tag last pointed, or "" if none is known.
 func checkImage(ctx context.Context, d *db.DB, image Image) (*Missing, digest.Digest, error) {
 	m, manifest := &Missing{Image: image.String()}, digest.Digest(image.Reference)
 	if !isDigest(image.Reference) {
@@ -87,8 +87,8 @@ func checkImage(ctx context.Context, d *db.DB, image Image) (*Missing, digest.Di
 	return m, manifest, nil
 }
 
-// Affected returns the sorted environments that run an image that a deletion would remove. The
-// deletion removes the given tags and the manifest d. If it removes only tags, d is "".
+// Affected returns the sorted environments that would lose a running image if the given tags and
+// the manifest d were deleted. d is "" if only tags are to be deleted.
 func (l *List) Affected(ctx context.Context, repository string, tags []string, d digest.Digest) (environments []string, err error) {
 	if d != "" {
 		running, err := l.Images(ctx, repository)

@@ -79,18 +79,18 @@ type Report struct {
 	Environment string
 	Reporter    string // the user; "" without authentication
 	Images      []Image
-	// Covers reports whether the reporter has the "report" permission for a repository. A nil
-	// Covers permits all repositories. Images must contain only permitted repositories; Replace
-	// does not check that.
+	// Covers reports whether the reporter has the "report" permission for a repository. If Covers
+	// is nil, all repositories are permitted. The caller must leave other repositories out of
+	// Images, because Replace does not check that.
 	Covers func(repository string) bool
 }
 
 // Replace replaces an environment's running images with those of a report. If they are unchanged,
 // it costs one write. If Replace is interrupted, the next report completes the update.
 //
-// Images that the report omits stay protected for RollbackPeriod. In two cases, that period begins
-// only when Confirm is called: if the report is much shorter than the previous report, and if the
-// reporter has lost the permission for the image's repository.
+// Images that the report omits stay protected for RollbackPeriod. That period normally begins at
+// once. It begins only with a call of Confirm if the report is much shorter than the previous
+// report, or if the reporter has lost the permission for the image's repository.
 func Replace(ctx context.Context, s *images.Store, r Report) error {
 	if err := CheckName(r.Environment); err != nil {
 		return fmt.Errorf("%w: %w", ErrInvalid, err)
@@ -193,10 +193,9 @@ func hasShrunk(old []entry, reported map[Image]bool) bool {
 	return 2*len(after) <= len(before) || 2*len(reported) < references
 }
 
-// Confirm records an operator's confirmation that an environment's unconfirmed images no longer
-// run, and returns the number of these images. An image is unconfirmed if a distrusted report has
-// omitted it (see Environment.Unconfirmed). The images stay protected for RollbackPeriod. Confirm
-// fails with ErrUnknown if the environment does not exist.
+// Confirm records that an environment's unconfirmed images (see Environment.Unconfirmed) no longer
+// run, as an operator has confirmed. The images then stay protected for RollbackPeriod. Confirm
+// returns their number, and fails with ErrUnknown if the environment does not exist.
 func Confirm(ctx context.Context, s *images.Store, environment string) (int, error) {
 	l, err := readExisting(ctx, s, environment)
 	if err != nil {
@@ -251,8 +250,8 @@ func (l *List) entriesOf(environment string) (entries []entry) {
 
 // write appends changes to the stored list, one batch after the other.
 func (l *List) write(ctx context.Context, changes []format.ListEntry) error {
-	// Let these writes use the reserved disk space. Otherwise reports would fail on a full disk,
-	// while retention, which keeps working, would delete the running images that they name.
+	// Use the reserved disk space, so that reports succeed on a full disk. Retention keeps working
+	// on a full disk, and would otherwise delete images that have just begun to run.
 	ctx, cancel := l.images.DB().Detach(kv.UseReserve(ctx))
 	defer cancel()
 	for batch := range slices.Chunk(changes, db.MaxAppendEntries) {

@@ -22,8 +22,8 @@ func (l *List) Images(ctx context.Context, repository string) (map[digest.Digest
 	return l.resolve(ctx, repository, entry.runs)
 }
 
-// resolve implements Images, but lets the caller choose the entries that count. It maps the
-// manifests of each entry for which selected returns true to the sorted environments that use them.
+// resolve is like Images, but takes into account exactly the entries for which selected returns
+// true.
 func (l *List) resolve(ctx context.Context, repository string, selected func(entry) bool) (map[digest.Digest][]string, error) {
 	byReference := make(map[string][]string)
 	for e := range l.entries(repository + separator) {
@@ -66,8 +66,8 @@ func concurrently(ctx context.Context, n int, f func(ctx context.Context, i int)
 	return g.Wait()
 }
 
-// manifestsOf returns the manifest that a tag or digest names, the indexes that list that manifest,
-// and, if it is an index, the manifests that it lists.
+// manifestsOf returns the manifests that a running tag or digest protects: the manifest that it
+// names, the indexes above that manifest, and, for an index, the manifests below it.
 func (l *List) manifestsOf(ctx context.Context, repository, reference string) ([]digest.Digest, error) {
 	d := digest.Digest(reference)
 	if !isDigest(reference) {
@@ -122,8 +122,8 @@ func closure(ctx context.Context, repository string, start digest.Digest, next r
 	return slices.Collect(maps.Keys(seen)), nil
 }
 
-// indexes returns the indexes that list a manifest. They need protection too, because some
-// container runtimes report the digest of a platform manifest, although the pod pulls the index.
+// indexes returns the indexes that list the manifest d. They need protection too, because a pod may
+// pull an index while its container runtime reports only the digest of the platform manifest.
 func (l *List) indexes(ctx context.Context, repository string, d digest.Digest) (indexes []digest.Digest, err error) {
 	backrefs, err := l.images.DB().Records().List(ctx, db.BackrefList(repository, d))
 	for e := range backrefs.All() {
@@ -157,9 +157,10 @@ func (l *List) platforms(ctx context.Context, repository string, d digest.Digest
 	return platforms, nil
 }
 
-// Guard tells a job that deletes images, such as retention, which manifests it must keep. It caches
-// its results until the list of running images changes, so use a new Guard for each run of the job.
-// The zero value is ready to use. A Guard is not safe for concurrent use.
+// Guard tells a job that deletes images, such as retention, which manifests it must keep. Use a new
+// Guard for each run of the job: its cached results are refreshed when the list of running images
+// changes, but not when a tag moves. The zero value is ready to use. A Guard is not safe for
+// concurrent use.
 type Guard struct {
 	version listVersion
 	// protected caches, for each repository, the protected manifests and the environments that use

@@ -48,8 +48,8 @@ type Failure struct {
 type Report struct {
 	scan.Report
 	// FixSeen maps the ID of each fixable finding to the time at which this registry first learned
-	// of a fix for that vulnerability. The scan of any image counts, and so does a finding under
-	// another of the vulnerability's names.
+	// of a fix for that vulnerability. It may have learned of the fix from the scan of another
+	// image, or under an alias of the vulnerability.
 	FixSeen map[string]time.Time `json:"fix_seen,omitempty"`
 }
 

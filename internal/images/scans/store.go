@@ -82,10 +82,10 @@ func (s *Store) Fail(ctx context.Context, repository string, d digest.Digest, re
 	return s.attempt(ctx, repository, d, reason, func(context.Context) error { return nil })
 }
 
-// attempt records an attempt to scan the manifest d. It calls writeResult to store the result, and
-// then adds the manifest to the repository's list of scan attempts, together with the failure
-// message, which is "" after a successful scan. If the manifest is deleted concurrently, attempt
-// removes the result again.
+// attempt records an attempt to scan the manifest d. failure is the reason why the scan failed, or
+// "" after a success. attempt first calls writeResult to store the result, and then adds an entry
+// with failure to the repository's list of scan attempts. If the manifest is deleted concurrently,
+// attempt removes the result again.
 func (s *Store) attempt(ctx context.Context, repository string, d digest.Digest, failure string, writeResult func(context.Context) error) error {
 	ctx, cancel := s.db.Detach(ctx)
 	defer cancel()
@@ -147,10 +147,12 @@ func (s *Store) newCritical(ctx context.Context, report *scan.Report, previous R
 	return scan.Subtract(found, critical(before.Findings)), nil
 }
 
-// recordFixes records in db.FixesList when a fix for each vulnerability was first seen, and returns
-// these times for Report.FixSeen. It never updates an existing entry. If two concurrent scans both
-// add an entry for a vulnerability, the later time is kept. That is harmless, because the two times
-// differ only by seconds.
+// recordFixes returns the map for Report.FixSeen: the time at which a fix for each vulnerability
+// was first seen. These times are stored in db.FixesList. If a fixable vulnerability is not in that
+// list yet, recordFixes adds it with the current time.
+//
+// If two concurrent scans add the same vulnerability, the later time wins. That is harmless,
+// because the two times differ only by seconds.
 func (s *Store) recordFixes(ctx context.Context, findings []scan.Finding) (map[string]time.Time, error) {
 	known, err := s.records.List(ctx, db.FixesList)
 	if err != nil {

@@ -7,8 +7,8 @@ import (
 	"github.com/dustin/go-humanize"
 )
 
-// Coverage states how much of the visible registry a search has covered, so that nobody mistakes an
-// empty answer for proof that no image has a package.
+// Coverage states how many of the images that the caller may see were actually searched. Without
+// it, an empty answer could be mistaken for proof that no image has a package.
 type Coverage struct {
 	Images       int `json:"images"`        // platform images, without image indexes and artifacts
 	WithPackages int `json:"with_packages"` // images with a complete package list from a scan or an SBOM

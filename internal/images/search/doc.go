@@ -9,7 +9,8 @@
 //
 // Each distinct package or finding (a vulnerability in a package) is a term, and a dictionary
 // assigns a number to each term. Each image has a sorted, delta-encoded list of term numbers. A
-// query first finds the matching terms in the dictionary, and then reads all lists. Such a forward
-// index needs one or two bytes for each package of an image, and replacing an image's list is
-// trivial. An inverted index would answer faster, but would need far more memory or code.
+// query first finds the matching terms in the dictionary, and then looks for their numbers in every
+// image's list. Such a forward index needs one or two bytes for each package of an image, and
+// replacing an image's list is trivial. An inverted index would answer faster, but would need far
+// more memory or code.
 package search

@@ -45,10 +45,13 @@ type DueImage struct {
 // true. Images that were never scanned come first, starting with the newest. They are followed by
 // the images whose last attempt is oldest.
 //
-// A scanned image is due again every day while it is in use. An image is in use if it is running,
-// or was pushed or pulled in the last 30 days, or if the same is true of an image index that lists
-// it. An image whose last scan failed is also due at least daily. If maxAge is not zero, every
-// image whose last scan attempt is older than maxAge is due too.
+// An image that has had a scan attempt is due again:
+//
+//   - Daily, while the image or an image index that lists it is in use. "In use" means running, or
+//     pushed or pulled in the last 30 days.
+//   - At least daily, if its last scan failed.
+//   - Before its result becomes too old for a pull rule (see expiresSoon).
+//   - When its last attempt is older than maxAge, unless maxAge is zero.
 func (x *Index) Due(ctx context.Context, visible func(repository string) bool, maxAge time.Duration, limit int) (*DueImages, error) {
 	v, err := x.view(ctx, visible)
 	if err != nil {
@@ -86,8 +89,8 @@ func (a activity) runs(m *manifest) bool {
 	return a.running.Protects(a.repository, string(m.digest)) || slices.ContainsFunc(m.tags, func(t *tag) bool { return a.running.Protects(a.repository, t.name) })
 }
 
-// eachImage calls f for each single-platform container image in the view v. The argument used tells
-// f which images of that repository were pulled or are running.
+// eachImage calls f for each single-platform container image in the view v. It also passes f the
+// activity of the image's repository, which tells which images were pulled or are running.
 func (x *Index) eachImage(ctx context.Context, v *view, f func(image found, used activity)) error {
 	environments, err := running.Read(ctx, x.images)
 	if err != nil {

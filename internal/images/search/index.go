@@ -134,18 +134,20 @@ func (x *Index) view(ctx context.Context, visible func(repository string) bool) 
 
 type interactiveKey struct{}
 
-// Interactive returns a context for a query that a person is waiting for. Such a query waits for
-// the update of the search index only for the given time, instead of Options.Wait. If the update
-// takes longer, the query accepts the previous update as current, provided that it ended within the
-// last minute. Without this tolerance, every answer would be marked as incomplete in a registry
-// whose updates always take longer than the wait.
+// Interactive returns a context for a query that a person is waiting for. Such a query waits at
+// most the given time for the search index to be updated, instead of Options.Wait.
+//
+// If the wait times out, the query accepts the previous update as current, provided that it ended
+// within the last minute. Without this tolerance, a registry whose updates always outlast the wait
+// would mark every answer as incomplete.
 func Interactive(ctx context.Context, wait time.Duration) context.Context {
 	return context.WithValue(ctx, interactiveKey{}, wait)
 }
 
 // recentUpdate returns the sequence number of the oldest update whose results an interactive query
-// accepts as current. That is the last finished update if it ended within the last minute.
-// Otherwise it is running, the number of the update that was in progress when the query began.
+// accepts as current. running is the number of the update that was in progress when the query
+// began. That update is always accepted. The last finished update is accepted too, if it ended
+// within the last minute.
 func (x *Index) recentUpdate(running int) int {
 	x.mu.Lock()
 	defer x.mu.Unlock()

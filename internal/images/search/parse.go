@@ -39,7 +39,7 @@ var (
 // versions, * stands for any text. ParseQuery accepts a name, or a package with its versions:
 //
 //	log4j                     a part of a repository, tag, or package name
-//	critical, high            the same, or the severity of a vulnerability
+//	critical, high            the severity of a vulnerability, or a part of a name
 //	shop/app:1.2              parts of a repository name and a tag, or of a package name
 //	3f9a1c0de55b              at least 12 digits of a digest, or a part of a name
 //	log4j-core 2.14           a version that is 2.14, or begins with 2.14 and a separator
@@ -238,8 +238,9 @@ func parseName(word string) Query {
 	if colon := strings.LastIndexByte(word, ':'); colon > strings.LastIndexByte(word, '/') {
 		q.tagRepository, q.tag = word[:colon], cmp.Or(word[colon+1:], "*")
 		if !strings.Contains(q.tagRepository, ".") {
-			// A Maven group usually contains a dot, so this word is more likely REPOSITORY:TAG than
-			// GROUP:ARTIFACT. Do not treat the part after the colon as a package name.
+			// The word could be REPOSITORY:TAG or Maven's GROUP:ARTIFACT. A Maven group usually
+			// contains a dot, and this word has none before the colon. So do not search for a
+			// package named ARTIFACT.
 			q.packages[0].artifact = ""
 		}
 	}

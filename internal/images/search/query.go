@@ -13,8 +13,9 @@ import (
 // its text is in lower case, and an empty field matches nothing.
 type Query struct {
 	repository string // a part of a repository's name
-	// tagRepository and tag form one criterion. It matches a tag whose name contains tag, in a
-	// repository whose name contains tagRepository.
+	// tagRepository and tag are the two halves of a query such as shop/app:1.2. Each is matched as
+	// a substring, and both must match. If tagRepository is empty, tags in all repositories are
+	// searched.
 	tagRepository, tag string
 	digests            []string // prefixes of the hexadecimal part of a manifest's digest
 	packages           []packageQuery

@@ -22,9 +22,9 @@ type lists struct{ manifests, tags, scans *store.List }
 type repository struct {
 	name        string
 	fingerprint string
-	// settled is false if the repository's list of manifests or tags had an entry whose record was
-	// not written yet, as happens during a push. The next update of the search index then tries
-	// again to read that record.
+	// settled is false if a listed manifest or tag had no record yet. That happens during a push,
+	// which writes the list entry before the record. The next update of the search index then tries
+	// again to read the record.
 	settled   bool
 	manifests []manifest // sorted by digest
 	tags      []tag      // sorted by name

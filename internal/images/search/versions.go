@@ -109,10 +109,12 @@ func (b bound) admits(version string, side int) bool {
 	return !known || order == side || b.inclusive && (order == 0 || hasVersionPrefix(version, b.version))
 }
 
-// compareVersions compares the numeric parts of two versions, because all package formats order
-// these parts in the same way. The formats disagree about suffixes: 1.0-1 follows 1.0 in Debian,
-// but precedes it in npm. The order is therefore unknown if only the suffixes differ. Epochs, such
-// as the "1:" in 1:2.3, are compared only if b has an epoch.
+// compareVersions orders two versions by their numbers, such as 2.14.1. If only their suffixes
+// differ, the order is unknown, because package formats disagree about suffixes: 1.0-1 follows 1.0
+// in Debian, but precedes it in npm.
+//
+// An epoch, such as the "1:" in 1:2.3, matters only if b has one. If b has an epoch and a has none,
+// the order is unknown.
 func compareVersions(a, b string) (order int, known bool) {
 	x, y := versionParts.FindStringSubmatch(a), versionParts.FindStringSubmatch(b)
 	if x == nil || y == nil || x[1] == "" && y[1] != "" {
@@ -140,9 +142,10 @@ func compareNumbers(a, b string) int {
 	return 0
 }
 
-// hasVersionPrefix reports whether a version begins with prefix. It matches only whole numbers, so
-// 2.1 matches 2.1.3 and 2.1-r0, but not 2.14. The prefix may omit the version's epoch, such as
-// "1:", or its leading "v" or "go". Extra trailing zeros are ignored, so 2.1.0 also matches 2.1.
+// hasVersionPrefix reports whether a version begins with prefix. A number must match in full, so
+// the prefix 2.1 matches 2.1.3 and 2.1-r0, but not 2.14. The prefix may omit the version's epoch,
+// such as "1:", or its leading "v" or "go". Trailing zeros are optional, so the prefix 2.1.0 also
+// matches the version 2.1.
 func hasVersionPrefix(version, prefix string) bool {
 	_, withoutEpoch, _ := strings.Cut(version, ":")
 	want := strings.TrimPrefix(prefix, "v")

@@ -128,9 +128,9 @@ func (d *deployment) locate(list *running.List) {
 	}
 }
 
-// tally counts the affected images for each vulnerability. It decodes a finding from the dictionary
-// only when it meets an image that has this finding. The dictionary also holds the findings of
-// deleted images and of images that the caller may not see, and these must not be listed.
+// tally counts the affected images for each vulnerability. It adds a vulnerability only when it
+// counts the first affected image. It cannot simply list every finding in the dictionary, because
+// some findings belong to deleted images, or to images that the caller may not see.
 type tally struct {
 	terms     []term
 	isFinding []bool           // isFinding[n] is true if term n is a finding, not a package

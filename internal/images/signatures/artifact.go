@@ -30,8 +30,8 @@ const (
 )
 
 const (
-	// MaxPerArtifact limits the signatures that are read from one artifact. cosign's legacy format
-	// keeps all signatures of an image in a single artifact.
+	// MaxPerArtifact limits how many signatures are read from one artifact. An artifact can have
+	// many, because cosign's legacy format keeps all signatures of an image together.
 	MaxPerArtifact = 32
 	// maxBytes limits the size of a signature.
 	maxBytes = 4 << 20
@@ -93,8 +93,8 @@ type Artifact struct {
 	isCosignReferrer bool // the artifact type is TypeCosignReferrer, so cosign finds it among the referrers
 }
 
-// IsFinal reports whether the result may be cached, because no signature was left unchecked by an
-// error that may be temporary. ErrTooLarge is the only error that counts as permanent.
+// IsFinal reports whether the result may be cached. It returns false if a temporary error may have
+// kept a signature from being checked. Every error except ErrTooLarge counts as temporary.
 func (a *Artifact) IsFinal() bool {
 	return !slices.ContainsFunc(a.Signatures, func(s Signature) bool { return s.Err != nil && !errors.Is(s.Err, ErrTooLarge) })
 }
@@ -160,8 +160,8 @@ func PredicateType(manifestAnnotations map[string]string, layer *v1.Descriptor) 
 // Read verifies the signatures in the layers of the manifest m.
 func (v *Verifier) Read(ctx context.Context, trust *signature.TrustStore, repository string, m *images.Manifest, layers []v1.Descriptor) Artifact {
 	a := Artifact{Skipped: max(len(layers)-MaxPerArtifact, 0), isCosignReferrer: m.ArtifactType == TypeCosignReferrer}
-	// If there are too many layers, skip the oldest. cosign appends new signatures, so the newest
-	// signature is always checked.
+	// If there are too many layers, skip the first ones. They are the oldest, because cosign
+	// appends new signatures at the end.
 	for i := a.Skipped; i < len(layers); i++ {
 		layer := &layers[i]
 		format := FormatOf(m.ArtifactType, layer)
@@ -181,9 +181,9 @@ func (v *Verifier) Read(ctx context.Context, trust *signature.TrustStore, reposi
 		if s.Verified != "" && format != signature.FormatCosign && len(layers) > 1 {
 			s.Verified, s.Problem = "", "its manifest must have exactly one layer"
 		}
-		// An artifact's results must be all signatures or all attestations, so that an attestation
-		// is never taken for a signature. Skip this layer if it is of a different kind than the
-		// first result. Only an attestation has a Statement.
+		// Keep the result only if it is of the same kind as the first result: a plain signature, or
+		// an attestation (which has a Statement). In a mixed list, an attestation could be mistaken
+		// for a signature.
 		if len(a.Signatures) == 0 || (s.Statement == "") == (a.Signatures[0].Statement == "") {
 			a.Signatures = append(a.Signatures, Signature{*s, layer.Digest, err})
 		}
@@ -240,10 +240,10 @@ func (v *Verifier) withBlob(ctx context.Context, repository string, d digest.Dig
 	return err
 }
 
-// Verdicts returns the verification results of the artifact's signatures, as they apply to the
-// manifest subject at the time now. where says how the artifact is attached to subject. A signature
-// counts as verified only if it names subject, and if it is attached in a place in which cosign or
-// notation would look for it.
+// Verdicts returns the artifact's signatures, each with a verdict on whether it is valid for the
+// image subject at the time now. A signature stays verified only if it names that image, and if
+// cosign or notation would find it. That depends on where, the way in which the artifact is
+// attached to the image.
 func (a *Artifact) Verdicts(now time.Time, subject digest.Digest, where Location) (list []Signature) {
 	for _, s := range a.Signatures {
 		s.Signature = s.At(now)

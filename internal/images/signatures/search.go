@@ -37,8 +37,8 @@ type Result struct {
 	// Found reports whether a signature is attached, from any signer. Attestations do not count.
 	Found    bool
 	Verified bool
-	// Expires is when the verified signature expires, or zero if it never expires. If all verified
-	// signatures expire before Query.ValidUntil, Expires is the latest of their expiry times.
+	// Expires is when the verified signature expires, or zero if it never expires. If the search
+	// has verified several signatures, Expires belongs to the one that is valid longest.
 	Expires time.Time
 	// Problem is the reason why the first rejected signature was rejected, or "".
 	Problem string
@@ -134,9 +134,9 @@ func (r *Result) add(a *Artifact, verdicts []Signature) {
 		case s.Err == nil:
 			r.Problem = cmp.Or(r.Problem, s.Problem)
 		case !errors.Is(s.Err, images.ErrManifestUnknown):
-			// A signature that could not be checked makes the result incomplete, unless the error
-			// is ErrManifestUnknown. That error means that the signature names a manifest that does
-			// not exist, so it cannot be a signature of this image.
+			// The signature could not be checked, so the result is incomplete. ErrManifestUnknown
+			// is exempt: it means that the signed manifest does not exist, so the signature cannot
+			// belong to this image.
 			r.Incomplete = s.Err
 		}
 	}
@@ -183,8 +183,7 @@ func (v *Verifier) candidates(ctx context.Context, q *Query) iter.Seq2[candidate
 }
 
 // artifact returns the verification results for the signatures in the manifest d, from the cache if
-// possible. If it has to read the manifest, it decrements q.MaxReads, and fails with a LimitError
-// if no reads are left.
+// possible. A cache miss uses up one of q.MaxReads, or fails with a LimitError if none are left.
 func (v *Verifier) artifact(ctx context.Context, q *Query, d digest.Digest) (Artifact, error) {
 	key, now := cacheKey{q.Trust, q.Repository, d}, v.now()
 	if a, ok := v.artifacts.Get(key); ok && (a.isVerified() || now.Sub(a.read) < rereadAfter) {

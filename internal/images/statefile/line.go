@@ -27,8 +27,8 @@ type Line struct {
 	// Omitted names a blob that an image in the export needs, but that the export does not contain.
 	// An incremental export leaves out such a blob because an earlier export already has it.
 	Omitted *Omitted `json:"omitted,omitempty"`
-	// Token is an access token, in the JSON form in which package tokens stores it. It contains
-	// only the hash of the token's secret.
+	// Token is an access token, encoded as JSON by the tokens package. It contains the hash of the
+	// token's secret, but not the secret itself.
 	Token json.RawMessage `json:"token,omitempty"`
 	End   *Counts         `json:"end,omitempty"` // last line only; proves that the file is complete
 
@@ -97,8 +97,8 @@ type Manifest struct {
 	Digest     digest.Digest `json:"digest"`
 	MediaType  string        `json:"mediaType"`
 	images.ManifestTimes
-	// Blobs and Children list the blobs and child manifests that a restore needs. A reference is
-	// left out if it is optional, like a foreign layer, and the registry did not have its content.
+	// Blobs and Children list the blobs and child manifests that a restore needs. Optional content,
+	// such as a foreign layer, is listed only if the registry had it.
 	Blobs    []digest.Digest `json:"blobs,omitempty"`
 	Children []digest.Digest `json:"children,omitempty"`
 	// Text holds the content. If the content is not valid UTF-8, Binary holds it instead.

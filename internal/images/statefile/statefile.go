@@ -1,6 +1,7 @@
-// Package statefile declares the JSON lines in which exports and the snapshots in a bucket describe
-// a registry. It also reads and writes the state file of an export, _registry.jsonl, which holds
-// the data that OCI layouts cannot represent, such as tag histories and tokens.
+// Package statefile defines the JSON lines that describe a registry's contents. Both exports and
+// the snapshots in a bucket use these lines. The package also reads and writes an export's state
+// file, _registry.jsonl. That file holds the data that OCI layouts cannot represent, such as tag
+// histories and tokens.
 package statefile
 
 import (

@@ -80,9 +80,8 @@ func sourceError(d digest.Digest, err error) error {
 	return fmt.Errorf("the referenced blob %s %w: %w", d, errUnreadable, err)
 }
 
-// mount makes a blob available in the target repository without downloading it, if possible. If the
-// repository lacks the blob, mount tries to mount it from another repository of the target. It
-// reports whether the repository then has the blob.
+// mount tries to avoid the download of a blob. It returns true if the target repository already has
+// the blob, or if the blob could be mounted from another repository of the target.
 func (r *Repository) mount(ctx context.Context, d digest.Digest) (there bool, err error) {
 	target, opt := r.copier.target, &r.copier.opt
 	_, err = target.Blob(ctx, r.to, d)
@@ -155,9 +154,8 @@ func (r *Repository) download(ctx context.Context, ref images.Reference) (err er
 			if ref.Size < resumableSize || added >= ref.Size {
 				return err
 			}
-			// The digest does not match, but this attempt has only resumed an upload. The damage
-			// may be in the part that an earlier attempt stored, so download the blob again from
-			// the start.
+			// This attempt has downloaded only the rest of the blob, so the damage may be in the
+			// part that an earlier attempt stored. Download the whole blob again.
 			interruptions++
 		case !errors.As(err, &broken):
 			return err
@@ -195,9 +193,9 @@ func (r *Repository) resume(ctx context.Context, ref images.Reference) (b *image
 }
 
 // upload returns the unfinished upload of a blob, or a new upload if there is none. The upload's ID
-// is derived from the repository and the digest, so that another process can find the upload and
-// resume it. An ID cannot be used again after its upload has ended, so a counter is mixed in, and
-// the method takes the first of the resulting IDs that is still usable.
+// is a hash of the repository, the digest, and a counter, so that another process can find the
+// upload and resume it. The counter skips the IDs of uploads that have ended, because an ID cannot
+// be used twice.
 func (r *Repository) upload(ctx context.Context, d digest.Digest) (images.Upload, error) {
 	for i := range uploadIDs {
 		id := digest.FromString(fmt.Sprint("transfer ", r.to, "@", d, " ", i)).Encoded()[:32]

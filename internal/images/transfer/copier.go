@@ -175,10 +175,11 @@ func (r *Repository) IsSparse(d digest.Digest) bool {
 	return sparse
 }
 
-// CheckTag returns an error if the manifest d, which Copy has stored, must not be tagged because it
-// is an index whose images are all missing. A tag that is named after an image's digest, such as
-// the referrers fallback tag sha256-HEX, is never refused. The index under such a tag lists
-// referrers, and it is normal that all of them have been deleted.
+// CheckTag returns an error if Copy has stored d as an index whose children are all missing. Such
+// an index must not be tagged.
+//
+// Tags that are named after a digest, such as the referrers fallback tag sha256-HEX, are exempt.
+// Their index lists referrers, and it is normal for all of these to have been deleted.
 func (r *Repository) CheckTag(tag string, d digest.Digest) error {
 	if images.AttachedTo(tag) != "" {
 		return nil
@@ -187,9 +188,9 @@ func (r *Repository) CheckTag(tag string, d digest.Digest) error {
 	return err
 }
 
-// SetTag points a tag to a stored manifest. It fails with images.ErrPrecondition unless the tag
-// currently points to the expected digest. If that digest is empty, the tag must not exist. pushed
-// is the time of the push at the source; zero means now.
+// SetTag points a tag to the stored manifest d, as a compare-and-swap. It fails with
+// images.ErrPrecondition unless the tag currently points to expected. An empty expected means that
+// the tag must not exist yet. pushed is when the tag was pushed to the source; zero means now.
 func (r *Repository) SetTag(ctx context.Context, tag string, d, expected digest.Digest, pushed time.Time) error {
 	m, err := r.stored(ctx, d)
 	if err != nil {

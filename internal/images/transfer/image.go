@@ -21,11 +21,12 @@ const (
 	maxManifests = 10_000 // maximum number of manifests, including children and referrers
 )
 
-// Copy stores a manifest with its blobs and its children, and the referrers of all these manifests.
-// It sets no tag. The media type is a hint, and may be "". If the source lacks some children of an
-// index, the index is stored without them. Such an index may have no image at all, so call CheckTag
-// before tagging it. If the target already has the manifest, Copy only adds missing blobs, missing
-// children, and new referrers. Use IsRefusal to classify the errors that Copy returns.
+// Copy stores an image in the target: the manifest d, its blobs, its children, and the referrers of
+// d and of the children. It adds only what the target lacks, and sets no tag. mediaType is a hint,
+// and may be "". Use IsRefusal to classify the errors that Copy returns.
+//
+// If the source lacks some children of an index, the index is stored without them. It may then have
+// no children at all, so call CheckTag before tagging it.
 func (r *Repository) Copy(ctx context.Context, d digest.Digest, mediaType string) error {
 	im := &image{Repository: r, visited: make(map[digest.Digest]error)}
 	if err := im.manifest(ctx, d, mediaType, 0); err != nil {
@@ -140,9 +141,9 @@ func (im *image) store(ctx context.Context, d digest.Digest, mediaType string, d
 	if err != nil {
 		return err
 	}
-	// If the target already has the manifest, still check its blobs, because they may have been
-	// lost. However, skip the blobs that a manifest may lack (Reference.Optional), such as foreign
-	// layers. The source may lack them too, and would otherwise be asked for them in every run.
+	// The blobs are checked even if the target already has the manifest, because they may have been
+	// lost. In that case, skip optional blobs, such as foreign layers. The source may never have
+	// had them, and every run would request them again.
 	if !isNew && !opt.Verify {
 		references = slices.DeleteFunc(references, func(ref images.Reference) bool { return ref.Optional && !ref.Manifest })
 	}
@@ -198,8 +199,8 @@ func (im *image) copyChildren(ctx context.Context, d digest.Digest, references [
 			return 0, fmt.Errorf("child %s: %w", ref.Digest, err)
 		}
 	}
-	// An index from a pull-through cache may lack children, because the cache fetches a child only
-	// when it is pulled. So do not record such an index as hollow or sparse.
+	// Missing children are normal in an index from a pull-through cache, because the cache fetches
+	// a child only when it is pulled. Do not add such an index to im.hollow or im.sparse.
 	if im.origin(d) != "" {
 		return absent, nil
 	}

@@ -10,8 +10,8 @@ import (
 // FirstPause is the default initial backoff for Retry.
 const FirstPause = 50 * time.Millisecond
 
-// Retry calls the given function up to ten times, until the call succeeds or fails with a permanent
-// error. The backoff grows exponentially up to 10 s, which gives a node time to restart.
+// Retry calls try up to ten times, until it succeeds or fails with a permanent error. The backoff
+// grows exponentially up to 10 s, which gives a storage node time to restart.
 func Retry(ctx context.Context, firstBackoff time.Duration, isPermanent func(error) bool, try func() error) error {
 	pause := backoff.NewExponentialBackOff()
 	pause.InitialInterval = firstBackoff

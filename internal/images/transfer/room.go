@@ -10,9 +10,10 @@ import (
 )
 
 // Room makes copies wait until the target's disk has enough space for them. It is for registries
-// that free space by eviction: the backup uploads blobs to the bucket, and they are then removed
-// from the disk. Room admits whole images rather than single blobs. A blob can be evicted only
-// after its manifest is stored, so a disk full of half-copied images would stay full.
+// that free space by evicting blobs from the disk to the bucket.
+//
+// Room reserves space for a whole image at once. If it did so for each blob, half-copied images
+// could fill the disk permanently, because a blob can be evicted only after its manifest is stored.
 //
 // A Room is safe for concurrent use, and several Copiers may share it.
 type Room struct {
@@ -40,9 +41,11 @@ const (
 	maxRoomWait = time.Hour
 )
 
-// admit waits until the disk has room for the given number of bytes, and reserves them. It also
-// stops waiting if eviction is unlikely to free more space, or after maxRoomWait. In these cases,
-// the copy may fail with a full disk. The caller must call release when the copy has ended.
+// admit waits until the disk has room for the given number of bytes, and reserves them. The caller
+// must call release when the copy has ended.
+//
+// If eviction is unlikely to free more space, or if maxRoomWait has passed, admit lets the copy
+// start anyway. The copy may then fail with a full disk.
 func (r *Room) admit(ctx context.Context, bytes int64) (release func(), err error) {
 	for deadline := time.Now().Add(maxRoomWait); !r.tryAdmit(ctx, bytes, time.Now().After(deadline)); {
 		if err := sleep.For(ctx, roomInterval); err != nil {

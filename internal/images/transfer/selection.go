@@ -49,9 +49,9 @@ func (s Selection) Coverage() *Coverage {
 	return c
 }
 
-// alternatives expands a pattern with one pair of braces, such as shop/{app,api}, so that each
-// alternative is required to match something. A pattern with several pairs is not expanded, because
-// not every combination is expected to exist.
+// alternatives expands shop/{app,api} to shop/app and shop/api, so that Coverage can report each of
+// them separately if it matches nothing. A pattern with several pairs of braces is not expanded,
+// because not every combination is expected to exist.
 func alternatives(pattern string) (list []string) {
 	if strings.Count(pattern, "{") != 1 {
 		return []string{pattern}
@@ -64,12 +64,12 @@ func alternatives(pattern string) (list []string) {
 	return list
 }
 
-// AddRepository marks the repository patterns that match name as matched. Call it for each
-// repository in which the source has a selected tag.
+// AddRepository records a match for every repository pattern that matches name. Call it for each of
+// the source's repositories that has a selected tag.
 func (c *Coverage) AddRepository(name string) { c.repositories = unmatched(c.repositories, name) }
 
-// AddTag marks the tag patterns that match name, a selected tag of the source, as matched. It
-// reports whether any of these patterns had not matched before.
+// AddTag records a match for every tag pattern that matches name. Call it for each selected tag of
+// the source. It returns true if name is the first match for some pattern.
 func (c *Coverage) AddTag(name string) bool {
 	before := len(c.tags)
 	c.tags = unmatched(c.tags, name)
@@ -78,9 +78,10 @@ func (c *Coverage) AddTag(name string) bool {
 	return matched
 }
 
-// Unmatched returns the patterns whose failure to match suggests that the copy is incomplete. It
-// returns every repository pattern that has matched nothing, because the source may be hiding that
-// repository from this login. It returns the tag patterns only if none of them has matched.
+// Unmatched returns the patterns that have matched nothing, and so suggest that the copy is
+// incomplete. One unmatched repository pattern is enough for that, because the source may be hiding
+// the repository from this user. Tag patterns are returned only if all of them are unmatched (see
+// UnusedTags).
 func (c *Coverage) Unmatched() (repositories, tags []string) {
 	if c.hasTag {
 		return c.repositories, nil
@@ -88,10 +89,9 @@ func (c *Coverage) Unmatched() (repositories, tags []string) {
 	return c.repositories, c.tags
 }
 
-// UnusedTags returns the tag patterns that have matched no tag, provided that another tag pattern
-// has matched. If none has matched, it returns nil, because Unmatched reports that case. Callers
-// should treat the returned patterns as a warning rather than an error, because matching tags may
-// be pushed later.
+// UnusedTags returns the tag patterns that have matched nothing. They deserve only a warning,
+// because matching tags may be pushed later. If all tag patterns are unmatched, UnusedTags returns
+// nil, and Unmatched returns them instead.
 func (c *Coverage) UnusedTags() []string {
 	if c.hasTag && len(c.tags) > 0 {
 		return c.tags

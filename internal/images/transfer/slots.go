@@ -13,9 +13,10 @@ import (
 // limited because each transfer needs a connection and a buffer.
 const maxSlowTransfers = 12
 
-// acquireSlot waits until a transfer may start. After Options.SlowAfter, the transfer exchanges its
-// slot for one of Copier.slowSlots. The transfer is not interrupted, because some sources cannot
-// resume a download.
+// acquireSlot waits for one of c.slots, which limit the concurrent transfers. If the transfer is
+// still running after Options.SlowAfter, it moves to one of c.slowSlots, so that another transfer
+// can start. A slow transfer is moved rather than interrupted, because some sources cannot resume a
+// download.
 func (c *Copier) acquireSlot(ctx context.Context) (release func(), err error) {
 	if err := c.slots.Acquire(ctx, 1); err != nil {
 		return nil, err

@@ -21,8 +21,8 @@ import (
 type DeletedImage struct {
 	Repository string
 	Digest     digest.Digest // "" for a whole repository
-	// Tags lists the tags that were deleted with the manifest, or that the same user deleted
-	// shortly before the manifest.
+	// Tags lists the deleted tags. For a deleted manifest, it also includes the tags that the same
+	// user had deleted shortly before (see maxTagLead).
 	Tags      []string
 	Manifests int // 0 if only a tag was deleted
 	Deleted   time.Time
@@ -83,9 +83,8 @@ type deletedFinder struct {
 	removals map[string]bool
 }
 
-// result returns the deletions that were found. It omits an untagged manifest if an index that
-// lists the manifest, or the manifest's subject, was deleted too. Undeleting that index or subject
-// also restores the manifest.
+// result returns the deletions that were found. It omits an untagged manifest whose parent (an
+// index or its subject) was deleted too, because undeleting the parent also restores that manifest.
 func (f *deletedFinder) result() []DeletedImage {
 	deleted := make(map[string]bool)
 	for _, d := range f.deleted {
@@ -119,8 +118,8 @@ func (f *deletedFinder) checkManifests(ctx context.Context, reviews []db.Review)
 	return g.Wait()
 }
 
-// checkManifest adds the restorable deletions that concern the manifest d, whose record is rec, to
-// the result. These are the deletion of the manifest itself, and the deletions of its tags.
+// checkManifest adds the manifest d to the result if it is deleted and can still be restored. It
+// does the same for the manifest's tags. rec is the manifest's record.
 func (f *deletedFinder) checkManifest(ctx context.Context, repository string, d digest.Digest, rec *format.Record) error {
 	if db.Visible(rec) {
 		return f.findDeletedTags(ctx, repository, d, nil)

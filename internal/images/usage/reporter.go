@@ -13,8 +13,8 @@ type Reporter struct {
 	images  *images.Store
 	records *store.Records
 	opt     *db.Options
-	// collector lists the objects that garbage collection has scheduled for a review. These reviews
-	// are the only way to find unreferenced data.
+	// collector lists the pending reviews, which are the checks that garbage collection has
+	// scheduled for blobs and manifests. Unreferenced data can be found only through them.
 	collector *gc.Collector
 	// sampleSize is the approximate number of unreferenced blobs that are read to estimate their
 	// total size. If it is 0, all of them are read.
@@ -27,10 +27,10 @@ func New(s *images.Store) *Reporter {
 	return &Reporter{db: d, images: s, records: d.Records(), opt: d.Options(), collector: gc.New(s, gc.Options{})}
 }
 
-// Estimating returns a Reporter that may estimate the total size of unreferenced blobs, because
-// measuring each such blob costs five reads. If there are at least 40,000 unreferenced blobs, that
-// Reporter reads only a sample of them. The sizes of repositories stay exact. They are cheap to
-// compute, because a manifest lists the sizes of all its blobs.
+// Estimating returns a Reporter that estimates the total size of unreferenced blobs from a sample,
+// if there are at least 40,000 of them. Measuring them all is slow, because each costs five reads.
+// The sizes of repositories stay exact, since they come from the manifests and need no reads of
+// blobs.
 func (c *Reporter) Estimating() *Reporter {
 	estimating := *c
 	estimating.sampleSize = 20_000

@@ -7,26 +7,24 @@ import "context"
 type Shares struct {
 	List  []Space // sorted by name
 	Total Space
-	// Complete is true if it is known for every blob which repositories have that blob. It is false
-	// if the blobs are shared among more than maxSets distinct sets of repositories. The method By
-	// gives correct results only if Complete is true.
+	// Complete is false if tracking the shared blobs would have needed more than maxSets sets of
+	// repositories. The method By then gives wrong results.
 	Complete bool
 
 	sets []set
 }
 
-// set is a node in a trie whose nodes stand for sets of repositories. A node stands for its
-// parent's set plus one more repository, which comes later in Shares.List than all of the parent's
-// repositories. The field before is the index of the parent node.
+// set is a set of repositories, stored as a node of a trie. Each node adds one repository to its
+// parent's set, in the order of Shares.List. For example, {a, b, c} is a child of {a, b}, which is
+// a child of {a}. The field before is the index of the parent node.
 type set struct {
 	before int32
-	// repository is the index in Shares.List of the repository that this node adds. It is -1 for a
-	// repository that the caller did not ask for.
+	// repository is the repository that this node adds, as an index into Shares.List. It is -1 if
+	// the repository is not listed there, because it is outside the requested prefix.
 	repository int32
-	// bytes is the total size of the blobs that belong to this set. During the measurement, it
-	// counts only the blobs that exactly these repositories have. newShares then adds the sizes of
-	// the node's descendants, so that bytes also counts the blobs that these repositories share
-	// with repositories later in Shares.List.
+	// bytes is the total size of the blobs that are in exactly these repositories. After the
+	// measurement, newShares adds the sizes of the node's descendants. The node {a, b} then also
+	// counts the blobs of {a, b, c}.
 	bytes int64
 }
 
@@ -38,19 +36,20 @@ const (
 	tooMany
 )
 
-// maxSets is the maximum number of distinct sets of repositories that are kept in memory to record
-// which repositories share each blob. Each set takes 16 bytes.
+// maxSets limits the number of nodes in a setTree, and thus its memory. Each node takes 16 bytes.
 const maxSets = 2_000_000
 
-// setTree is a trie that tracks which set of repositories has each blob, while the repositories are
-// read in order.
+// setTree stores the sets of repositories that share blobs. Each blob refers to one set: the
+// repositories in which the blob has been found so far. When the blob is found in another
+// repository, it moves to a child of that set.
 type setTree struct {
 	sets []set
 	// limit is the maximum number of sets in the trie. A set that has only one repository is added
 	// even if the limit has been reached.
 	limit int
-	// next maps the index of a set to the index of the same set plus the repository that is
-	// currently being read. It is a cache for the method with, and is reset for each repository.
+	// next caches the results of setTree.with for the repository that is being read. It maps the
+	// index of a parent set to the index of the child that adds this repository. It is reset for
+	// each repository.
 	next map[int32]int32
 }
 
@@ -96,22 +95,21 @@ func newShares(list []Space, total Space, tree *setTree) *Shares {
 	return s
 }
 
-// Size is the space that a group of repositories uses.
+// Size is the space that a group of repositories, such as a namespace, uses.
 type Size struct {
-	// Bytes is the total size of the group. A blob that several of its repositories have counts
-	// once.
+	// Bytes is the total size of the repositories. A blob that they share counts once.
 	Bytes  int64
 	Unique int64 // the bytes that no other group shares
 }
 
-// By adds up the sizes of repositories by group, and returns one Size for each of n groups.
-// groupOf[i] is the number of the group that s.List[i] belongs to, or -1 to ignore that repository.
-// The repositories of a group must be adjacent in s.List.
+// By returns the sizes of n groups of repositories, such as namespaces. The repository s.List[i]
+// belongs to the group with the number groupOf[i], or is ignored if that number is -1. The
+// repositories of a group must be adjacent in s.List.
 func (s *Shares) By(groupOf []int, n int) []Size {
 	sizes := make([]Size, n)
-	// The repositories of one set can belong to several groups. The type groups holds the numbers
-	// of the first and the last of these groups. Both are -1 if no repository of the set is in a
-	// group.
+	// The repositories in one set can belong to different groups. of[i] holds the first and the
+	// last group that occur in the set s.sets[i]. Both are -1 if all of its repositories are
+	// ignored.
 	type groups struct{ first, last int32 }
 	of := make([]groups, len(s.sets))
 	of[emptySet] = groups{-1, -1}

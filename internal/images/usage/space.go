@@ -37,10 +37,12 @@ type Space struct {
 	Estimated bool `json:"-"`
 }
 
-// Space measures the named repository and the repositories below it. An empty name selects all
-// repositories. The list is sorted by name. Like a quota, the total counts shared blobs once and
-// includes blobs that no manifest refers to. If unique is set, Space also reads all other
-// repositories to compute Space.Unique.
+// Space measures the repository named within and the repositories below it, or all repositories if
+// within is empty. The list is sorted by name. The total is counted as for a quota: shared blobs
+// count once, and unreferenced blobs are included.
+//
+// If unique is set, Space also fills in the field Unique, which requires reading every repository
+// in the registry.
 func (c *Reporter) Space(ctx context.Context, within string, unique bool) (list []Space, total Space, err error) {
 	err = c.throttled(func(c *Reporter) error {
 		m, err := c.measure(ctx, within, unique, 0)
@@ -67,10 +69,10 @@ func (c *Reporter) SpaceAndGarbage(ctx context.Context, unique bool) (list []Spa
 	return list, total, garbage, err
 }
 
-// garbageWeight implements gc.Weight with the results of the finished space measurement. It returns
-// 0 if the blob or manifest under review need not be read, because it is known to be in use or is
-// not in the sample. Otherwise it returns how many objects that blob or manifest stands for in the
-// estimate of garbage.
+// garbageWeight implements gc.Weight, using the results of the finished space measurement. It
+// returns 0 for a blob or manifest that can be skipped, because it is known to be in use or is not
+// in the sample. Otherwise it returns m.weight for a blob, and 1 for a manifest, because manifests
+// are not sampled.
 func (m *spaceMeter) garbageWeight(review db.Review) int {
 	if review.Kind == db.ReviewManifest {
 		if m.manifests[manifestHash(review.Repository, review.Digest)] {
@@ -91,10 +93,11 @@ func (m *spaceMeter) garbageWeight(review db.Review) int {
 // bytes.
 const maxKnownManifests = 1_000_000
 
-// hashSeed is the seed for blobHash and manifestHash. To save memory, a measurement uses these
-// 64-bit hashes as map keys instead of digests. The hashes are much cheaper than db.ShortHashOf,
-// but differ between processes. They must not be used to choose which blobs are sampled, because
-// the estimate would then vary too.
+// hashSeed is the seed for blobHash and manifestHash, whose 64-bit results replace digests as map
+// keys to save memory.
+//
+// The seed is random, so these hashes must not select the sample of blobs: each process would
+// report a different estimate. Sampling uses db.ShortHashOf, which is stable but much slower.
 var hashSeed = maphash.MakeSeed()
 
 func blobHash(d digest.Digest) uint64 { return maphash.String(hashSeed, string(d)) }
@@ -130,17 +133,16 @@ type spaceMeter struct {
 	blobs  map[uint64]holder
 	reads  int32 // number of repositories read so far
 	listed int32 // number of requested repositories read so far for the current partition
-	// weight scales the sample of unreferenced blobs up to an estimate: each sampled blob stands
-	// for weight blobs. It is 1 if all unreferenced blobs are read.
+	// weight is how many unreferenced blobs each sampled blob represents, such as 10 if every tenth
+	// blob is read. It is 1 if all of them are read.
 	weight int
 
-	// The next two sets speed up the measurement of garbage, which follows the measurement of space
-	// (see garbageWeight).
+	// The next two fields let garbageWeight skip work when SpaceAndGarbage measures the garbage.
 	//
-	// manifests holds the hashes of the manifests that were found to exist, so that they are not
-	// read again. sample holds the unreferenced blobs that are in the sample, so that a map lookup
-	// can rule out other blobs without hashing their digests. sample is nil if all blobs are read,
-	// or if there are several partitions.
+	// manifests holds the hashes of the manifests that are known to exist, and need no second read.
+	//
+	// sample holds the unreferenced blobs that were sampled. Looking a blob up here is faster than
+	// calling inSample. The map is nil if all blobs are read, or if there are several partitions.
 	manifests map[uint64]bool
 	sample    map[digest.Digest]bool
 }
@@ -149,9 +151,8 @@ type spaceMeter struct {
 // whether it has been counted.
 type holder struct {
 	set int32 // the set of repositories, as an index into spaceMeter.tree.sets
-	// last identifies the most recently read repository that has the blob, so that the blob counts
-	// only once per repository. It is the value of the counter spaceMeter.reads when that
-	// repository was read.
+	// last keeps the blob from being counted twice in one repository. It is the sequence number
+	// (spaceMeter.reads) of the last repository in which the blob was found.
 	last     int32
 	counted  bool // the blob is included in the total
 	orphaned bool // the blob belongs to a deleted image of a requested repository
@@ -230,9 +231,9 @@ func (m *spaceMeter) addAllRepositories(ctx context.Context, repositories []stri
 	return g.Wait()
 }
 
-// register returns the position of each repository in m.list, or -1 if the caller did not ask for
-// that repository. The same repositories are read once for each partition, so only the call for
-// partition 0 appends them to m.list.
+// register returns the position of each repository in m.list, or -1 for a repository that is not
+// requested. In partition 0, it also appends the requested repositories to m.list. The later
+// partitions read the same repositories in the same order, and reuse these entries.
 func (m *spaceMeter) register(repositories []string, part int) []int32 {
 	indexes := make([]int32, len(repositories))
 	for i, name := range repositories {
@@ -248,9 +249,9 @@ func (m *spaceMeter) register(repositories []string, part int) []int32 {
 	return indexes
 }
 
-// addRepositories measures the given repositories, counting only the blobs in the partition with
-// the number part. It starts reading immediately, but does not touch the state of the measurement
-// until the previous batch has finished and closed the channel turn.
+// addRepositories measures one batch of repositories, counting only the blobs in the given
+// partition. It starts reading immediately, but waits for turn before it changes m. That channel is
+// closed when the previous batch has finished.
 func (m *spaceMeter) addRepositories(ctx context.Context, repositories []string, part int, turn <-chan struct{}) error {
 	var indexes []int32
 	awaitTurn := sync.OnceFunc(func() {
@@ -296,8 +297,8 @@ func (m *spaceMeter) addRepositories(ctx context.Context, repositories []string,
 func exists(rec *format.Record) bool { return db.Visible(rec) || db.Revivable(rec) }
 
 // addUnused adds the sizes of the unreferenced blobs in one partition to the total. No manifest
-// refers to these blobs, so the only way to find them is through their pending reviews, the checks
-// that garbage collection has scheduled for them.
+// lists these blobs, so addUnused finds them through the reviews that garbage collection has
+// scheduled for them.
 func (m *spaceMeter) addUnused(ctx context.Context, part int) error {
 	if part == 0 {
 		if err := m.chooseSample(ctx); err != nil {
@@ -336,9 +337,9 @@ func (m *spaceMeter) addUnused(ctx context.Context, part int) error {
 	})
 }
 
-// uncounted reports whether the blob of a pending garbage collection review is a candidate for the
-// total. That is the case if the blob is in the given partition, belongs to a requested repository,
-// and has not been counted yet.
+// uncounted reports whether the reviewed blob may still have to be added to the total. That is the
+// case if the blob is in the given partition, belongs to a requested repository, and has not been
+// counted yet.
 func (m *spaceMeter) uncounted(review db.Review, part int) bool {
 	return m.inPart(review.Digest, part) && m.requested(review.Repository) && !m.blobs[blobHash(review.Digest)].counted
 }
@@ -352,15 +353,16 @@ func (m *spaceMeter) inPart(d digest.Digest, part int) bool {
 	return in == part
 }
 
-// chooseSample sets m.weight, so that reading one in every m.weight unreferenced blobs gives a
-// sample of about m.sampleSize blobs. For this purpose, it estimates the number of unreferenced
-// blobs. It counts the blobs in the first partition that await garbage collection and were not
-// found in any manifest, and multiplies that count by the number of partitions.
+// chooseSample sets m.weight so that about m.sampleSize unreferenced blobs are read. For example,
+// with 200,000 such blobs and a sample size of 20,000, the weight is 10, and every tenth blob is
+// read.
 func (m *spaceMeter) chooseSample(ctx context.Context) error {
 	m.weight = 1
 	if m.sampleSize == 0 {
 		return nil
 	}
+	// Only partition 0 has been read so far. To estimate the number of all unreferenced blobs,
+	// count each one in that partition m.parts times.
 	blobs := 0
 	err := m.collector.EachPendingReview(ctx, []db.ReviewKind{db.ReviewLink}, func(review db.Review) error {
 		if m.uncounted(review, 0) {
@@ -395,8 +397,9 @@ func (m *spaceMeter) checkFits() error {
 
 var errTooManyBlobs = errors.New("too many blobs")
 
-// add adds the size of the blob or manifest p to the size of its repository and to the total. Each
-// of these two sums counts p only once.
+// add adds the size of the blob or manifest p to its repository's size and to the total, unless
+// they already include it. index is the repository's position in m.list, or -1 if it is not
+// requested. read is the repository's sequence number (see holder.last).
 func (m *spaceMeter) add(p images.Part, index, read int32, part int) {
 	if !m.inPart(p.Digest, part) {
 		return

@@ -44,8 +44,8 @@ type Record struct {
 	Tags       []string      `json:"tags,omitempty"`
 	Digest     digest.Digest `json:"digest,omitempty"`
 	Credential string        `json:"credential,omitempty"` // ID of the password or token
-	// For is the user whose account the action has changed, or the owner of the token that the
-	// action has created or revoked.
+	// For is the user that the action affects: the owner of the account that was changed, or of the
+	// token that was created or revoked.
 	For    string `json:"for,omitempty"`
 	Source string `json:"source,omitempty"` // the source registry of a "follow" command, or the branch of "bucket drop"
 	// Rule is the name of the rule in policy.access that permitted the action.

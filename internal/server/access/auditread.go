@@ -76,9 +76,9 @@ func (a *Audit) Backward(before time.Time, each func(Record) bool) error {
 	return nil
 }
 
-// offsetOfTime returns the offset in the log f from which to read backward to find all records that
-// are older than the time before. It uses binary search, and adds one block as a margin, because
-// the records of different processes may be slightly out of order.
+// offsetOfTime searches the log f for the given time, and returns an offset that lies after all
+// older records. It uses binary search, and adds one block as a margin, because the records of
+// different processes may be slightly out of order.
 func offsetOfTime(f io.ReaderAt, size int64, before time.Time) int64 {
 	low, high := int64(0), size
 	for high-low > auditReadBlock {

@@ -24,8 +24,8 @@ type Options struct {
 	// Rules are the access rules. If they are nil, every user has full access, and clients send
 	// their password with each request.
 	Rules *policy.Access
-	// Sources are tried in order to verify a password. A *Passwords source must be last, because it
-	// would count a token as a wrong password, and rate-limit the client.
+	// Sources are tried in order to verify a password. A *Passwords source must be last. Otherwise
+	// it would count tokens for other sources as wrong passwords, and rate-limit the client.
 	Sources []Source
 	// External checks the tokens of another token server. If nil, the Authorizer issues tokens
 	// itself.
@@ -104,9 +104,9 @@ func (a *Authorizer) SetRules(rules *policy.Access) error {
 	return nil
 }
 
-// IssuesTokens reports whether the Authorizer issues bearer tokens itself, so that the server must
-// route token requests to ServeHTTP. That is the case if there are access rules and no external
-// token server.
+// IssuesTokens reports whether the Authorizer issues bearer tokens itself, which it does if there
+// are access rules and no external token server. The server must then route token requests to
+// ServeHTTP.
 func (a *Authorizer) IssuesTokens() bool {
 	return a != nil && a.opt.Rules != nil && a.opt.External == nil
 }
@@ -324,10 +324,10 @@ func (a *Authorizer) Challenge(r *http.Request, repository string) http.Header {
 // authorizeExternally verifies a token from the external token server.
 func (a *Authorizer) authorizeExternally(r *http.Request, access []api.Access) (s authentication, err error) {
 	s.header = true
-	// Without access rules, the external token alone decides what is allowed. So check the token
-	// against the full repository names, such as docker.io/team/app for a mirrored repository.
-	// Otherwise a token for the local repository team/app would also give access to that mirrored
-	// repository.
+	// Without access rules, the external token alone decides what is allowed, so it must name each
+	// repository in full. For example, a client may request the mirrored repository
+	// docker.io/team/app by the short name team/app. A token for the local repository team/app must
+	// not permit that request.
 	if a.opt.Rules == nil {
 		access = slices.Clone(access)
 		for i := range access {
@@ -387,8 +387,8 @@ func (a *Authorizer) visible(id Identity) func(string) bool {
 	}
 }
 
-// deny returns the error for a client without permission. The error asks an anonymous client to log
-// in.
+// deny returns the error for a client that lacks the permission want. If the client is anonymous,
+// the error asks it to log in.
 func (a *Authorizer) deny(r *http.Request, s authentication, access []api.Access, want api.Access) error {
 	reason, with := "no rule permits it", ""
 	if want.Type == "repository" && !s.Limits.Allow(cmp.Or(want.FullName, want.Name), policy.Action(want.Action)) {

@@ -1,7 +1,7 @@
 // Package access authenticates clients and authorizes their requests.
 //
-// A Source checks one kind of password: passwords from an htpasswd file, the registry's own tokens,
-// or the tokens of an OpenID Connect issuer. The Source returns an Identity. That Identity
-// represents the client both in the tokens that the registry signs and in the rules of package
-// policy.
+// A client logs in with a password from an htpasswd file, with a robot token or personal token, or
+// with the token of an OpenID Connect issuer. For each kind of login, a Source checks the
+// credentials and returns an Identity. The rules of package policy decide what that Identity may
+// do. The bearer tokens that the registry signs carry the Identity to later requests.
 package access

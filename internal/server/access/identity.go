@@ -14,8 +14,8 @@ import (
 // Identity is an authenticated client; the zero value is an anonymous one.
 type Identity struct {
 	policy.User
-	// Limits restrict the client to a subset of what the access rules permit its user to do. nil
-	// means no restriction.
+	// Limits restrict the client further than the access rules do, for example to the repositories
+	// of a token. If Limits is nil, only the rules apply.
 	Limits *Limits
 	// Credential identifies the password or token that was used to log in, without revealing it.
 	// Source.Check uses it to detect a revocation, and the audit log records it. It is "" if the
@@ -34,8 +34,8 @@ type Identity struct {
 const PersonPrefix = "person:"
 
 // PersonOf returns the Identity.Credential of a user who has signed in with an OIDC issuer. The
-// result is derived from the issuer and the subject claim, because an issuer may reassign a user
-// name to another person, but never a subject.
+// result is derived from the issuer and the subject claim, rather than from the user name. An
+// issuer may give a user name to another person later, but it never reuses a subject.
 func PersonOf(issuer, subject string) string {
 	sum := sha256.Sum256([]byte(issuer + "\x00" + subject))
 	return PersonPrefix + hex.EncodeToString(sum[:16])

@@ -17,8 +17,8 @@ import (
 )
 
 // Passwords is the Source for an htpasswd file, and reloads the file after each change. It must be
-// the last Source in Options.Sources, because it would count a token as a wrong password, and
-// rate-limit the client.
+// the last Source in Options.Sources. Otherwise it would see the tokens that are meant for other
+// sources, count them as wrong passwords, and rate-limit the client.
 type Passwords struct {
 	file     string
 	log      *slog.Logger
@@ -60,8 +60,8 @@ func (p *Passwords) current() (credentials.Passwords, error) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	// Take the file's modification time and size before reading it. If the file changes during the
-	// read, the next request then sees a different version, and reads the file again.
+	// The version comes from the Stat call above, before the file is read. If the file changes
+	// during the read, the next request therefore sees a new version, and reads the file again.
 	if version := (fileVersion{info.ModTime(), info.Size()}); p.users == nil || version != p.of {
 		users, ignored, err := credentials.ReadPasswords(p.file)
 		if err != nil {
@@ -121,12 +121,13 @@ func (p *Passwords) Credential(user string) (string, error) {
 // debounceDelay is how long a file must be unchanged before it is assumed to be completely written.
 const debounceDelay = time.Second
 
-// Removed reports whether a user who existed at the time since has been removed from the htpasswd
-// file. To avoid false alarms, it returns false for a missing user in these cases:
+// Removed reports whether a user has been removed from the htpasswd file. since is a time at which
+// the user is known to have existed. To avoid false alarms, a missing user does not count as
+// removed in these cases:
 //
-//   - The file cannot be read, has no users, or has not changed after the time since. The registry
+//   - The file cannot be read, has no users, or has not been modified since that time. The registry
 //     is then probably reading the wrong file.
-//   - The file has changed within the last debounceDelay, and may be only partly written.
+//   - The file was modified less than debounceDelay ago, and may be only partly written.
 func (p *Passwords) Removed(user string, since time.Time) bool {
 	users, err := p.current()
 	if err != nil || len(users) == 0 || users[user] != nil {

@@ -11,8 +11,8 @@ import (
 // maxCached is the maximum number of entries in a secretCache.
 const maxCached = 4096
 
-// secretCache maps secrets to values. It does not store the secrets themselves, only their HMACs,
-// whose key is generated when the process starts.
+// secretCache maps secrets to values. It stores only the HMACs of the secrets, not the secrets
+// themselves. Each cache generates its own random HMAC key.
 type secretCache[V any] struct {
 	secret [32]byte
 

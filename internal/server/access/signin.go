@@ -16,8 +16,8 @@ import (
 const SessionLifetime = 12 * time.Hour
 
 // sessionAudience is the JWT audience of the tokens in the session cookies of the web pages. The
-// registry API does not accept tokens with this audience. A request that another site makes the
-// user's browser send with the cookie (cross-site request forgery) therefore cannot use the API.
+// registry API does not accept tokens with this audience, which protects the API from cross-site
+// request forgery.
 var sessionAudience = jwt.Audience{"pages"}
 
 // Session describes the session of a user who has signed in to the web pages.

@@ -29,10 +29,10 @@ var (
 )
 
 const (
-	// proxyFactor scales the limits on wrong passwords for an untrusted proxy, that is, a sender
-	// that sets forwarding headers but is not in http.trustedproxies. Each client that such a proxy
-	// names gets the normal limits. The proxy could invent clients to evade those limits, so all of
-	// its clients together are also limited to proxyFactor times the normal limits.
+	// proxyFactor limits the wrong passwords that come through an untrusted proxy, that is, a
+	// sender that sets forwarding headers but is not in http.trustedproxies. Each forwarded client
+	// address gets the normal limits. But the proxy could invent such addresses, so it also has an
+	// overall limit, which is proxyFactor times the normal limit.
 	proxyFactor = 10
 	// refusalDelay is how long the refusal of a login takes. It is longer than a bcrypt comparison,
 	// so that response times do not reveal which users exist.
@@ -44,23 +44,24 @@ const (
 	proxyWarningInterval = time.Hour
 )
 
-// throttle verifies passwords and rate-limits wrong passwords. Many people may share an address, so
-// it limits the effect of one client's wrong passwords on other logins:
+// throttle verifies passwords and rate-limits wrong passwords. A refusal does not reveal whether
+// the user exists.
 //
-//   - A password that was accepted before is still accepted.
-//   - The same user can still log in from another client, even if both clients use a proxy that is
-//     not in http.trustedproxies.
-//   - Other users can still log in from the same client, until the limit perClient is reached.
-//     Attempts with user names that do not exist never count against existing users.
+// Clients are identified by their address, which many people may share. To keep one person's wrong
+// passwords from locking out others, these logins still work while a user is throttled:
 //
-// A refusal does not reveal whether the user exists.
+//   - Any login with a password that was accepted before.
+//   - The same user's logins from another client. This holds even if both clients are behind a
+//     proxy that is not in http.trustedproxies.
+//   - Other users' logins from the same client, until that client reaches the limit perClient.
+//     Attempts with user names that do not exist never lock out existing users.
 type throttle struct {
 	log      *slog.Logger
 	accepted *secretCache[struct{}]
 	users    attempts
-	// unknownUsers tracks login attempts with user names that do not exist, separately from those
-	// of existing users. One counter is shared: each client's total (see perClient) in unknownUsers
-	// also includes that client's wrong passwords for existing users.
+	// unknownUsers tracks the attempts with user names that do not exist. Its perClient buckets
+	// also count the wrong passwords of existing users. verify uses these buckets to choose between
+	// a refusal and a request to wait, so that the choice does not reveal whether the user exists.
 	unknownUsers     attempts
 	checks           chan struct{} // semaphore for bcrypt comparisons
 	lastProxyWarning atomic.Int64  // when warnOfProxy last logged, in Unix seconds
@@ -206,9 +207,10 @@ func originOf(ctx context.Context) origin {
 	return from
 }
 
-// buckets returns the leaky buckets that count a wrong password from this origin against the limit
-// l. purpose distinguishes the buckets of different limits. A client is throttled if any of the
-// returned buckets is full.
+// buckets returns the leaky buckets that enforce the limit l for this origin: one for the client,
+// and a second one for its proxy if the request was forwarded by an untrusted proxy. The client is
+// throttled if either bucket is full. purpose, such as "user alice" or "all", becomes part of the
+// buckets' keys, so that each limit has its own buckets.
 func (o origin) buckets(purpose string, l limit) []bucket {
 	list := []bucket{{bucketKeyOf(network(o.address), network(o.forwarded), purpose), l}}
 	if o.forwarded != "" {
@@ -217,8 +219,8 @@ func (o origin) buckets(purpose string, l limit) []bucket {
 	return list
 }
 
-// bucket identifies a leaky bucket, which counts wrong passwords for rate limiting, and holds the
-// limit that applies to it.
+// bucket holds the key and the limit of one leaky bucket that counts wrong passwords. The bucket's
+// fill level is stored in counters, under that key.
 type bucket struct {
 	key bucketKey
 	limit
@@ -231,8 +233,8 @@ func bucketKeyOf(texts ...string) bucketKey {
 	return bucketKey(s[:])
 }
 
-// network returns the range of addresses that a single internet connection typically controls: the
-// address itself for IPv4, or its /64 network for IPv6.
+// network returns the address range that counts as one client. For IPv4, that is the address
+// itself. For IPv6, it is the /64 network, because one subscriber typically controls all of it.
 func network(address string) string {
 	a, err := netip.ParseAddr(address)
 	if err != nil || a.Unmap().Is4() {

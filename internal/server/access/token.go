@@ -26,8 +26,8 @@ import (
 // checked on each request.
 const tokenLifetime = 15 * time.Minute
 
-// Scope names a resource, such as a repository, and the actions on that resource for which a client
-// has requested a bearer token.
+// Scope is the access that a client has requested for a bearer token: a resource, such as a
+// repository, and a list of actions, such as pull and push.
 type Scope struct {
 	Type    string   `json:"type"`
 	Name    string   `json:"name"`
@@ -87,10 +87,12 @@ type tokens struct {
 	opened *secretCache[claims] // caches verified tokens, because clients reuse a token
 }
 
-// temporaryKey signs tokens while the secret that all registry processes share does not exist yet
-// and cannot be created, because the storage is full or read-only. This keeps pulls working. Only
-// this process accepts tokens that are signed with temporaryKey, and only until the shared secret
-// exists. After that, clients have to request new tokens.
+// temporaryKey is a fallback key for signing tokens. The regular key is derived from a secret in
+// the storage. If that secret does not exist yet and the storage is full or read-only, the secret
+// cannot be created. temporaryKey then keeps pulls working.
+//
+// Only this process accepts the tokens that temporaryKey has signed. Once the secret exists, these
+// tokens become invalid, and clients have to request new ones.
 var temporaryKey = []byte(rand.Text() + rand.Text())
 
 func (t *tokens) signingKey(ctx context.Context) ([]byte, error) {

@@ -70,8 +70,8 @@ func (c *call) sendSpan(b *images.Blob, s span, status int, open bool) error {
 		return nil
 	}
 	c.w.first = status
-	// copyOpen reads the blob in several parts. Do not use it for an evicted blob, because the
-	// digest of a blob from the bucket can be verified only if the blob is read in one piece.
+	// Do not use copyOpen for an evicted blob, which is read from the bucket. Such a blob's digest
+	// can be verified only if the blob is read in one piece, and copyOpen reads it in several.
 	if open && !b.Evicted() {
 		return c.copyOpen(b, s)
 	}
@@ -107,8 +107,8 @@ func (c *call) sendSpans(b *images.Blob, spans []span) error {
 	return err
 }
 
-// copy sends a part of a blob to the client. It writes directly from the storage's buffers, without
-// copying them.
+// copy sends a range of a blob to the client. It writes directly from the storage's buffers,
+// without an intermediate buffer.
 func (c *call) copy(b *images.Blob, s span) error {
 	r := c.h.open(b, c.r.Context(), s.start, s.length)
 	defer r.Close()

@@ -19,8 +19,9 @@ func (c *call) setCacheControl() {
 		directives = []string{"no-cache"}
 	}
 	isContent := c.route.kind == kindBlob || c.route.kind == kindManifest
-	// Only blobs and manifests can be public. A list is private even for a public repository,
-	// because its content can depend on the user.
+	// If Options.Public is nil, the registry needs no login, and every response is public.
+	// Otherwise, only blobs and manifests can be public. A list is private even for a public
+	// repository, because its content can depend on the user.
 	if isPublic := c.h.opt.Public == nil || isContent && c.h.opt.Public(c.route.name); !isPublic && !slices.Contains(directives, "private") {
 		directives = append([]string{"private"}, directives...)
 	}

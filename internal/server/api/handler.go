@@ -230,9 +230,9 @@ func (c *call) authorize() (err error) {
 	}
 	_, both := c.h.opt.Authorize(c.r, append(slices.Clone(access), c.named(Access{Type: "repository", Name: from, Action: "pull"})))
 	if err != nil {
-		// The client may not push to the target repository. Prefer the error in both, which comes
-		// from authorizing the target and the mount's source together. Its WWW-Authenticate
-		// challenge asks for access to both repositories.
+		// The client may not push to the target repository. Respond with the error of the second
+		// Authorize call, if it failed too. That error's WWW-Authenticate challenge asks for access
+		// to the mount's source as well as to the target.
 		return c.refused(cmp.Or(both, err))
 	}
 	if both != nil {
@@ -359,9 +359,10 @@ func (c *call) allowed(except ...string) string {
 // change returns the context for a change to the store that must run to completion, such as a blob
 // upload. The context is not canceled when the client disconnects.
 //
-// Writes of tags and manifests use the request's own context instead, so that the store can see a
-// disconnect and decide whether to finish the write. If such a write finished late, it could
-// overwrite a newer version that the client has pushed in the meantime.
+// Writes of tags and manifests do not use this context, because finishing them after a disconnect
+// can be harmful: a late write could overwrite a newer version that the client has pushed since.
+// They use the request's own context, so that the store sees the disconnect and can decide whether
+// to finish.
 func (c *call) change() context.Context { return context.WithoutCancel(c.r.Context()) }
 
 func (c *call) event(e Event) {

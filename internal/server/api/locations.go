@@ -68,10 +68,13 @@ func PublicOrigin(r *http.Request, httpHost *url.URL) url.URL {
 	return url.URL{Scheme: o.scheme, Host: o.host}
 }
 
-// hostPreserved guesses whether the request's Host header is still the one that the client sent,
-// although the request has passed through a proxy. The proxy may instead have replaced it with the
-// address at which the proxy reaches the registry, such as "registry" or "127.0.0.1:5000". It may
-// also have removed the port.
+// hostPreserved guesses whether a proxy has passed on the client's Host header unchanged. It
+// returns false in these cases:
+//
+//   - Host is malformed.
+//   - Host has no port, although X-Forwarded-Port names one. The proxy may have removed the port.
+//   - Host looks like the internal address at which the proxy reaches the registry, such as
+//     "registry" or "127.0.0.1:5000".
 func hostPreserved(r *http.Request, o origin) bool {
 	if !isHost(r.Host) || o.port != "" && !hasPort(r.Host) {
 		return false

@@ -81,9 +81,9 @@ func (c *call) getManifest() error {
 	return nil
 }
 
-// recordPull records that a client has pulled a manifest. Retention rules, the scheduling of
-// vulnerability scans, and the list of images that pull rules refuse all depend on when an image
-// was last pulled. Pulls by follower registries and by vulnerability scanners are not recorded.
+// recordPull records that a client has pulled a manifest, unless the client is a follower registry
+// or a vulnerability scanner. The time of the last pull is used by retention rules, to schedule
+// vulnerability scans, and to list the images that violate pull rules.
 func (c *call) recordPull(m *images.Manifest) {
 	if !c.fromFollower() && !c.grant.Scanner && c.r.Header.Get(scans.Header) == "" {
 		c.h.store.Pulled(c.route.name, m.Digest)

@@ -16,15 +16,17 @@ const (
 	openPause = 4 * time.Millisecond
 )
 
-// copyOpen sends an open-ended range (bytes=N-). Clients that download in parallel request such a
-// range, read a few MiB, and close the connection. At full speed, the registry would by then have
-// written much more into the network buffers, only for it to be discarded. copyOpen therefore sends
-// the start of the range in steps of openStep bytes, pauses after each step, and stops if the
-// client has closed the connection. A client that reads the entire range is delayed by less than
-// 0.1 s in total.
+// copyOpen sends an open-ended range (bytes=N-). Some clients use such ranges for parallel
+// downloads: they read a few MiB of each range, and then close the connection. At full speed, the
+// registry would by then have written much more into the network buffers, and that data would be
+// wasted.
 //
-// Smaller socket buffers are not an alternative: in measurements they sent more data, were much
-// slower, and had no effect with TLS and HTTP/2.
+// copyOpen therefore sends the start of the range in steps of openStep bytes. It pauses after each
+// step, and stops if the client has closed the connection. A client that reads the entire range is
+// delayed by less than 0.1 s in total.
+//
+// Smaller socket buffers do not solve the problem. In measurements, they wasted more data than the
+// pauses and were much slower. With TLS and HTTP/2, they had no effect.
 func (c *call) copyOpen(b *images.Blob, s span) error {
 	if s.length > openStep {
 		c.r = c.r.WithContext(images.WithParts(c.r.Context()))

@@ -36,8 +36,8 @@ type Options struct {
 	// MaxManifest is the maximum size of a manifest in bytes; default 4 MiB.
 	MaxManifest int64
 	// TagsMax is the maximum page size that a client can request for a list of tags; default 10000.
-	// A client that requests no page size gets pages of 10000 tags, or of TagsMax if that is
-	// larger.
+	// A lower TagsMax does not affect clients that request no page size. Their pages hold
+	// max(10000, TagsMax) tags.
 	TagsMax int
 	// CatalogMax is the maximum page size of the catalog; default 10000.
 	CatalogMax int
@@ -70,9 +70,9 @@ type Options struct {
 	// repository is public.
 	Public func(repository string) bool
 	// PullsUnknown is true if the registry cannot tell which repositories a user may pull, because
-	// an external token server decides that. The list of repositories for a follower registry may
-	// then include some that the follower may not pull. To reveal nothing but their names, the list
-	// omits the fingerprints (content hashes) of all repositories.
+	// an external token server decides that. The summary of repositories that is sent to follower
+	// registries then omits all fingerprints (content hashes). Otherwise a follower could get the
+	// fingerprints of repositories that it may not pull.
 	PullsUnknown bool
 	// Followable serves the endpoints that follower registries query to replicate this registry. If
 	// it is nil, these endpoints respond with 404.
@@ -169,8 +169,9 @@ type Access struct {
 	FullName string
 }
 
-// PullAny is the permission to pull blobs from all repositories. Its type is "registry" rather than
-// "repository", so it is never matched against the repository patterns of access rules.
+// PullAny is the permission to pull blobs from all repositories. A blob mount needs it if the
+// request names no source repository. Its Type is "registry", so access rules never take its Name
+// for the name of a repository.
 var PullAny = Access{Type: "registry", Name: "blobs", Action: "pull"}
 
 // Grant is the result of an authorization.
@@ -183,15 +184,16 @@ type Grant struct {
 	// Scanner is true if an access rule gives the user the scan permission for the request's
 	// repository. A scanner's pulls do not count as a use of the image for retention or eviction.
 	Scanner bool
-	// Pusher is true if the user has permission to push to the request's repository, even if the
-	// request's bearer token was issued only for pulls. It is set only in requests for manifests,
-	// where it exempts the reads that are part of a push from the pull rules.
+	// Pusher is true if the user may push to the request's repository, even if this request's
+	// bearer token allows only pulls. It is set only in requests for manifests. Clients also read
+	// manifests during a push, and Pusher lets Options.CheckPull exempt those reads from pull
+	// rules.
 	Pusher bool
 	// Groups lists the user's groups at an OIDC issuer.
 	Groups []string
-	// Delegated is true if the client has logged in with a robot's token that was created by a
-	// manager of that robot. A manager is a user whom the setting policy.robots allows to manage
-	// the robot's tokens.
+	// Delegated is true if the client has logged in with a robot's token, and a manager rather than
+	// an administrator created that token. A manager is a user who may manage the robot's tokens
+	// because of a rule in policy.robots.
 	Delegated bool
 }
 

@@ -13,8 +13,9 @@ const (
 	// defaultListSize is the page size of a tag list if the client sends no query parameter n. The
 	// value is large because many programs read only the first page.
 	//
-	// The same value is the default limit for n. Some programs request n=10000 and read only a few
-	// pages, so a lower limit would make them miss tags.
+	// defaultListSize is also the default for the largest n that a client can request. Some
+	// programs request n=10000 and stop after a few pages, so smaller pages would make them miss
+	// tags.
 	defaultListSize = 10000
 	// defaultCatalogSize is the page size of the catalog if the client sends no query parameter n,
 	// as in Docker's registry.
@@ -105,8 +106,9 @@ func (c *call) repositories(n int) (page []string, more bool, err error) {
 	return page[:min(n, len(page))], len(page) > n, nil
 }
 
-// appendList appends a list of names as the last field of a JSON object. It encodes the JSON
-// directly, because encoding/json takes several times as long.
+// appendList appends an array of names as the last field of a JSON object, and closes the object.
+// field is the JSON text before the first name, such as `,"tags":[`. appendList avoids
+// encoding/json, which takes several times as long.
 func appendList(b []byte, field string, names []string) []byte {
 	size := len(field) + len("]}")
 	for _, name := range names {

@@ -27,8 +27,8 @@ const (
 	// maxTags limits the number of tags that one PUT can set. The OCI specification requires
 	// registries to accept at least 10.
 	maxTags = 256
-	// maxTagHeaders limits the number of OCI-Tag lines in a response. Python's HTTP client, for
-	// example, refuses a response with 100 header lines.
+	// maxTagHeaders limits the number of OCI-Tag header lines in a response, because some clients
+	// refuse a response with too many header lines. Python's HTTP client fails at 100 lines.
 	maxTagHeaders = 50
 )
 
@@ -132,9 +132,9 @@ func (c *call) putConditions(put *images.PutManifest) error {
 	return nil
 }
 
-// conditionDigests returns the digests that the values of an If-Match or If-None-Match header list.
-// For the wildcard, it returns the single element "*". Weak entity tags are included only if weakly
-// is true.
+// conditionDigests parses an If-Match or If-None-Match header, and returns the digests in it. For
+// the wildcard, it returns the single element "*". Weak entity tags are included only if weakly is
+// true.
 func conditionDigests(values []string, weakly bool) (digests []digest.Digest) {
 	tags, any := parseTags(values)
 	if any {

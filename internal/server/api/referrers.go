@@ -49,8 +49,9 @@ func (c *call) referrers() error {
 			break
 		}
 		for i, d := range page {
-			// Apply the filter here too. The store takes an empty artifactType to mean any type,
-			// but a client that sends an empty artifactType asks for manifests without a type.
+			// The store has already filtered by artifactType, unless that value is empty. Filter
+			// again for that case, because a client that sends an empty artifactType wants only the
+			// manifests without a type.
 			if !c.query.Has("artifactType") || d.ArtifactType == wanted {
 				text, err := json.Marshal(d)
 				if err != nil {

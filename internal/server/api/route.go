@@ -43,7 +43,7 @@ type route struct {
 }
 
 // parseRoute parses a path (see "Endpoints" in the OCI specification). It parses from the end of
-// the path, because a repository may be named "manifests/tags".
+// the path, because a repository name may itself contain elements such as "manifests" or "tags".
 func parseRoute(path string) (route, bool) {
 	path, ok := strings.CutPrefix(path, "/v2")
 	if !ok {

@@ -13,9 +13,9 @@ import (
 // These constants limit how many bytes of a response are passed to one Write. The write deadline is
 // extended between writes, so small writes keep a slow client from timing out.
 //
-// piece is the normal limit, so a client counts as stalled only if it reads less than about 64 KiB
-// per StallTimeout. Larger writes are cheaper, so the limit rises to largest after a fast write. A
-// write is fast if it takes less than StallTimeout/fastShare.
+// The normal limit is piece, so a client counts as stalled only if it reads less than about 64 KiB
+// per StallTimeout. If the previous write was fast, the limit is largest instead, because larger
+// writes are cheaper. A write is fast if it takes less than StallTimeout/fastShare.
 const (
 	piece     = 64 << 10
 	largest   = 4 * piece
@@ -39,8 +39,8 @@ func newResponse(w http.ResponseWriter, r *http.Request, stall time.Duration) *r
 	return &response{ResponseWriter: w, control: http.NewResponseController(w), stall: stall, head: r.Method == http.MethodHead}
 }
 
-// touch extends the write deadline and returns the current time. It ignores writers that do not
-// support deadlines, as in tests.
+// touch extends the write deadline and returns the current time. It ignores errors, because some
+// writers, such as those in tests, do not support deadlines.
 func (w *response) touch() time.Time {
 	now := time.Now()
 	if now.Sub(w.set) > w.stall/4 {
@@ -124,9 +124,9 @@ type body struct {
 	err    error // the first error other than io.EOF
 }
 
-// maxPaused limits how much the read deadline of a request body is extended to make up for the time
-// during which the registry did not read. It equals the longest time that package store lets a push
-// wait for buffer memory.
+// maxPaused is the upper limit of body.paused, the extra time that a client gets after the registry
+// has paused reading. The value matches the longest such pause: package store lets a push wait this
+// long for buffer memory.
 const maxPaused = 30 * time.Second
 
 // read returns the request's body, wrapped so that reading fails if the client stalls or if the

@@ -14,9 +14,10 @@ import (
 )
 
 // An upload URL contains a signed token, which proves that this registry has issued the upload ID.
-// Because of this proof, the registry need not store anything when an upload starts. The token
-// contains the expiry time, the digest algorithm that the client announced, and an HMAC-SHA256. The
-// HMAC covers the expiry time, the algorithm, the repository, and the upload ID.
+// The registry therefore need not store anything when an upload starts.
+//
+// The token contains the expiry time, the digest algorithm that the client announced, and an
+// HMAC-SHA256. The HMAC covers those two values, the repository, and the upload ID.
 
 const (
 	stateKey   = "_state"

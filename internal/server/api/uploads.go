@@ -27,8 +27,8 @@ func (c *call) startUpload() error {
 		if err := c.setDigest(c.query.Get("digest")); err != nil {
 			return err
 		}
-		// If the request has no body, the client will send the blob later with a PUT. The exception
-		// is the empty blob, which is complete already.
+		// The request is a monolithic upload if it has a body, or if the digest is that of the
+		// empty blob. Otherwise the client will send the blob later with a PUT.
 		if c.r.ContentLength != 0 || c.digest == c.digest.Algorithm().FromBytes(nil) {
 			b, err := c.h.store.PutBlob(c.change(), c.route.name, c.read(-1), c.digest, c.grant.author())
 			if err != nil {

@@ -157,9 +157,9 @@ func finalize(ctx context.Context, client *acme.Client, order *acme.Order, csr [
 	if _, refused := errors.AsType[*acme.Error](err); err == nil || refused {
 		return chain, err
 	}
-	// The CA has not refused the request, so CreateOrderCert may have failed only while it waited
-	// for the certificate. It polls the URL in the response's Location header, which RFC 8555 does
-	// not require the CA to send. So try again by polling the order's own URL.
+	// The CA has not refused the request, so it may still issue the certificate. CreateOrderCert
+	// waits for the certificate by polling the URL in the response's Location header. That fails if
+	// the CA omits the header, which RFC 8555 allows. So poll the order's own URL instead.
 	issued, waitErr := client.WaitOrder(ctx, order.URI)
 	if waitErr != nil {
 		return nil, waitErr

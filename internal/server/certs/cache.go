@@ -13,7 +13,8 @@ import (
 	"golang.org/x/crypto/acme/autocert"
 )
 
-// These are autocert's file names. A certificate's file is named after its host, and holds the
+// These names follow autocert's layout of the cache directory. Besides the account key, the
+// directory has a file for each certificate. That file is named after the host, and holds the
 // private key followed by the chain, in PEM.
 const (
 	accountKeyFile       = "acme_account+key"

@@ -58,8 +58,8 @@ type Manager struct {
 // use ECDSA.
 type host struct{ ecdsa, rsa *renewer }
 
-// New returns a Manager with the certificates in the cache. It neither writes files nor contacts
-// the authority. It logs a warning for each unusable setting.
+// New returns a Manager, and loads any existing certificates from the cache directory. It neither
+// writes files nor contacts the authority. It logs a warning for each unusable setting.
 func New(opt Options, log *slog.Logger) (*Manager, error) {
 	certPEM, keyPEM, err := SelfSigned(placeholderName)
 	if err != nil {

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// Failed attempts are repeated with exponential backoff, which stays within the five failed
-	// validations per hour that Let's Encrypt allows.
+	// Failed attempts are repeated with exponential backoff, because Let's Encrypt limits failed
+	// validations to five per hour.
 	firstBackoff = time.Minute
 	maxBackoff   = time.Hour
 	// maxRetryAfter limits how long a renewer waits when the CA's rate limit asks for a delay.
@@ -128,16 +128,17 @@ func (r *renewer) isFresh(cert *tls.Certificate) bool {
 	return cert != nil && cert.Leaf.VerifyHostname(r.name) == nil && r.untilRenewal(cert.Leaf) > 0
 }
 
-// untilRenewal returns the time until a certificate is due for renewal. A certificate is due when
-// its remaining validity falls to a third of its lifetime or to 30 days, whichever is shorter.
+// untilRenewal returns the time until a certificate is due for renewal. A certificate is due a
+// margin before it expires. The margin is a third of its lifetime, but at most 30 days. r.jitter
+// delays the renewal by up to 1% of that margin.
 func (r *renewer) untilRenewal(leaf *x509.Certificate) time.Duration {
 	margin := min(leaf.NotAfter.Sub(leaf.NotBefore)/3, 30*24*time.Hour)
 	jitter := time.Duration(r.jitter * float64(margin/100))
 	return time.Until(leaf.NotAfter) - margin + jitter
 }
 
-// await returns the current certificate, or nil if there is no valid certificate. If the first
-// attempt to obtain one has not finished yet, await waits for that attempt until ctx ends.
+// await returns the current certificate, or nil if there is no valid certificate. Before it returns
+// nil, it waits until the first attempt to obtain a certificate has finished, or until ctx ends.
 func (r *renewer) await(ctx context.Context) *tls.Certificate {
 	select {
 	case <-r.attempted:

@@ -14,8 +14,8 @@ const selfSignedLifetime = 820 * 24 * time.Hour
 const maxCommonName = 64
 
 // SelfSigned creates a certificate and its key in PEM, for a domain name or an IP address. The
-// certificate is not a CA certificate, so its key cannot be used to impersonate other hosts to a
-// client that trusts it.
+// certificate is not a CA certificate. A client that trusts it therefore trusts it only for this
+// host, and the key cannot be used to impersonate other hosts.
 func SelfSigned(host string) (certPEM, keyPEM []byte, err error) {
 	key, err := newKey(false)
 	if err != nil {

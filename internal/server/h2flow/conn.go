@@ -21,13 +21,13 @@ const (
 	recheckInterval = 250 * time.Millisecond
 
 	// net/http sends WINDOW_UPDATE frames after every read of a request body, and each of these
-	// writes wakes the client. To save wake-ups, the frames are delayed and sent in a batch. The
-	// batch is sent as soon as one of these conditions is met:
+	// writes wakes the client. To save wake-ups, conn delays the frames and sends them in a batch.
+	// The batch is sent as soon as one of these conditions is met:
 	//
-	//  - maxHeldTime has passed.
-	//  - Its frames together increase the window by maxHeldCredit bytes.
-	//  - It would grow beyond maxHeldBytes bytes.
-	//  - A frame of another type is sent.
+	//  - The batch has waited for maxHeldTime.
+	//  - The batch increases the window by at least maxHeldCredit bytes.
+	//  - The size of the batch would exceed maxHeldBytes.
+	//  - net/http sends a frame of another type.
 	maxHeldTime   = 10 * time.Millisecond
 	maxHeldCredit = window / 16
 	maxHeldBytes  = 1 << 10
@@ -55,10 +55,9 @@ type conn struct {
 	writing    sync.Mutex  // guards the fields below, and is held during writes
 	flushTimer *time.Timer // sends the delayed WINDOW_UPDATE frames; created on first use
 	out        frameScanner
-	// opening is the number of bytes of outgoing window credit that must not be counted as consumed
-	// data. net/http opens every connection with a WINDOW_UPDATE frame that only enlarges the
-	// window to its full size. opening starts at that frame's increment, and drops to 0 once it is
-	// sent.
+	// opening is the increment of the connection's first WINDOW_UPDATE frame, or 0 once net/http
+	// has written that frame. The first frame only enlarges the window to its full size. Unlike
+	// later frames, it does not mean that data was consumed, so Write releases no bytes for it.
 	opening    int
 	held       []byte // WINDOW_UPDATE frames that have not been sent yet
 	heldCredit int

@@ -19,8 +19,8 @@ type frameScanner struct {
 	seen  int // how many bytes of the current frame have been consumed
 }
 
-// want returns how many more bytes complete the frame header or the payload that is being scanned.
-// After a complete frame, it returns the size of the next header.
+// want returns the number of bytes that are still missing from the part that is being scanned,
+// which is either a frame header or a payload. Between two frames, it returns the size of a header.
 func (s *frameScanner) want() int {
 	switch {
 	case s.complete():
@@ -31,8 +31,7 @@ func (s *frameScanner) want() int {
 	return headerSize + s.length() - s.seen
 }
 
-// advance consumes p. The length of p must be at least 1, and at most the result of the method
-// want.
+// advance consumes p, which must not be empty and must not be longer than s.want().
 func (s *frameScanner) advance(p []byte) {
 	if s.complete() {
 		s.seen = 0

@@ -19,8 +19,8 @@ func collectProblems(ch chan<- prometheus.Metric, problems []problem.Problem) {
 	for _, kind := range problem.Kinds() {
 		counts[kind] = 0
 	}
-	// Count the problems by kind. A kind may not be in the map yet, because a cluster member that
-	// runs another version can report a problem code that this version does not define.
+	// Count the problems by kind. This can add kinds that problem.Kinds does not list, because
+	// cluster members that run another version may report other problem codes.
 	for _, p := range problems {
 		counts[problem.Kind{Code: p.Code, Severity: p.Severity}]++
 	}

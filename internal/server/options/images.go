@@ -52,9 +52,9 @@ func validation(c *config.Config) (v images.Validation, err error) {
 // ReadOnly reports whether the configuration puts the registry into read-only mode.
 func ReadOnly(c *config.Config) bool { return c.Storage.Maintenance.ReadOnly.Enabled }
 
-// uploadExpiry returns how long an idle upload can be resumed. The result is the value of
-// storage.maintenance.uploadpurging.age, where 0 selects the default. If purging is disabled, the
-// result is 100 years.
+// uploadExpiry returns how long an idle upload can be resumed, which is the setting
+// storage.maintenance.uploadpurging.age. A result of 0 makes package images use its default. If
+// purging is disabled, the result is 100 years.
 func uploadExpiry(c *config.Config) time.Duration {
 	if p := c.Storage.Maintenance.UploadPurging; p.Enabled {
 		return p.Age

@@ -53,8 +53,8 @@ func MirroredRegistries(c *config.Config, space *mirrorcache.Cache, log *slog.Lo
 const (
 	// helperTimeout bounds how long a credential helper may run.
 	helperTimeout = 30 * time.Second
-	// helperRetryInterval is the minimum age at which a password that the upstream registry has
-	// rejected is replaced by running the credential helper again.
+	// helperRetryInterval limits how often the credential helper is rerun because the upstream
+	// registry rejects its password. A rejected password is replaced only once it is this old.
 	helperRetryInterval = 10 * time.Second
 )
 

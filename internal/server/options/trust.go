@@ -7,10 +7,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 )
 
-// TrustStore reads the keys and CAs that the configuration's signatures section names. trust is nil
-// if there is no such section. mistakes lists the settings that are valid, but do not have the
-// effect that they appear to have. Unlike err, mistakes do not prevent the registry from starting.
-// Every message begins with the configuration key that it is about.
+// TrustStore reads the keys and CAs in the signatures section of the configuration. It returns a
+// nil store if there is no such section.
+//
+// The result mistakes lists settings that are valid, but do not have the effect that they appear to
+// have. Unlike err, mistakes do not prevent the registry from starting. Every message begins with
+// the configuration key that it is about.
 func TrustStore(c *config.Config) (trust *signature.TrustStore, mistakes []error, err error) {
 	for i, authority := range c.Signatures {
 		entry, err := signature.New([]signature.Source{signature.Source(authority)})

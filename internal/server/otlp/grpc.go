@@ -128,8 +128,8 @@ func retryDelay(details string) (delay time.Duration) {
 		if seconds <= uint64(maxElapsed/time.Second) && nanos < uint64(time.Second) {
 			return time.Duration(seconds)*time.Second + time.Duration(nanos)
 		}
-		// The requested delay is negative or longer than maxElapsed. Return a delay that exceeds
-		// the total time for all attempts, so that the caller stops retrying.
+		// The requested delay is negative or longer than maxElapsed, the time limit for all
+		// attempts together. Return a delay above that limit, so that the caller stops retrying.
 		return 2 * maxElapsed
 	}
 	return 0

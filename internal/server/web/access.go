@@ -145,9 +145,9 @@ type Tokens interface {
 	// audit record.
 	Create(r *http.Request, t Token, creator *Viewer) (NewToken, error)
 	Revoke(r *http.Request, id, user string) error
-	// Events calls each for every audit event that is older than the time before, newest first, and
-	// stops when each returns false. The error is access.ErrNoAuditFile if there is no audit log to
-	// read, and access.ErrAuditLimit if the search stopped at its size limit.
+	// Events passes the audit events that precede the given time to the callback, newest first. It
+	// stops when the callback returns false. The error is access.ErrNoAuditFile if there is no
+	// audit log to read, and access.ErrAuditLimit if the search stopped at its size limit.
 	Events(before time.Time, each func(Event) bool) error
 }
 

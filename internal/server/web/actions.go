@@ -180,9 +180,9 @@ func (h *Handler) previewDeletion(r *request, scratch *images.Store, list []remo
 		if entry.Refused != "" {
 			continue
 		}
-		// Find out whether a tag or an index still keeps the image once the entire selection has
-		// been deleted. The result of this entry's own deletion could be outdated, because a later
-		// entry may have deleted the image's last tag.
+		// Use the result of the last deletion that concerned this image, which may be a later
+		// entry's. For example, if both tags of an image are selected, only the second deletion
+		// reports that nothing keeps the image.
 		entry.Stays = finalUsers[entry.Digest]
 		deleted := entry.Digest
 		if entry.TagOnly || entry.Stays != "" {

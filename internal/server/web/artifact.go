@@ -74,8 +74,7 @@ func (h *Handler) readManifest(ctx context.Context, repository string, d digest.
 
 func parse(m *images.Manifest) *manifest {
 	parsed := &manifest{isIndex: db.IsIndex(m.MediaType)}
-	// Check only that the number of JSON values in the manifest does not exceed maxManifestEntries.
-	// The decoded result is discarded.
+	// Decode into an empty struct first, only to enforce maxManifestEntries.
 	parsed.problem = decodeJSON(m.Content, new(struct{}), maxManifestEntries)
 	if parsed.problem != nil {
 		return parsed
@@ -97,10 +96,11 @@ func parse(m *images.Manifest) *manifest {
 	return parsed
 }
 
-// platformTest returns a function that reports whether an entry of an index should be listed as a
-// platform. BuildKit attestations are never listed. If the index contains container images, only
-// those images are listed, and artifacts such as SOCI (lazy loading) indexes are not. An index
-// without images may have one artifact for each platform, so its artifacts are listed.
+// platformTest returns a function that reports whether an entry of an index counts as a platform.
+//
+// If the index contains container images, only those images count, which excludes artifacts such as
+// SOCI (lazy loading) indexes. Otherwise the index's artifacts count, because there may be one for
+// each platform. BuildKit attestations never count.
 func platformTest(entries []v1.Descriptor) func(*v1.Descriptor) bool {
 	isAttestation := func(d *v1.Descriptor) bool {
 		return d.Annotations["vnd.docker.reference.type"] != "" || d.Platform != nil && d.Platform.OS == "unknown"
@@ -171,8 +171,8 @@ type artifactKey struct {
 	digest     digest.Digest
 }
 
-// maxArtifacts limits the memory that the cache of manifest summaries uses, to about 30 MB. Its
-// unit is that of artifact.weight, about a kilobyte.
+// maxArtifacts is the capacity of the cache of manifest summaries, in kilobytes as estimated by
+// artifact.weight.
 const maxArtifacts = 30_000
 
 // maxChildren limits how many images of an index are read to summarize the index.
@@ -193,8 +193,8 @@ func (h *Handler) artifact(ctx context.Context, repository string, d digest.Dige
 	})
 }
 
-// summarize reads a manifest and the blobs that describe it. The result final is false if a blob
-// was unavailable, in which case a later call may return a more complete summary.
+// summarize reads a manifest and the blobs that describe it, and returns a summary. If a blob was
+// unavailable, it returns final as false, because a later call may return a more complete summary.
 func (h *Handler) summarize(ctx context.Context, repository string, d digest.Digest) (a artifact, final bool, err error) {
 	m, parsed, err := h.readManifest(ctx, repository, d)
 	if err != nil {

@@ -78,8 +78,7 @@ func (a *assessor) isNeeded() bool {
 	return a.hasScans || a.hasPullRules() || !a.opt.Trust().IsEmpty() || !a.running.Empty()
 }
 
-// runningIn returns a map from the digest of each running manifest of a repository to the
-// environments in which the manifest runs.
+// runningIn returns the environments in which a repository's manifests run, by manifest digest.
 func (a *assessor) runningIn(ctx context.Context, repository string) (map[digest.Digest][]string, error) {
 	if a.running.Empty() {
 		return nil, nil

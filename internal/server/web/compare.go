@@ -34,8 +34,8 @@ type Comparison struct {
 	// either side is an artifact, or if the registry has never scanned any image.
 	Findings *FindingChanges `json:"findings,omitempty"`
 	// These flags tell whether the layers, the packages, and the configurations were compared. A
-	// flag is false if that data could not be read completely for one of the images. An empty list
-	// of differences then does not mean that the images are equal.
+	// flag is false if that data could not be read completely for one of the images. If a flag is
+	// false, an empty list of differences does not mean that the images are equal.
 	LayersCompared   bool    `json:"layers_compared"`
 	PackagesCompared bool    `json:"packages_compared"`
 	ConfigCompared   bool    `json:"config_compared"`
@@ -164,9 +164,8 @@ func (h *Handler) side(ctx context.Context, t *target) (s side, err error) {
 }
 
 // comparableFields returns the configuration fields, the labels, and the annotations of an image,
-// by name. If a name occurs in more than one of these places, all of its distinct values are kept.
-// Otherwise a label that is equal in both images could hide an annotation of the same name that
-// differs.
+// by name. A name can have several values, for example as a label and as an annotation. All
+// distinct values are kept, so that the comparison notices a change in any of them.
 func comparableFields(t *target, config *v1.Image) map[string][]string {
 	list := slices.Concat(annotate(t.parsed.Annotations), annotate(t.image.Annotations), annotate(config.Config.Labels), fields(config))
 	if t.image.Config != nil && !t.image.hasImageConfig() {
@@ -237,9 +236,9 @@ func missingBytes(from, to []Layer) (bytes int64) {
 	return bytes
 }
 
-// pairs aligns the layers of two images by position, after removing the layers that both lists have
-// in common at their start and at their end. same is the number of layers that were removed from
-// each list.
+// pairs lines up the layers of two images for display. It skips the common prefix and the common
+// suffix of the two lists, and pairs the remaining layers by position. It also returns the combined
+// length of that prefix and suffix.
 func pairs(from, to []Layer) (same int, list []LayerPair) {
 	list = []LayerPair{}
 	for len(from) > 0 && len(to) > 0 && from[0].Digest == to[0].Digest {

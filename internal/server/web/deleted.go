@@ -68,8 +68,8 @@ func (h *Handler) deletedImages(r *request) (*page, error) {
 			Repository: d.Repository, Tags: d.Tags, Digest: d.Digest, Images: d.Manifests, Deleted: d.Deleted, By: d.By, Until: d.Until,
 		})
 	}
-	// The cached list was truncated before it was filtered for this viewer, so older deletions may
-	// be missing.
+	// The cache holds at most maxDeleted deletions for the entire registry. If it is full, older
+	// deletions may be missing, however few this viewer sees.
 	v.More = v.More || len(now.Value) >= maxDeleted
 	return &page{Title: "Deleted", Section: "deleted", template: "deleted.html", view: v}, nil
 }

@@ -8,9 +8,8 @@
 // The viewer (type Viewer) is the user who requests a page, and has the same permissions as in the
 // API. A repository that the viewer may not pull is treated as if it did not exist.
 //
-// A page never presents content that it could not read as empty or unchanged. Instead, it reports
-// every omission in a notice (type Notices). The limits on reading pushed content are defined in
-// limits.go.
+// If a page cannot read some content, it says so in a notice (type Notices), and never shows that
+// content as empty or unchanged. The limits on reading pushed content are defined in limits.go.
 //
 // The package uses these terms:
 //

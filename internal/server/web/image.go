@@ -233,8 +233,9 @@ func (h *Handler) addAssessment(ctx context.Context, v *Image, t *target) error 
 	return h.addFindings(ctx, v, t)
 }
 
-// addSignatures verifies the signatures of the image t, and stores the results in v. The argument a
-// is the cached summary of t's manifest.
+// addSignatures sets the signature results in v for the image t, whose cached summary is a. If t is
+// itself a signature or an attestation, the results say whether t validly signs its subject.
+// Otherwise they describe the signatures in v.Attached.
 func (h *Handler) addSignatures(ctx context.Context, v *Image, t *target, a *artifact) (err error) {
 	v.SignsSubject = len(a.Signatures) > 0
 	if v.SignsSubject {

@@ -20,8 +20,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/signatures"
 )
 
-// Anyone with push access controls the content that the pages read. These constants therefore limit
-// the size of that content, the number of its entries, and the number of concurrent readers.
+// The pages read pushed content, which is untrusted. These constants limit the size of that content
+// and the number of its entries.
 const (
 	// maxBlob is the maximum size in bytes of a configuration blob that a page reads.
 	maxBlob = 4 << 20
@@ -179,8 +179,8 @@ func (h *Handler) decodeBlob(ctx context.Context, repository string, d digest.Di
 	return h.withBlob(ctx, repository, d, func(content []byte) error { return decodeJSON(content, v, maxConfigEntries) })
 }
 
-// decodeJSON decodes JSON content that has at most limit values into v. Any error is a
-// contentError, whose text can be shown to the viewer.
+// decodeJSON decodes content into v. It fails if the content has more than limit JSON values. Every
+// error is a contentError, whose text can be shown to the viewer.
 func decodeJSON(content []byte, v any, limit int) error {
 	var syntax *json.SyntaxError
 	switch err := jsonlimit.Unmarshal(content, v, limit); {

@@ -19,9 +19,9 @@ type Session struct {
 	SignedIn bool `json:"signed_in"`
 }
 
-// next converts the URL path s, which comes from the client, into the page to open after signing
-// in. The result is relative to /ui/. To prevent an open redirect, it is "" for any path that is
-// not below /ui/.
+// next returns the page to open after signing in, relative to /ui/, given the URL path s that the
+// client has requested. To prevent an open redirect, it returns "" for any path that is not below
+// /ui/. It also returns "" for the login and logout routes.
 func (h *Handler) next(r *request, s string) string {
 	rest, ok := strings.CutPrefix(s, h.Base(r.Request))
 	if !ok || strings.HasPrefix(rest, "log") || strings.ContainsAny(rest, "\\\r\n") || strings.HasPrefix(rest, "/") || strings.Contains(rest, "..") {

@@ -37,8 +37,8 @@ func (h *Handler) confirmMove(r *request) (*page, error) {
 	return &page{Title: "Move " + v.Tag + " back", Section: "repositories", template: "move.html", view: v}, nil
 }
 
-// move points a tag to an earlier image. If the form contains the digest that the user saw on the
-// confirmation page, the tag is moved only if it still points to that digest.
+// move points a tag back to an earlier image. The optional form field "now" holds the tag's current
+// digest as the confirmation page showed it. If the tag has changed since then, move fails.
 func (h *Handler) move(r *request, repository string) (*page, error) {
 	tag := r.PostForm.Get("tag")
 	version := digest.Digest(r.PostForm.Get("version"))

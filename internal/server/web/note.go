@@ -13,8 +13,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// note is a flash message: it confirms a change on the page to which the browser is redirected
-// afterwards.
+// note is a flash message that confirms a change. It appears on the page to which the browser is
+// redirected after the change.
 type note struct {
 	Text string
 	// Undo holds the form values that revert the change, or is nil if no undo is offered. The
@@ -133,8 +133,8 @@ func (h *Handler) restored(r *request, path, repository string, results []images
 }
 
 // undoRestore returns the form values for an "Undo" button that deletes the restored images again.
-// It returns nil if the form would be too large. The form names each tag as TAG@DIGEST, so that it
-// cannot delete an image that is pushed under that tag later.
+// It returns nil if the form would be too large. The form names each tag as TAG@DIGEST, so that the
+// button does not delete a different image if the tag has been pushed again in the meantime.
 func (h *Handler) undoRestore(ctx context.Context, repository string, restored []images.Undeleted) (url.Values, error) {
 	undo := make(url.Values)
 	came := make(map[digest.Digest]bool)

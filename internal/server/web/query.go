@@ -9,9 +9,10 @@ import (
 )
 
 // Pages read their query parameters through the methods in this file, which record the parameters
-// that had an effect. If a request has other parameters, a JSON response names them in Warning
-// headers. Unlike a POST with unknown parameters, such a request is not refused, because a GET
-// changes nothing, and links and scripts often carry extra parameters.
+// that had an effect. A JSON response names each ignored parameter in a Warning header.
+//
+// A GET is not refused for an unknown parameter, as a POST would be. A GET changes nothing, and
+// links and scripts often carry extra parameters.
 
 // query returns the value of the named query parameter, without validating it. If the parameter is
 // repeated, query returns its first value.

@@ -62,9 +62,9 @@ func (v *Viewer) mayFree(repository string) bool {
 	return v.mayPull(repository) && v.mayRestore(repository)
 }
 
-// visibleQuotas returns the quotas that apply to repositories to which the viewer may push, or all
-// quotas for an administrator. Showing them leaks nothing, because the error for a push that
-// exceeds a quota reveals the same numbers.
+// visibleQuotas returns the quotas that the viewer may see. An administrator sees all of them. Any
+// other viewer sees a quota if the viewer may push to a repository that it covers. This leaks
+// nothing, because the error for a push that exceeds the quota reveals the same numbers.
 func visibleQuotas(all []usage.QuotaUsage, viewer *Viewer) (list []Quota) {
 	mayPush := func(repository string) bool { return viewer.May(Push, repository) }
 	for _, q := range all {
@@ -81,8 +81,8 @@ type freeReport struct {
 	deletions map[string]int // the number of restorable deletions of images, by repository
 }
 
-// readFreeReport reads the quotas that apply to within, which is a repository or a name prefix. It
-// also counts the restorable deletions of images in every repository of the registry.
+// readFreeReport reads the quotas for the given repository or name prefix. It also counts the
+// deletions of images that can still be restored, for every repository of the registry.
 func (h *Handler) readFreeReport(ctx context.Context, within string) (report freeReport, err error) {
 	if report.quotas, err = h.opt.Usage.Quotas(ctx, within); err != nil {
 		return report, err
@@ -103,9 +103,11 @@ func (h *Handler) readFreeReport(ctx context.Context, within string) (report fre
 // the waiting browser does not reload its page within this time, the report is computed again.
 const freeReportAge = 10 * time.Second
 
-// currentFreeReport returns up-to-date data for the page that confirms a permanent removal. Because
-// the removal cannot be undone, a report is shown only once and is never reused. For a browser, the
-// report is computed in the background, and ready is false until it is complete.
+// currentFreeReport returns the data for the page that confirms a permanent removal. The removal
+// cannot be undone, so the data must be current, and each report is shown only once.
+//
+// A JSON client waits for the report. For a browser, the report is computed in the background, and
+// ready is false until it is complete.
 func (h *Handler) currentFreeReport(r *request, scope string) (report freeReport, ready bool, err error) {
 	if r.wantsJSON() {
 		report, err = h.readFreeReport(r.Context(), strings.TrimSuffix(scope, "/"))

@@ -210,9 +210,9 @@ func letters(query url.Values, names []string, prefixLength, rows int) (list []L
 	return list
 }
 
-// namespaces returns the namespaces one level below the prefix within, each with its number of
-// repositories. For example, if within is "team/", the name "team/web/app" counts toward
-// "team/web/". A namespace that contains all of the names is omitted.
+// namespaces returns the namespaces one level below a prefix, each with its number of repositories.
+// For example, with the prefix "team/", the name "team/web/app" counts toward "team/web/". A
+// namespace that contains all of the names is omitted, because it would not narrow the list.
 func namespaces(names []string, within string) (list []Namespace) {
 	counts := make(map[string]int)
 	for _, name := range names {
@@ -245,8 +245,8 @@ func pageQuery(query url.Values, n int) string {
 	return "?" + q.Encode()
 }
 
-// pages returns the page numbers and navigation links for the page that starts at firstRow, in a
-// list of total rows with size rows per page.
+// pages returns the page numbers and navigation links for the page that starts at firstRow. The
+// list has "total" rows, and each page shows "size" of them.
 func pages(query url.Values, firstRow, total, size int) Paging {
 	p := Paging{Page: firstRow/size + 1, Pages: max((total+size-1)/size, 1)}
 	if p.Page > 1 {

@@ -55,8 +55,8 @@ type TagLine struct {
 	Partial   bool          `json:"partial,omitempty"`   // Platforms and Bytes cover only a part of a large index
 	Set       time.Time     `json:"set"`
 	By        string        `json:"by,omitempty"` // who set the tag
-	// Pushed and PushedBy say when and by whom the tag was pushed. Restoring a deleted tag leaves
-	// them unchanged, whereas it updates the fields Set and By.
+	// Pushed and PushedBy say when and by whom the tag was pushed. Restoring a deleted tag updates
+	// only Set and By, not these two fields.
 	Pushed   time.Time `json:"pushed"`
 	PushedBy string    `json:"pushed_by,omitempty"`
 	Also     []string  `json:"-"` // the other tags on this page that point to the same image

@@ -22,10 +22,10 @@ type RunningOptions struct {
 	Store *images.Store
 	// Hosts lists the host names that the configuration gives for this registry.
 	Hosts []string
-	// Mirrored returns the name of the local repository that caches the repository path of the
-	// upstream registry host, or "" if there is no such cache. If host is "", path is instead a
-	// repository name as clients of this registry use it. Mirrored is nil if the registry has no
-	// pull-through cache.
+	// Mirrored maps an upstream repository, such as host "docker.io" with path "library/alpine", to
+	// the local repository that caches it. It returns "" if the pull-through cache does not serve
+	// that repository. If host is "", path is the name under which clients pull from this registry.
+	// Mirrored is nil if the registry has no pull-through cache.
 	Mirrored func(ctx context.Context, host, path string) string
 	// MixedVersions reports whether the members of a cluster run different versions of the program.
 	// If they do, the response to a report of running images includes a warning. The function may
@@ -50,8 +50,8 @@ var (
 func (h *Handler) addRunningRoutes() {
 	h.page("GET /ui/running", onlyJSON(h.environments))
 	h.page(reportRoute, onlyJSON(h.report))
-	// Declare the route's parameters directly instead of using h.action, because h.report parses
-	// the body itself, after the login has been checked.
+	// The report route does not use h.action, which would parse the body before onlyJSON has
+	// checked the login. Its parameters must therefore be registered here.
 	h.routes[reportRoute] = reportParameters
 	h.action("/ui/running/confirm", environmentParameters, onlyJSON(h.release("running-confirm", running.Confirm)))
 	h.action("/ui/running/remove", environmentParameters, onlyJSON(h.release("running-remove", running.Remove)))
@@ -73,8 +73,7 @@ func onlyJSON(serve func(*request) (any, error)) func(*request) (*page, error) {
 }
 
 // environments lists the environments that the viewer may see. An administrator sees all of them.
-// Any other user sees only the environments for which that user sends the reports of running
-// images.
+// Any other user sees only the environments whose Reporter is that user.
 func (h *Handler) environments(r *request) (any, error) {
 	list, err := running.Read(r.Context(), h.opt.Running.Store)
 	if err != nil {
@@ -144,9 +143,11 @@ func (h *Handler) report(r *request) (any, error) {
 }
 
 // sortReferences classifies the image references in a client's report of running images. It returns
-// the images that belong to this registry and for which the viewer has the report permission, split
-// into pushed and mirrored images. It records all other references in receipt, which is the
-// response to the client.
+// the images of this registry in two lists: those that were pushed, and those in the pull-through
+// cache.
+//
+// It leaves out the images of other registries, and the images for which the viewer lacks the
+// report permission. It records both kinds in receipt, the response to the client.
 func (h *Handler) sortReferences(r *request, receipt *running.Receipt) (pushed, mirrored []running.Image, err error) {
 	texts, opt := r.PostForm["images"], &h.opt.Running
 	if len(texts) > workload.MaxReferences || len(r.PostForm["hosts"]) > maxHosts {
@@ -199,10 +200,12 @@ func withoutPort(host string) string {
 	return strings.ToLower(strings.Trim(host, "[]"))
 }
 
-// release returns the handler for a request in which an administrator declares that images no
-// longer run in an environment. Running images are protected from deletion, so an outdated report
-// could otherwise protect an image indefinitely. The callback apply updates the environment's list
-// of running images, and action is the name of the change in the audit log.
+// release returns a handler with which an administrator declares that images no longer run in an
+// environment. Running images are protected from deletion, so without this handler, an outdated
+// report could protect an image indefinitely.
+//
+// The handler calls apply (running.Confirm or running.Remove), and records the change in the audit
+// log under the given action name.
 func (h *Handler) release(action string, apply func(context.Context, *images.Store, string) (int, error)) func(*request) (any, error) {
 	return func(r *request) (any, error) {
 		name := r.PostForm.Get("environment")

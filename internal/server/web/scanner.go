@@ -109,9 +109,9 @@ func (r *request) readUpload() (upload scan.Upload, err error) {
 		return upload, badRequest("The request body is incomplete or larger than %d MiB.", scan.MaxBytes>>20)
 	}
 	_ = control.SetReadDeadline(time.Time{})
-	// Decode the severities a second time as pointers, to detect a finding without a severity. Such
-	// a finding would otherwise get the severity "unknown", which never makes a pull rule refuse an
-	// image.
+	// Decode the severities separately, as pointers, to detect a finding without a severity. Such a
+	// finding would otherwise get the severity "unknown", and no pull rule would refuse the image
+	// for it.
 	type rating struct{ Severity *scan.Severity }
 	var ratings struct{ Report struct{ Findings []rating } }
 	if err = jsonlimit.Unmarshal(body, &ratings, maxUploadEntries); err == nil {

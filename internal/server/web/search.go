@@ -52,8 +52,9 @@ func (h *Handler) search(r *request) (*page, error) {
 	return p, h.assessHits(r.Context(), v)
 }
 
-// searchContext returns the context for a query of the search index. A browser does not wait for a
-// slow update of the index, because the page says if its results are incomplete.
+// searchContext returns the context for a query of the search index. Unless the request wants the
+// full result, the query waits at most listWait for the index to be updated. The page then warns
+// the viewer if its results are incomplete.
 func (r *request) searchContext() context.Context {
 	if r.wantsFullResult() {
 		return r.Context()

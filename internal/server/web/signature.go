@@ -39,8 +39,8 @@ func (h *Handler) readSignatures(ctx context.Context, repository string, m *imag
 	}
 }
 
-// verdicts reports, for each signature in the artifact, whether it is a valid signature on subject
-// at the time now. where says how the artifact is attached to subject: as a referrer, or by a
+// verdicts reports, for each signature in the artifact, whether it validly signs subject at the
+// given time. The Location says how the artifact is attached to subject: as a referrer, or by a
 // cosign tag.
 func (a *artifact) verdicts(now time.Time, subject digest.Digest, where signatures.Location) (list []Signature) {
 	for _, s := range a.Verdicts(now, subject, where) {
@@ -65,8 +65,8 @@ func signaturesOn(subject digest.Digest, attached []Attached) (list []Signature)
 		return cmp.Or(cmp.Compare(min(len(b.Verified), 1), min(len(a.Verified), 1)), cmp.Compare(a.Verified, b.Verified),
 			cmp.Compare(a.Identity, b.Identity), cmp.Compare(a.Issuer, b.Issuer), cmp.Compare(a.Problem, b.Problem))
 	})
-	// Remove duplicates. They occur because a reproducible build produces the same digest every
-	// time it runs, and signs that digest again.
+	// Remove duplicates. A reproducible build produces the same digest on every run, so a pipeline
+	// may sign that digest many times.
 	return slices.Compact(list)
 }
 

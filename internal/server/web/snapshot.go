@@ -20,12 +20,11 @@ type snapshot[T any] struct {
 
 	mu      sync.Mutex
 	value   T
-	at      time.Time     // when the value was read; zero if it was never read
+	at      time.Time     // when the last successful refresh began; zero if there was none
 	took    time.Duration // the duration of the last successful refresh
 	changes int           // how often the value has been invalidated
-	// included is the number of invalidations that the cached value already reflects: a copy of the
-	// field changes from the start of the last successful refresh. If it is less than changes, the
-	// value must be computed again.
+	// included is the value that s.changes had when the last successful refresh began. If s.changes
+	// has grown since then, the cached value must be computed again.
 	included int
 	reading  chan struct{} // closed when the running refresh ends; nil if none is running
 	err      error         // the error of the last refresh
@@ -121,6 +120,7 @@ func (s *snapshot[T]) changed() {
 func (s *snapshot[T]) expire(after time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// The computation began at s.at, and finished s.took later.
 	if s.reading == nil && s.now().Sub(s.at) > s.took+after {
 		s.changes++
 	}

@@ -45,7 +45,7 @@ type SpaceTotal struct {
 	// limit on that size, or 0 if there is no limit.
 	Mirrored    int64 `json:"mirrored,omitempty"`
 	MirrorSpace int64 `json:"mirror_space,omitempty"`
-	// Evicted estimates how much of Bytes has left the disk, and is stored only in the S3 bucket.
+	// Evicted estimates how much of Bytes is stored only in the S3 bucket, and not on the disk.
 	Evicted int64 `json:"evicted,omitempty"`
 }
 
@@ -172,6 +172,7 @@ func (h *Handler) spacePage(r *request) (*page, error) {
 func (s *snapshot[T]) refresh() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// The computation began at s.at. It lasted s.took, and so does the cooldown.
 	if s.reading == nil && s.now().Sub(s.at) >= 2*s.took {
 		s.changes++
 	}
@@ -215,8 +216,9 @@ func spaceLines(shares *usage.Shares, viewer *Viewer, notices *Notices) (namespa
 	return largest(namespaces, "namespaces", notices), largest(repositories, "repositories", notices)
 }
 
-// largest sorts the rows by size, largest first, and returns the first shownSpace of them with
-// their field Share set. If it omits rows, it adds a notice that calls them by the plural noun.
+// largest returns the largest rows, at most shownSpace of them, in descending order of size. It
+// sets their field Share. If it omits rows, it adds a notice such as "Only 100 of the 250
+// repositories are shown", where "repositories" is the given noun.
 func largest(list []SpaceLine, noun string, notices *Notices) []SpaceLine {
 	slices.SortFunc(list, func(a, b SpaceLine) int {
 		return cmp.Or(cmp.Compare(b.Bytes, a.Bytes), strings.Compare(a.Name, b.Name))

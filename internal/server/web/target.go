@@ -87,9 +87,9 @@ func (t *target) imageWasRead() bool {
 // maxPlatforms limits how many images of an index a page links to.
 const maxPlatforms = 100
 
-// selectImage lists the images of the index t, and reads the image whose platform name or digest
-// equals wanted. If there is no such image, it reads the image for linux/amd64, or else the first
-// image.
+// selectImage lists the platforms of the index t, and reads the image of one of them into t.image.
+// It selects the wanted platform, which is given by name or by digest. If the index lacks that
+// platform, it falls back to linux/amd64, and then to the first platform.
 func (h *Handler) selectImage(ctx context.Context, t *target, wanted string) error {
 	t.image, t.shown = new(manifest), ""
 	var list []Platform

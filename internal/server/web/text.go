@@ -44,8 +44,8 @@ func link(base string, parts ...string) string {
 	return base + strings.Join(parts, "")
 }
 
-// many formats a count with a noun in the singular or plural, such as "1 tag" or "2 tags". one is
-// the singular form of the noun.
+// many formats a count with a noun, which is given in the singular. For example, many(1, "tag") is
+// "1 tag", and many(2, "tag") is "2 tags".
 func many(n int, one string) string {
 	if n == 1 {
 		return "1 " + one

@@ -22,9 +22,9 @@ type Viewer struct {
 	// ByToken is true if the viewer authenticated with a token. Such a viewer cannot create tokens,
 	// because a new token could have more permissions or last longer than the viewer's token.
 	ByToken bool
-	// MayRevoke is true if the viewer may revoke tokens even when ByToken is set. It equals Admin,
-	// with one exception: in a registry without access rules, every user counts as an
-	// administrator, but robots still may not revoke tokens.
+	// MayRevoke is true if the viewer may revoke tokens while authenticated with a token (ByToken).
+	// This requires Admin. In a registry without access rules, every account is an administrator,
+	// so there it also requires that the viewer is not a robot.
 	MayRevoke bool
 	// Users is true if the registry has authentication.
 	Users bool

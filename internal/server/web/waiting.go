@@ -25,9 +25,9 @@ func (h *Handler) waiting(r *request) (*page, error) {
 	return &page{Title: "Waiting", Section: "waiting", template: "waiting.html", view: v}, nil
 }
 
-// waitingIn returns the new upstream images of a repository that the pull-through cache does not
-// serve yet, because the configured delay has not passed. An empty name selects all repositories.
-// The result includes only images that the viewer may pull.
+// waitingIn returns the images of a repository that wait for the pull-through cache's delay to pass
+// (see WaitingImages). If repository is "", it covers all repositories. The result includes only
+// images that the viewer may pull.
 func (h *Handler) waitingIn(r *request, repository string) (v WaitingImages, err error) {
 	if h.opt.Waiting == nil {
 		return v, nil

@@ -74,7 +74,7 @@ type Collector interface {
 	// due. A review is the delayed check of whether a deleted object can be removed.
 	LastReviewDue(ctx context.Context) (time.Time, error)
 	// FreeBy returns the time by which garbage collection will have freed the space of all deleted
-	// objects. The caller passes the result of LastReviewDue as the argument due.
+	// objects, given the result of LastReviewDue.
 	FreeBy(due time.Time) time.Time
 	// ApplyRetention is called as a dry run, to preview the retention rules.
 	ApplyRetention(ctx context.Context, dry bool, found func(gc.Expired)) error
@@ -108,8 +108,8 @@ type Options struct {
 	// Cache returns the usage of the pull-through cache. The function is nil if no such cache is
 	// configured.
 	Cache func() mirrorcache.Stats
-	// Waiting lists the new upstream images of a repository that the pull-through cache does not
-	// serve yet, because the configured delay has not passed. An empty name selects all
+	// Waiting lists a repository's new upstream images that the pull-through cache does not serve
+	// yet, because the configured delay has not passed. If repository is "", it covers all
 	// repositories. Waiting is nil if no delay is configured.
 	Waiting func(ctx context.Context, repository string) ([]delay.Image, error)
 	// Trust returns the keys and CAs that currently verify signatures. By default, there are none.
@@ -298,9 +298,12 @@ func (r *request) maxWait(browser time.Duration) time.Duration {
 	return browser
 }
 
-// wantsFullResult reports whether the request waits for slow checks and indexes. A page that lacks
-// their results reloads itself once with the parameter "wait". Plain reloads might never end,
-// because each of them starts the slow work again.
+// wantsFullResult reports whether the request should wait for slow work, such as the status checks
+// or an update of the search index. JSON clients always wait.
+//
+// A browser first gets a quick page that may be incomplete. An incomplete page reloads itself once
+// with "?wait=1", and that request waits. Reloading without waiting might never complete the page,
+// because each request starts the slow work again.
 func (r *request) wantsFullResult() bool { return r.choice("wait", "", "1") != "" || r.wantsJSON() }
 
 // page is a view model with the template that shows it.

@@ -210,15 +210,16 @@ func (s statusError) blamesReceiver() bool {
 }
 
 // blamesEvent reports whether the status means that the receiver will never accept this event. That
-// is assumed for 4xx statuses other than 401, 403, and 404. These three also occur while a receiver
-// is being deployed, or while its secret is being replaced. Callers must check blamesReceiver
-// first, because it identifies 408 and 429 as temporary.
+// is assumed for all 4xx statuses except 401, 403, and 404, which also occur while a receiver is
+// being deployed or its secret is being replaced.
+//
+// The result is also true for the temporary statuses 408 and 429, so check blamesReceiver first.
 func (s statusError) blamesEvent() bool {
 	return s/100 == 4 && s != http.StatusUnauthorized && s != http.StatusForbidden && s != http.StatusNotFound
 }
 
-// send posts an event once. Its errors name at most the receiver's host, because the URL's path and
-// query, like the headers, may contain a secret.
+// send posts an event once. Its errors may name the receiver's host, but never include the rest of
+// the URL or the headers, which may contain a secret.
 func (e *endpoint) send(body []byte) error {
 	r, err := http.NewRequestWithContext(e.ctx, http.MethodPost, e.URL, bytes.NewReader(body))
 	if err != nil {

@@ -67,7 +67,7 @@ func New(c *config.Config, public *url.URL, tasks *task.Runner, log *slog.Logger
 // maxFindings limits the number of vulnerabilities that one event lists.
 const maxFindings = 100
 
-// Notify queues an event for every endpoint whose filters it passes, without blocking. An event
+// Notify queues an event for each endpoint whose filters select it. It does not block. An event
 // with several tags is sent once for each tag. r is the request that caused the event, or nil if
 // the registry acted on its own.
 //

@@ -34,17 +34,17 @@ const (
 var ErrMajorityLost = errors.New("have new or wiped disks, and the remaining groups may lack the latest changes: " +
 	"mount the old disks or, if they are gone permanently, run \"elliptics-registry scrub --accept-loss\"")
 
-// AcceptLoss is like Backfill, but also proceeds if so many groups have lost records that
-// acknowledged writes may be gone from all groups. If AcceptLoss is interrupted, the groups that it
-// was backfilling stay out of the quorum.
+// AcceptLoss is like Backfill, but proceeds even if acknowledged writes may have been lost (see
+// ErrMajorityLost). If it is interrupted, the groups that it was backfilling stay out of the
+// quorum.
 func (c *Checker) AcceptLoss(ctx context.Context) error {
 	all, err := c.groups.SyncStates(ctx)
 	if err != nil || len(all.OutOfSync()) == 0 {
 		return err
 	}
-	// Copy with a separate Checker that neither discards nor quarantines records. A backfill does
-	// not report its findings, so the operator would never learn of such changes. The background
-	// backfill of a running registry behaves in the same way.
+	// Use a separate Checker whose options forbid discarding or quarantining records, as the
+	// background backfill does. A backfill does not report its findings, so the operator would
+	// never learn of such changes.
 	copier := NewChecker(c.store, Options{Repair: true, Incomplete: true, Throttle: c.opt.Throttle, skipDamaged: true})
 	c.store.Options().Logger.Info("copying the remaining records to the new disks", "groups", all.OutOfSync())
 	_, err = copier.backfill(ctx, all, all.OutOfSync())
@@ -72,11 +72,10 @@ func (c *Checker) Backfill(ctx context.Context) (backfilled []uint32, err error)
 	case all.GroupCount() == 0 && len(targets) == 0:
 		return nil, c.initSyncState(ctx, all)
 	case len(targets) == 0:
-		// No group needs a backfill, but an earlier MarkInSync may have been interrupted before it
-		// stored the current number of groups (kv.SyncState.GroupCount) in every group. Call
-		// MarkInSync again, because readers derive the quorum size from this count. A reader that
-		// reaches only groups with an older, lower count would accept too small a quorum. Groups
-		// that already have the current count are not written.
+		// No group needs a backfill, but some may still store an outdated number of groups
+		// (kv.SyncState.GroupCount), if an earlier MarkInSync was interrupted. Readers derive the
+		// quorum size from that number, so they could accept too small a quorum. Call MarkInSync
+		// again, which writes only to the outdated groups.
 		return nil, c.groups.MarkInSync(ctx, all, all.GroupCount())
 	}
 	if err = c.awaitPendingWrites(ctx, all); err == nil {
@@ -97,10 +96,13 @@ func (c *Checker) Backfill(ctx context.Context) (backfilled []uint32, err error)
 // text and the cause after it, as in "groups [2] could not be backfilled yet: CAUSE".
 var errIncomplete = errors.New("could not be backfilled yet")
 
-// awaitPendingWrites waits until all writes that began before a group last lost its records have
-// finished or timed out. Such a write may have reached a disk just before that disk was lost, and
-// may still be on its way to another group. If it arrives there, the write is acknowledged, so the
-// backfill must not miss it.
+// awaitPendingWrites waits until Options.Timeout of the store has passed since a group was last
+// seen to lose its records. By then, every write that began before the loss has finished or timed
+// out.
+//
+// For example, a write may reach group 1 just before that group loses its disk, and reach group 2 a
+// little later. The write is then acknowledged, although only group 2 has it. A backfill that
+// started too early would miss it.
 func (c *Checker) awaitPendingWrites(ctx context.Context, all quorum.SyncStates) error {
 	for _, g := range all.OutOfSync() {
 		lostAt, known := c.lostAt[g]
@@ -120,8 +122,8 @@ func (c *Checker) backfill(ctx context.Context, statesBefore quorum.SyncStates, 
 	copier := c
 	if len(c.groups.IDs)-len(targets) < c.groups.Need {
 		// Copying needs quorum reads and Paxos votes, but too few groups are in sync to form a
-		// quorum. Every record that still exists is in at least one group, so copy through a store
-		// that queries all groups, whether they are in sync or not.
+		// quorum. So copy through a store that queries all groups, whether they are in sync or not.
+		// Such a store finds every record that any group still has.
 		opt := c.store.Options()
 		opt.AllGroups = true
 		opt.IgnoreSyncStates = true
@@ -275,9 +277,9 @@ func (c *Checker) allHaveChunk(s *Copies, groups []uint32) bool {
 	return true
 }
 
-// revote runs another Paxos round for a ballot (format.Ballot) among the groups that are in sync,
-// so that a majority accepts the ballot's value again. This is necessary because a group that has
-// since lost its disk may have been part of the original majority.
+// revote repeats the Paxos vote on a ballot (format.Ballot) among the groups that are in sync. The
+// group that lost its disk may have been part of the majority that accepted the ballot's value. The
+// new vote restores that majority.
 func (c *Checker) revote(ctx context.Context, s *Copies) error {
 	n, err := c.name(ctx, s)
 	switch {
@@ -321,15 +323,16 @@ func (c *Checker) backfillLog(ctx context.Context, s *Copies, targets []uint32) 
 	return nil
 }
 
-// initSyncState marks the groups of a store as in sync for the first time. If some groups started
-// empty while others already had data, the empty groups were added to an existing store. Those
-// groups are not marked, so that they get backfilled.
+// initSyncState marks the groups of a store as in sync for the first time. If only some groups
+// started empty (LostAt > 0), they must have been added to an existing store. initSyncState leaves
+// those groups unmarked, so that they get backfilled.
 func (c *Checker) initSyncState(ctx context.Context, all quorum.SyncStates) error {
 	count, older := len(all), maps.Clone(all)
 	maps.DeleteFunc(older, func(_ uint32, state kv.SyncState) bool { return state.LostAt > 0 })
 	if len(older) == 0 {
 		older = all
 	} else if len(older) < count-count/2 {
+		// The older groups are a minority. Count only them, so that they can form a quorum.
 		count = len(older)
 	}
 	return c.groups.MarkInSync(ctx, older, count)

@@ -110,8 +110,8 @@ func (c *Checker) CheckChunk(ctx context.Context, s *Copies) (*Finding, error) {
 	}
 	f := Finding{Problem: "orphaned content", Path: n.Path, Key: format.ChunkKey(n.Extent, 0), Detail: fmt.Sprintf("%d chunks that no record needs", count), Remedy: RemedyRepair}
 	f = c.Repair(f, func() error {
-		// Only the number of the extent's chunks is known, not their size. Describing the extent as
-		// having one byte per chunk gives the trash entry the right number of chunks.
+		// The extent's real size is unknown, but removing it requires only the number of chunks. So
+		// describe it as "count" chunks of one byte each.
 		lost := format.Extent{ID: n.Extent, Chunk: 1, Size: uint64(count)}
 		return c.store.AddTrash(ctx, format.TrashEntry{Timestamp: c.groups.Clock.Next(), Content: format.Content{ID: n.Content, Extents: []format.Extent{lost}}, Paths: []string{n.Path}})
 	})
@@ -131,8 +131,8 @@ func (c *Checker) isNeeded(ctx context.Context, n store.Name) (bool, error) {
 	return needed[n.Extent], err
 }
 
-// countChunks finds the number of chunks in an extent by exponential search, starting from a chunk
-// that exists.
+// countChunks returns the number of chunks in the extent of chunk n, which must exist. It finds the
+// last chunk by exponential search.
 func (c *Checker) countChunks(ctx context.Context, n store.Name) (int, error) {
 	count := n.Number + 1
 	for step := 1; step > 0; {

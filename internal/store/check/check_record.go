@@ -20,9 +20,9 @@ type Overlay interface {
 	// Bury writes a tombstone with the timestamp ts over a record whose content was moved to
 	// another path. It does nothing if the record has a newer version.
 	Bury(ctx context.Context, rec *format.Record, ts format.Timestamp) error
-	// Outdated reports whether a newer version than rec was written, according to the log that
-	// lists the record, such as its directory's log. The caller passes the newest version that can
-	// still be read.
+	// Outdated reports whether rec was replaced or deleted, according to the log that lists it,
+	// such as its directory's log. The Checker calls it if most replicas of a record are damaged,
+	// to learn whether the newest readable version, rec, is safe to restore.
 	Outdated(ctx context.Context, rec *format.Record) (bool, error)
 	// Unique reports whether the given record name is single-use, which means that it is never
 	// written again after the record was deleted.
@@ -39,9 +39,9 @@ func (c *Checker) overlay(name string) Overlay {
 	return c.opt.Overlay
 }
 
-// CheckRecord checks one record that Checker.Slice has listed. It checks named records
-// (format.Record), whether they are files or not, and owner logs (see format.Owners). It ignores
-// all other kinds, such as chunks and lists.
+// CheckRecord checks one stored value that Checker.Slice has listed, if that value is a
+// format.Record or an owner log (see format.Owners). It ignores all other kinds, such as chunks and
+// lists.
 func (c *Checker) CheckRecord(ctx context.Context, s *Copies) ([]Finding, error) {
 	switch s.Kind() {
 	case format.RecordFile, format.RecordUnlisted, format.RecordOwner:

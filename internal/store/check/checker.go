@@ -35,20 +35,21 @@ type Options struct {
 	// Incomplete must be set if some servers may be unreachable. The data on those servers may then
 	// appear to be lost, so the checker does not quarantine any files.
 	Incomplete bool
-	// AcceptLoss makes the checker discard records that no group can read. If most replicas of a
-	// record are damaged, the checker restores them from the newest valid replica, although that
-	// replica may be outdated. Set AcceptLoss only if every server is reachable.
+	// AcceptLoss permits two repairs that can lose data. The checker discards a record that no
+	// group can read. It also restores a record whose replicas are mostly damaged from the newest
+	// valid replica, which may be outdated. Set AcceptLoss only if every server is reachable.
 	AcceptLoss bool
 
 	// skipDamaged lets a backfill succeed although it could not copy some unreadable records.
 	skipDamaged bool
 }
 
-// Checker finds and repairs inconsistencies in a store, one record at a time. It may run while
-// registries serve requests. To make that safe, it reads the record again before each repair, and
-// writes with the timestamp of the repaired version instead of the current time. A concurrent write
-// therefore has a newer timestamp, and wins. All methods except Backfill are safe for concurrent
-// use.
+// Checker finds and repairs inconsistencies in a store, one record at a time. All methods except
+// Backfill are safe for concurrent use.
+//
+// A Checker may run while registries serve requests. It reads a record again before repairing it,
+// and the repair keeps the record's timestamp instead of taking the current time. A concurrent
+// write is therefore newer than the repair, and wins.
 type Checker struct {
 	store  *store.Records
 	groups *quorum.Groups
@@ -58,9 +59,9 @@ type Checker struct {
 
 	mu      sync.Mutex
 	trashed map[format.ContentID]bool // the IDs of the contents and extents that are listed in the trash
-	// inFlight identifies the content of unfinished uploads, which a writer lists in the trash
-	// before it sends any chunks. The checker does not report the chunks of these uploads as
-	// orphaned, because emptying the trash removes them if no record references them.
+	// inFlight holds the content and extent IDs of uploads, which writers list in the trash before
+	// they send chunks (see format.TrashEntry.Sent). CheckChunk skips these chunks, because
+	// emptying the trash removes them if no record references them.
 	inFlight   map[format.ContentID]bool
 	tombstones map[string]bool           // names of the deleted records whose tombstones are listed in the trash
 	needed     map[format.ContentID]bool // caches the result of isNeeded for each extent

@@ -101,9 +101,9 @@ type Rewriter struct {
 	// hour, and must be renamed if that time is in the future. rename returns all other names
 	// unchanged.
 	rename func(list string) string
-	// trash is a lock that allows only one trash log to be rewritten at a time. A rewrite moves
-	// entries into other trash logs. A concurrent rewrite of such a log would mistake the new
-	// entries for the write of a running registry, and fail.
+	// trash serializes the rewrites of trash logs. Rewriting log A may append entries to log B. If
+	// B were being rewritten at the same time, that rewrite would see an unexpected change, and
+	// fail with ErrChangedMeanwhile.
 	trash ctxlock.Mutex
 
 	mu     sync.Mutex
@@ -112,9 +112,9 @@ type Rewriter struct {
 	plan   *futurePlan
 }
 
-// futurePlan is the mapping from future timestamps to corrected timestamps. To preserve their
-// order, the timestamps in the field "versions" are mapped to consecutive microseconds after the
-// field "base", which is the current time when the plan is computed.
+// futurePlan maps future timestamps to corrected timestamps, and preserves their order. The oldest
+// future timestamp is mapped to the first microsecond after "base", the next one to the second
+// microsecond, and so on. "base" is the time at which the plan was computed.
 type futurePlan struct {
 	base     format.Timestamp
 	versions []format.Timestamp // the future timestamps to correct, in ascending order
@@ -289,9 +289,10 @@ func (r *Rewriter) rewrite(ctx context.Context, g uint32, n store.Name, at kv.Re
 	return store.Write(ctx, g, n.Key, kv.Write{Data: [][]byte{value}, Timestamp: ts, Flags: at.Flags, IfSum: &sum})
 }
 
-// moveTrash corrects the timestamps in one group's replica of a trash log, and moves each entry to
-// the log for the hour of its corrected timestamp. It then removes the old log, unless some entries
-// still belong to that log's hour. That can happen if the clock was only minutes ahead.
+// moveTrash corrects the timestamps in one group's replica of a trash log. Each hour has its own
+// log, so moveTrash moves each entry to the log for its corrected hour, and then removes the old
+// log. If the clock was only minutes ahead, some entries may keep their hour. The old log then
+// stays, with only those entries.
 func (r *Rewriter) moveTrash(ctx context.Context, g uint32, key string, old []byte, flags uint64) error {
 	store := r.c.groups.Store
 	hours := make(map[int64][]byte)

@@ -88,8 +88,8 @@ func (l loadedRecord) ReadID(ctx context.Context, group uint32, id wire.ID, offs
 	return kv.NewValue(v.Data, v.Size, nil), nil
 }
 
-// hasNoContent reports whether all replicas of a record were prefetched, are identical, and refer
-// to no chunks. Such a record needs no further checks.
+// hasNoContent reports whether a record is known to have no chunks, and so needs no further checks.
+// It returns false unless Load has prefetched all replicas, and they are identical.
 func (s *Copies) hasNoContent() bool {
 	if s.loaded == nil || s.loaded[0].Data == nil {
 		return false

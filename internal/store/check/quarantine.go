@@ -7,8 +7,8 @@ import (
 )
 
 // Quarantine marks a file that the caller has found to be corrupt, so that reads report it as
-// missing. It changes nothing and returns false if the file is deleted, is not in the state
-// format.StateLive, or was evicted to the S3 bucket.
+// missing. It changes nothing and returns false if the file is not live (format.StateLive), or if
+// its content was evicted to the S3 bucket.
 func (c *Checker) Quarantine(ctx context.Context, p string) (bool, error) {
 	rec, err := c.groups.ReadRecord(ctx, p)
 	if err != nil || !rec.Exists() || rec.State != format.StateLive || rec.Evicted != nil {

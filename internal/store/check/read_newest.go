@@ -11,10 +11,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// ReadNewest identifies a stored value that Checker.Slice has listed. For a list, it returns the
-// list's name. For a record whose name does not begin with a slash (format.Unlisted), it returns
-// the name and the newest readable replica. If such a record is damaged and no replica is readable,
-// it returns format.ErrDamaged. For all other kinds of values, the returned name is "".
+// ReadNewest identifies a stored value that Checker.Slice has listed. The result depends on the
+// kind of value:
+//   - For a list, it returns only the name.
+//   - For a record that is not a file (see format.Unlisted), it returns the name and the newest
+//     readable replica, or format.ErrDamaged if all replicas are damaged.
+//   - For any other value, it returns an empty name.
 func (c *Checker) ReadNewest(ctx context.Context, s *Copies) (name string, rec *format.Record, err error) {
 	kind := s.Kind()
 	size := uint64(kv.MaxRecord)

@@ -59,8 +59,8 @@ func (c *Checker) Sync(ctx context.Context, s *Copies) ([]Finding, error) {
 	return c.syncSmallRecord(ctx, n.Key, s)
 }
 
-// unreadable returns the finding for a record whose key cannot be read from any replica. It
-// discards the record if Options.AcceptLoss is set.
+// unreadable returns the finding for a record whose replicas are all so damaged that even its key
+// is unknown. It discards the record if Options.AcceptLoss is set.
 func (c *Checker) unreadable(ctx context.Context, s *Copies) Finding {
 	f := Finding{Problem: "unreadable " + s.Kind().String(), Key: s.ID.String(), Groups: c.holders(s), Detail: "no group has a replica that identifies the record",
 		Remedy: "reconnect the disk that had it, or push the images that fsck reports again and discard the rest with scrub --accept-loss"}
@@ -154,9 +154,9 @@ func (c *Checker) syncChunk(ctx context.Context, s *Copies, n store.Name) ([]Fin
 	}
 	if !have {
 		if len(damaged) == 0 || rejected != nil {
-			// No replica is readable. If a server has refused to read the chunk, return its error.
-			// Otherwise "rejected" is nil, and the chunk was simply removed after the scan had
-			// listed it.
+			// Do not report the chunk as lost. Either it was removed after the scan listed it, or a
+			// server has refused to read it, and may still have an intact replica. The error
+			// "rejected" is nil in the first case.
 			return nil, rejected
 		}
 		return c.lostChunk(ctx, n)
@@ -254,8 +254,9 @@ func (c *Checker) syncNamed(ctx context.Context, s *Copies, p string) (findings 
 		}
 	}
 	if !c.opt.AcceptLoss && len(bad) > 0 && len(groups)-len(bad) < len(groups)-len(groups)/2 {
-		// Too few replicas are valid to be sure that one of them has the acknowledged version. A
-		// damaged replica may have been newer, so the newest valid replica cannot simply be copied.
+		// Fewer than a majority of the replicas are valid, so they may all have missed the last
+		// acknowledged write. Copy the newest valid replica only if the Overlay confirms that it is
+		// current.
 		if rejected != nil {
 			return nil, rejected
 		}
@@ -273,7 +274,7 @@ func (c *Checker) syncNamed(ctx context.Context, s *Copies, p string) (findings 
 	}
 	if o := c.overlay(p); !newest.Record.Exists() && len(missing) > 0 && o != nil && o.Unique(p) {
 		// The record is a tombstone whose name is never reused. Emptying the trash removes such a
-		// tombstone from one group after another, so do not restore it in the groups that lack it.
+		// tombstone group by group, and may be doing so now. Do not undo that removal.
 		missing = nil
 	}
 	write := func(g uint32) error {

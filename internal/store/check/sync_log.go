@@ -20,9 +20,9 @@ type Log[S store.State[S]] struct {
 	Flags uint64
 	Empty func(key string) S // returns the state of a log without entries
 	// Lossy permits repairing a log even if no group has an intact replica, although entries may
-	// then be lost. If Lossy is false, such a log is left damaged. The damage tells readers that
-	// entries may be missing. Garbage collection, for example, then does not remove an object
-	// merely because the log has no back-reference to it.
+	// then be lost. If Lossy is false, such a log stays damaged, so that readers know that entries
+	// may be missing. For example, garbage collection keeps an object whose log of back-references
+	// is damaged.
 	Lossy bool
 }
 
@@ -35,10 +35,10 @@ type logCopy[S any] struct {
 	state      S
 }
 
-// readLogs reads a log from every group, and passes each replica to the callback "take". The
-// callback's argument "unreadable" is true if the replica is damaged, or if its server cannot
-// access it (see kv.IsRejected). readLogs fails if a replica is inaccessible and no other group has
-// returned the log. It also fails on any other read error.
+// readLogs reads a log from every group, and passes each replica to the callback "take". A replica
+// is passed as unreadable if it is damaged, or if its server rejects the read (see kv.IsRejected).
+// A rejection makes readLogs fail only if no other group has returned the log. Any other read error
+// always makes it fail.
 func (c *Checker) readLogs(ctx context.Context, key string, take func(group int, raw []byte, unreadable bool)) error {
 	var rejected error
 	found := false

@@ -99,10 +99,10 @@ const successionMagic = "ERv"
 type Succession struct {
 	Version Timestamp // timestamp of Record
 	Record  []byte    // the encoded next version
-	// Winners contains the random IDs of the proposers whose recent versions were chosen, newest
-	// first. A proposer that has received no reply looks for its ID here to learn whether its
-	// version was chosen. Because the list keeps earlier winners, the lookup works even after later
-	// versions were decided.
+	// Winners holds the random IDs of the proposers that won the most recent votes, newest first. A
+	// proposer looks for its ID here to learn whether its version was chosen. Earlier winners are
+	// kept because a proposer may miss the reply to its vote, and retry only after later versions
+	// were decided.
 	Winners []uint64
 }
 

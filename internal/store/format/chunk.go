@@ -12,7 +12,7 @@ import (
 // record that it was written for. The header has these offsets and lengths:
 //
 //	 0   4  "ERc", version
-//	 4   4  CRC-32C of the rest of the header, up to the data
+//	 4   4  CRC-32C of the bytes from offset 8 to the start of the data
 //	 8  16  extent ID
 //	24  16  content ID
 //	40   4  chunk number
@@ -22,8 +22,8 @@ import (
 //	56   -  one CRC-32C for each block
 //
 // The block checksums let a reader verify a range without reading the rest. The path and the
-// content ID let garbage collection find the records that may reference the chunk. These are the
-// record at that path, and the records that the content's owner log names (see Owners).
+// content ID tell garbage collection which records may reference the chunk: the path names the
+// original record, and the content ID leads to the owner log (see Owners), which names any others.
 const (
 	chunkMagic  = "ERc"
 	ChunkHeader = 56       // length of the fixed part of the header
@@ -131,9 +131,9 @@ type ChunkName struct {
 	PathLen         int // length of the record's path, which is stored after the data, in bytes
 }
 
-// ParseChunkName parses the fixed part of a chunk header without verifying its checksum. The caller
-// must therefore check that the key built from the result (see ChunkKey) hashes to the ID under
-// which the chunk is stored.
+// ParseChunkName parses the fixed part of a chunk header, but does not verify its checksum. To
+// detect corruption, the caller must build the chunk's key from the result (see ChunkKey), and
+// check that the key hashes to the Elliptics ID from which the header was read.
 func ParseChunkName(h []byte) (n ChunkName, err error) {
 	if len(h) < ChunkHeader || string(h[:3]) != chunkMagic {
 		return n, fmt.Errorf("%w: the data is not a chunk", ErrDamaged)

@@ -18,38 +18,39 @@ func (t Timestamp) Time() time.Time { return time.Unix(0, int64(t)).UTC() }
 // be wrong.
 const MaxAhead = 10 * time.Minute
 
-// Tags is the number of distinct Timestamp values within one microsecond. These values make up a
-// timestamp's last three decimal digits, which keep the timestamps of different processes apart.
-// The name has nothing to do with image tags.
+// Tags is the number of Timestamp values in one microsecond. A "tag" here is not an image tag, but
+// the last three decimal digits of a timestamp, which keep different processes apart.
 const Tags = 1000
 
-// Stamps is the number of consecutive timestamps reserved for one version of a record. The first
-// timestamp belongs to the version itself. The remaining timestamps are for later changes to that
-// version's State, such as its deletion. Any later version of the record is newer than all of these
-// timestamps.
+// Stamps is the number of consecutive timestamps that are reserved for one version of a record.
+// Such a range is called a slot. For example, a version that is written at 1000 has the slot from
+// 1000 to 1007. Changes to that version's State, such as its deletion, use 1001 to 1007. Any later
+// version of the record has a timestamp of at least 1008.
 const Stamps = 8
 
-// Processes is the number of clocks that can issue distinct timestamps in the same microsecond. The
-// values within a microsecond are divided into slots of Stamps consecutive timestamps. Clocks use
-// only the even-numbered slots, because the odd-numbered slots are reserved for Timestamp.Next.
+// Processes is the number of clocks that can issue distinct timestamps in the same microsecond. A
+// microsecond has Tags/Stamps slots (see Stamps), but clocks use only the even-numbered slots. The
+// other slots are reserved for Timestamp.Next.
 const Processes = Tags / Stamps / 2
 
-// After returns the last of the timestamps that are reserved for t's version of a record (see
-// Stamps). The result is newer than that version, and older than every later version.
+// After returns the last timestamp in the slot of t (see Stamps). The result is newer than the
+// record version that was written at t, and older than every later version.
 func (t Timestamp) After() Timestamp { return t - t%Stamps + Stamps - 1 }
 
-// Step returns a timestamp for changing the State of the record version that has the timestamp t.
-// Such a change overrides that version, but loses to any new version. The result is number n,
-// counting from 0, of the timestamps that are reserved for the version (see Stamps). n must be less
-// than Stamps-1, because the last of these timestamps is the result of After.
+// Step returns the timestamp at offset n in the slot of t (see Stamps). For example, if t is 1000
+// or 1003, Step(5) returns 1005. n must be less than Stamps-1, because the last offset is reserved
+// for After.
+//
+// Callers use the result to change the State of a record version. Such a change overrides that
+// version, but loses to any later version.
 func (t Timestamp) Step(n Timestamp) Timestamp { return t - t%Stamps + n }
 
-// Next returns the timestamp for the direct successor of the record version that has the timestamp
-// t. Conditional writes, and writes that undo a deletion, use this timestamp, so that they lose to
-// any concurrent write whose timestamp comes from a Clock.
+// Next returns the timestamp for the record version that directly follows the version written at t.
+// The result is only slightly above t, so it loses to any concurrent write whose timestamp comes
+// from a Clock. Conditional writes use Next, and so do writes that undo a deletion.
 //
-// A Clock never issues the returned timestamp. Each microsecond is divided into slots of 8
-// timestamps (see Stamps). Clocks use only the even slots, and Next skips those slots.
+// The result cannot collide with a timestamp from a Clock, because Next skips the slots that clocks
+// use (see Processes).
 func (t Timestamp) Next() Timestamp {
 	next := t.Step(0) + Stamps
 	for slot := next % Tags / Stamps; slot%2 == 0 && slot < 2*Processes; slot = next % Tags / Stamps {
@@ -76,15 +77,16 @@ type Clock struct {
 	last Timestamp
 }
 
-// maxGap limits how far a clock steps past the last timestamp that it issued or observed, in
-// microseconds.
+// maxGap is the largest step of a Clock, in microseconds. If the wall clock has not passed the
+// newest timestamp that the Clock has issued or observed, Clock.Next adds such a step to that
+// timestamp.
 const maxGap = 16
 
-// NewClock returns a Clock that gets the wall clock time from the function that the caller passes.
-// The Clock randomizes two things: the last three digits of each timestamp, and how far it advances
-// past an observed timestamp. Without this randomness, two processes that observe the same
-// timestamp would issue the same next timestamp, and readers could alternate between the two
-// writes.
+// NewClock returns a Clock that reads the wall clock by calling now.
+//
+// The Clock randomizes the last three digits of each timestamp, and the size of its steps (see
+// maxGap). Otherwise, two processes that observe the same timestamp would issue the same next
+// timestamp. Their writes would tie, and readers could alternate between the two.
 func NewClock(now func() time.Time) *Clock {
 	return &Clock{now: now, slot: func() Timestamp { return rand.N[Timestamp](Processes) }, gap: func() Timestamp { return 1 + rand.N[Timestamp](maxGap) }}
 }

@@ -49,8 +49,8 @@ func openFrame(magic string, b []byte) (*fields, error) {
 	return &fields{b: b[frameHeader:]}, nil
 }
 
-// fields decodes the varints and byte strings of a record body. It keeps the first error, so the
-// caller needs to check for errors only once, at the end.
+// fields decodes the varints and byte strings of a record body. It remembers whether any field was
+// invalid, so the caller needs to check for an error only once, at the end.
 type fields struct {
 	b   []byte
 	bad bool

@@ -13,10 +13,12 @@ const (
 	FlagsUnlisted        = flagsMagic | 7
 	FlagsList            = flagsMagic | 8
 	FlagsBallot          = flagsMagic | 9
-	// FlagsRoutes identifies the topology log, a record in which each Elliptics node stores the
-	// history of its group's routing table. FlagsMoved identifies the empty tombstone that remains
-	// after a record was discarded or moved to another node of its group. Both kinds of records are
-	// internal to the groups backend, so RecordKindOf returns RecordForeign for them.
+	// The next two kinds are internal to the backend for Elliptics groups, so RecordKindOf returns
+	// RecordForeign for them.
+	//
+	// FlagsRoutes identifies the topology log, in which a node stores the history of its group's
+	// routing table. FlagsMoved identifies an empty tombstone, which replaces a record that was
+	// discarded or was moved to another node of its group.
 	FlagsRoutes = flagsMagic | 0x81
 	FlagsMoved  = flagsMagic | 0x82
 )
@@ -52,8 +54,8 @@ func RecordKindOf(flags uint64) RecordKind {
 	return RecordKind(flags & 0xff)
 }
 
-// IsLog reports whether user flags denote a log. Replicas of a log are merged, whereas for any
-// other kind of record the newest replica wins.
+// IsLog reports whether user flags denote a log. If the replicas of a log differ, they must be
+// merged, because even the newest replica may lack entries.
 func IsLog(flags uint64) bool {
 	switch RecordKindOf(flags) {
 	case RecordDir, RecordTrash, RecordOwner, RecordList:

@@ -24,9 +24,9 @@ type ListType uint8
 
 // The types of entries.
 const (
-	// ListName is the type of the entry that stores the name of the list itself. Every replica must
-	// contain this name. A writer therefore puts such an entry before its other entries whenever a
-	// replica of the list may still be empty.
+	// ListName is the type of the entry that stores the name of the list itself. A scan sees only
+	// hashed keys, so it needs this entry to identify the list. Every replica must have one, so a
+	// writer begins with such an entry whenever a replica may still be empty.
 	ListName ListType = 1
 	ListAdd  ListType = 2
 	ListDrop ListType = 3

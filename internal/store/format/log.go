@@ -25,11 +25,10 @@ type EntryType uint8
 const (
 	EntryLink   EntryType = 1 // the name exists; appended before the name's record is written
 	EntryUnlink EntryType = 2 // the name was deleted; appended after the record's tombstone is written
-	// EntryFence begins the deletion of the directory. A writer that concurrently creates a name in
-	// the directory compares the timestamp of its own entry with the fence. If the entry is not
-	// newer, the writer must retry. If the entry is newer, the writer adds the directory to its
-	// parent's log again, because the deletion may have removed it there. The fence itself hides no
-	// entries.
+	// EntryFence begins the deletion of the directory, but hides no entries. It warns writers that
+	// are creating a name in the directory at the same time. A writer whose entry is not newer than
+	// the fence must retry. A writer whose entry is newer must add the directory to the parent's
+	// log again, because the deletion may have removed the directory from that log.
 	EntryFence EntryType = 3
 	// EntryClear completes the deletion of the directory. It states that all files in the directory
 	// were deleted, except for files that are newer than this entry.
@@ -199,7 +198,7 @@ func (s *LogState) Newest() Timestamp { return s.newest }
 // names in bytes.
 func (s *LogState) Size() (names, bytes int) { return len(s.Names), s.bytes }
 
-// Wins reports whether e supersedes "old", which is the current state of the name that e refers to.
+// Wins reports whether the entry e supersedes old, the current state of the same name.
 func (e LogEntry) Wins(old NameState) bool {
 	switch {
 	case e.Timestamp != old.Timestamp:
@@ -280,8 +279,8 @@ func CheckName(name string) error {
 	return nil
 }
 
-// Lacks returns the encoded entries that are in the state m but not in s. After these entries are
-// applied to s, s contains everything that m contains.
+// Lacks returns the encoded entries that s is missing, compared with the state m. It omits the
+// deletion of a name that s does not know, because s has nothing to delete.
 func (s *LogState) Lacks(m *LogState) (b []byte) {
 	if s.Up < m.Up {
 		up := UpEntry(s.Path, m.Up)

@@ -12,19 +12,18 @@ const (
 	adoptedMagic = "ERa"
 )
 
-// Owners is the decoded form of an owner log. Every Content that was moved has such a log. The log
-// lists the records that may reference the Content, in addition to the record for which the Content
-// was first written. Each move appends its source and destination paths to the log, so concurrent
-// moves cannot overwrite each other's entries.
+// Owners is the decoded form of an owner log, which tells garbage collection which records may
+// reference a Content. Chunks name only the record for which they were first written. So whenever
+// the Content moves to another record, the move appends its source and destination paths to this
+// log. Appending keeps concurrent moves from overwriting each other's entries.
 type Owners struct {
 	ID        ContentID
 	Timestamp Timestamp // timestamp of the newest entry
 	Paths     []string  // names of the records in the order of the moves, each source before its destination
-	// Adopted is set when the content of a file has been taken over by a record that is not a file,
-	// such as a blob's record. The flag protects that content from early versions of this program,
-	// whose garbage collection checks only files and would remove the content. Those versions
-	// cannot decode an entry with this flag, so they treat the log as corrupted and keep the
-	// content.
+	// Adopted is set if the content has moved from a file to another kind of record, such as a
+	// blob's record. The flag protects the content from early versions of this program, whose
+	// garbage collection looks only for references from files. Those versions cannot decode an
+	// entry with this flag, so they treat the log as corrupted and keep the content.
 	Adopted bool
 }
 

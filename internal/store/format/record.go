@@ -29,24 +29,25 @@ const (
 	// The record reads as missing until it is written again, or until the "scrub" command finds all
 	// of its content readable.
 	StateQuarantined State = 4
-	// These states are the stages in which package images deletes a record. StateCondemned means
-	// that a blob, or the record that links a blob to a repository, is scheduled for removal; a
-	// push can still cancel the removal. StateDeleting means that the deletion of a manifest has
-	// begun. StateDeleted means that a manifest is deleted, but can still be restored.
+	// Package images deletes records in stages, for which it uses the states below.
+	//
+	// StateCondemned schedules the removal of a blob, or of a blob's link to a repository. A push
+	// can still cancel the removal. StateDeleting means that the deletion of a manifest has begun.
+	// StateDeleted means that a manifest is deleted, but can still be restored.
 	StateCondemned State = 5
 	StateDeleting  State = 6
 	StateDeleted   State = 7
 )
 
 // Record is the stored state of one name. A nil *Record stands for a record that does not exist.
-// The encoding is:
+// The fields are encoded in this order:
 //
-//	uvarint  state, timestamp, modification time (ns since 1970)
-//	bytes    path
-//	content  id, extents {id, chunk size, size}
-//	bytes    inline: the content that follows the extents
-//	count    attributes {bytes name, bytes value}
-//	evicted  uvarint size, bytes object; only in version 2, which only evicted records have
+//	State, Timestamp, Mtime  one uvarint each
+//	Name                     length-prefixed bytes
+//	Content                  its ID and a count, then each extent (ID, chunk size, size)
+//	Inline                   length-prefixed bytes
+//	Attrs                    a count, then the name and value of each attribute
+//	Evicted                  Size and Object; only if the format version is evictedVersion
 type Record struct {
 	State     State
 	Timestamp Timestamp // orders the versions of the record; the newest version wins
@@ -67,9 +68,10 @@ type Evicted struct {
 }
 
 // evictedVersion is the format version of a record whose content is only in the S3 bucket. Older
-// programs, which cannot read from the bucket, refuse a record with this version. The alternatives
-// would be unsafe: if eviction were only a new attribute, such a program would serve an empty blob,
-// and if it were a new State, the program's repair commands would discard the record.
+// releases cannot read from the bucket, and the unknown version makes them refuse the record.
+//
+// Other ways to mark the record would be unsafe. An older release would ignore a new attribute and
+// serve an empty blob. Its repair commands would discard a record with an unknown State.
 const evictedVersion = 2
 
 // Size returns the length of the content, in bytes.

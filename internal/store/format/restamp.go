@@ -39,9 +39,10 @@ func Timestamps(kind RecordKind, value []byte, f func(Timestamp)) {
 	}
 }
 
-// Restamp returns a copy of an encoded record or log in which every timestamp t is replaced with
-// now(t). Corrupted parts of directory logs and lists are preserved. If the value is a list and
-// newListName is not empty, Restamp also replaces the name that the list stores for itself.
+// Restamp returns a copy of an encoded record or log with corrected timestamps. The callback "now"
+// maps each old timestamp to its replacement. Corrupted parts of directory logs and lists are
+// preserved. If the value is a list and newListName is not empty, Restamp also replaces the list's
+// own name (see ListName).
 func Restamp(kind RecordKind, value []byte, newListName string, now func(Timestamp) Timestamp) ([]byte, error) {
 	switch kind {
 	case RecordFile, RecordUnlisted:

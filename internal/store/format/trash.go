@@ -20,18 +20,18 @@ type TrashEntry struct {
 	// Tombstone is the name of a deleted record whose tombstone is to be removed as well, or "" if
 	// there is none.
 	Tombstone string
-	// Unneeded is set if an earlier run of store.Records.EmptyTrash has found no record that
-	// references this content, but has put the content back in the trash for one more grace period.
+	// Unneeded means that the content gets no further grace period. Normally,
+	// store.Records.EmptyTrash waits one more grace period for unreferenced content whose records
+	// have changed recently. It then adds a new entry with this flag, so that it waits only once.
 	Unneeded bool
 	// Removed is set if the content was already removed, without waiting for the grace period. The
 	// entry is still needed, because a delayed write may store one of the chunks again, and
 	// emptying the trash then removes that chunk. Earlier versions of this program do not know this
 	// flag, and decode it as the flag Unneeded.
 	Removed bool
-	// Sent is nonzero in an entry that a writer adds before it sends chunks, and is the time at
-	// which the writer added the entry. If the writer crashes before it writes the record that
-	// references the chunks, this entry causes the chunks to be removed. Sent is zero in an entry
-	// that records a deletion.
+	// Sent distinguishes uploads from deletions. Before a writer sends chunks, it lists them in the
+	// trash, with Sent set to the current time. The chunks are then removed even if the writer
+	// crashes before a record references them. For a deletion, Sent is zero.
 	Sent Timestamp
 }
 
@@ -76,8 +76,8 @@ func decodeTrash(b []byte) (e TrashEntry, err error) {
 	return e, f.err()
 }
 
-// EachTrash calls f for every valid entry of a trash log. It skips corrupted entries, which leaks
-// space, but loses no data.
+// EachTrash calls f for every valid entry of a trash log, and skips corrupted entries. The content
+// of a skipped entry is not removed, which wastes space but loses no data.
 func EachTrash(b []byte, f func(TrashEntry)) {
 	for pos := 0; pos+4+frameHeader <= len(b); {
 		n := int(binary.LittleEndian.Uint32(b[pos:]))
@@ -105,9 +105,9 @@ func TrashHour(ts Timestamp) int64 { return int64(ts / hour) }
 func StartOfHour(n int64) time.Time { return Timestamp(n * int64(hour)).Time() }
 
 // FirstHour returns the earliest hour that a scan of the trash logs has to visit, counted since
-// 1970. That is normally the hour of timescale.Epoch, a fixed date that precedes all trash. The
-// result is always at least 40 days before currentHour, so that the scan also works if the clock is
-// not set and shows a time before that date.
+// 1970. That is normally the hour of timescale.Epoch, a fixed date that precedes all trash. But a
+// clock that was never set may show an even earlier date, so FirstHour always goes back at least 40
+// days from currentHour.
 func FirstHour(currentHour int64) int64 {
 	return min(TrashHour(Timestamp(timescale.Epoch.UnixNano())), currentHour-40*24)
 }

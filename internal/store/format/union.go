@@ -57,10 +57,10 @@ func Lacking(flags uint64, have, other []byte) (b []byte) {
 // The union of a directory log or list ends with a sentinel entry that no replica contains. Its
 // timestamp is 0, so it does not change the log's state.
 //
-// The sentinel protects an incremental reader that receives a union in one read and a single
-// replica in the next, where the same offset means a different position. Such a reader continues
-// from its offset only if the entry that it read last still ends there. That entry is the sentinel,
-// which no replica has, so the reader starts again from the beginning.
+// The sentinel protects readers that follow a log incrementally. A reader may receive the union in
+// one read, and a single replica in the next. Its offset in the union is meaningless in that
+// replica. The reader notices this when it looks for the last entry that it has read: that entry is
+// the sentinel, which the replica lacks. It then starts again from the beginning.
 func Union(flags uint64, copies ...[]byte) []byte {
 	var all []byte
 	for _, c := range copies {

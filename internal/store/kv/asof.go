@@ -7,10 +7,9 @@ import (
 
 type asOfKey struct{}
 
-// maxAge limits how far in the past the result of ReadTime may be. Reading outdated state has the
-// same effect as a clock that runs ahead: in both cases, a process sees a state that is older than
-// its clock suggests. maxAge must therefore stay far below the tolerated clock skew
-// (format.MaxAhead).
+// maxAge limits how far in the past the result of ReadTime may be, and so how outdated a read may
+// be. It must stay far below the tolerated clock skew (format.MaxAhead), because it adds to that
+// skew: a process that reads one-second-old state acts as if its clock were one second ahead.
 const maxAge = time.Second
 
 // AsOf returns a context for the reads of an operation that began at t. These reads see a

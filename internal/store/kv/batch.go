@@ -48,11 +48,11 @@ func sendParallel(ctx context.Context, store Store, group uint32, parts []Part) 
 			p.Value, p.Err = store.Read(ctx, group, p.Key, p.Offset, p.Size)
 		}
 	}
-	// Start goroutines on demand instead of one for each part. Before a goroutine sends a request,
-	// it makes sure that a standby goroutine is ready to take the next part, so a request that
-	// blocks does not delay the other parts. Requests that are answered from memory do not block,
-	// and therefore share a few goroutines. This saves the cost of growing a new stack for each
-	// request.
+	// Start goroutines on demand instead of one for each part, because each new goroutine must grow
+	// its stack. Each goroutine takes parts until none are left. Before it sends a request, it
+	// makes sure that a standby goroutine has been started, which takes over the next part if the
+	// request blocks. Requests that are answered from memory never block, and so share a few
+	// goroutines.
 	var (
 		others  sync.WaitGroup
 		taken   atomic.Int64

@@ -3,10 +3,12 @@
 //
 // A group is one complete replica of the data. It is "in sync" if it still has every write that it
 // has acknowledged. In this package, a record is any value that is stored under a key, including a
-// chunk or a log. The ID of a record is the hash of its key and of a namespace, which lets several
+// chunk or a log. The ID of a record is a hash of its key and a namespace. Namespaces let several
 // registries share the same servers.
 //
-// A backend implements Store. The other interfaces of this package extend it:
+// There are three backends: "local", "cluster", and "groups". The first two present a single group,
+// which the cluster replicates with Raft. Only the groups backend leaves replication to package
+// quorum. Every backend implements Store, and some of these optional interfaces:
 //
 //	interface    purpose                                local  cluster  groups
 //	Batcher      send several requests at once          no     yes      yes
@@ -15,11 +17,9 @@
 //	Placer       move records when nodes join or leave  no     no       yes
 //	SyncTracker  detect that a group has lost records   no     no       yes
 //
-// The first three only save work, so callers fall back to the methods of Store. A backend whose
-// safety depends on an extension says so in its Properties, which CheckProperties enforces.
-//
-// The local and cluster backends present a single group; the cluster replicates it with Raft. Only
-// the groups backend leaves replication to package quorum.
+// Batcher, LocalWriter, and Watcher are optimizations: without them, callers use the methods of
+// Store. If a backend is safe only with an optional interface, its Properties say so, and
+// CheckProperties verifies that the interface is present.
 //
 // Three options apply to a whole operation, and so travel in its context: its read time (AsOf), its
 // permission for stale reads (WithStaleReads), and its Priority on a full disk.

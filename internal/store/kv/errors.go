@@ -57,10 +57,11 @@ func IsDamage(err error) bool {
 }
 
 // IsRejected reports whether err means that a server has answered, but cannot access the requested
-// record. One cause is a bad sector. Another is a server crash in the middle of a write, after
-// which the original Elliptics server (dnet_ioserv) rejects reads of the record that precedes the
-// incomplete one. Unlike damage, a rejection may be temporary, so it never proves that data is
-// lost.
+// record. Unlike damage, a rejection may be temporary, so it never proves that data is lost.
+//
+// One cause is a bad sector. Another is a crash of the original Elliptics server (dnet_ioserv) in
+// the middle of a write. That server then rejects reads of the record that is stored just before
+// the incomplete one.
 func IsRejected(err error) bool { return errors.Is(err, wire.ErrInvalid) || errors.Is(err, wire.ErrIO) }
 
 // RemedyRejected is the advice for an error that satisfies IsRejected.

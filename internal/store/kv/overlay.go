@@ -12,13 +12,13 @@ import (
 )
 
 // Overlay is a copy-on-write view of a Store: it keeps all writes and removals in memory, and never
-// changes the underlying Store. Reading a key that was not changed through the Overlay returns the
-// key's current value in the underlying Store. The first write to a key ignores the write's
-// conditions (IfNotNewer and IfSum), as if no other client had changed the key.
+// changes the underlying Store. Keys that were not changed through the Overlay are read from the
+// underlying Store. A write's conditions (IfNotNewer and IfSum) are checked only against earlier
+// writes to the Overlay, so the first write to a key never conflicts.
 //
 // An Overlay is used for dry runs and reports, which must not slow down the registry's clients. It
-// therefore pauses between requests, so that it sends requests for at most half of the time. It
-// omits the pauses while the underlying Store reports that the registry is idle.
+// therefore pauses between requests, and is busy for at most half of the time. It does not pause
+// while the underlying Store reports that the registry is idle.
 type Overlay struct {
 	KeysOnly
 	base Store

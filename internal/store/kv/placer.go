@@ -45,9 +45,8 @@ type Placer interface {
 	// Leave takes nodes off the ring, so that all their records become misplaced. It ignores nodes
 	// that are not in the group.
 	Leave(ctx context.Context, group uint32, remotes ...string) error
-	// Holdings returns the groups that still need the given node. The node must not be stopped
-	// while there are any. A group needs a node that still owns some of its keys or stores some of
-	// its records, including records of other programs.
+	// Holdings returns the groups in which the given node still owns keys or stores records,
+	// including records of other programs. The node must not be stopped until the result is empty.
 	Holdings(ctx context.Context, remote string) ([]Holding, error)
 	// FinishLeave completes the departure of a node. Call it after all records of this namespace
 	// were moved off the node. From then on, the node is not reported as missing when it stops. If

@@ -10,8 +10,9 @@ type Priority uint8
 const (
 	// PriorityNormal writes fail on a full disk. All writes that store content have this priority.
 	PriorityNormal Priority = iota
-	// PriorityReserve is for operations that release space after a grace period, or that must work
-	// on a full disk for another reason. Such writes may use only a part of the reserved space.
+	// PriorityReserve may use a part of the reserved space. It is for operations that free space
+	// only after a grace period, such as deleting an image, and for other operations that must work
+	// on a full disk, such as revoking a token.
 	PriorityReserve
 	// PriorityReclaim is for operations that release space immediately. Such writes may use all of
 	// the reserved space.

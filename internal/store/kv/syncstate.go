@@ -19,11 +19,10 @@ type SyncTracker interface {
 	// SyncState.GroupCount. lostAt is the SyncState.LostAt that the caller has read earlier.
 	// MarkInSync fails with ErrStale if the group has lost records since that read.
 	MarkInSync(ctx context.Context, group uint32, lostAt format.Timestamp, groupCount int) error
-	// MarkBootstrap records that a group is one of those that receive the first writes of a new
-	// store. It stores count, the number of such groups, as the group's SyncState.BootstrapCount. A
-	// count of 0 means that the number is not known yet, and never overwrites a nonzero count. Like
-	// MarkInSync, MarkBootstrap fails with ErrStale if the group's SyncState.LostAt no longer
-	// equals lostAt.
+	// MarkBootstrap sets a group's SyncState.Bootstrap flag, and stores count as its
+	// SyncState.BootstrapCount. A count of 0 means that the number of flagged groups is not known
+	// yet, and never overwrites a nonzero count. Like MarkInSync, MarkBootstrap fails with ErrStale
+	// if the group's SyncState.LostAt no longer equals lostAt.
 	MarkBootstrap(ctx context.Context, group uint32, lostAt format.Timestamp, count int) error
 }
 

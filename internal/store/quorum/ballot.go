@@ -23,14 +23,17 @@ const voteAttempts = 40
 // value is nil before the first change. The function f may be called several times. If f returns
 // its argument, and a majority has already accepted that value, nothing is written.
 //
-// The algorithm is CASPaxos. The groups are the acceptors, and their ballots are updated by
-// compare-and-swap. First, a majority promises to accept no proposal with a lower number, and
-// returns the values that it has accepted. Then f is called with the value that has the highest
-// proposal number. The result of f is decided once a majority has accepted it. Last-writer-wins
-// records cannot replace this protocol, because two writers could both believe that they had won.
+// The algorithm is CASPaxos, because with last-writer-wins records, two writers could both believe
+// that they had won. The groups are the acceptors. Each group stores its acceptor state, called a
+// ballot, which change updates by compare-and-swap. A round has two phases:
+//
+//   - Promise: a majority promises to accept no proposal with a lower number. Of the values that
+//     these groups have accepted, the one with the highest proposal number is passed to f.
+//   - Accept: the result of f is decided once a majority has accepted it.
 //
 // A group that has lost its disk has lost its ballots, so it does not vote until it is backfilled.
-// The backfill runs another Paxos round for each register among the other groups; see Revote.
+// The backfill calls Revote for each register, so that the other groups form a majority for its
+// value.
 func (gs *Groups) change(ctx context.Context, key string, f func(value []byte) []byte) ([]byte, error) {
 	for attempt := range voteAttempts {
 		votes, err := gs.readBallots(ctx, key)
@@ -92,10 +95,10 @@ func (gs *Groups) Revote(ctx context.Context, key string) error {
 // succeeds and the others fail with ErrStale. A concurrent unconditional write always wins over
 // Replace, because Replace gives rec a timestamp just above that of "base".
 //
-// With several groups, a Paxos vote decides the next version. Every process that learns the result
-// writes the decided version, because the winning process may have crashed. Each vote decides only
-// one version, which is then stored in the record itself. The loss of a stored ballot (the Paxos
-// state) therefore does no more harm than the loss of the record.
+// With several groups, a Paxos vote chooses the successor. Every caller that learns the result
+// writes the chosen version to the record, because the winner may have crashed before doing so.
+// Once the record has that version, it no longer depends on the ballots (the Paxos state). Losing a
+// ballot therefore does no more harm than losing the record.
 func (gs *Groups) Replace(ctx context.Context, rec, base *format.Record) error {
 	next, version := *rec, format.Timestamp(0)
 	if base != nil {
@@ -103,8 +106,8 @@ func (gs *Groups) Replace(ctx context.Context, rec, base *format.Record) error {
 	}
 	next.Timestamp = version.Next()
 	if len(gs.IDs) == 1 {
-		// If base is nil, sum stays zero. No stored value has that checksum, so the write then
-		// succeeds only if the record does not exist.
+		// If base is nil, the write must only create the record. A zero sum achieves that: it
+		// matches no stored value, and IfSum always permits a write to a missing key.
 		var sum [sha512.Size]byte
 		if base != nil {
 			sum = base.Sum()
@@ -152,8 +155,9 @@ func (gs *Groups) Replace(ctx context.Context, rec, base *format.Record) error {
 	return nil
 }
 
-// Decided returns the value that the next Decide would return, or nil if no value was proposed. It
-// writes nothing, and needs only a majority of the groups.
+// Decided returns the value that is decided for a key, without proposing one. If no value is
+// decided yet, it returns nil or a value that only a minority has accepted so far. It writes
+// nothing, and needs only a majority of the groups.
 func (gs *Groups) Decided(ctx context.Context, key string) ([]byte, error) {
 	votes, err := gs.readBallots(ctx, key)
 	return votes.accepted(), err
@@ -169,8 +173,9 @@ type vote struct {
 	lost format.Timestamp // SyncState.LostAt when the ballot was read; it changes if the group is wiped
 }
 
-// readBallots reads the ballots from at least a majority of the groups. It also waits for every
-// other group that is not lagging, because a group can vote only if its ballot was read.
+// readBallots reads the ballots from at least a majority of the groups. It waits up to
+// StraggleGrace for the other groups, unless they are lagging, because a group can vote only if its
+// ballot was read.
 func (gs *Groups) readBallots(ctx context.Context, key string) (ballots, error) {
 	answers, err := Ask(ctx, gs, func(ctx context.Context, g uint32) (format.Ballot, error) { return gs.readBallot(ctx, g, key) }, nil)
 	found := make(ballots)
@@ -211,8 +216,8 @@ func (gs *Groups) swapBallots(ctx context.Context, key string, current, proposed
 		if !ok {
 			return errNoVote
 		}
-		// If the group had no ballot, sum stays zero. No stored value has that checksum, so the
-		// write then succeeds only if the group still has no ballot.
+		// If the group had no ballot, the write must only create one. A zero sum achieves that: it
+		// matches no stored value, and IfSum always permits a write to a missing key.
 		var sum [64]byte
 		if old := current[g]; old.Name != "" {
 			sum = old.Sum()

@@ -145,9 +145,9 @@ func (b *recordsBatch) enough(answers []Answer[copies]) bool {
 	return false
 }
 
-// agreed returns the version of the record b.names[name] on which the groups agree. The result ok
-// is true if a quorum has answered for that record and all answers are the same. If they agree that
-// the record does not exist, rec is nil.
+// agreed reports whether a quorum has answered for the record b.names[name], and all these answers
+// are the same. If so, rec is the version that the groups have, or nil if the record does not
+// exist.
 func (b *recordsBatch) agreed(answers []Answer[copies], name int) (rec *format.Record, ok bool) {
 	same := make([]Answer[Copy], 0, len(answers))
 	for _, a := range answers {
@@ -209,8 +209,8 @@ func (gs *Groups) WriteAll(ctx context.Context, writes ...BatchWrite) []error {
 	return errs
 }
 
-// Exist reports for each key whether any group has a value for the key. It sends one batch to each
-// group, and fails if fewer than minGroups groups answer.
+// Exist reports for each key whether any of the answering groups has a value for it, even a damaged
+// one. It sends one batch to each group, and fails if fewer than minGroups groups answer.
 func (gs *Groups) Exist(ctx context.Context, minGroups int, keys ...string) ([]bool, error) {
 	answers, err := AskN(ctx, gs, minGroups, func(ctx context.Context, group uint32) ([]bool, error) {
 		parts := make([]kv.Part, len(keys))

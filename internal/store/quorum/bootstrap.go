@@ -8,16 +8,17 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// The groups of a new store can be marked as in sync only when all of them are reachable, because
-// an unreachable group may hold an older store. Writes need only a majority, so they can begin
-// earlier. Every process therefore bootstraps the store before its first write: it sets
-// kv.SyncState.Bootstrap, called the bootstrap mark, in the groups that it can reach. A group that
-// is wiped afterwards loses this mark, and a group that appears later never had it, so both stay
-// out of the quorum until they are backfilled.
+// Bootstrapping detects lost records in a new store whose groups are not marked as in sync yet.
+// That marking must wait until all groups are reachable, because an unreachable group may hold the
+// data of an existing store. Writes need only a majority, so they can begin earlier.
 //
-// If a previously unreachable group turns out to hold an older store, its nonzero
-// kv.SyncState.GroupCount shows that groups were marked as in sync before. From then on the
-// bootstrap marks are ignored, and only groups that are marked as in sync count toward a quorum.
+// Before the first write, a process therefore sets the flag kv.SyncState.Bootstrap in the groups
+// that it can reach. A group that is wiped afterwards loses the flag, and an empty group that
+// appears later never had it. Both stay out of the quorum until they are backfilled.
+//
+// If a group that appears later does hold an existing store, it reports a nonzero
+// kv.SyncState.GroupCount. From then on the flags are ignored, and only groups that are marked as
+// in sync count toward a quorum.
 
 // ensureBootstrapped sets kv.SyncState.Bootstrap in the reachable groups of a new store before the
 // first write. A group that later loses its records also loses this flag, so the loss can be
@@ -87,10 +88,9 @@ func (gs *Groups) bootstrap(ctx context.Context) error {
 	case empty && older:
 		return nil // the empty groups were added to an existing store, and need a backfill
 	}
-	// Set the Bootstrap flags in two phases: first with a BootstrapCount of 0, and then with the
-	// number of groups that the first phase has flagged. Readers ignore the flags until they see a
-	// nonzero count, and by then a quorum has the flag. An interruption therefore cannot leave only
-	// a minority of the groups eligible for the quorum.
+	// As soon as readers see a nonzero BootstrapCount, they stop trusting new groups that lack the
+	// flag. So first set the flags with a count of 0, and store the real count only once a quorum
+	// has the flag. An interruption then cannot leave the store with too few trusted groups.
 	if err := step(func(i int) error { return mark(i, 0) }); err != nil {
 		return err
 	}

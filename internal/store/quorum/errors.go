@@ -45,13 +45,13 @@ func (e *Error) Unwrap() []error {
 // acknowledged.
 var ErrConcurrent = errors.New("the record was changed concurrently")
 
-// ErrGroupUnavailable is returned when fewer groups have answered than an operation needs. Some
-// operations need more than a majority.
+// ErrGroupUnavailable is returned by an operation that needs answers from more than a majority,
+// usually from all groups, if too few groups have answered.
 var ErrGroupUnavailable = errors.New("not every group can be read")
 
-// unreadableCopy remembers the first error in which a group reported that its copy of a record is
-// unreadable. If an operation that needs all groups fails, it wraps the remembered error, so that
-// callers can distinguish one bad record from an unreachable group. An unreadableCopy is safe for
+// unreadableCopy remembers the first error that says that a group's copy of a record is unreadable
+// (kv.IsUnreadable). An operation that fails with ErrGroupUnavailable adds this error as the cause,
+// so that callers can tell one bad record from an unreachable group. An unreadableCopy is safe for
 // concurrent use.
 type unreadableCopy struct{ first atomic.Pointer[error] }
 

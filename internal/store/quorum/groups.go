@@ -26,8 +26,8 @@ type Options struct {
 	// IgnoreSyncStates treats every group as in sync. It is safe only together with AllGroups.
 	IgnoreSyncStates bool
 	// NoRepair disables read repair, and is meant for a kv.Store that discards writes. A read then
-	// prefers the newest version that a majority already has. It ignores a newer version that only
-	// a minority has, because without read repair, that version may never reach a majority.
+	// returns the newest version that a majority already has, if it can determine that version. It
+	// ignores a newer version in a minority, because that version may never reach a majority.
 	NoRepair bool
 	// ReadOrder selects the group from which a chunk is read first. The default is RoundRobin.
 	ReadOrder ReadOrder

@@ -15,9 +15,11 @@ import (
 const StraggleGrace = 100 * time.Millisecond
 
 // maxLaggingWrites is the maximum number of writes in flight to a lagging group. Without a limit,
-// the writes to an unresponsive group would keep the data of all uploads in memory. A further write
-// waits for a free slot, and skips the group if the other groups decide the write's outcome first.
-// Read repair or the "scrub" command later restores the writes that the group has missed.
+// the writes to an unresponsive group would keep the data of all uploads in memory.
+//
+// At the limit, a new write waits for a free slot. If it succeeds or fails in the other groups
+// first, it is never sent to the lagging group. Read repair or the "scrub" command later restores
+// the writes that the group has missed.
 const maxLaggingWrites = 16
 
 // recordHedgeDelay is how long the read of a record waits for the majority that it queried first,
@@ -28,10 +30,10 @@ const recordHedgeDelay = 10 * time.Millisecond
 // slowPenalty is how long a group stays at the end of the read order after it has answered slowly.
 const slowPenalty = 10 * time.Second
 
-// health tracks the latency of the groups, and is the only place that classifies a group as slow. A
-// group that is slow to answer requests for records or logs also moves to the end of the read order
-// for chunks. In contrast, a group that is slow only for chunks keeps its place for operations on
-// records, because records are small.
+// health tracks the latency of the groups, and is the only place that classifies a group as slow.
+// Records and chunks have separate read orders, because a group that is slow to send large chunks
+// may still be fast for small records. A lagging group (see StraggleGrace) also moves to the end of
+// the read order for chunks.
 type health struct {
 	readOrder ReadOrder
 	groups    []groupHealth

@@ -34,10 +34,13 @@ type verifiedRange struct {
 	table format.ChunkTable
 }
 
-// ReadBlocks reads and verifies bytes [from, to) of chunk n of an extent. The range must begin at
-// the start of a block, and end at the end of a block or of the chunk. If knownTable is not nil, it
-// comes from an earlier read of the same chunk. The returned bytes belong to the Value, which the
-// caller must release. If no group can return the bytes, the error is a *Error.
+// ReadBlocks reads and verifies bytes [from, to) of chunk n of an extent. The chunk has dataSize
+// bytes of data. The range must begin at the start of a block, and end at the end of a block or of
+// the chunk. If no group can return the bytes, the error is a *Error.
+//
+// The returned bytes belong to the Value, which the caller must release. The returned table holds
+// the chunk's block checksums. A later call for the same chunk can pass it as knownTable, which is
+// otherwise nil, to avoid reading the chunk's header again.
 func (gs *Groups) ReadBlocks(ctx context.Context, id format.ContentID, n, dataSize, from, to int, knownTable *format.ChunkTable) (kv.Value, []byte, format.ChunkTable, error) {
 	groups := gs.IDs
 	errs := make([]error, len(groups))

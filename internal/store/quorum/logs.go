@@ -19,11 +19,10 @@ const (
 	// of the log starts the job again.
 	MaxCompactions = 64
 
-	// These constants are the minimum times for which a log keeps the tombstone of a deleted name.
-	// With one group, a short time is enough. The only risk is that a delayed append arrives after
-	// the tombstone was dropped, so that the log lists a name whose record is gone. With several
-	// groups, the time is longer, because a group that has missed the deletion may come back
-	// online.
+	// A log keeps the tombstone of a deleted name for at least this long, so that an older entry
+	// cannot bring the name back. With one group, such an entry can come only from a delayed
+	// append, so a short time is enough. With several groups, it can also come from a group that
+	// was offline during the deletion.
 	retainDeletedOneGroup   = 10 * time.Minute
 	retainDeletedReplicated = 24 * time.Hour
 )
@@ -75,13 +74,12 @@ type Tail struct {
 	Rewritten bool
 }
 
-// ReadTails reads the new entries of a log from several groups, as AskN does. The positions in
-// readUpTo are in the order of Groups.IDs.
+// ReadTails performs a quorum read (see AskN) of the new entries of a log. readUpTo[i] is the
+// position up to which the caller has already read the replica in group Groups.IDs[i]. Even with a
+// quorum, ReadTails fails with ErrGroupUnavailable if it has fewer than wantAnswers answers.
 //
-// It fails with ErrGroupUnavailable if fewer than wantAnswers groups have answered.
-//
-// If too few replicas are intact and all groups are reachable, ReadTails reads the damaged replicas
-// with kv.Store.Salvage. This is safe because each entry has its own checksum.
+// If the read misses its quorum only because replicas are damaged, ReadTails repeats it with
+// kv.Store.Salvage. This is safe because each entry has its own checksum.
 func (gs *Groups) ReadTails(ctx context.Context, key string, readUpTo []Mark, wantAnswers int) ([]Answer[Tail], error) {
 	ask := func(read readFunc) ([]Answer[Tail], error) {
 		var unreadable unreadableCopy

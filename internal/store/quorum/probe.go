@@ -34,10 +34,10 @@ func MajorityLost(probes []Probe) bool {
 	return trustOf(known...).majorityLost(known, len(probes))
 }
 
-// CanRead reports whether the probed groups have a read quorum for every part of the key space. A
-// read quorum means that a majority of the groups answers, and that enough of the answering groups
-// are in sync. The result is an estimate, because CanRead checks only the evenly spaced sample IDs
-// that kv.Outage.Keys covers.
+// CanRead reports whether the probed groups have a read quorum for every key. A read quorum means
+// that a majority of the groups answers, and that enough of the answering groups are in sync. A
+// group with a missing node answers for only some keys, so CanRead checks a sample of IDs (see
+// kv.Outage.Keys). The result is therefore an estimate.
 func CanRead(probes []Probe) bool {
 	for sample := range kv.OutageSamples {
 		var answering []kv.SyncState

@@ -27,15 +27,17 @@ type Answer[T any] struct {
 	err       error
 }
 
-// Ask performs a quorum read by calling read for every group. It returns as soon as Groups.Need
-// groups have answered and isEnough accepts their answers. If the predicate returns false, or is
-// nil, Ask waits up to StraggleGrace for the remaining groups that are not lagging. Groups that
-// have not answered are absent from the result. The error is a *Error.
+// Ask performs a quorum read by calling read for every group. A quorum is Groups.Need answers, of
+// which enough come from groups that are in sync (see kv.SyncTracker). Without a quorum, Ask
+// returns a *Error.
 //
-// A majority is normally enough, because every acknowledged write is stored in at least one group
-// of any majority. Waiting for more groups still helps if the answers differ or are all empty: of
-// the groups that have answered, one may have missed the write and another may have lost its
-// replica. Enough of the answering groups must be in sync; see kv.SyncTracker.
+// Ask returns as soon as it has a quorum whose answers satisfy isEnough. If isEnough is nil or
+// returns false, Ask waits up to StraggleGrace for the remaining groups that are not lagging.
+// Groups that have not answered are absent from the result.
+//
+// A majority normally suffices, because it includes a group that has stored the latest acknowledged
+// write. The extra wait helps if that group has lost its copy unnoticed. Callers therefore use
+// isEnough to reject answers that differ or are all empty.
 func Ask[T any](ctx context.Context, gs *Groups, read func(ctx context.Context, group uint32) (T, error), isEnough func([]Answer[T]) bool) ([]Answer[T], error) {
 	return AskN(ctx, gs, gs.Need, read, isEnough)
 }
@@ -306,10 +308,10 @@ func (gs *Groups) writeParts(ctx context.Context, n int, sendBatch func(ctx cont
 
 func isError(err error) bool { return err != nil }
 
-// queue limits the writes in flight to a lagging group. If the group is lagging and already has
-// maxLaggingWrites writes in flight, queue waits until one of them has finished. It fails if the
-// context "undecided" ends first, which happens when the new write no longer needs this group's
-// answer. On success, the caller must call the returned function when its write has finished.
+// queue admits a write to a group. If the group is lagging and already has maxLaggingWrites writes
+// in flight, queue waits until one of them has finished. The context "undecided" ends when the new
+// write no longer needs this group's answer, and queue then stops waiting and returns errLagging.
+// On success, the caller must call leave when its write has finished.
 func (gs *Groups) queue(undecided context.Context, group int) (leave func(), err error) {
 	h := &gs.health.groups[group]
 	switch {
@@ -322,8 +324,8 @@ func (gs *Groups) queue(undecided context.Context, group int) (leave func(), err
 	return func() { h.writing.Release(1) }, nil
 }
 
-// markLate marks as lagging each group that had not answered when the outcome of the operation was
-// decided.
+// markLate marks as lagging each group that has not answered yet. It is called when StraggleGrace
+// has expired.
 func (gs *Groups) markLate(errs []error) {
 	for i, err := range errs {
 		if errors.Is(err, errPending) {

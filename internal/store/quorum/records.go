@@ -169,9 +169,8 @@ func (gs *Groups) readRecordFrom(ctx context.Context, p string, want int, enough
 		if rec, err := gs.readWithoutRepair(ctx, p, ErrGroupUnavailable); err == nil {
 			return rec, nil
 		}
-		// It is uncertain which version a majority has. Return the newest version, because a group
-		// that did not answer may have stored it, and the write may therefore have been
-		// acknowledged.
+		// It is unknown whether a majority has the newest version. Return it anyway, because its
+		// write may have been acknowledged with the help of a group that did not answer.
 		return newest.Record, nil
 	}
 	// Send the read repair also to the groups that did not answer, because they may be stale and
@@ -200,13 +199,13 @@ func (gs *Groups) readRecordFrom(ctx context.Context, p string, want int, enough
 }
 
 // readWithoutRepair returns the newest version of a record that a majority already has. It is the
-// fallback for a read that has found a newer version in a minority, but cannot copy that version to
-// the other groups, for example because their disks are full. Ignoring the newer version is safe:
-// it was never acknowledged or returned by a read, so its write can be regarded as still pending.
+// fallback when read repair is impossible, for example because disks are full. It ignores a newer
+// version that only a minority has. That is safe, because such a version was never acknowledged or
+// returned by a read, so its write can be regarded as still pending.
 //
-// If a group does not answer or is not in sync, its version of the record is unknown. That group
-// may have completed a majority for a newer version. If the result depends on such a group,
-// readWithoutRepair returns repairErr.
+// The version is unknown in a group that does not answer or is not in sync. If such a group could
+// change the result, readWithoutRepair returns repairErr. For example, if one of three groups has a
+// new version, one has an old version, and one is down, either version may have the majority.
 func (gs *Groups) readWithoutRepair(ctx context.Context, name string, repairErr error) (*format.Record, error) {
 	answers, err := AskN(ctx, gs, len(gs.IDs), func(ctx context.Context, g uint32) (Copy, error) {
 		return gs.ReadCopy(ctx, g, name)
@@ -224,10 +223,10 @@ func (gs *Groups) readWithoutRepair(ctx context.Context, name string, repairErr 
 		return nil, repairErr
 	}
 	slices.SortFunc(known, newestFirst)
-	// Compute two bounds for the newest version that a majority has. The upper bound, atMost,
-	// assumes that every group with an unknown copy has the newest version. The lower bound,
-	// atLeast, assumes that none of these groups has a copy. The result is certain only if the
-	// bounds agree.
+	// "known" is sorted newest first, so at least k groups have the version known[k-1] or a newer
+	// one. Take the k that makes a majority, for both extreme cases: atMost assumes that all
+	// unknown groups have the newest version, and atLeast assumes that they have nothing. The
+	// result is certain only if both cases give the same version.
 	majority, unknown := len(gs.IDs)/2+1, len(gs.IDs)-len(known)
 	atMost, atLeast := known[majority-1-unknown], known[gs.Need-1]
 	if atMost.Newer(atLeast) {
@@ -286,9 +285,10 @@ func (gs *Groups) WriteRecord(ctx context.Context, rec *format.Record) error {
 	return nil
 }
 
-// checkReplaced is called after groups have refused to store rec. It verifies that they refused
-// because they have a newer version of the record. The check is needed because the original
-// Elliptics server (dnet_ioserv) also refuses to replace a damaged copy.
+// checkReplaced finds out why groups have refused rec with a conflict. Normally they have a newer
+// version, and the write counts as successful. However, the original Elliptics server (dnet_ioserv)
+// also reports a conflict if its copy is damaged. checkReplaced therefore reads the record, and
+// fails with ErrCorrupt if the record is missing or older than rec.
 func (gs *Groups) checkReplaced(ctx context.Context, rec *format.Record) error {
 	now, err := gs.ReadRecord(ctx, rec.Name)
 	switch {
@@ -307,13 +307,12 @@ func checkSize(raw []byte) error {
 	return nil
 }
 
-// Remove completes the deletion of a record. "condemned" is the record's current version, which
-// schedules the record for removal (format.StateCondemned). Remove replaces that version in all
-// groups with the tombstone rec, or fails with ErrStale.
+// Remove completes the deletion of a record. It replaces "condemned", the version that has
+// scheduled the record for removal (format.StateCondemned), with the tombstone rec. It fails with
+// ErrStale unless this compare-and-swap succeeds in every group.
 //
-// Remove succeeds only if every group still has the condemned version, whereas Revive succeeds if
-// at least one group has it. Both replace that version by compare-and-swap, so a concurrent Remove
-// and Revive cannot both succeed.
+// A concurrent Remove and Revive cannot both succeed. Each group lets only one of them replace the
+// condemned version, and Remove must win in every group, while Revive must win in at least one.
 func (gs *Groups) Remove(ctx context.Context, rec, condemned *format.Record) error {
 	n, err := gs.exchange(ctx, rec, condemned)
 	if err == nil && n < len(gs.IDs) {
@@ -322,10 +321,9 @@ func (gs *Groups) Remove(ctx context.Context, rec, condemned *format.Record) err
 	return err
 }
 
-// Revive cancels the deletion of a record. "condemned" is the record's current version, which
-// schedules the record for removal (format.StateCondemned). Revive replaces that version with rec,
-// which must have the same content. It fails with ErrStale if the current version was already
-// removed or replaced.
+// Revive cancels the deletion of a record. It replaces "condemned", the version that has scheduled
+// the record for removal (format.StateCondemned), with rec, which must have the same content. It
+// fails with ErrStale if no group still has the condemned version.
 func (gs *Groups) Revive(ctx context.Context, rec, condemned *format.Record) error {
 	n, err := gs.exchange(ctx, rec, condemned)
 	if err == nil && n == 0 {
@@ -384,9 +382,10 @@ func onlyDamage(err error) bool {
 // readDamaged tries to recover a record whose quorum read has failed because of damaged copies. It
 // returns readErr unchanged if any group is unreachable.
 //
-// If every possible majority includes an intact copy, one of the intact copies must have the
-// acknowledged version, and readDamaged repairs the damaged copies from it. Otherwise readDamaged
-// returns a placeholder record that has the state format.StateQuarantined and no content.
+// If the damaged copies are not a majority (for example, 1 of 2), every acknowledged write has also
+// reached an intact copy. readDamaged then returns the newest intact copy, and repairs the damaged
+// copies from it. Otherwise the acknowledged version may be lost, and readDamaged returns a
+// placeholder record that has the state format.StateQuarantined and no content.
 func (gs *Groups) readDamaged(ctx context.Context, p string, readErr error) (*format.Record, error) {
 	groups := gs.IDs
 	if !onlyDamage(readErr) {
@@ -425,8 +424,9 @@ func (gs *Groups) readDamaged(ctx context.Context, p string, readErr error) (*fo
 	return newest.Record, nil
 }
 
-// SetState writes a copy of rec that has the given state, unless a newer version of the record
-// exists. It returns the version that it wrote.
+// SetState writes rec again with the given state, and returns the changed record. The new timestamp
+// is only just above that of rec, so the change cannot overwrite a version that another writer has
+// stored since.
 func (gs *Groups) SetState(ctx context.Context, rec *format.Record, state format.State) (*format.Record, error) {
 	changed := *rec
 	changed.State, changed.Timestamp = state, rec.Timestamp+1

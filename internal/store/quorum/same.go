@@ -7,9 +7,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// ReadSame reads the values of the given keys from all groups, with one batch for each group. The
-// result for a key is nil if the value is missing or damaged in any group, differs between groups,
-// or is longer than the given size in bytes.
+// ReadSame reads the given keys from all groups, with one batch for each group. It returns the
+// value of a key only if every group has returned the same value, and that value has at most size
+// bytes. Otherwise the result for that key is nil.
 func (gs *Groups) ReadSame(ctx context.Context, size uint64, keys ...string) ([][]byte, error) {
 	answers, err := AskN(ctx, gs, len(gs.IDs), func(ctx context.Context, group uint32) ([][]byte, error) {
 		parts := make([]kv.Part, len(keys))

@@ -8,9 +8,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// SharedReads coalesces concurrent reads of the same data. A caller never joins a read that was
-// already running when the caller arrived, because that read could miss a write that was
-// acknowledged just before the caller arrived.
+// SharedReads coalesces concurrent reads of the same data. Callers that arrive during a read wait
+// for it to finish, and then share the next read. They must not join the running read, because it
+// could miss a write that was acknowledged just before they arrived.
 type SharedReads struct {
 	mu      sync.Mutex
 	running *sharedRead

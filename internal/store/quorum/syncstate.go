@@ -9,10 +9,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Quorum replication relies on the fact that any two majorities share a group, so that this group
-// has seen both operations. The guarantee breaks if the shared group loses its records. A group
-// that has lost records still accepts writes, but its answers and votes do not count toward a
-// quorum until package check has backfilled the group.
+// A quorum read sees every acknowledged write, because any two majorities share a group. That
+// guarantee breaks if the shared group loses its records. Such a group still accepts writes, but
+// its answers and votes do not count toward a quorum until it is backfilled (see
+// internal/store/check).
 
 // ErrBackfilling is the error of a group whose answers do not count toward a quorum because the
 // group is not in sync. Callers put the group before this error's text, as in "group 2 has a new or
@@ -61,9 +61,10 @@ func (gs *Groups) trust() trust {
 
 func (gs *Groups) tracksSync() bool { return gs.tracker != nil && len(gs.IDs) > 1 }
 
-// readWithSyncState calls read for group i, and also returns the sync state that applies to the
-// result. The group may be wiped or backfilled during the read, so the group counts as in sync only
-// if its states before and after the read show that it had all its records throughout.
+// readWithSyncState calls read for group i, and returns the result together with the group's sync
+// state. It checks the state both before and after the read, because the group may be wiped or
+// backfilled in between. The returned state is in sync only if the group had all its records during
+// the entire read.
 func readWithSyncState[T any](ctx context.Context, gs *Groups, i int, read func(ctx context.Context, group uint32) (T, error)) (v T, state kv.SyncState, err error) {
 	before, unknown := gs.syncState(ctx, i)
 	if v, err = read(ctx, gs.IDs[i]); err != nil {
@@ -125,13 +126,14 @@ func (gs *Groups) syncStates(ctx context.Context, syncState func(ctx context.Con
 	return all, nil
 }
 
-// MarkInSync marks the given groups as in sync, and stores groupCount, the number of groups in the
-// store, in each of them. It skips a group that is already in sync and has that count. It fails
-// with ErrStale if a group has lost records since its state was read.
+// MarkInSync marks the given groups as in sync. In each of them, it also stores groupCount, the
+// number of groups in the store. It skips a group that already has the mark and that count. It
+// fails with ErrStale if a group has lost records since its state was read.
 //
-// When the groups of a store are marked for the first time, MarkInSync first marks all of them with
-// a count of 0, and only then stores groupCount. Readers ignore the marks until they see a nonzero
-// count, so an interruption cannot leave some groups in the quorum and others outside it.
+// The first marking of a store takes two passes. As soon as readers see a nonzero count, they trust
+// only the marked groups. MarkInSync therefore marks every group with a count of 0 first, and
+// stores groupCount afterwards. An interruption then cannot exclude an intact group from the
+// quorum.
 func (gs *Groups) MarkInSync(ctx context.Context, groups SyncStates, groupCount int) error {
 	if !gs.tracksSync() {
 		return nil
@@ -165,9 +167,10 @@ func (gs *Groups) checkInSync(ctx context.Context) error {
 	return nil
 }
 
-// CheckHealthy returns nil if all groups are in sync and store every record on the node that owns
-// its key, so that a "not found" answer can be trusted. Otherwise it returns an error that wraps
-// ErrDegraded. Callers must call CheckHealthy before they remove or repair anything.
+// CheckHealthy returns nil if a "not found" answer can be trusted. That requires that all groups
+// are in sync, and that no group has misplaced records (see kv.Placer). Otherwise it returns an
+// error that wraps ErrDegraded. Callers must call CheckHealthy before they remove or repair
+// anything.
 func (gs *Groups) CheckHealthy(ctx context.Context) error {
 	if err := gs.checkInSync(ctx); err != nil {
 		return err

@@ -8,14 +8,15 @@ import (
 )
 
 // trust decides which groups count toward a read quorum. Its fields are the largest GroupCount and
-// BootstrapCount (see kv.SyncState) that any group has reported. A store passes through three
-// stages:
+// BootstrapCount (see kv.SyncState) that any group has reported. They show which of three stages
+// the store has reached:
 //
-//   - Both fields are 0. Either nothing was written yet, or only an early version of this program
-//     has written. Every group is trusted.
-//   - Only bootstrapCount is set. A group is trusted if it has lost no records since the first
-//     write to the store.
-//   - groupCount is set. A group is trusted only if it is marked as in sync.
+//   - Both fields are 0: the store is new, or was written by a release that keeps no sync states.
+//     Every group is trusted.
+//   - Only bootstrapCount is set: writes have begun, but the groups have not been marked as in sync
+//     yet. A group is trusted if it has lost no records since the first write.
+//   - groupCount is set: this is the normal stage. A group is trusted only if it is marked as in
+//     sync.
 type trust struct{ groupCount, bootstrapCount int }
 
 func trustOf(states ...kv.SyncState) (t trust) {
@@ -36,8 +37,9 @@ func (t trust) counts(state kv.SyncState) bool {
 	return true
 }
 
-// needed returns how many trusted groups (see trust.counts) must answer a read, so that every
-// acknowledged write has reached at least one of them. "configured" is the total number of groups.
+// needed returns how many trusted groups (see trust.counts) must answer a read. With that many, the
+// read overlaps every majority that may have acknowledged a write: for example, 2 of 3 groups, or 2
+// of 4. "configured" is the total number of groups.
 func (t trust) needed(configured int) int {
 	n := configured
 	if t.groupCount > 0 {
@@ -61,9 +63,8 @@ func (t trust) enough(answering []kv.SyncState, configured int) bool {
 // gone from all groups. "known" holds the sync states that could be read; the other groups are
 // assumed to be intact.
 //
-// A group that started empty and lacks the kv.SyncState.Bootstrap flag is treated as wiped. It may
-// merely be new, but it looks the same as a group that acknowledged writes while the intact groups
-// were down, and then lost its disk.
+// Every group that is not trusted (see trust.counts) is treated as wiped, even if it is merely new.
+// A new group cannot be told apart from one that has acknowledged writes and then lost its disk.
 func (t trust) majorityLost(known []kv.SyncState, configured int) bool {
 	intact := configured
 	for _, state := range known {
@@ -97,9 +98,11 @@ func (all SyncStates) OutOfSync() (groups []uint32) {
 }
 
 // BootstrappedTwice reports whether two processes have each treated the store as new, and have set
-// kv.SyncState.Bootstrap in different groups. That happens if the later process could not see the
-// flags that the earlier process had set. The flags then do not show which groups have the earliest
-// writes.
+// kv.SyncState.Bootstrap in different groups. That happens if the second process could not see the
+// flags of the first. The flags then no longer show which groups have the store's earliest writes.
+//
+// A process stores the number of groups that it has flagged (BootstrapCount). If more groups than
+// that have the flag, another process must have flagged some of them.
 func (all SyncStates) BootstrappedTwice() bool {
 	marked, smallestCount := 0, len(all)
 	for _, state := range all {

@@ -32,10 +32,10 @@ func apply(records Records, index uint64, changes []Change) ([]Outcome, error) {
 		if err != nil {
 			return nil, &RecordError{c.Key, err}
 		}
-		// Removing a record that does not exist (the outcome Missing) still writes a tombstone. The
-		// key may name a chunk that this member has not received yet, and the tombstone keeps the
-		// member from fetching that chunk later.
 		outcomes[i] = c.decide(index, &old)
+		// The outcome Missing, which is the removal of a nonexistent record, still writes a
+		// tombstone. The key may name a chunk that this member has not received yet, and the
+		// tombstone keeps the member from fetching that chunk later.
 		if outcomes[i] != Done && outcomes[i] != Missing {
 			continue
 		}

@@ -17,10 +17,9 @@ func (r *Runner) DiscardEntries(ctx context.Context, upTo uint64) error {
 	return nil
 }
 
-// discard drops the applied entries up to the index upTo from the in-memory log, and erases one
-// batch of them from the disk. The batch consists of the slots [firstSlot, endSlot). In these
-// slots, discard erases every entry up to upTo, including stale entries that a truncation or a
-// snapshot has left behind.
+// discard drops the applied entries up to the index upTo from the in-memory log. On disk, it erases
+// them only from the slots [firstSlot, endSlot), so that the caller can work in batches. It also
+// erases the stale entries up to upTo that a truncation or a snapshot has left in these slots.
 func (l *log) discard(upTo, firstSlot, endSlot uint64) error {
 	upTo = min(upTo, l.applied.index)
 	if upTo >= l.first {

@@ -11,13 +11,15 @@ import (
 // contradict each other drop each other's messages, so they share no entries, snapshots, votes, or
 // quorums.
 //
-// A conflict does not show which side is in the minority: the sender may be a leader that was
-// suspended while the rest of the group was rolled back. So neither side stops at first. If a
-// leader keeps its quorum without the conflicting member, the leader sets the verdict flag in its
-// messages to that member. A conflicting summary stops a member only if it carries that flag.
+// A member that sees a conflict cannot tell which side is in the minority. Even a message from a
+// leader proves nothing, because that leader may have been suspended while the rest of the group
+// was rolled back. So neither side stops at first. A leader must first show that it keeps its
+// quorum without the conflicting member. It then sets the verdict flag in its messages to that
+// member, which tells the member to stop. A conflicting summary without that flag stops no member.
 //
-// A rollback goes undetected if a leader resumes from a VM memory snapshot and continues its term,
-// because its epoch (history.go) does not change. Older versions of the program ignore epochs.
+// These checks have two limits. They miss a rollback in which a leader resumes from a VM memory
+// snapshot and continues its term, because the leader's epoch (history.go) does not change. And
+// older releases do not compare epochs at all.
 
 // verdictTicks is how long a leader must stay in office after it notices that another member's log
 // contradicts its own. Only then does the leader set the verdict flag, which tells that member to
@@ -128,18 +130,19 @@ func (m *Member) admit(msg *pb.Message) (bool, error) {
 			return false, m.diverge(fmt.Sprintf("the leader has a different entry at the committed index %d", index))
 		}
 	case pb.MsgAppResp:
-		// Drop an acknowledgement of entries beyond the end of this member's log. It can come from
-		// a diverged follower that runs an older release: such a follower does not compare logs,
-		// and acknowledges its own commit index.
+		// Drop an acknowledgement of entries beyond the end of this member's log. A diverged
+		// follower can send one if it runs an older release. It then does not notice the
+		// divergence, and acknowledges everything up to its own commit index.
 		return msg.GetReject() || msg.GetIndex() <= m.log.last() || msg.GetTerm() > m.log.state.hard.GetTerm(), nil
 	}
 	return true, nil
 }
 
-// compare reports whether the sender's log, as described by the summary theirs, agrees with this
-// member's log. If the logs disagree, compare replies with a summary of this member's log. If
-// theirs contains only the newest epoch (the abridged flag), compare fills in the older epochs from
-// this member's history.
+// compare checks theirs, the summary of the sender's log, against this member's log. It reports
+// whether the two agree. If they do not, it replies with a summary of this member's log.
+//
+// An abridged summary contains only the sender's newest epoch. compare completes such a summary in
+// place, with the older epochs from this member's history.
 func (m *Member) compare(msg *pb.Message, p *peer, theirs *summary) (agree bool, err error) {
 	own := m.summary()
 	p.lastEpoch = theirs.epochs.last()
@@ -170,10 +173,10 @@ func (m *Member) compare(msg *pb.Message, p *peer, theirs *summary) (agree bool,
 	if !p.contradicts {
 		return msg.GetType() != msgSummary, nil
 	}
-	// The verdict flag tells this member to stop. However, both sides of a conflict can send that
-	// flag, because members that were rolled back to an earlier Raft configuration can form a
-	// quorum of their own. So this member stops only if the sender's configuration has more voters,
-	// or if the numbers are equal and this member has no leader.
+	// The verdict flag tells this member to stop, but it cannot always be trusted. Members that
+	// were rolled back to an earlier Raft configuration can form a quorum of their own, and then
+	// both sides send the flag. So stop only if the sender's configuration has more voters. In a
+	// tie, stop only if this member has no leader.
 	if theirs.has(verdict) && (theirs.voters > own.voters || theirs.voters == own.voters && !m.hasLeader()) {
 		return false, m.diverge(fmt.Sprintf("its log, committed up to entry %d, contradicts the log of the leader of term %d", own.commit, theirs.term))
 	}
@@ -182,17 +185,17 @@ func (m *Member) compare(msg *pb.Message, p *peer, theirs *summary) (agree bool,
 }
 
 // contradictsHorizon reports whether this member's records contain changes that the given leader's
-// log lacks. That can happen if the records came from a snapshot, and are newer than this member's
-// committed log; see the type horizon.
+// log lacks. Comparing the two logs could miss such changes, because a snapshot can bring the
+// records ahead of this member's own log. The type horizon records how far ahead they are.
 func (m *Member) contradictsHorizon(leader *summary) bool {
 	h := m.log.horizon
 	return h.index > m.log.committed() && leader.leads(m.log.state.hard.GetTerm()) && leader.epochs.at(min(h.index, leader.last)).differs(h.epoch)
 }
 
-// checkOwnLeadership stops this member if it has become the leader with an incomplete log. The log
-// is incomplete if the member's records contain changes from a snapshot, and the entries for those
-// changes are not in the log. Those entries were committed, so Raft can elect such a member only if
-// the voters have lost the entries in a disk rollback.
+// checkOwnLeadership stops this member if it has become the leader although its log lacks committed
+// entries. The member can notice this if it has already received the changes of those entries in a
+// snapshot. Raft elects such a leader only after the voters have lost the entries in a disk
+// rollback.
 func (m *Member) checkOwnLeadership() error {
 	if own := m.summary(); m.contradictsHorizon(&own) {
 		return m.diverge(fmt.Sprintf("it has records up to entry %d from a snapshot, and the cluster has lost those entries", m.log.horizon.index))
@@ -201,9 +204,9 @@ func (m *Member) checkOwnLeadership() error {
 }
 
 // replacesCommitted returns the index of a committed entry that a MsgApp contradicts, or 0 if there
-// is none. This check uses only Raft's own message fields, so it also works when the leader runs an
-// older release that sends no log summaries. However, the check cannot detect that two leaders have
-// used the same term.
+// is none. It compares only indexes and terms, so it also works if the leader runs an older release
+// that sends no log summaries. For the same reason, it misses a contradiction between two entries
+// with the same term, which a disk rollback can produce.
 func (m *Member) replacesCommitted(msg *pb.Message) uint64 {
 	index := msg.GetIndex()
 	term := msg.GetLogTerm()

@@ -9,10 +9,11 @@
 // production.
 //
 // The log and the replicated records share one store, whose writes reach the disk in order (see
-// [Records]). An entry is synced before it is acknowledged. Applying it needs no sync, because the
-// next sync of the log covers it. The log is a ring buffer with one record, called a slot, for each
-// entry. The checkpoint is the applied index that is stored on disk; a restart replays only the
-// entries after it.
+// [Records]). An entry is synced before it is acknowledged. The writes that apply an entry need no
+// sync of their own, because the next sync of the log covers them.
+//
+// The log is a ring buffer of slots, and each slot is a record that holds one entry. The checkpoint
+// is the applied index that is stored on disk; a restart replays only the entries after it.
 //
 // Each record stores the index of the last entry that changed it, and ignores entries up to that
 // index. Entries can therefore be replayed after a crash, and a snapshot can be read while the
@@ -20,9 +21,9 @@
 // has all records, and each later pass has the records that changed during the pass before. A pass
 // is split into parts of a few megabytes ([SnapshotPart]).
 //
-// Raft assumes that disks never lose synced writes. Operators break that assumption when they
-// roll a virtual machine back to an earlier state. To detect this, each leader gives its run of
-// entries, called an epoch, a random ID. A log's history is the list of its epochs (history.go).
-// Every message carries a summary of the sender's log with that history. If two histories
-// contradict each other, the members in the minority stop (divergence.go).
+// Raft assumes that disks never lose synced writes. Operators break that assumption when they roll
+// a virtual machine back to an earlier state. Epochs detect such a rollback. An epoch is the run of
+// entries that one leader appended, and has a random ID. The list of a log's epochs is its history
+// (history.go). Every message carries a summary of the sender's log, including that history. If two
+// histories contradict each other, the members in the minority stop (divergence.go).
 package consensus

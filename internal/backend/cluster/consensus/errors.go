@@ -10,12 +10,11 @@ var (
 	ErrDiverged = errors.New("this member's data has diverged from the cluster's")
 	// ErrLostEntries means that the member no longer has log entries that it acknowledged. The
 	// member stops with this error again after every restart, until it rejoins under a new ID.
-	// Rejoining erases its records, which is safe only if Runner.Contains, called on another
-	// member, returns true for this member's Tip.
+	// Rejoining erases its records; prefix.go explains when that is safe.
 	ErrLostEntries = errors.New("this member's disk has lost log entries that it had acknowledged")
 	// ErrUnknownFormat means that the member has received an entry or a snapshot that only a newer
-	// release can apply. The error that wraps it must supply the start of the sentence, as in "a
-	// snapshot in format 3 was written by a newer version of the registry; ...".
+	// release can apply. Its text is the end of a sentence, so wrap it with a format such as "log
+	// entry 7 was %w".
 	ErrUnknownFormat = errors.New("written by a newer version of the registry; upgrade this member")
 )
 

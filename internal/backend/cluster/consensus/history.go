@@ -28,9 +28,8 @@ const epochIDSize = 8
 
 // epochStartedBy returns the epoch whose first entry is e, or false if e does not begin an epoch.
 func epochStartedBy(e *pb.Entry, previousTerm uint64) (epoch, bool) {
-	// Normally an entry begins an epoch only if its term differs from the previous entry's term.
-	// The group's very first entry begins an epoch regardless of its term, because it has no
-	// previous entry: previousTerm is then only the initial term of the new log.
+	// An entry begins an epoch if its term differs from the previous entry's term. The group's very
+	// first entry (at bootstrapIndex+1) has no previous entry, and always begins an epoch.
 	if e.GetTerm() == previousTerm && e.GetIndex() != bootstrapIndex+1 {
 		return epoch{}, false
 	}
@@ -142,10 +141,11 @@ type horizon struct {
 	epoch epoch // the epoch of the entry at that index; zero if unknown
 }
 
-// saveHistory stores l.horizon and the epochs up to the checkpoint in one record. Later epochs need
-// not be stored, because they can be rebuilt from the log. The record includes the checkpoint's
-// index. Call saveHistory before storing a new checkpoint, because loadHistory rejects a history
-// that is older than the stored checkpoint.
+// saveHistory stores l.horizon and the epochs up to the checkpoint in one record. Later epochs can
+// be rebuilt from the log.
+//
+// Call saveHistory before storing a new checkpoint. It stamps the record with the checkpoint's
+// index, and loadHistory rejects a record whose stamp is below the stored checkpoint.
 func (l *log) saveHistory() error {
 	stamp, h := l.state.applied.index, l.horizon
 	b := appendNumbers(nil, stamp, h.index, h.epoch.term, h.epoch.first, h.epoch.id)

@@ -189,10 +189,10 @@ func (l *log) append(entries []*pb.Entry, commitIndex uint64) (synced Sync, err 
 			return nil, fmt.Errorf("cannot append entry %d to the log: the index must be after the checkpoint (%d) and leave no gap after the last entry (%d)", i, l.state.applied.index, l.last())
 		}
 		l.truncate(i)
-		// Single-server membership changes are safe only if a member's applied configuration is at
-		// most one change behind its log (thesis, section 4.1). That must also hold after a
-		// restart. So if the latest membership change is above the stored commit index, store the
-		// new commit index before appending more entries.
+		// If the latest membership change is not yet stored as committed, store the new commit
+		// index before appending. A restart applies entries only up to the stored commit index, so
+		// the configuration could otherwise end up two changes behind the log. Single-server
+		// membership changes are safe only if it is at most one behind (thesis, section 4.1).
 		if l.lastChange > l.state.hard.GetCommit() {
 			if err := l.storeCommit(min(commitIndex, i-1)); err != nil {
 				return nil, err

@@ -49,9 +49,8 @@ type Member struct {
 	failed         error // why the member has stopped
 	divergenceSync Sync  // syncs the record that Member.mark has written; nil if there is none
 
-	// ahead is the highest log index whose changes may be in the local records because a snapshot
-	// or a repair has copied them from another member. It can be higher than the applied index; see
-	// inOrder.
+	// ahead is the highest log index that records copied from another member may reflect. Snapshots
+	// and repairs copy such records, so ahead can exceed the applied index; see inOrder.
 	ahead atomic.Uint64
 }
 
@@ -61,8 +60,8 @@ type Work struct {
 	Send []*pb.Message
 	// Snapshots holds the parts of snapshots to send.
 	Snapshots []*SnapshotTask
-	// Writes are the pending disk writes. For each write, in this order, the caller must wait until
-	// Sync.Wait returns nil, and then pass the write to Member.Written.
+	// Writes holds the pending disk writes. The caller must handle them in order: wait until a
+	// write's Sync.Wait returns nil, and then pass the write to Member.Written.
 	Writes []Write
 	// Results holds the outcomes of this member's proposals.
 	Results []Result
@@ -166,15 +165,15 @@ func (m *Member) Receive(msg *pb.Message) {
 	})
 }
 
-// step passes a message that Member.admit has accepted to Raft, except for the messages that this
-// package handles itself.
+// step handles an incoming message after Member.admit has accepted it. It deals with a few kinds of
+// messages itself, and passes the rest to Raft.
 func (m *Member) step(msg *pb.Message) error {
 	switch msg.GetType() {
 	case pb.MsgProp:
 		if msg.Index != nil && !m.requests.detectsDuplicate(msg.GetTerm(), msg.GetIndex()) {
-			// Drop the proposal. Its sender is so far behind that this leader may have accepted the
-			// proposal before, and forgotten its ID since. The sender will catch up with the log,
-			// and will repeat the proposal only if the log does not contain it.
+			// Drop the proposal, because it could be a duplicate. Its sender lags so far that this
+			// leader may have accepted the proposal earlier and forgotten its ID. Once the sender
+			// has caught up, it repeats the proposal only if the log does not contain it.
 			return nil
 		}
 		for _, e := range msg.GetEntries() {
@@ -200,9 +199,9 @@ func (m *Member) step(msg *pb.Message) error {
 			return nil
 		}
 	case pb.MsgApp:
-		// The log is a ring buffer, and new entries must not overwrite the slots that are still
-		// needed after the checkpoint. If the message has more entries than fit, truncate it. The
-		// leader later resends the entries that were cut off.
+		// The log is a ring buffer, so too many new entries would wrap around and overwrite the
+		// entries after the checkpoint, which a restart needs. Accept only the entries that fit.
+		// The leader resends the rest later.
 		limit := m.log.state.applied.index + m.log.capacity
 		if last := msg.GetIndex() + uint64(len(msg.GetEntries())); last > limit && msg.GetIndex() <= limit {
 			msg = proto.CloneOf(msg)
@@ -307,9 +306,9 @@ func (m *Member) handle(rd raft.Ready) error {
 	return nil
 }
 
-// identifyEpoch puts a random ID into the empty entry with which Raft begins this member's
-// leadership. Changing the entry in place is safe, because Raft's log and its outgoing messages
-// point to the same entry, and nothing has been stored or sent yet.
+// identifyEpoch puts a random epoch ID into the empty entry that Raft appends when this member
+// becomes the leader. It changes the entry in place, before the entry is stored or sent. Raft's log
+// and its outgoing messages point to the same entry, so they all get the ID.
 func (m *Member) identifyEpoch(entries []*pb.Entry) {
 	for _, e := range entries {
 		if e.GetType() == pb.EntryNormal && len(e.GetData()) == 0 && m.IsLeader() && e.GetTerm() == m.raft.BasicStatus().GetTerm() {

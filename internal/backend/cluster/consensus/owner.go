@@ -2,9 +2,9 @@ package consensus
 
 import "slices"
 
-// A log holds the votes and acknowledgements of one member. Raft is unsafe if that member continues
-// without the log, or if another member continues with it. Package cluster stores the member's ID
-// in a separate file, so it uses HasLog and Owner to check that the ID and the log belong together.
+// A log holds the votes and acknowledgements of one member, so the log and the member's ID must
+// stay together. Raft is unsafe if the ID is used without the log, or the log with another ID.
+// Package cluster stores the ID in a separate file, and uses HasLog and Owner to detect a mismatch.
 
 // HasLog reports whether the records include a log, even an empty or damaged one.
 func HasLog(records Records) bool {

@@ -6,12 +6,14 @@ import (
 )
 
 // A member that has lost acknowledged entries must rejoin under a new ID, which erases its records.
-// That is safe only if its log is a prefix of the group's log. Being shorter is not enough: if the
-// other members were rolled back too, this member's log can hold entries that they lack. The member
-// therefore sends its Tip to a member with a quorum, which checks it with Runner.Contains.
+// That is safe only if its log is a prefix of the group's log. Comparing the lengths of the logs is
+// not enough: if the other members were rolled back too, even a shorter log can hold entries that
+// they lack. So before it rejoins, the member sends its Tip to another member, which checks the Tip
+// against the group's log with Runner.Contains.
 
-// Tip identifies the newest log entry that a member's records may depend on. Members send it to
-// each other as JSON.
+// Tip identifies the newest log entry whose changes may be in a member's records. That is the last
+// committed entry, or a later entry whose changes arrived in a snapshot. Members send tips to each
+// other as JSON.
 type Tip struct {
 	Index uint64 `json:"index"`
 	// Epoch is the random ID of the epoch that contains the entry, or 0 if it is unknown.
@@ -25,8 +27,8 @@ func (l *log) tip() Tip {
 	return Tip{l.committed(), l.history.at(l.committed()).id}
 }
 
-// contains reports whether the committed part of this log is known to include the entry that t
-// identifies. If so, this log and the log whose tip is t agree on all earlier entries too.
+// contains reports whether this log is known to have committed the entry t, which is the tip of
+// another log. If so, the two logs also agree on all earlier entries.
 func (l *log) contains(t Tip) bool {
 	if t.Index <= bootstrapIndex { // no leader has written an entry yet
 		return true
@@ -40,8 +42,8 @@ func (r *Runner) Tip() Tip {
 	return r.member.log.tip()
 }
 
-// Contains reports whether the group's log is proved to contain the entry t, the tip of another
-// member's log. If so, that member's log is a prefix of the group's log. Contains needs a quorum.
+// Contains reports whether another member's log, whose tip is t, is a prefix of the group's log. It
+// returns false if that cannot be proved. Contains needs a quorum.
 func (r *Runner) Contains(ctx context.Context, t Tip) (bool, error) {
 	if err := r.ReadBarrier(ctx); err != nil {
 		return false, err
@@ -63,15 +65,16 @@ func (r *Runner) AsDiverged(reason string) *Runner {
 	return start(r.member, r.network, diverged)
 }
 
-// lostEntriesReason is the text that Member.loseEntries stores with Member.mark. storedDivergence
-// recognizes this text, and returns ErrLostEntries instead of ErrDiverged. An older release treats
-// the record as an ordinary divergence, so it also stays stopped and keeps the member's data.
+// lostEntriesReason is the reason that loseEntries stores in the divergence mark (see Member.mark).
+// After a restart, a mark with this reason stops the member with ErrLostEntries instead of
+// ErrDiverged. An older release does not recognize the text and reports ErrDiverged, which also
+// keeps the member stopped and its data intact.
 const lostEntriesReason = "it has lost log entries that it had acknowledged"
 
-// loseEntries stores the fact that this member has lost acknowledged entries, so that it stays
-// stopped across restarts. The loss might not be detected a second time, because the other members
-// can forget what this member had acknowledged. loseEntries returns the error with which the member
-// stops.
+// loseEntries marks this member as having lost acknowledged entries, and returns the error with
+// which the member stops. The mark keeps the member stopped across restarts. Without it, the loss
+// could go unnoticed after a restart, because the other members can forget what this member had
+// acknowledged.
 func (m *Member) loseEntries() error {
 	if err := m.mark(lostEntriesReason); err != nil {
 		return fmt.Errorf("%w (this could not be stored: %w)", ErrLostEntries, err)

@@ -30,12 +30,13 @@ type Recovery struct {
 }
 
 // Recover makes cfg.ID the only voter of a new group that starts from a member's records. It
-// applies all entries of the old log, committed or not, and starts a new log. Recover skips a log
-// entry, a record, or the Raft state if reading it fails with an error for which isDamage returns
-// true. Any other error stops Recover. Recover never reads Record.Data in the results of
-// cfg.Records.Scan, so Scan can omit it.
+// applies all entries of the old log, committed or not, and starts a new log. The caller must make
+// sure that no other member of the old group will talk to this member again.
 //
-// The caller must make sure that no other member of the old group will talk to this member again.
+// isDamage reports whether a read error means that the data is damaged. Recover skips a damaged log
+// entry, record, or Raft state, and fails on any other error.
+//
+// cfg.Records.Scan may omit Record.Data, because Recover does not use it.
 func Recover(cfg Config, isDamage func(error) bool) (Recovery, error) {
 	r, err := planRecovery(cfg, isDamage)
 	if err != nil {
@@ -148,8 +149,8 @@ func (r *recovery) readLog(checkpoint position) (last uint64, err error) {
 	last = checkpoint.index
 	previous := checkpoint // the last readable entry
 	lose := func(upTo uint64) {
-		// Count the unreadable entries from last+1 to upTo as lost. Leave out the entries before
-		// r.highest, the highest index of any record, because they have already been applied.
+		// The entries from last+1 to upTo are unreadable. Count only those that may not have been
+		// applied. A record reflects the entry r.highest, so all earlier entries were applied.
 		if from := max(last+1, r.highest); from <= upTo {
 			r.LostChanges += int(upTo - from + 1)
 		}

@@ -2,9 +2,9 @@ package consensus
 
 import "cmp"
 
-// RepairRecord overwrites the damaged record under the key k. r is another member's copy of that
-// record, and peerApplied is that member's applied index. RepairRecord fails with ErrCatchingUp if
-// the other member is behind and r may therefore be outdated.
+// RepairRecord overwrites the damaged record under the key k with r, a peer's copy of that record.
+// peerApplied is the peer's applied index. If the peer lags behind this member, RepairRecord fails
+// with ErrCatchingUp, unless r is a live record with the same index as the damaged one.
 func (m *Member) RepairRecord(k Key, r Record, peerApplied uint64) error {
 	if IsReserved(&k) {
 		return errReserved

@@ -50,9 +50,8 @@ type requests struct {
 	inFlight  bool   // whether the latest round is still unanswered
 	changing  bool   // whether a membership change has been proposed and is not yet in the log
 
-	// To detect duplicates, the leader keeps the IDs of accepted proposals in two sets. New IDs go
-	// into the set r.accepted. Every dedupTicks, the IDs in the set r.old are forgotten (they
-	// expire), and r.accepted becomes r.old.
+	// To detect duplicates, the leader keeps the IDs of accepted proposals in two generations. New
+	// IDs go into r.accepted. Every dedupTicks, r.old is discarded and r.accepted takes its place.
 	term          uint64 // the Raft term in which the proposals in r.accepted and r.old were accepted
 	accepted, old map[uint64]struct{}
 	rotated       int    // the latest tick at which r.accepted became r.old
@@ -61,8 +60,9 @@ type requests struct {
 	uncommitted   int64  // bytes of the accepted proposals that are not applied yet
 }
 
-// Propose proposes changes to different records as one entry. The ID must be unique; it appears
-// later in Work.Results or Work.Lost. After an error, none of the changes is made.
+// Propose proposes changes as one log entry. No two changes may affect the same record. The ID must
+// be unique, and appears later in Work.Results or Work.Lost. If Propose returns an error, none of
+// the changes is made.
 func (m *Member) Propose(id uint64, changes ...Change) error {
 	b, err := encode(id, changes)
 	if err != nil {
@@ -116,11 +116,14 @@ func (m *Member) accept(term uint64, data []byte) error {
 	if s.RaftState != raft.StateLeader || s.GetTerm() != term || m.log.last()-m.log.applied.index > m.log.capacity/2 {
 		return nil
 	}
-	// Accept no proposal while a membership change is waiting to be applied. Otherwise an election
-	// could deadlock. Suppose that the leader promotes a learner, sends it more entries, and then
-	// loses those entries in a crash. The learner has the longer log, so it does not vote for the
-	// former leader. But the learner does not know of its promotion yet, so it does not campaign
-	// either.
+	// Accept no proposal until a pending membership change has been applied. Otherwise an election
+	// could deadlock:
+	//
+	//  1. The leader A promotes the learner B, and sends B more entries before B can learn that the
+	//     promotion is committed.
+	//  2. A crashes, and loses those later entries.
+	//  3. A needs B's vote, but B refuses because its own log is longer.
+	//  4. B does not campaign either, because it still considers itself a learner.
 	if r.changing || m.log.lastChange > m.log.applied.index || m.log.applied.term != term {
 		return nil
 	}
@@ -132,9 +135,9 @@ func (m *Member) accept(term uint64, data []byte) error {
 		r.expiredEnd = 0
 		r.uncommitted = 0
 	}
-	// Limit the uncommitted bytes here instead of using Raft's own limit. Raft would admit a large
-	// entry only when all earlier entries are committed, and under steady writes that may never
-	// happen.
+	// Limit the uncommitted bytes here, because Raft's MaxUncommittedEntriesSize could starve an
+	// entry that is larger than the limit. Raft admits such an entry only when nothing else is
+	// uncommitted, which may never happen under steady writes.
 	if r.uncommitted >= maxUncommitted {
 		return nil
 	}
@@ -164,10 +167,11 @@ func (r *requests) expire(tick int, last uint64) {
 	r.oldEnd, r.expiredEnd = last, r.oldEnd
 }
 
-// detectsDuplicate reports whether this leader would recognize a repeated proposal of the given
-// term. applied is the proposer's applied index. A proposer never repeats a proposal that it has
-// applied, so the result is true unless the leader has forgotten the ID of a proposal after that
-// index.
+// detectsDuplicate reports whether this leader can still tell if a proposal is a duplicate, given
+// the proposal's term and the proposer's applied index.
+//
+// The leader has forgotten the proposal IDs up to the log index r.expiredEnd. That is harmless if
+// the proposer has applied the log that far, because it never repeats an applied proposal.
 func (r *requests) detectsDuplicate(term, applied uint64) bool {
 	return r.term != term || applied >= r.expiredEnd
 }

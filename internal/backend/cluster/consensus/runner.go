@@ -163,9 +163,9 @@ func (r *Runner) Done() <-chan struct{} { return r.ctx.Done() }
 // Err returns nil while the member runs, and then an error that wraps ErrStopped and the cause.
 func (r *Runner) Err() error { return context.Cause(r.ctx) }
 
-// Change commits changes to different records as one entry, and returns the outcome of each. If it
-// returns ErrTooLarge, nothing has changed. If it returns ErrUnknownOutcome or ErrStopped, or if
-// ctx ends, the changes may have been applied already, or may be applied later.
+// Change commits changes as one log entry, and returns the outcome of each. No two changes may
+// affect the same record. After ErrTooLarge, nothing has changed. After ErrUnknownOutcome or
+// ErrStopped, or if ctx ends, the changes may have been applied already, or may be applied later.
 func (r *Runner) Change(ctx context.Context, changes ...Change) ([]Outcome, error) {
 	a := r.call(ctx, func(m *Member, id uint64) error { return m.Propose(id, changes...) })
 	for _, o := range a.outcomes {
@@ -183,11 +183,12 @@ func (r *Runner) ReadBarrier(ctx context.Context) error {
 }
 
 // ReadBarrierAsOf waits until the local records include every change that was acknowledged before
-// t. It also waits while a snapshot or a repair has left some records ahead of the others (see
-// inOrder).
+// t. If a snapshot or a repair has left some records ahead of the applied index, it also waits
+// until the member has caught up with them (see inOrder).
 //
-// It skips the round trip to the leader if a call of Change or ReadBarrier started after t and has
-// succeeded. This is not a lease: the clock only orders events within this process.
+// Any successful Change or ReadBarrier that started after t already serves as the barrier, and
+// saves the round trip to the leader. This is not a lease, because the clock only orders events
+// within this process.
 func (r *Runner) ReadBarrierAsOf(ctx context.Context, t time.Time) error {
 	if c := r.confirmed.Load(); c != nil && c.After(t) && r.member.inOrder(r.Status().Applied) && r.ctx.Err() == nil {
 		return nil
@@ -265,9 +266,9 @@ func (r *Runner) InstallSnapshotPart(ctx context.Context, p SnapshotPart) error 
 	})
 }
 
-// RepairRecord repairs a record of a member that has failed, for example on that very record. It
-// waits until the member has stopped, and then calls Member.RepairRecord. For a running member, use
-// Do to call Member.RepairRecord instead.
+// RepairRecord calls Member.RepairRecord after waiting until the member has stopped. Use it when
+// the member has failed, for example because it could not read the record. For a running member,
+// call Member.RepairRecord through Do instead.
 func (r *Runner) RepairRecord(k Key, rec Record, index uint64) error {
 	r.goroutines.Wait()
 	return r.member.RepairRecord(k, rec, index)

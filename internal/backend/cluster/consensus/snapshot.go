@@ -23,10 +23,11 @@ type SnapshotPart struct {
 	// upper bound, and To is zero.
 	From, To Key
 	Last     bool
-	// Index tells the recipient which of its records the leader has removed. It is the leader's
-	// applied index before it read the records. The recipient removes each local record in the key
-	// range that the part omits and whose Record.Index is lower than Index. A part of a later pass
-	// omits the unchanged records too, so its Index is 0, and it removes nothing.
+	// Index lets the recipient detect removed records. If the part omits a record in its key range,
+	// the recipient removes its own copy, provided that the copy's Record.Index is below Index.
+	//
+	// If the pass sends every record, Index is the leader's applied index just before it read the
+	// part. If the pass sends only the changed records, Index is 0, so omitted records are kept.
 	Index   uint64
 	Keys    []Key
 	Records []Record
@@ -77,9 +78,9 @@ func (m *Member) InstallSnapshotPart(p SnapshotPart) error {
 	return m.installPart(&p, 0, obsolete)
 }
 
-// obsoleteKeys returns the keys of the local records that must be removed when the snapshot part p
-// is installed; see SnapshotPart.Index. It scans the part's whole key range, which is slow, so a
-// Runner calls it outside the member's goroutine.
+// obsoleteKeys returns the keys of the local records that the leader no longer has, according to
+// the snapshot part p (see SnapshotPart.Index). It scans the part's whole key range, which is slow,
+// so a Runner calls it outside the member's goroutine.
 func obsoleteKeys(records Records, p *SnapshotPart) (obsolete []Key, err error) {
 	if p.Index == 0 {
 		return nil, nil
@@ -175,8 +176,8 @@ func (m *Member) checkPart(p *SnapshotPart) (c partContext, err error) {
 		return refuse("it is older than this member's checkpoint")
 	case len(p.Context) == 0:
 	case c.leader != s.Lead || c.term != s.GetTerm() || c.term != m.log.state.hard.GetTerm() || m.peer(c.leader).contradicts:
-		// Accept parts only from the current leader, because this member has checked that the
-		// current leader's log agrees with its own.
+		// Accept parts only from the current leader, and only if its log agrees with this member's
+		// log. Records from any other sender could belong to a diverged history.
 		return refuse("its sender is not this member's leader")
 	case c.parts > 0 && c.transferPosition != m.received, c.base > m.log.applied.index:
 		// This member lacks the earlier parts or passes that this part builds on. Parts that
@@ -199,8 +200,8 @@ func (m *Member) hasAllParts(msg *pb.Message) bool {
 // before storing a record that may reflect entries after the applied index.
 func (m *Member) markAhead(index uint64) { m.ahead.Store(max(m.ahead.Load(), index)) }
 
-// inOrder reports whether the records are exactly the result of the log up to the given applied
-// index. If they are not, some records are ahead of the others: one read could see a change, and
-// the next read could miss an earlier change to another record. The method is safe for concurrent
-// use.
+// inOrder reports whether the records are exactly the result of applying the log up to the given
+// index. It returns false while a snapshot or a repair has left some records ahead of that index.
+// Reads could then see changes out of order: a later change to one record, but not an earlier
+// change to another. inOrder is safe for concurrent use.
 func (m *Member) inOrder(applied uint64) bool { return m.ahead.Load() <= applied }

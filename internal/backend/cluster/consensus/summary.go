@@ -28,8 +28,8 @@ const (
 	// objection means that the sender has found a contradiction between its own log and the log
 	// summary in the recipient's previous message.
 	objection
-	// verdict tells the recipient to stop. It means that the sender is a leader, and has kept a
-	// quorum without the recipient since their logs were found to conflict.
+	// verdict tells the recipient to stop, because its log conflicts with the sender's. Only a
+	// leader sets this flag, after it has proved that it has a quorum without the recipient.
 	verdict
 )
 
@@ -72,11 +72,13 @@ func (s *summary) contradicts(other *summary) bool {
 	return s.epochs.at(index).differs(other.epochs.at(index)) || s.epochs.reusesTerm(other.epochs)
 }
 
-// bindingIndex returns the highest index at which the log that s describes is authoritative, so
-// that a different committed entry in the other log proves a contradiction. That is normally the
-// commit index of s, because uncommitted entries may still be replaced. However, if s comes from
-// the leader of other.term or of a later term, it is the last index of s. Such a leader has every
-// entry that the other log has committed (Leader Completeness; thesis, section 3.6.1).
+// bindingIndex returns the index up to which the log s must agree with the committed entries of the
+// other log.
+//
+// That is normally the commit index of s, because later entries may still be replaced. But a leader
+// has every entry that was committed up to its term (Leader Completeness; thesis, section 3.6.1).
+// So if s comes from the leader of other.term or of a later term, all of s must agree, and the
+// result is its last index.
 func (s *summary) bindingIndex(other *summary) uint64 {
 	if s.leads(other.term) {
 		return s.last

@@ -10,10 +10,11 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// The log has a fixed capacity, so it can wrap around while a snapshot is being sent. The leader
-// therefore works in passes, like the pre-copy migration of a virtual machine. The first pass sends
-// every record. Each later pass sends only the records that changed during the pass before, until
-// the recipient can continue from the log.
+// After a snapshot, the recipient needs the log entries that were appended during the transfer. But
+// the log has a fixed capacity, and may have overwritten them by then. The leader therefore works
+// in passes, like the pre-copy migration of a virtual machine. The first pass sends every record.
+// Each later pass sends only the records that changed during the pass before, until the recipient
+// can continue from the log.
 
 const (
 	// partSize and maxPartRecords bound the size of a SnapshotPart. A record that is larger than

@@ -89,10 +89,10 @@ func (c *Client) call(ctx context.Context, to uint64, address, path string, body
 	if to != 0 {
 		r.Header.Set(toHeader, strconv.FormatUint(to, 16))
 	}
-	// The Expect header lets the server refuse a request before the body is sent, so that the
-	// client reliably gets the reason for the refusal. But the header costs a round trip, so omit
-	// it for chunks and Raft snapshot parts. These go to a known member. If that member refuses
-	// this process, the stream of Raft messages to that member fails too, and reports the reason.
+	// With the Expect header, the server can refuse a request before the body is sent, so the
+	// client reliably receives the reason. The header costs a round trip, so omit it for transfers
+	// to a known member, such as chunks and snapshot parts. If that member refuses this process,
+	// the reason still shows up as the error of the Raft message stream (Network.Err).
 	if isTransfer := to != 0 && r.ContentLength > 0; body != nil && body != http.NoBody && !isTransfer {
 		r.Header.Set("Expect", "100-continue")
 	}

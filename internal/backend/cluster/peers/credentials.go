@@ -74,9 +74,8 @@ func (r *tlsCredentials) equals(other *tlsCredentials) bool {
 func (r *tlsCredentials) verify(state tls.ConnectionState) error {
 	certs := state.PeerCertificates
 	for _, c := range certs[:min(len(certs), maxSecrets)] {
-		// Consider only certificates that have the same key as the first certificate, because the
-		// TLS handshake proves only that the peer owns that key. A certificate with another key
-		// could have been copied from a real member.
+		// The TLS handshake proves only that the peer owns the key in its first certificate. Skip
+		// certificates for other keys, because the peer could have copied them from a real member.
 		if !bytes.Equal(c.RawSubjectPublicKeyInfo, certs[0].RawSubjectPublicKeyInfo) {
 			continue
 		}

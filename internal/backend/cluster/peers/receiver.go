@@ -115,9 +115,9 @@ func readMessages(r io.Reader, receive func(*pb.Message)) error {
 	}
 }
 
-// readExactly reads size bytes. It uses the given buffer if the buffer is large enough. It
-// allocates more than maxBuffer bytes only after that much data has arrived, so a length prefix
-// alone cannot cause a large allocation.
+// readExactly reads size bytes, into the given buffer if it is large enough. It reads the first
+// maxBuffer bytes before it allocates room for the rest, so that a bogus length prefix alone cannot
+// cause a large allocation.
 func readExactly(r io.Reader, size int, buffer []byte) ([]byte, error) {
 	b := buffer[:0]
 	for _, end := range []int{min(size, maxBuffer), size} {

@@ -68,10 +68,9 @@ func (s *Server) Serve(l net.Listener) error {
 		return l.Close()
 	}
 	defer s.conns.all.Done()
-	// Load the credentials before accepting connections, and pass them to closeRevoked, which
-	// watches for their replacement. If closeRevoked loaded them itself, it could start late and
-	// miss a change of the secrets. A connection that was accepted with a revoked secret would then
-	// stay open.
+	// Load the credentials here, before accepting connections. If the goroutine of closeRevoked
+	// loaded them, it could start after a change of the secrets and miss that change. Connections
+	// that were accepted with the revoked secret would then stay open.
 	creds := s.Secrets.creds.Load()
 	s.conns.all.Go(func() { s.conns.closeRevoked(s.ctx, s.Secrets, creds) })
 	err := s.http.Serve(tls.NewListener(listener{l}, &tls.Config{

@@ -48,9 +48,9 @@ type backfill struct {
 
 	fetched atomic.Uint64 // bytes fetched since the start of the process
 
-	// checkedVersion is the membership version (Removal.Version) at which KV.rescueCopies last
-	// finished. It keeps rescueCopies from checking the whole disk more than once while the same
-	// members are being removed. Only the goroutine of runBackfill uses this field.
+	// checkedVersion is the Removal.Version for which KV.rescueCopies last finished. It ensures
+	// that rescueCopies reads the whole disk at most once for each removal of members. Only the
+	// goroutine of runBackfill uses this field.
 	checkedVersion uint64
 }
 
@@ -105,18 +105,18 @@ type Progress struct {
 	// Missing is the number of missing chunks that the running comparison has found but has not
 	// fetched yet.
 	Missing uint64
-	// Awaited is the number of damaged or missing records and chunks whose only intact copy may be
-	// on an unreachable member. A pending removal of members is delayed while this member tries to
-	// fetch these copies.
+	// Awaited is the number of damaged or missing records and chunks that this member is trying to
+	// fetch from unreachable members. It is nonzero only during a removal of other members, which
+	// waits for these attempts.
 	Awaited uint64
 	// Fetched is the number of bytes that were backfilled since the process started.
 	Fetched uint64
 
 	// Compared is when the last comparison finished, or the zero time if none has.
 	Compared time.Time
-	// ComparedIndex is this member's applied log index at the start of the last finished chunk
-	// comparison. If a chunk was acknowledged before that log entry was committed, then this member
-	// has the chunk, or the field Lost counts it.
+	// ComparedIndex is the applied log index at which the last finished chunk comparison began.
+	// This member has every chunk that was acknowledged before that index was committed, except for
+	// the chunks counted in Lost.
 	ComparedIndex uint64
 	// Lost is the number of chunks that this member lacks because every copy that the comparison
 	// found is damaged.
@@ -166,9 +166,9 @@ func (s *KV) RequestBackfill(ctx context.Context, member uint64) error {
 	return s.peers.Missed(ctx, member)
 }
 
-// watchContact requests a chunk comparison after this member was cut off from the cluster or was
-// suspended. If another member has written a chunk during that time, that writer normally reports
-// the missed chunk to this member. But the writer may have crashed before it could do so.
+// watchContact requests a chunk comparison when this member regains contact with a leader, for
+// example after a partition or a suspension. The member may have missed chunks in the meantime. It
+// cannot rely on their writers to notify it, because those members may have crashed.
 func (s *KV) watchContact() {
 	b := &s.chunks.backfill
 	for sleep.For(s.ctx, contactInterval) == nil {
@@ -217,9 +217,9 @@ func (s *KV) runBackfill() {
 		if moreLost {
 			s.log.Error("some chunks are damaged on every machine that has them; run fsck to find the affected images", "chunks", result.lost)
 		}
-		// After the first comparison, ask the other members to compare their chunks too. The
-		// previous process of this member may have known that they missed chunks, and that
-		// knowledge was lost in the restart.
+		// After the first comparison since startup, ask all other members to compare their chunks
+		// too. Before its restart, this member may have failed to send them chunks, and it keeps
+		// track of such failures only in memory.
 		if first {
 			for _, m := range s.others() {
 				s.miss(m)

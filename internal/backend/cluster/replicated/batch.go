@@ -82,8 +82,8 @@ func (s *KV) changeOf(key string, w *kv.Write) consensus.Change {
 	}
 }
 
-// changeAll proposes changes of different records together, and returns one error for each change.
-// key is used only for tracing and in errors.
+// changeAll proposes several changes together, and returns one error for each. No two changes may
+// affect the same record. The key only labels traces and errors.
 func (s *KV) changeAll(ctx context.Context, key string, changes []consensus.Change) []error {
 	var outcomes []consensus.Outcome
 	err := s.own.Do(ctx, "write", key, func(ctx context.Context) (err error) {

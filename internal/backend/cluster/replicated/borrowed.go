@@ -6,9 +6,9 @@ import (
 	"sync"
 )
 
-// borrowedBuffer is memory that belongs to the writer of a chunk. The writer needs the memory back
-// once a quorum has stored the data, so transfers to slower members then continue on a copy.
-// Usually no copy is needed.
+// borrowedBuffer lets the transfers of a chunk read directly from the writer's memory. The writer
+// needs that memory back once a quorum has stored the chunk. If a transfer is still reading at that
+// point, the data is copied for it. Usually all transfers have finished reading by then.
 type borrowedBuffer struct {
 	size int64
 

@@ -18,10 +18,11 @@ import (
 )
 
 const (
-	// abandonedAfter is the minimum age at which a chunk can be discarded as garbage; no upload
-	// takes this long. In addition, isAbandoned must be true for the chunk, and no record may refer
-	// to it. The value is shorter than chunkTombstoneLifetime, so that a leftover copy of a removed
-	// chunk counts as garbage before the chunk's tombstone expires.
+	// abandonedAfter is the minimum age at which a chunk can be discarded as garbage. No upload
+	// takes this long. See reconcileChunks for the other conditions.
+	//
+	// The value must be shorter than chunkTombstoneLifetime. Otherwise, once the tombstone of a
+	// removed chunk has expired, members could fetch a leftover copy of that chunk again.
 	abandonedAfter = 7 * 24 * timescale.Hour
 )
 
@@ -75,8 +76,8 @@ func (s *KV) awaitQuorum(ctx context.Context) error {
 }
 
 // openLists reads the first page of chunk IDs from every member that answers. It fails with
-// errTooFewLists if a majority of the voters does not answer. An acknowledged chunk may be stored
-// on only that majority, and would then be in none of the lists.
+// errTooFewLists if more than half of the voters are unreachable, because those voters could hold
+// the only copies of an acknowledged chunk.
 func (s *KV) openLists(ctx context.Context, voters []uint64) ([]*chunkList, error) {
 	var lists []*chunkList
 	var silent []uint64
@@ -131,10 +132,9 @@ type listedChunk struct {
 	holders []uint64
 }
 
-// mergeLists merges the sorted chunk IDs that the lists have fetched so far, and removes the merged
-// IDs from the lists. It stops at the end of any list's current page, unless that list has ended,
-// because the list's next page could contain the next ID in order. more is false when all lists
-// have ended.
+// mergeLists merges the current pages of the lists in ID order, and removes the merged IDs from the
+// pages. It stops as soon as an unfinished list has used up its page, because the next ID in order
+// could be on that list's next page. It returns false when all lists have ended.
 func mergeLists(lists []*chunkList) (found []listedChunk, more bool) {
 	end := lastID
 	for _, l := range lists {
@@ -167,13 +167,12 @@ func mergeLists(lists []*chunkList) (found []listedChunk, more bool) {
 	}
 }
 
-// isAbandoned reports whether a chunk is missing on a majority of the voters even though these
-// voters are in sync. This member (self) counts as in sync. holders are the members that have the
-// chunk.
+// isAbandoned reports whether a majority of the voters are in sync and yet lack a chunk. holders
+// lists the members that have the chunk. This member (self) always counts as in sync. With a single
+// voter, the result is always false.
 //
-// A true result suggests that the chunk was never acknowledged, or was removed while its holders
-// were unreachable. It is not a proof, because the disks of the majority may have been rolled back.
-// If the cluster has a single voter, no chunk is considered abandoned.
+// An abandoned chunk was probably never acknowledged, or was removed while its holders were
+// unreachable. But it may also be in use, if the disks of that majority were rolled back.
 func isAbandoned(holders []uint64, lists []*chunkList, self uint64, voters int) bool {
 	lack := 0
 	for _, l := range lists {
@@ -184,10 +183,11 @@ func isAbandoned(holders []uint64, lists []*chunkList, self uint64, voters int) 
 	return lack > max(1, voters/2)
 }
 
-// reconcileChunks fetches the chunks in found that this member lacks. It also erases the local
-// chunks that are garbage: abandoned (see isAbandoned), older than abandonedAfter, and not referred
-// to by any record. It returns the missing chunks whose copies on the other members are all
-// damaged.
+// reconcileChunks goes through the chunks in found. It fetches those that this member lacks, and
+// erases the local copies of those that are garbage. A chunk is garbage if it is abandoned (see
+// isAbandoned), it is older than abandonedAfter, and no record refers to it.
+//
+// The result lists the chunks that could not be fetched because all their copies are damaged.
 func (s *KV) reconcileChunks(
 	ctx context.Context, found []listedChunk, abandoned func(listedChunk) bool, isGarbage func(header []byte) bool,
 ) (lost []wire.ID, err error) {

@@ -11,8 +11,8 @@ import (
 )
 
 // Chunks bypass the Raft log, so Raft's membership changes do not protect them. The invariant is
-// that every acknowledged chunk is on a majority of the voters. The leader keeps it across a change
-// in three steps:
+// that every acknowledged chunk is on a majority of the voters. To preserve this invariant, the
+// leader changes the voters in three steps:
 //
 //  1. It announces the future voters through the log (AnnounceVoters). From then on, a chunk is
 //     acknowledged only when majorities of both the current and the future voters have it.
@@ -26,28 +26,29 @@ const announcementKey = "cluster:next-voters"
 // announcement is the content of a replicated record in which the leader names the future voters
 // before it changes the Raft configuration.
 type announcement struct {
-	// Term is the leader's term. The announcement expires when an entry of a later term is applied,
-	// because the announced change of the voters can then no longer be committed. The expiry is
-	// needed because the new leader may run an older release that does not know announcements, and
-	// would never withdraw this one.
+	// Term is the term of the leader that made the announcement. Once an entry of a later term is
+	// applied, the announced change can no longer be committed, so the announcement expires. It
+	// must expire by itself, because a new leader that runs an older release would never withdraw
+	// it.
 	Term   uint64   `json:"term"`
 	Voters []uint64 `json:"voters"`
 }
 
 // AnnounceVoters makes chunk writes wait for a majority of the given future voters, in addition to
 // a majority of the current voters. An empty list withdraws the announcement. Only the leader of
-// the given term may call this method. Once a member's Progress.ComparedIndex is at least the
-// returned log index, that member has finished a chunk comparison that began after the
-// announcement.
+// the given term may call this method.
+//
+// It returns a log index at or after the announcement. When a member's Progress.ComparedIndex
+// reaches that index, the member has compared its chunks since the announcement.
 func (s *KV) AnnounceVoters(ctx context.Context, term uint64, voters []uint64) (index uint64, err error) {
 	old, err := s.Metadata(ctx, announcementKey)
 	lost := kv.IsLost(err)
 	if err != nil && !lost {
 		return 0, err
 	}
-	// Check the leadership only after reading the announcement record. The compare-and-swap below
-	// then fails if a newer leader makes an announcement after this check, so that announcement is
-	// never overwritten.
+	// Check the leadership after reading the record, not before. If a newer leader makes an
+	// announcement after this check, the record no longer equals old. The compare-and-swap below
+	// then fails instead of overwriting the newer announcement.
 	if status := s.Member().Status(); !status.IsLeader || status.AppliedTerm != term {
 		return 0, ErrChanged
 	}
@@ -88,8 +89,9 @@ type chunkQuorum struct {
 
 // chunkQuorum returns the quorum according to the entries that this member has applied.
 func (s *KV) chunkQuorum(ctx context.Context) (q chunkQuorum, err error) {
-	// Read the announcement before the Raft status. In the opposite order, a change of the voters
-	// could finish between the two reads, and neither read would show the new voters.
+	// Read the announcement before the Raft status, so that at least one of them shows any new
+	// voters. In the opposite order, the status could be from before a change of the voters, and
+	// the announcement could already have been withdrawn after that change.
 	b, err := s.Metadata(ctx, announcementKey)
 	if err != nil && !kv.IsLost(err) {
 		return q, err

@@ -106,16 +106,16 @@ func (c *chunkState) slots(member uint64) *semaphore.Weighted {
 	return c.sending[member]
 }
 
-// StoreChunk stores a chunk from another member, and returns when it is durable. Large chunks are
-// dropped from the page cache. Otherwise every push to the cluster would evict the data that this
-// member's clients pull.
+// StoreChunk stores a chunk from another member, and returns when it is durable. It drops large
+// chunks from the page cache, so that pushes to other members do not displace the cached data that
+// this member's clients pull.
 func (s *KV) StoreChunk(ctx context.Context, id wire.ID, c Chunk) error {
 	return s.putChunk(ctx, id, c.Attributes, [][]byte{c.Data}, len(c.Data) >= coldSize, func() {})
 }
 
 // putChunk stores a chunk locally, and returns when the chunk is durable. If cold is true, the
-// chunk is dropped from the page cache. The callback written is called as soon as the data has been
-// written, before putChunk waits for the sync.
+// chunk is dropped from the page cache. putChunk calls written() between the write and the wait for
+// the sync, to signal that it no longer needs data.
 func (s *KV) putChunk(ctx context.Context, id wire.ID, a Attributes, data [][]byte, cold bool, written func()) error {
 	old, err := s.records.Get(ctx, id, false)
 	if err != nil || !old.Exists && old.Index > 0 { // the chunk was removed in the meantime

@@ -44,9 +44,9 @@ type writeResult struct {
 	err    error
 }
 
-// writeChunk writes a chunk to all members, and returns when a quorum has stored it. The caller
-// must not modify the data until done() is called. That call can come after writeChunk has
-// returned, because a write to the local disk can hang.
+// writeChunk writes a chunk to all members, and returns when a quorum has stored it. It calls done
+// when the caller may reuse data. If the local disk is slow or hangs, that call can come after
+// writeChunk has returned.
 func (s *KV) writeChunk(ctx context.Context, id wire.ID, a Attributes, data [][]byte, done func()) error {
 	w := &chunkWrite{
 		store: s, id: id, attributes: a, data: data, borrowed: borrow(data), done: done,
@@ -55,9 +55,9 @@ func (s *KV) writeChunk(ctx context.Context, id wire.ID, a Attributes, data [][]
 	defer w.use()()
 	defer w.borrowed.end()
 	defer close(w.returned)
-	// A transfer waits for a slot if maxSending chunks are already on their way to its destination.
-	// The context queued ends that wait when writeChunk returns. The destination member then
-	// backfills the chunk later.
+	// At most maxSending chunks are in flight to one member, and further transfers wait in a queue.
+	// When writeChunk returns, it cancels its transfers that are still waiting. Their recipients
+	// backfill the chunk later.
 	queued, stop := context.WithCancel(ctx)
 	defer stop()
 	for confirmed := false; ; {
@@ -76,11 +76,12 @@ func (s *KV) writeChunk(ctx context.Context, id wire.ID, a Attributes, data [][]
 		if confirmed, err = w.await(ctx, q); err != nil {
 			return err
 		}
-		// If the quorum q has stored the chunk, q may still be outdated, because this member may
-		// not know of a recent change of the voters yet. So wait for a read barrier, and check the
-		// quorum again in the next iteration. A change that the leader announces after the barrier
-		// is harmless: the chunk is already stored, so the future voters will fetch it in their
-		// chunk comparison.
+		// The voters may have changed without this member knowing, so reaching the quorum q is not
+		// enough. Wait for a read barrier, and let the next iteration check against the current
+		// quorum.
+		//
+		// A change that is announced after the barrier is harmless. The chunk is already stored by
+		// then, so the future voters find it in their chunk comparison.
 		if confirmed {
 			if err := s.Member().ReadBarrierAsOf(ctx, time.Now()); err != nil {
 				return statusOf(err)
@@ -89,8 +90,8 @@ func (s *KV) writeChunk(ctx context.Context, id wire.ID, a Attributes, data [][]
 	}
 }
 
-// use registers a goroutine that reads the chunk's data. The goroutine must call the returned
-// function when it has finished. The callback w.done is not called before that.
+// use registers a goroutine as a reader of w.data. The goroutine must call release when it has
+// finished reading. The last release calls w.done.
 func (w *chunkWrite) use() (release func()) {
 	w.users.Add(1)
 	return sync.OnceFunc(func() {
@@ -127,9 +128,8 @@ func (w *chunkWrite) start(queued context.Context, member uint64) bool {
 		}
 		if err != nil {
 			<-w.returned
-			// Report the missed chunk a second time, now that writeChunk has returned. The first
-			// report made the member start a backfill, but that backfill may have run before any
-			// other member had stored the chunk.
+			// Call s.miss again, now that writeChunk has returned. The backfill that the first call
+			// triggered may have run too early, before any member had stored the chunk.
 			s.miss(member)
 		}
 	})
@@ -154,9 +154,11 @@ func (s *KV) withSlot(queued context.Context, member uint64, write func(context.
 	return write(ctx)
 }
 
-// await waits until the quorum has stored the chunk. It returns false without an error if the
-// caller should call chunkQuorum again. The quorum can change during the wait, because the leader
-// withdraws a change of the voters when a future voter fails.
+// await waits until the quorum q has stored the chunk.
+//
+// While the voters are changing, await returns false and no error after quorumRecheck, and the
+// caller must get a new quorum from chunkQuorum. The write could otherwise keep waiting for a
+// failed future voter, although the leader has already withdrawn the change.
 func (w *chunkWrite) await(ctx context.Context, q chunkQuorum) (reached bool, err error) {
 	var recheck, learners <-chan time.Time
 	if q.isChanging() {
@@ -190,10 +192,9 @@ func (w *chunkWrite) await(ctx context.Context, q chunkQuorum) (reached bool, er
 	}
 }
 
-// awaitsLearners reports whether the write also waits for learners. If the cluster has a single
-// voter, the learners store the only redundant copies, so the write waits for them. The exception
-// is a learner that appears to be unreachable, because it has missed a chunk and could not be
-// notified yet (KV.Missed). While there is such a learner, the write waits for none.
+// awaitsLearners reports whether the write also waits for the learners. It does so in a cluster
+// with a single voter, because only the learners provide a second copy there. But if any learner
+// seems to be unreachable (see KV.Missed), the write waits for none of them.
 func (w *chunkWrite) awaitsLearners(q chunkQuorum) bool {
 	return len(q.voters) == 1 && len(w.store.Missed()) == 0
 }

@@ -22,9 +22,8 @@ const (
 	// defaultCompareInterval is the pause between the comparisons of two ranges. At this pace, a
 	// pass over a million records takes about 40 minutes.
 	defaultCompareInterval = 5 * time.Second
-	// pauseAfterPass and pauseAfterPartialPass set the pause after a comparison of all records, in
-	// multiples of Config.CompareInterval. The shorter pauseAfterPartialPass applies if some member
-	// could not be compared.
+	// These constants set the pause between two passes over all records, in multiples of
+	// Config.CompareInterval. A pass is partial if some member could not be compared.
 	pauseAfterPartialPass, pauseAfterPass = 12, 120
 	// digestTimeout limits the time that members have to produce their digests of one range.
 	digestTimeout = 10 * time.Second
@@ -141,9 +140,9 @@ func (s *KV) stopDiverged(example wire.ID) error {
 	return s.Member().Diverged("record " + example.Short() + " differs from the majority's")
 }
 
-// compareRange compares the records in the range of IDs that starts at first. absent lists the
-// members that sent no digest. Because a difference can stop a member, compareRange reports a
-// difference only if a second comparison with new digests confirms it.
+// compareRange compares the records in the range of IDs that starts at first. It returns the
+// verdict, and the members that sent no digest. Because a difference can stop a member, the verdict
+// includes a difference only if a second comparison with new digests confirms it.
 func (s *KV) compareRange(ctx context.Context, first wire.ID) (v verdict, absent []uint64, err error) {
 	v, absent, err = s.compareOnce(ctx, first)
 	if err != nil || len(v.differing) == 0 {

@@ -88,9 +88,9 @@ func (d *Digest) UnmarshalBinary(b []byte) error {
 // last ID that it covers. The method fails if the cluster has no quorum, or if the member is
 // receiving a snapshot.
 func (s *KV) Digest(ctx context.Context, first wire.ID) (*Digest, error) {
-	// Wait for a read barrier, so that the compared members are at nearly the same log index.
-	// Otherwise one member could already have erased the tombstone of a record that another member
-	// still has.
+	// Wait for a read barrier, so that all digests are taken at nearly the same log index. A
+	// lagging member could otherwise list a record that the others removed long ago. If they have
+	// erased its tombstone too, the record would look like a divergence.
 	m := s.Member()
 	if err := m.ReadBarrier(ctx); err != nil {
 		return nil, statusOf(err)
@@ -110,10 +110,9 @@ func (s *KV) Digest(ctx context.Context, first wire.ID) (*Digest, error) {
 			return false
 		}
 		e := DigestEntry{ID: id, Index: max(r.Index, beforeLog)}
-		// Treat a record that ForgetID has emptied (format.FlagsMoved) as removed. If the record
-		// was a chunk, another member may still have that chunk, and its digest then has no entry
-		// for the ID, because digests omit chunks. Listing the empty record as live would make the
-		// two members appear to differ.
+		// ForgetID leaves an empty record with format.FlagsMoved. Report it as removed, which
+		// compares equal to having no entry. That matters if the ID belongs to a chunk: digests
+		// omit chunks, so a member that still has the chunk reports no entry.
 		if r.Exists && r.UserFlags != format.FlagsMoved {
 			e.Live = true
 			e.Timestamp = uint64(kv.TimestampOf(r.Timestamp))

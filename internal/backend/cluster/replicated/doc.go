@@ -11,7 +11,8 @@
 //
 // A member repairs damaged data from its peers (repair.go), reads its whole disk every 30 days
 // (verify.go), and compares its records with those of its peers (compare.go). A pass is one run of
-// such a check over the whole range of IDs.
+// the disk check or the record comparison over the whole range of IDs.
 //
-// Writes of tools that connect to the member's node are replicated in the same way (requests.go).
+// Tools can connect directly to a member's embedded Elliptics node. Their writes are replicated
+// like the registry's own (requests.go).
 package replicated

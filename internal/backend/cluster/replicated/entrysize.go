@@ -15,8 +15,8 @@ import (
 // maxBatchSize is the size in bytes above which a batch is split into several log entries.
 const maxBatchSize = 8 << 20
 
-// propose commits changes of different records, in as few entries as their size allows. After an
-// error, it still returns the outcomes of the changes that were committed before the error.
+// propose commits changes in as few log entries as their size allows. No two changes may affect the
+// same record. After an error, propose still returns the outcomes of the changes committed so far.
 func (s *KV) propose(ctx context.Context, changes ...consensus.Change) (outcomes []consensus.Outcome, err error) {
 	for len(changes) > 0 {
 		n, size := 1, consensus.EntrySize(changes[0])

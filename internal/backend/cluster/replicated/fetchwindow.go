@@ -17,10 +17,12 @@ const (
 	slowFetch = time.Second
 )
 
-// fetchWindow runs the downloads of a backfill concurrently. A high-latency link needs many
-// concurrent downloads, because each download waits for a round trip. On a low-bandwidth link, that
-// many downloads would exceed chunkTimeout. So the window grows with each quick download, and
-// shrinks with each slow download. Only one goroutine may use a fetchWindow.
+// fetchWindow runs the downloads of a backfill concurrently, and adapts their number to the link. A
+// high-latency link needs many concurrent downloads, because each one waits for a round trip. A
+// low-bandwidth link needs few, or each would take longer than chunkTimeout. So the window grows
+// with each quick download, and shrinks with each slow one.
+//
+// Only one goroutine may use a fetchWindow.
 type fetchWindow struct {
 	group         *errgroup.Group
 	size, running int

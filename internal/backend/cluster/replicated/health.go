@@ -27,9 +27,9 @@ var (
 	errTooManyChunks = errors.New("too many chunks are being received at the same time")
 )
 
-// readErrors counts the read errors of a disk. An unreadable record is counted only once until the
-// record is replaced, no matter how many clients request it. This holds for up to FailingDisk
-// records; each failed read of any further record is counted.
+// readErrors counts the read errors of a disk. It remembers up to FailingDisk unreadable records,
+// and does not count further errors for such a record until the record is replaced. For a record
+// that it has no room to remember, it counts every failed read.
 type readErrors struct {
 	mu      sync.Mutex
 	count   uint64
@@ -91,9 +91,9 @@ func (s *KV) ReadErrors() uint64 {
 	return s.readErrors.count
 }
 
-// unreadable reports whether a local read has failed with damage or with a disk error. Another
-// member's copy can fix both. Unlike damage, a disk error may be temporary, so it never means that
-// the data is lost.
+// unreadable reports whether a local read has found corrupt data or has failed with an I/O error.
+// In both cases, another member's copy can replace the local one. An I/O error may be temporary, so
+// callers must not take it to mean that the data is lost.
 func unreadable(err error) bool { return kv.IsDamage(err) || errors.Is(err, wire.ErrIO) }
 
 // recordRead updates the disk's health from the result of a local read, and reports whether the

@@ -17,9 +17,9 @@ type answer[T any] struct {
 	err    error
 }
 
-// hedged sends hedged requests to the members in order, and yields their answers as they arrive. It
-// asks the next member as soon as an answer arrives or the given delay has passed. When the caller
-// stops iterating, the remaining calls are canceled.
+// hedged sends a hedged request, and yields the answers as they arrive. It starts by asking the
+// first member. It asks the next member whenever the delay passes without an answer, or the caller
+// continues iterating after an answer. When the caller stops, the remaining calls are canceled.
 func hedged[T any](ctx context.Context, members []uint64, delay time.Duration, ask func(context.Context, uint64) (T, error)) iter.Seq[answer[T]] {
 	return func(yield func(answer[T]) bool) {
 		var calls sync.WaitGroup

@@ -19,9 +19,9 @@ func metadataKey(name string) consensus.Key {
 	return consensus.Key(sha512.Sum512([]byte("note:" + name)))
 }
 
-// lostData is the placeholder that repairOrKeep stores in a record that is damaged on every member.
-// It is used for the metadata records in Config.Rebuildable, and for records whose damaged bytes
-// cannot be read.
+// lostData is a placeholder for the content of a record that is damaged on every member.
+// repairOrKeep normally keeps the damaged bytes. It stores lostData instead if those bytes cannot
+// be read, or if the record is listed in Config.Rebuildable.
 const lostData = "lost"
 
 func (s *KV) isRebuildable(id wire.ID) bool {

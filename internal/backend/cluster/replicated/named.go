@@ -13,10 +13,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// garbageTest returns a function that takes a chunk's header, and reports whether the chunk is
-// garbage because no record refers to it. If in doubt, the function returns false. It reads all
-// records once, at its first call, and is safe for concurrent use. Do not use it for a chunk that
-// is young enough to belong to a running upload, because such an upload has no record yet.
+// garbageTest returns a function that reports whether a chunk is garbage, meaning that no record
+// refers to it. The function takes the chunk's header, and returns false if in doubt. It reads all
+// records at its first call, and is safe for concurrent use.
+//
+// Do not test a chunk that is young enough to belong to a running upload. Such a chunk would look
+// like garbage, because the upload has not written its record yet.
 func (s *KV) garbageTest(ctx context.Context) func(header []byte) bool {
 	named := sync.OnceValues(func() ([]uint64, error) {
 		extents, err := s.namedExtents(ctx)

@@ -15,8 +15,7 @@ import (
 )
 
 // DamageAdvice tells the operator what to do when a member is damaged and the cluster has other
-// members. The damaged member may hold the last copy of some data, so the advice depends on whether
-// the other voters have a quorum.
+// members. Either remedy starts by saving the member's data, because it may be the last copy.
 const DamageAdvice = "keep this data directory; if cluster status shows that the other machines have a quorum, " +
 	"run cluster rejoin --export DIRECTORY here; otherwise, save the images with export, and run cluster recover"
 
@@ -100,9 +99,9 @@ func (r withoutData) Scan(from consensus.Key, f func(consensus.Key, consensus.Re
 	})
 }
 
-// runOrSalvage starts the Raft member. If the log is damaged and the cluster has no other member,
-// runOrSalvage starts a new log from the existing records. In that case no peer could repair the
-// log, and no peer can disagree with the result.
+// runOrSalvage starts the Raft member. If the log is damaged and this is the cluster's only member,
+// it starts a new log from the existing records. That is the only option, because there is no peer
+// to repair the log from. It is also safe, because there is no peer to diverge from.
 func (s *KV) runOrSalvage() error {
 	err := s.run()
 	if !kv.IsDamage(err) {
@@ -128,11 +127,13 @@ func (s *KV) runOrSalvage() error {
 // repairOrKeep repairs a damaged record that keeps the member from applying the log or from sending
 // a snapshot.
 //
-// If no member has a good copy, repairOrKeep writes the damaged bytes again, so that the engine's
-// checksum matches them and Raft can continue. That hides nothing, because the registry's records
-// and list entries have checksums of their own. Readers still find the damage, and fsck can still
-// salvage the intact entries of a list, exactly as in a standalone registry. A metadata record in
-// Config.Rebuildable has no checksum of its own, so it is replaced with lostData instead.
+// If no member has a good copy, repairOrKeep keeps the damaged bytes. It writes them again, so that
+// the engine computes a matching checksum and Raft can continue. That does not hide the damage,
+// because the registry's records and list entries contain checksums of their own. Readers still
+// detect the damage, and fsck can still salvage the intact entries of a list.
+//
+// The metadata records in Config.Rebuildable contain no checksum, so their damaged bytes are
+// replaced with the placeholder lostData instead.
 func (s *KV) repairOrKeep(ctx context.Context, id wire.ID) error {
 	err := s.repair(ctx, id)
 	if !kv.IsDamage(err) {

@@ -23,11 +23,13 @@ type Removal struct {
 	Version uint64
 }
 
-// rescueCopies is the last step of a chunk comparison, and does nothing unless other members are
-// being removed. The removal waits for the comparison, so this is the last chance to fetch data
-// from the leaving members. rescueCopies tries again to fetch the chunks in lost, and returns those
-// that are still missing. If this member will be the only one left, it also checks its whole disk
-// once, and replaces damaged records and chunks.
+// rescueCopies fetches data from the members that are being removed, before they leave. It does
+// nothing if no removal is pending. It runs at the end of each chunk comparison, and a removal
+// waits for that comparison.
+//
+// lost lists the chunks that the comparison could not fetch. rescueCopies tries them again, and
+// returns those that are still missing. If this member will be the only one left, rescueCopies also
+// checks the whole disk once, and replaces damaged records and chunks.
 func (s *KV) rescueCopies(ctx context.Context, lost []wire.ID) (stillLost []wire.ID, err error) {
 	var removal Removal
 	if s.removal != nil {
@@ -48,9 +50,9 @@ func (s *KV) rescueCopies(ctx context.Context, lost []wire.ID) (stillLost []wire
 			return nil, err
 		}
 	}
-	// If some copies may be on members that have not answered, wait for a quorum and then try once
-	// more. Without a quorum the removal cannot proceed anyway, and the unreachable members may
-	// return in the meantime.
+	// Fetch the missing and damaged data. If members that may have a copy do not answer, wait until
+	// the cluster has a quorum, and then try once more. These members may return during the wait.
+	// The wait costs nothing, because the removal needs a quorum anyway.
 	if unanswered := s.replaceDamaged(ctx, slices.Concat(lost, damaged), lastCopyRetry); len(unanswered) > 0 {
 		if err := s.awaitQuorum(ctx); err != nil {
 			return nil, err

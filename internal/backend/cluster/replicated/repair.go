@@ -15,9 +15,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Callers see the entire cluster as a single replica. If that replica reports data as lost, they
-// quarantine the data. A member therefore reports damaged or missing data only after it has checked
-// the copies of the other members.
+// Callers see the entire cluster as a single replica, so they quarantine any data that this package
+// reports as lost. A member therefore reports damaged or missing data only after it has checked the
+// copies of the other members.
 
 var errMaybeElsewhere = errors.New("the data is missing or damaged on this machine, and another machine may have a copy")
 
@@ -31,8 +31,8 @@ func (s *KV) Repairs() (records, chunks uint64) {
 	return s.replaced.records.Load(), s.replaced.chunks.Load()
 }
 
-// recordRepair counts the replacement of a damaged record. It logs a message, unless the disk is
-// failing, in which case the messages would flood the log.
+// recordRepair tells s.readErrors that a damaged record or chunk was replaced, and logs the
+// message. On a failing disk it logs nothing, because the many repairs would flood the log.
 func (s *KV) recordRepair(message string, id wire.ID) {
 	s.readErrors.replaced(id)
 	if s.ReadErrors() < FailingDisk {
@@ -40,8 +40,8 @@ func (s *KV) recordRepair(message string, id wire.ID) {
 	}
 }
 
-// restore replaces a damaged or missing record with another member's copy. If no member has a copy,
-// it returns an error for which kv.IsLost is true.
+// restore replaces a damaged record, or a damaged or missing chunk, with another member's copy. If
+// no member has a copy, it returns an error for which kv.IsLost is true.
 func (s *KV) restore(ctx context.Context, id wire.ID, damaged bool) error {
 	here, err := s.records.Get(ctx, id, false)
 	switch {
@@ -93,9 +93,9 @@ func (s *KV) readChunk(ctx context.Context, key string, offset, size uint64) (kv
 	if failed != nil {
 		return v, failed
 	}
-	// Store the fetched chunk, unless the disk is slow or failing. A pull reads a chunk in many
-	// parts. On a failing disk, each of these reads could fail again, and would then write the
-	// entire chunk again.
+	// Store the fetched chunk, unless the disk is slow or failing. On a failing disk, the new copy
+	// may be unreadable too. A pull reads a chunk in many parts, and would then rewrite the entire
+	// chunk for each part.
 	if !slow && s.ReadErrors() < FailingDisk && s.storeFetched(ctx, id, c, damaged) != nil {
 		s.Backfill() // Store the chunk later; this client is served from memory.
 	}
@@ -122,8 +122,10 @@ func (s *KV) storeFetched(ctx context.Context, id wire.ID, c Chunk, damaged bool
 }
 
 // fetchChunk gets a chunk from another member. If a member has not answered within the given delay,
-// fetchChunk also asks the next member. If no member has an intact copy, the error describes the
-// local copy: wire.ErrChecksum if damaged is true, and otherwise wire.ErrNotFound.
+// fetchChunk also asks the next member.
+//
+// damaged says whether the local copy is damaged rather than missing. If no member has an intact
+// copy, the error is wire.ErrChecksum for a damaged chunk, and wire.ErrNotFound for a missing one.
 func (s *KV) fetchChunk(ctx context.Context, id wire.ID, damaged bool, delay time.Duration) (Chunk, error) {
 	others := s.others()
 	rand.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
@@ -140,9 +142,9 @@ func (s *KV) fetchChunk(ctx context.Context, id wire.ID, damaged bool, delay tim
 			failed = a.err
 		}
 	}
-	// Do not report the chunk as lost while any member has not answered. That member may have the
-	// chunk even if a majority lacks it, because the disks of that majority may have been rolled
-	// back.
+	// Report the chunk as lost only if every member has answered. A majority is not enough: the
+	// disks of that majority may have been rolled back, so that the silent member has the only
+	// copy.
 	if failed != nil {
 		return Chunk{}, maybeElsewhere(failed)
 	}
@@ -243,9 +245,9 @@ func (s *KV) repairSources() ([]uint64, error) {
 	return slices.DeleteFunc(members, func(m uint64) bool { return m == s.id() }), nil
 }
 
-// awaitRepairSources waits until this member knows which other members exist, but at most for
-// restartDelay. A member does not know that yet if it has stopped while replaying its log at
-// startup.
+// awaitRepairSources waits for up to restartDelay until this member knows the cluster's membership.
+// The membership can still be unknown if the member has stopped at startup, while replaying its
+// log.
 func (s *KV) awaitRepairSources() {
 	pollUntil(s.ctx, restartDelay, func() bool {
 		_, err := s.repairSources()
@@ -253,9 +255,9 @@ func (s *KV) awaitRepairSources() {
 	})
 }
 
-// AwaitRepair waits while the Raft member is stopped by a damaged record, but at most for five
-// seconds. Call it before serving clients, whose requests would fail until the record has been
-// replaced with another member's copy.
+// AwaitRepair waits for up to five seconds if a damaged record has stopped the Raft member. Call it
+// before serving clients. Their requests would fail until the record has been replaced with another
+// member's copy.
 func (s *KV) AwaitRepair(ctx context.Context) {
 	pollUntil(ctx, restartDelay, func() bool {
 		damaged, ok := errors.AsType[*consensus.RecordError](s.Member().Err())
@@ -274,8 +276,8 @@ func pollUntil(ctx context.Context, timeout time.Duration, done func() bool) {
 	}
 }
 
-// repairLater starts a background repair of a damaged record that could not be read for an outgoing
-// Raft snapshot. Raft retries the snapshot by itself.
+// repairLater repairs a damaged record in the background. It is called when the record cannot be
+// read for an outgoing Raft snapshot. Raft retries the snapshot by itself.
 func (s *KV) repairLater(id wire.ID) {
 	if !s.repairs.CompareAndSwap(false, true) {
 		return

@@ -29,9 +29,9 @@ func (r requests) Write(ctx context.Context, flags wire.Flags, io wire.IOAttr, d
 		return wire.ErrNoSpace
 	}
 	if !isReplicated(io.UserFlags) {
-		// The record is a tool's topology log (see package groups), which is stored only on this
-		// member. Let the write use the reserved disk space, because the tool must write that log
-		// before it can delete anything from a full disk.
+		// The record is a tool's topology log (see package groups), so store it only on this
+		// member. changeOf lets the write use the reserved disk space. A tool needs that on a full
+		// disk, because it must write its topology log before it can delete anything.
 		wait, err := r.records.Put(ctx, io.ID, changeOf(consensus.Record{Timestamp: uint64(ts), Flags: io.UserFlags, Data: data}), false)
 		if err != nil {
 			return err

@@ -23,15 +23,15 @@ const (
 	// leaderPollInterval is how often a read that permits stale data checks whether an election has
 	// ended.
 	leaderPollInterval = 10 * time.Millisecond
-	// localChunkTimeout is how long ReadLocal waits for a chunk from other members. ReadLocal
-	// serves the requests of tools, such as an export. This timeout is shorter than theirs, so that
-	// a tool gets an answer before it gives up.
+	// localChunkTimeout is how long ReadLocal waits for a chunk from other members. It is shorter
+	// than the request timeout of the tools that ReadLocal serves, such as an export, so that a
+	// tool gets an answer before it gives up.
 	localChunkTimeout = 20 * time.Second
 )
 
 // readBarrier waits until this member has applied every write that was acknowledged before
 // kv.ReadTime (Raft's ReadIndex). If the cluster has no quorum and ctx permits stale reads, it
-// returns nil at once.
+// returns nil without that guarantee.
 func (s *KV) readBarrier(ctx context.Context, key string) error {
 	t := kv.ReadTime(ctx)
 	if s.leaderIsSuspect() && s.fallsBack(ctx) {

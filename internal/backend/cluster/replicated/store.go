@@ -56,8 +56,8 @@ type Config struct {
 	// Removal describes a pending removal of other members from the cluster, according to the
 	// membership that this member has applied. This field is optional.
 	Removal func(context.Context) Removal
-	// Rebuildable names the metadata records that the caller can recreate. The caller rewrites such
-	// a record if KV.Metadata reports that no member has an intact copy.
+	// Rebuildable names the metadata records that the user of this package can recreate. It must
+	// rewrite such a record if KV.Metadata reports that no member has an intact copy.
 	Rebuildable []string
 	// Members returns the IDs of all members according to the newest known membership, or nil if
 	// the membership is not known yet. If this field is nil, the applied Raft configuration is
@@ -408,9 +408,9 @@ func statusOf(err error) error {
 }
 
 // stoppedError returns the error for a request to a stopped member. It includes the reason for the
-// stop as text, without wrapping it. The reason may be an error about a different record, such as
-// wire.ErrChecksum. If the reason were wrapped, callers would report the record that they asked for
-// as lost.
+// stop as text, and deliberately does not wrap it. If a damaged record has stopped the member, the
+// reason is wire.ErrChecksum. A caller that saw this error would conclude that the record that it
+// requested is lost, although the damage may be in another record.
 func stoppedError(reason error) error {
 	status := wire.ErrNoRoute
 	switch {

@@ -12,9 +12,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
-// Tombstones have two lifetimes. The tombstone of a record only has to keep a replayed log entry
-// from restoring the record. The tombstone of a chunk must last much longer, because it keeps a
-// backfill from fetching the chunk again from a member that missed the removal.
+// The tombstones of records and of chunks have different lifetimes. A record's tombstone can expire
+// soon: it only keeps a replay of the Raft log from bringing the record back. A chunk's tombstone
+// must last much longer. Another member may have missed the removal, and without the tombstone a
+// backfill would fetch the chunk from that member again.
 const (
 	// firstSweep is the time from the start of the process until expired tombstones are first
 	// erased. It is short because a member that restarts often may never run for a whole
@@ -66,13 +67,13 @@ func (s *KV) sweepOnce(ctx context.Context, records, chunks time.Duration) error
 	return nil
 }
 
-// logRetention is the minimum time for which an applied entry stays in the log. The maximum is
-// twice as long.
+// logRetention is how often expireLog discards old entries. Each run discards the entries that were
+// already applied at the previous run, so an entry expires after 12 to 24 hours.
 const logRetention = 12 * time.Hour
 
 // expireLog periodically discards old log entries, so that deleted data does not remain in the Raft
-// log. Log entries contain manifests and small blobs, and in a quiet cluster it can take months
-// until new entries overwrite them.
+// log. Log entries contain manifests and small blobs. The log has a fixed capacity and reuses its
+// space, but a quiet cluster can take months to overwrite an entry.
 func (s *KV) expireLog() {
 	for applied := s.Member().Status().Applied; sleep.For(s.ctx, logRetention) == nil; applied = s.Member().Status().Applied {
 		s.tasks.Task("raft-log-expiry").Report(s.ctx, s.Member().DiscardEntries(s.ctx, applied))

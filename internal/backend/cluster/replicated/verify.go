@@ -15,17 +15,18 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// defaultVerifyInterval is the default for Config.VerifyInterval. Each member checks its own disk,
-// because damage to data that is never pulled would otherwise go unnoticed until no good copy is
-// left. IDs are hashes, so their first two bytes split the data into 65,536 even slices. At one
-// slice every 40 seconds, checking the whole disk takes 30 days and reads 0.4 MB/s for each stored
-// terabyte.
+// defaultVerifyInterval is the default for Config.VerifyInterval. Each interval checks one of
+// 65,536 slices of the ID space (see boundsOf). The slices hold similar amounts of data, because
+// IDs are hashes. At one slice every 40 seconds, checking the whole disk takes 30 days, and reads
+// 0.4 MB/s for each stored terabyte.
 const defaultVerifyInterval = 40 * time.Second
 
-// verify checks this member's disk for damage until the store is closed, one slice of the ID space
-// (see boundsOf) per interval. The current time determines the slice to start with, so a restart
-// needs no stored position. Slices that were due while the member was down are skipped until the
-// next pass.
+// verify checks this member's disk for damage until the store is closed. Without it, damage to data
+// that is never pulled would go unnoticed until no good copy is left.
+//
+// It checks one slice of the ID space per interval (see boundsOf). The first slice is derived from
+// the current time, so no position has to be stored for a restart. Slices that were due while the
+// member was down are skipped until the next pass.
 func (s *KV) verify(interval time.Duration) {
 	ticks := time.NewTicker(interval)
 	defer ticks.Stop()
@@ -69,10 +70,12 @@ func (s *KV) findDamage(ctx context.Context, first, last wire.ID) (damaged []wir
 	return damaged, err
 }
 
-// replaceDamaged replaces each damaged or missing record or chunk with another member's copy, and
-// logs those that it cannot replace. If a member that may have a copy does not answer,
-// replaceDamaged retries, but at most for retryFor in total. It returns the IDs for which such a
-// member never answered.
+// replaceDamaged replaces the given records and chunks, which are damaged or missing, with copies
+// from other members. It logs the damage that it cannot repair.
+//
+// If a member that may have a copy does not answer, replaceDamaged retries. All IDs share one time
+// limit for these retries, retryFor. The result lists the IDs that still had no answer when the
+// time ran out.
 func (s *KV) replaceDamaged(ctx context.Context, damaged []wire.ID, retryFor time.Duration) (unanswered []wire.ID) {
 	var deadline time.Time // when to stop retrying; set at the first failure
 	for i := 0; i < len(damaged) && ctx.Err() == nil; {

@@ -47,7 +47,7 @@ func (r Registry) Await(t testing.TB, code string) problem.Problem {
 	return p
 }
 
-// RequireHealthy requires that the registry has no problem right now.
+// RequireHealthy requires that the registry has no problem right now other than a nearly full disk.
 func (r Registry) RequireHealthy(t testing.TB) {
 	t.Helper()
 	status := r.Status(t)
@@ -60,7 +60,7 @@ func isHealthy(status problem.Status) bool {
 	return !slices.ContainsFunc(status.Problems, func(p problem.Problem) bool { return p.Code != "storage-nearly-full" })
 }
 
-// AwaitHealthy waits until the registry reports no problem.
+// AwaitHealthy waits until the registry reports no problem other than a nearly full disk.
 func (r Registry) AwaitHealthy(t testing.TB) {
 	t.Helper()
 	r.await(t, "the registry is not healthy", isHealthy)

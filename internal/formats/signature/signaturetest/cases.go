@@ -82,8 +82,8 @@ func Cases() (cases []Case) {
 		r.issuer = r.trusted
 	}
 	add([]Format{Bundle, Notation}, "expired CA", undated, expiredCA)
-	// For the legacy format, cosign only checks that the CA was valid when it issued the signer's
-	// certificate. It therefore accepts this signature, whereas the registry rejects it.
+	// cosign accepts an expired CA in the legacy format, provided that the CA was valid when the
+	// signer's certificate was issued. The registry rejects such a signature.
 	addCase([]Format{Legacy}, Case{Name: "expired CA", Problem: undated, Stricter: true}, expiredCA)
 	add(cosign, "retired CA", undated, retired("certificateAuthorities"))
 	add(cosign, "SHA-512 with a P-256 certificate", "does not match", func(r *recipe) { r.opts = crypto.SHA512 })
@@ -196,9 +196,9 @@ func expired(r *recipe) {
 	r.signedAt = start.Add(time.Minute)
 }
 
-// keyless changes the recipe so that the certificate is like those of the public Sigstore service.
-// It was valid for ten minutes, comes from an intermediate CA, and has an empty subject, which
-// makes its subject alternative name a critical extension.
+// keyless gives the recipe a certificate like those of the public Sigstore service. The certificate
+// has expired after ten minutes, and comes from an intermediate CA. Its subject is empty, so its
+// subject alternative name is marked as a critical extension.
 func keyless(r *recipe) {
 	expired(r)
 	r.trusted.addIntermediate()

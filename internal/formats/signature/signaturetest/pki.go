@@ -150,8 +150,7 @@ func sign(t testing.TB, key crypto.Signer, message []byte, opts crypto.SignerOpt
 
 func (p *pki) logID() []byte { return sum(publicDER(p.t, p.logKey)) }
 
-// These constants give the position of every log entry: it is the last leaf of a tree with three
-// leaves.
+// The simulated transparency log always has three entries, and the signature's entry is the last.
 const (
 	logIndex = 2
 	treeSize = 3
@@ -176,9 +175,9 @@ func (p *pki) inclusionProof(body []byte) object {
 	}
 }
 
-// trustedRoot returns a Sigstore trusted root in JSON. validityBySection sets the validity periods
-// of its sections, such as "tlogs". Any other section becomes valid together with the CA
-// certificate, and never expires.
+// trustedRoot returns a Sigstore trusted root in JSON. By default, each of its sections, such as
+// "tlogs", is valid from the CA certificate's NotBefore on, and never expires. validityBySection
+// overrides that period for individual sections.
 func (p *pki) trustedRoot(validityBySection map[string]object) []byte {
 	period := func(section string) object {
 		if v := validityBySection[section]; v != nil {

@@ -129,9 +129,9 @@ func (f *Fake) challenge(w http.ResponseWriter, r *http.Request, scope string) {
 	refuse(w, http.StatusUnauthorized, "UNAUTHORIZED")
 }
 
-// lacks reports whether the requested manifest is missing in a way that the product reports with
-// its own error code, f.MissingTag. That is true for a missing tag. For a missing digest, it is
-// true only if the product is Harbor.
+// lacks reports whether a request for a manifest must fail with the product's own error code,
+// f.MissingTag. Every product uses that code for a missing tag. Only Harbor also uses it for a
+// missing digest.
 func (f *Fake) lacks(ctx context.Context, repository, reference string) bool {
 	if images.CheckTag(reference) == nil {
 		_, err := f.Store.Tag(ctx, repository, reference)

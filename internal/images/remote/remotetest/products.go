@@ -14,8 +14,8 @@ import (
 type Product struct {
 	Name    string
 	Sources []string
-	// Unverified names the fields of this Product whose values the documents in Sources do not
-	// confirm. A field that is left at its zero value is always unconfirmed, and is not named here.
+	// Unverified names the fields whose values are not confirmed by the documents in Sources. It
+	// covers only the fields that are set, because a zero value is always just an assumption.
 	Unverified string
 
 	BasicAuth bool // clients send the password with each request, instead of a bearer token

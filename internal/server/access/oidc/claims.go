@@ -57,9 +57,10 @@ func (c claims) groups(name string) (groups []string, problem string) {
 		return nil, fmt.Sprintf("the token lacks the groups claim %q", name)
 	}
 	groups, entries := c.texts(name), len(c.items(name))
-	// The identity provider Zitadel sends roles as a JSON object, which maps each role to an object
-	// with the organizations that have granted it. Treat these roles as groups. A key with any
-	// other kind of value, such as "admin": false, does not count as a group.
+	// The identity provider Zitadel sends roles as a JSON object, such as {"admin": {"123":
+	// "acme.example"}}. The inner object lists the organizations that have granted the role. Treat
+	// these roles as groups. A key with any other kind of value, such as "admin": false, does not
+	// count as a group.
 	var roles claims
 	if json.Unmarshal(c.find(name), &roles) == nil {
 		entries = len(roles)

@@ -11,8 +11,8 @@ import (
 	"net/http"
 )
 
-// newClient returns a client for requests to an issuer, which limits the time and the size of each
-// response.
+// newClient returns an HTTP client for requests to an issuer. The client limits the duration of
+// each request and the size of each response.
 func newClient(cas *x509.CertPool, dial func(ctx context.Context, network, address string) (net.Conn, error)) *http.Client {
 	t := http.DefaultTransport.(*http.Transport).Clone()
 	t.TLSClientConfig = &tls.Config{RootCAs: cas, MinVersion: tls.VersionTLS12}

@@ -14,8 +14,8 @@ import (
 // Issuer is the configuration of one OpenID Connect issuer, including the conditions under which
 // its tokens are accepted.
 type Issuer struct {
-	// Name is the prefix of the names of the issuer's users and groups, as in "github:acme". It
-	// must pass policy.CheckIssuer.
+	// Name is the prefix of the names of the issuer's users and groups. With the Name "github", the
+	// user "acme" becomes "github:acme". Name must pass policy.CheckIssuer.
 	Name string
 	// URL is the value of the iss claim in the issuer's tokens, and the base URL for OpenID Connect
 	// discovery.

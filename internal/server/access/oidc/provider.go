@@ -174,8 +174,8 @@ func discover(ctx context.Context, client *http.Client, url, jwks string) (*meta
 	return readKeys(ctx, client, found, more.Keys)
 }
 
-// readKeys reads an issuer's JSON Web Key Set from the location from. That location is normally a
-// URL. It may be the path of a file only if it was configured in Issuer.JWKS.
+// readKeys reads an issuer's JSON Web Key Set from a URL or a file. Callers may pass the path of a
+// file only if it was configured in Issuer.JWKS.
 func readKeys(ctx context.Context, client *http.Client, of *oidc.Provider, from string) (*metadata, error) {
 	var text []byte
 	var err error

@@ -85,8 +85,8 @@ func (s *Source) Close() {
 // Login implements access.Source. The token itself identifies the user, so the user name is
 // ignored.
 func (s *Source) Login(ctx context.Context, _, password string) (access.Identity, error) {
-	// Basic authentication splits at the first colon, so the rest of a user name such as
-	// github:acme/app ends up in the password. Remove that part from the password.
+	// Basic authentication splits the credentials at the first colon. With the user name
+	// "github:acme/app", the password therefore arrives as "acme/app:TOKEN". Keep only the token.
 	password = password[strings.LastIndexByte(password, ':')+1:]
 	url, keyID, ok := issuerOf(password)
 	if !ok {
@@ -103,9 +103,8 @@ func (s *Source) Login(ctx context.Context, _, password string) (access.Identity
 		if ierr == nil {
 			return id, nil
 		}
-		// Keep the error of an earlier issuer in this loop unless it was a refusal. Any other error
-		// means that the earlier issuer was temporarily unable to check the token. The client must
-		// see that error, because a retry might succeed.
+		// If several issuers fail, a temporary error takes precedence over a refusal, because the
+		// client must learn that a retry might succeed. So overwrite err only if it is a refusal.
 		if errors.Is(err, access.ErrRefused) {
 			err = ierr
 		}

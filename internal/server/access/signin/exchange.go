@@ -38,8 +38,8 @@ func (h *Handler) exchange(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	// Check the token as if it were a password, so that the same rate limits apply. Failed logins
-	// are rate-limited per user name, so use the token's hash as the user name. The failures of one
-	// CI job then do not slow down other jobs that connect from the same address.
+	// are counted for each pair of client address and user name. Use the token's hash as the user
+	// name, so that one CI job's failures do not slow down other jobs at the same address.
 	login, password := r.Clone(r.Context()), strings.TrimSpace(string(body))
 	sum := sha256.Sum256([]byte(password))
 	login.SetBasicAuth(hex.EncodeToString(sum[:8]), password)

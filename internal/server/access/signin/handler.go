@@ -63,8 +63,8 @@ func New(opt Options) *Handler {
 	return h
 }
 
-// ServeHTTP serves the sign-in pages and the token exchange. The request's path must be relative to
-// the registry's address.
+// ServeHTTP serves the sign-in pages and the token exchange. The caller must strip the registry's
+// path prefix from the request, so that the path begins with /login.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	header := w.Header()
 	header.Set("Cache-Control", "no-store")
@@ -114,8 +114,8 @@ func (h *Handler) page(path string) string {
 	return to.String()
 }
 
-// PagesLink returns the path that starts a sign-in to the web pages with the given issuer. The path
-// is relative to the registry's address.
+// PagesLink returns the path of a link that signs the user in to the web pages through the given
+// issuer. The path does not include the registry's path prefix.
 func PagesLink(issuer string) string { return Path + "/with/" + issuer + "?" + forPages }
 
 // start redirects the browser to an issuer.

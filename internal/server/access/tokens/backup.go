@@ -73,8 +73,8 @@ func (s *Store) Restore(ctx context.Context, stored []byte) (restored bool, err 
 	return err == nil, err
 }
 
-// KeepOnly revokes every token that is not in saved, which holds tokens in the encoding that Save
-// produces. Entries of saved that cannot be decoded are ignored.
+// KeepOnly revokes all tokens except those in saved. Each element of saved is a token as Save
+// encodes it. Elements that cannot be decoded are ignored.
 func (s *Store) KeepOnly(ctx context.Context, saved [][]byte) error {
 	keep := make(map[string]bool, len(saved))
 	for _, stored := range saved {

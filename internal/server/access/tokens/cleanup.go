@@ -52,8 +52,9 @@ func (s *Store) scheduleCleanup() {
 	})
 }
 
-// removeExpired removes the tokens that expired at least expiredRetention ago. It also removes the
-// entries of tokensList whose token does not exist.
+// removeExpired removes the tokens that expired at least expiredRetention ago, and revokes the
+// tokens of removed users. It also drops obsolete list entries, such as those of tokens that do not
+// exist.
 func (s *Store) removeExpired(ctx context.Context) error {
 	list, err := s.records.List(ctx, tokensList)
 	if err != nil {

@@ -1,8 +1,8 @@
 // Package tokens manages the registry's own tokens, which clients use as passwords. They are issued
 // to robots, to people, and to CI jobs whose own OpenID Connect (OIDC) token expires too soon.
 //
-// A sign-in is a person's login with an OIDC issuer in a browser. A manager is a user whom a rule
-// in the setting policy.robots allows to create and revoke the tokens of certain robots.
+// A sign-in is a person's login with an OIDC issuer in a browser. A manager is a user who may
+// create and revoke the tokens of certain robots. The setting policy.robots names the managers.
 //
 // The hashes of the tokens are kept in the storage. Every registry that shares the storage
 // therefore accepts a new token at once, and refuses a revoked token within seconds. The package

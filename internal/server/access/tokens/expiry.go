@@ -23,8 +23,8 @@ func (t *Token) ExpiresSoon(now time.Time) bool {
 // Expiring returns up to limit valid tokens that have an expiry, sorted by expiry with the earliest
 // first. It omits the tokens of OIDC users, who get new tokens by signing in.
 //
-// Expiring is cheaper than List, because it reads only the records of the tokens that it selects.
-// It can select them from tokensList alone, which holds each token's owner and expiry.
+// Expiring is cheaper than List. It selects the tokens from tokensList, which holds each token's
+// owner and expiry, and then reads only the records of the selected tokens.
 func (s *Store) Expiring(ctx context.Context, limit int) (tokens []Token, err error) {
 	list, err := s.records.List(ctx, tokensList)
 	if err != nil {

@@ -43,17 +43,19 @@ type storedToken struct {
 	Created      time.Time       `json:"created"`
 	By           string          `json:"by,omitempty"`
 	// Creator says whether a robot's token was created by an administrator or by a manager of the
-	// robot. A manager's token never gets the rights that only administrators may grant (see
-	// policy.User.Delegated). Older versions of the program ignore this field, and so give the
-	// token all permissions of its robot.
+	// robot. If a manager created it, the token never gets the rights that only administrators may
+	// grant (see policy.User.Delegated). Older versions of the program ignore this field, and so
+	// give the token all permissions of its robot.
 	Creator Role      `json:"creator,omitempty"`
 	Expires time.Time `json:"expires,omitzero"`
 	Name    string    `json:"name,omitempty"`
 }
 
-// dayOf returns the number of days from 1970 to t, which is the form in which a token's last use is
-// stored. The last use is kept in usesList rather than in the token's record, because a delayed
-// write to that record could bring back a revoked token.
+// dayOf returns the number of days from 1970 to t. usesList stores the last use of each token in
+// this form.
+//
+// The last use is not kept in the token's own record. Each use would then rewrite that record, and
+// a delayed write could bring back a revoked token.
 func dayOf(t time.Time) uint64 { return uint64(t.Unix()) / secondsInDay }
 
 const secondsInDay = 24 * 3600

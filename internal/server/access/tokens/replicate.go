@@ -12,7 +12,8 @@ import (
 
 // robotTokens holds two sets: the tokens of robots, and the revocations of such tokens. A follower
 // registry copies both sets from its source registry. A revocation is kept until its token would
-// have expired, so two registries can merge their sets in both directions and in any order.
+// have expired. Two registries can therefore merge their sets in both directions and in any order,
+// without bringing back a revoked token.
 //
 // A follower revokes a token only if the source lists a revocation. A token that is merely missing
 // from the source stays valid, because the source may have lost its data.

@@ -70,9 +70,10 @@ func (t *Token) Warnings(all *policy.Rules) (warnings []string) {
 	return warnings
 }
 
-// mayBeDelegated reports whether a robot's token may have been created by a manager (see
-// policy.robots) rather than by an administrator. It is a guess for the tokens from older versions
-// of the program, which did not store the creator's role. It returns false if the role is stored.
+// mayBeDelegated guesses whether a robot's token was created by a manager (see policy.robots)
+// rather than by an administrator. The guess is needed only for tokens from older versions of the
+// program, which did not store the creator's role. For a token with a stored role, the result is
+// always false.
 func (t *Token) mayBeDelegated(rules *policy.Access) bool {
 	_, isAdmin := rules.Allows(policy.User{Name: t.By}, "", policy.Admin)
 	return t.Creator == "" && t.By != "" && t.By != ByCommand && !isAdmin && rules.IsManaged(t.For.Name)

@@ -17,8 +17,8 @@ import (
 //	ellreg_ABCDEFGHIJKLMNOPQRSTUVWXYZ2345672
 //
 // It consists of the prefix, 26 random characters (130 bits), and a checksum of these two parts.
-// Scanners for leaked secrets can find it with the pattern ellreg_[A-Z2-7]{33}, without false
-// positives.
+// Scanners for leaked secrets can find it with the pattern ellreg_[A-Z2-7]{33}, which is too
+// specific to match other text by accident.
 const (
 	secretPrefix = access.SecretPrefix
 	sumLength    = 7 // the length of a 32-bit checksum in base32

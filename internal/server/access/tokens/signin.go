@@ -28,9 +28,9 @@ func (s *Store) SignedIn(ctx context.Context, person access.Identity) error {
 		}
 		now := storedSignIn{Version: version, At: s.opt.Now().UTC(), Groups: person.Groups, Person: person.Credential}
 		switch {
-		// No earlier sign-in is recorded under this name. Tokens can exist nevertheless, because a
-		// backup restores tokens but not sign-ins. If such a token has no OwnerCredential, assume
-		// that it belongs to this person.
+		// No previous sign-in is recorded under this name. The name can still have tokens, because
+		// a backup restores tokens but not sign-ins. Assume that this person owns any legacy tokens
+		// among them (see storedSignIn.Earlier).
 		case last == nil:
 			now.Earlier = true
 		case last.Person == "":

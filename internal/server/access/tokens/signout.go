@@ -22,9 +22,9 @@ type storedSignOuts struct {
 }
 
 // maxSignOuts limits how many signed-out sessions a user's record lists. Above the limit, the
-// oldest session is dropped from the list. To keep that session invalid, storedSignOuts.Until is
-// set to its expiry. As a side effect, this also invalidates any older session of the user that was
-// not signed out.
+// oldest session is dropped from the list. The cutoff storedSignOuts.Until moves up to that
+// session's expiry, so that the session stays signed out. As a side effect, all of the user's older
+// sessions are signed out too.
 const maxSignOuts = 100
 
 // SignOut implements access.SignOuts.

@@ -30,11 +30,12 @@ type Token struct {
 	// For is the token's owner: a robot, a local user, or a user of an OIDC issuer. In the last
 	// case, it includes the user's groups as the issuer reported them.
 	For policy.User
-	// OwnerCredential is the access.Identity.Credential that the owner had when the token was
-	// created. The token becomes invalid when the owner's credential changes, which happens when
-	// the password is changed or the user name is reassigned. The field is empty for robots and for
-	// tokens from older versions of the program. Such tokens are valid as long as the owner's name
-	// exists.
+	// OwnerCredential identifies the owner's password or OIDC identity at the time when the token
+	// was created (see access.Identity.Credential). The token becomes invalid if the password
+	// changes, or if the user name passes to a different person.
+	//
+	// The field is empty for robots, and in tokens from older versions of the program. For those
+	// older tokens, the Store checks only that the owner's name still exists.
 	OwnerCredential string
 	// SignIn ties the token to its owner's last sign-in with an OIDC issuer. The token then expires
 	// SignInLifetime after that sign-in, and has the groups that the issuer reported at that time.
@@ -83,12 +84,12 @@ type Options struct {
 	// Check returns an error unless the owner of a token still exists and still has the same
 	// credential. It is not called for robots. By default, every owner is valid.
 	Check func(ctx context.Context, id access.Identity) error
-	// Removed reports whether a user who existed at the given time has been removed. That user's
-	// tokens are then revoked, so that a new user with the same name does not inherit them. Removed
-	// may be nil.
+	// Removed reports whether the owner of a token has been removed. since is the token's creation
+	// time, when the user is known to have existed. The Store revokes the tokens of a removed user,
+	// so that a new user with the same name does not inherit them. Removed may be nil.
 	Removed func(user string, since time.Time) bool
-	// ReadOnly disables the background writes. The Store then neither records when a token was last
-	// used, nor removes expired tokens.
+	// ReadOnly disables the writes that the Store makes on its own: recording a token's last use,
+	// removing expired tokens, and revoking the tokens of removed users.
 	ReadOnly bool
 	// Logger receives messages for the operator. By default they are discarded.
 	Logger *slog.Logger

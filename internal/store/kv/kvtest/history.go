@@ -48,10 +48,12 @@ func (h *History) Add(path string, a Access) {
 	h.paths[path] = append(h.paths[path], &a)
 }
 
-// Linked reports whether a directory listing, taken in the interval [from, to] of logical time, may
-// show the path even though the file does not exist. That can happen during a write or after an
-// unacknowledged write, because a name is added to its directory before the file's record is
-// written, and is removed after the record is deleted.
+// Linked reports whether a directory listing may show the path even though the file does not exist.
+// The listing was taken between the logical times "from" and "to".
+//
+// A name is added to its directory before the file is written, and is removed after the file is
+// deleted. A listing can therefore show a missing file while a write or a deletion is running, or
+// after one has failed.
 func (h *History) Linked(path string, from, to int) bool {
 	return slices.ContainsFunc(h.paths[path], func(a *Access) bool {
 		return a.Write && a.Call <= to && (a.Answer >= from || a.Unknown)
@@ -61,17 +63,21 @@ func (h *History) Linked(path string, from, to int) bool {
 // state is one possible state of a path during the check.
 type state struct {
 	value Value
-	// credit is a bit set with one bit for each pending access. For a running access, the bit is
-	// set if the access has taken effect, so that it may be acknowledged. For an access that ended
-	// without an acknowledgment, the bit is set if the access can still take effect. In both cases,
-	// a set bit only adds possibilities, and never rules out a later history.
+	// credit has one bit for each pending access. What a set bit means depends on the access:
+	//
+	//   - An access that is still running has taken effect, so it may be acknowledged.
+	//   - An access that has ended without an acknowledgment may still take effect once more.
+	//
+	// Either way, a set bit permits something and forbids nothing. stateSet relies on that.
 	credit uint64
 }
 
 // stateSet holds the possible states of a path. It maps each value to the bit sets (state.credit)
-// that are possible with that value. It omits a state if another state has the same value and a
-// superset of its bits, because the other state explains every history that the omitted state
-// explains. Without this pruning, each unacknowledged write would double the size of the set.
+// that are possible with that value.
+//
+// It omits a bit set that is a subset of another one for the same value, because the larger set
+// permits everything that the smaller set does. Without this pruning, each unacknowledged write
+// would double the number of states.
 type stateSet map[Value][]uint64
 
 // add adds a state, and reports whether the set has changed.
@@ -194,9 +200,9 @@ func checkPath(list []*Access) *Access {
 	return nil
 }
 
-// spread adds to the given set of states every state that can be reached by applying some of the
-// pending accesses in "open". The bit set "once" marks the accesses that ended without an
-// acknowledgment, each of which can take effect at most one more time.
+// spread adds to "states" every state that results if some of the pending accesses ("open") take
+// effect, in any order. Bit i of "once" is set if open[i] has ended without an acknowledgment. Such
+// an access can take effect only one more time, which uses up its bit in state.credit.
 func spread(states stateSet, open []*Access, once uint64) {
 	for queue := states.all(); len(queue) > 0; queue = queue[1:] {
 		s := queue[0]

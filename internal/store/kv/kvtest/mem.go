@@ -14,9 +14,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Mem is an in-memory kv.Store that behaves like real groups. Each key is atomic within a group,
-// groups share nothing, and a group can be down, slow, or lose the reply to a request that it has
-// executed.
+// Mem is an in-memory kv.Store that behaves like real groups. The groups are independent of each
+// other, and each request is atomic within its group. A group can be down or slow, and can lose the
+// reply to a request that it has executed.
 type Mem struct {
 	sync.Mutex                   // guards the following fields
 	Values     map[uint32]Values // the contents of each group, by group ID
@@ -85,9 +85,9 @@ func (s *Mem) MarkInSync(ctx context.Context, group uint32, lost format.Timestam
 	})
 }
 
-// MarkBootstrap implements kv.SyncTracker. Package quorum calls it before the first write of every
-// test. It is therefore not counted in Calls, and does not run the hooks of SetFaults, so that
-// tests see only their own requests.
+// MarkBootstrap implements kv.SyncTracker. Unlike other requests, it is not counted in Calls, and
+// does not run the hooks of SetFaults. Package quorum calls it automatically before the first
+// write, and tests should see only their own requests.
 func (s *Mem) MarkBootstrap(_ context.Context, group uint32, lostAt format.Timestamp, count int) error {
 	s.Lock()
 	defer s.Unlock()
@@ -249,8 +249,8 @@ func (s *Mem) Keys(group uint32, prefix string) (keys []string) {
 	return keys
 }
 
-// Damage flips one bit in the middle of each of a group's values whose key begins with the given
-// prefix.
+// Damage corrupts a group's values whose keys begin with the given prefix. It flips one bit in the
+// middle of each value.
 func (s *Mem) Damage(group uint32, prefix string) {
 	s.Lock()
 	defer s.Unlock()

@@ -93,8 +93,10 @@ func execute(ctx context.Context, s kv.Store, op operation) (string, error) {
 var ErrUnavailable = errors.New("the store is unavailable")
 
 // CheckLinearizable runs three clients per store, which concurrently read and write the same
-// records, and requires their history to be linearizable. After an error, the callback mayFail
-// reports whether the store with that index was allowed to fail. If so, the operation's outcome is
+// records, and requires their history to be linearizable.
+//
+// An operation that returns ErrUnavailable is skipped. Any other error from stores[i] fails the
+// test, unless mayFail(i) returns true. The outcome of a write with such a tolerated error is
 // treated as unknown.
 func CheckLinearizable(t *testing.T, operationsPerClient int, mayFail func(store int) bool, stores ...kv.Store) {
 	t.Helper()

@@ -28,10 +28,10 @@ type Sim struct {
 	Rand   *rand.Rand
 	Faults Faults
 	Groups []*Group
-	// Priority contains the scheduling priority of each sender of requests, indexed by the ID given
-	// to WithUser or Client. The Sim first executes a request of the sender with the highest
-	// priority, and occasionally changes the priorities. If Priority is nil, requests are chosen at
-	// random.
+	// Priority holds the scheduling priority of each sender of requests. The index is the ID that
+	// was passed to WithUser or Client. Step picks a pending request of the sender with the highest
+	// priority, and occasionally gives a sender a new random priority. If Priority is nil, Step
+	// picks a request at random.
 	Priority []int
 	Steps    int                              // the number of calls of Step so far
 	Trace    func(format string, args ...any) // if not nil, receives a line for each step
@@ -206,8 +206,9 @@ func (r *request) compare(o *request) int {
 // Wait lets time pass until a request arrives, or Signal is called.
 func (s *Sim) Wait() { <-s.wake }
 
-// Step takes one pending request and decides whether to execute, lose, delay, or duplicate it.
-// Sending the reply is the final action, because the client resumes as soon as it has the reply.
+// Step takes one pending request and decides whether to execute, lose, delay, or duplicate it. It
+// sends the reply last, because the reply wakes the client, which would otherwise run concurrently
+// with the rest of the step.
 func (s *Sim) Step() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -295,9 +296,9 @@ func (s *Sim) Calm() {
 	}
 }
 
-// Disturb changes the state of a group, with the probability Faults.Down. It takes a random group
-// down or brings it back up. If Faults.Bad selects a group, only that group is affected, and its
-// data may also be damaged.
+// Disturb takes a random group down or brings it back up. If Faults.Bad selects a group, Disturb
+// affects only that group, and may damage its data instead. Each call acts only with the
+// probability Faults.Down.
 func (s *Sim) Disturb() {
 	if !s.Chance(s.Faults.Down) {
 		return
