@@ -39,8 +39,8 @@ type Write struct {
 	// it succeeds even on a full disk. It is meant for writes that are part of an operation that
 	// frees space, such as a deletion. dnet_ioserv ignores this field.
 	UseReserve bool
-	// Reclaim lets a write with UseReserve use more of the reserved disk space. Set it only if the
-	// write is part of a permanent deletion, which frees space at once. A deletion that can still
+	// Reclaim lets a write with UseReserve use more of the reserved disk space. Set it only for
+	// operations that free space immediately, such as garbage collection. A deletion that can still
 	// be undone does not qualify.
 	Reclaim bool
 }

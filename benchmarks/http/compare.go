@@ -48,7 +48,7 @@ type comparison struct {
 
 // run measures each row for c.rounds rounds. In each round, the registries take turns running the
 // row once, and a different registry goes first. Every turn uses a newly started registry with an
-// empty store.
+// empty store, except with -reuse or -url.
 func (c *comparison) run(ctx context.Context) ([]measurement, error) {
 	var all []measurement
 	for _, row := range c.rows {

@@ -7,7 +7,8 @@
 //
 // Other processes are called external clients. They connect over a Unix socket, if they run as the
 // same user, or over TCP, if it is enabled. The protocol has no authentication. External clients
-// are isolated from each other, so a slow, silent, or hostile one hurts only itself.
+// are isolated from each other and from the embedding process, so a slow, silent, or hostile one
+// hurts only itself.
 //
 // The documentation of package elliptics explains the ring, and the objects, tags, tables, and
 // shards of secondary indexes. A large record can be written in steps: a prepare reserves its
@@ -30,9 +31,9 @@
 // whereas dnet_ioserv can.
 //
 // If the data of a prepare does not fit into the reserved space, the record stays unchanged. A
-// successful prepare of an existing record keeps the old bytes, but the node no longer reports the
-// old size. Until the commit, further writes report size 0, whereas dnet_ioserv reports the old
-// size. An append to a prepared record begins at offset 0.
+// successful prepare of an existing record keeps the old bytes. Until the commit, further writes
+// report size 0, whereas dnet_ioserv reports the old size. An append to a prepared record begins at
+// offset 0.
 //
 // Otherwise, the node gives the same replies as real servers gave in the traffic that was recorded
 // for the tests. wire/testdata/vectors/README.md lists the exceptions.

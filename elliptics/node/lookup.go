@@ -88,8 +88,7 @@ func (c *conn) checksum(snap *engine.Snapshot) (sum [64]byte, err error) {
 // eachPiece reads a range of a record piece by piece, and calls use with each piece. It stops if
 // the connection closes.
 //
-// An external connection may run only one read of several pieces at a time. Further such reads wait
-// for their turn.
+// On an external connection, reads that need more than one piece run one after the other.
 func (c *conn) eachPiece(snap *engine.Snapshot, offset, size uint64, use func([]byte) error) error {
 	buffers, most := c.node.internalLane, uint64(pieceSize)
 	if c.external {

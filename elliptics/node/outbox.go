@@ -47,8 +47,8 @@ type outbox struct {
 	deadline time.Time
 }
 
-// batch is a sequence of packets to send. Headers and small payloads are copied into the buffer
-// inline. Large payloads are not copied, and are listed in parts instead.
+// batch is a sequence of packets to send. Headers and small payloads are copied into the field
+// inline. Large payloads are not copied, and the field parts refers to them instead.
 type batch struct {
 	inline   []byte
 	parts    []part
@@ -126,8 +126,8 @@ func (o *outbox) admit() bool {
 func (o *outbox) allocate(ctx context.Context, m *memory, n int64, holder *conn) (*buffer, error) {
 	part := min(n, maxAhead)
 	if holder != nil && !holder.isFast() {
-		// Charge extra until the client has proved to be fast, so that buffers of only freshAhead
-		// bytes use up the entire budget.
+		// Until the client has proved to be fast, scale up the charge so that its buffers are
+		// limited to freshAhead bytes in total.
 		part = min(n*(maxAhead/freshAhead), maxAhead)
 	}
 	if err := o.ahead.Acquire(ctx, part); err != nil {

@@ -49,7 +49,7 @@ type IndexRequest struct {
 
 // IndexEntry describes one tag in an IndexRequest.
 type IndexEntry struct {
-	// In INDEXES_UPDATE, ID identifies the tag. In the other commands, it identifies one of the
+	// ID identifies the tag in INDEXES_UPDATE. In the other commands, it identifies one of the
 	// tag's index shards.
 	ID                ID
 	Flags             uint64 // what INDEXES_INTERNAL does to the shard, such as EntryInsert

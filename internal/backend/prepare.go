@@ -48,8 +48,8 @@ func (s *Storage) NewStore() (*store.Records, error) {
 // removals share one disk sync.
 const eraseJobs = 256
 
-// Erase removes all images and records from the embedded node. Only the record named by except is
-// kept. The data directory must not belong to a cluster.
+// Erase removes all images and records from the embedded node. It keeps the record named by except,
+// and any record of the kind format.RecordForeign. The data directory must not belong to a cluster.
 //
 // Erase does not invalidate caches, so call it before any store has cached one of the records to be
 // removed.

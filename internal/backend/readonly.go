@@ -57,8 +57,9 @@ func (readOnlyGroups) Write(context.Context, uint32, string, kv.Write) error    
 func (readOnlyGroups) Remove(context.Context, uint32, string) error                       { return nil }
 func (readOnlyGroups) MarkBootstrap(context.Context, uint32, format.Timestamp, int) error { return nil }
 
-// Batch executes the reads of a batch, and discards its writes. A batch that contains writes is
-// split into single requests, so that each write goes through readOnlyGroups.Write.
+// Batch executes the reads of a batch, and discards its writes. The embedded groups.KV.Batch would
+// execute the writes. A batch that contains writes is therefore split into single requests, so that
+// each write goes through readOnlyGroups.Write.
 func (r readOnlyGroups) Batch(ctx context.Context, group uint32, parts []kv.Part) {
 	if slices.ContainsFunc(parts, func(p kv.Part) bool { return p.Write != nil }) {
 		kv.SendEach(ctx, r, group, parts)

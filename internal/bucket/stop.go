@@ -151,7 +151,8 @@ func (b *Backup) lastRound(ctx context.Context) (s Status, err error) {
 }
 
 // awaitLastRound requests a final backup round, and waits until it has finished or failed. It
-// returns the last status that it could read, and falls back to the argument known.
+// returns the last status that it could read. If it could read none, it returns known, the status
+// that the caller saw last.
 func (b *Backup) awaitLastRound(ctx context.Context, known Status) (Status, error) {
 	request, err := requestLastRound(ctx, b.store)
 	for err == nil {

@@ -223,9 +223,6 @@ func (d *decoder) checkAuth(a *Auth) {
 			}
 		}
 	}
-	// exists refuses a path that does not exist. This matters most for the htpasswd file:
-	// Distribution's code would create a missing one with a generated password, and log that
-	// password.
 	exists := func(key, path string) {
 		if _, err := os.Stat(path); path != "" && err != nil {
 			d.refuse(key, err.Error())
@@ -236,6 +233,8 @@ func (d *decoder) checkAuth(a *Auth) {
 		d.refuse("auth", "bad value; expected one of htpasswd and token, with its keys below it")
 	case a.HTPasswd != nil:
 		needs("htpasswd", "path", "realm")
+		// Refuse a missing file, because Distribution's code would create it with a generated
+		// password, and log that password.
 		if _, err := os.Stat(a.HTPasswd.Path); a.HTPasswd.Path != "" && os.IsNotExist(err) {
 			d.refuse("auth.htpasswd.path", err.Error()+`; create it with "user add NAME --file FILE"`)
 		} else {

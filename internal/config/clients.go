@@ -125,7 +125,7 @@ func (k *rulesChecker) checkClients(key string, list []string) {
 
 // mayBeLocal reports whether an entry of an access rule can match a local user, which is a user of
 // auth.htpasswd or auth.token. An entry with a colon cannot, because it names robots or OIDC users.
-// The exception is a local group, such as group:leads, for which the members decide.
+// The exception is a local group, such as group:leads, which can if one of its members can.
 func (k *rulesChecker) mayBeLocal(entry string) bool {
 	if group, ok := policy.LocalGroup(entry); ok {
 		return slices.ContainsFunc(k.config.Policy.Groups[group], func(member string) bool { return !strings.Contains(member, ":") && k.mayBeLocal(member) })

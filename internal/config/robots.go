@@ -9,9 +9,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 )
 
-// robots validates and converts policy.robots. It refuses mistakes instead of tolerating them (see
-// decoder.warn). That cannot keep a registry from starting after an upgrade, because no version of
-// the program accepts these mistakes.
+// robots validates and converts policy.robots. Its own checks refuse mistakes instead of tolerating
+// them (see decoder.warn). That cannot keep a registry from starting after an upgrade, because no
+// earlier version accepted these mistakes.
 func (k *rulesChecker) robots(p *Policy) (rules []policy.RobotRule) {
 	for i, t := range p.Robots {
 		k.rule("robots", i, t.Name, nil)

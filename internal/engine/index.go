@@ -158,8 +158,8 @@ func (s *DB) markDamaged(path string, why error) {
 	}
 }
 
-// reportDamage calls Options.OnDamage, at most once, if the index is damaged. Damage that is found
-// during Open is not reported until Open has finished, and calls reportDamage itself.
+// reportDamage calls Options.OnDamage, at most once, if the index is damaged. It does nothing while
+// Open is running. Open calls it at the end, to report any damage found until then.
 func (s *DB) reportDamage(x *index) {
 	if s.opened.Load() && x.damaged.Load() {
 		s.reportOnce.Do(func() { go s.opt.OnDamage() })

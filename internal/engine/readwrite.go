@@ -29,8 +29,8 @@ type Change struct {
 	// disk space. If even the reserved space is not enough, the change waits for compaction.
 	UseReserve bool
 	// Reclaim lets a change with UseReserve use a larger part of the reserved disk space. Set it if
-	// the change belongs to a permanent deletion, which releases space immediately, unlike a
-	// deletion that can be undone.
+	// the change belongs to an operation that releases space immediately, such as a permanent
+	// deletion or an eviction.
 	Reclaim bool
 }
 

@@ -23,8 +23,8 @@ type record struct {
 	segment uint64 // segment with the frame of the last change
 	pos     uint64
 	extents []extent // sorted by offset, without overlaps; gaps between extents read as zeros
-	// base lists the segments whose frames a rebuild of the index must replay to restore this
-	// record. These are the last frame that replaced the entire record, and all later changes. Each
+	// base lists the segments that a rebuild of the index needs to restore this record. They hold
+	// the last frame that replaced the entire record, and the frames of all later changes. Each
 	// change builds on the previous one, so it is needed even if its data has been overwritten.
 	base []uint64
 }

@@ -48,9 +48,9 @@ const (
 
 	// maxReserveWrite is the largest write that may use the disk reserve, in bytes.
 	maxReserveWrite = 1 << 20
-	// An append may rewrite the end of its record to merge small extents, which takes extra space.
-	// While the reserve is partly used up, an append with Change.UseReserve skips that merge if it
-	// would rewrite more than maxReserveMerge bytes.
+	// maxReserveMerge limits how many existing bytes an append may rewrite to merge small extents,
+	// which takes extra space. It applies only to an append with Change.UseReserve, while the
+	// reserve is partly used up. Such an append skips a larger merge.
 	maxReserveMerge = 64 << 10
 	// maxReserveShare limits the reserve to 1/16 of the file system.
 	maxReserveShare = 16

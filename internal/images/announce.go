@@ -16,7 +16,7 @@ import (
 // announceBatch is how many of a manifest's layers or children a push handles at a time. The push
 // first writes a back-reference for each of them, and only then checks that they exist. If some are
 // missing, the push fails and leaves their back-references behind, so the batch size limits that
-// garbage. A Docker image has at most 127 layers.
+// garbage. One batch is enough for a Docker image, which has at most 127 layers.
 const announceBatch = 128
 
 // maxAbsent limits how many missing children are recorded for an imported index

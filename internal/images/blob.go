@@ -105,10 +105,10 @@ func (s *Store) found(ctx context.Context, repository string, d digest.Digest, l
 // used reports whether rec allows a blob to be served. rec is either the blob's record or its link
 // to a repository.
 //
-// The special case is a record that is marked for deletion (condemned). For the first half of the
-// grace period, the blob is still served. After that, it is served only if find reports that
-// something refers to it. Even then, the record stays marked, because only a push that has added
-// its back-reference may clear the mark.
+// The special case is a record that is marked for deletion (condemned), which stays for at least
+// one grace period. For the first half of that period, the blob is still served. After that, it is
+// served only if find reports that something refers to it. Even then, the record stays marked,
+// because only a push that has added its back-reference may clear the mark.
 func (s *Store) used(rec *format.Record, find func() (db.Uses, error)) (bool, error) {
 	if !db.Revivable(rec) || rec.Mtime.Time().Add(s.opt.Grace/2).After(s.opt.Now()) {
 		return db.Visible(rec) || db.Revivable(rec), nil

@@ -25,8 +25,8 @@ type Block struct {
 	// added, or "" if that is unknown. That manifest is also blocked.
 	Digest digest.Digest
 	// Parts lists the manifests that a blocked index contains, including those in nested indexes.
-	// These manifests are blocked too. Parts is empty if the index was not stored in this registry
-	// when the block was added.
+	// These manifests are blocked too. Store.Block keeps the parts that the caller passes, and can
+	// find others only if the index is stored in this registry.
 	Parts  []digest.Digest
 	Reason string // why the image is blocked; at most MaxReason bytes
 	By     string
@@ -119,9 +119,9 @@ func (s *Store) Block(ctx context.Context, b Block) error {
 	return errors.Join(err, s.records.Append(ctx, db.BlocksList, entries...))
 }
 
-// Each child of a blocked index has its own denylist entry, named INDEX + partOf + CHILD_DIGEST.
-// The separator partOf sorts before every character of an image name, so the children directly
-// follow their index in the list.
+// partOf is the separator in the denylist entry that each child of a blocked index gets. The entry
+// is named INDEX + partOf + CHILD_DIGEST. The separator sorts before every character of an image
+// name, so the children directly follow their index in the list.
 const partOf = " "
 
 // addParts adds the manifests that a blocked index contains to b.Parts, so that they are blocked

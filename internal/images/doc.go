@@ -89,12 +89,12 @@
 // The removal of a repository (remove_repository.go) deletes its manifests, indexes first, and
 // records them for undelete.
 //
-// An empty repository leaves the catalog, which must not hide a concurrent PUT. The deletion that
-// empties the repository appends a fence (a timestamp marker) to the list of manifests, and reads
-// the list again. If the list is still empty, it removes the repository from the catalog with the
-// fence's timestamp. A PUT first adds its manifest to the list, and then looks for a fence. So
-// either the deletion sees the manifest, or the PUT sees the fence and adds the repository to the
-// catalog again.
+// A repository is removed from the catalog when it becomes empty, but must stay listed if a
+// concurrent PUT adds a manifest. The deletion that empties the repository appends a fence (a
+// timestamp marker) to the list of manifests, and reads the list again. If the list is still empty,
+// it removes the repository from the catalog with the fence's timestamp. A PUT first adds its
+// manifest to the list, and then looks for a fence. So either the deletion sees the manifest, or
+// the PUT sees the fence and adds the repository to the catalog again.
 //
 // A purge (gc/purge.go) takes the steps of a deletion in all groups, without a grace period. A
 // reference that was announced in the last 70 minutes blocks the purge, because the storage may
@@ -117,9 +117,9 @@
 //   - A write that deletes a version, or marks it for deletion, takes that version's timestamp plus
 //     a small offset (db/states.go). A newer push thus wins, however late the deletion arrives.
 //   - A conditional write of a tag takes the next timestamp after the version that it replaces
-//     (format.Timestamp.Next), so it cannot hide a push that it has not seen. So does a write that
-//     revives or restores a version without an undelete. If several conditional writes race to
-//     replace one version, a vote picks the winner (quorum.Groups.Replace).
+//     (format.Timestamp.Next), so it cannot hide a push that it has not seen. The same rule applies
+//     to a write that revives or restores a version without an undelete. If several conditional
+//     writes race to replace one version, a vote picks the winner (quorum.Groups.Replace).
 //   - A list entry has the timestamp of the version that it names, so that only the deletion of
 //     that version removes it.
 //

@@ -54,8 +54,9 @@ type Holds struct {
 	// OtherTags lists the tags that appear in the manifest's back-references but do not keep the
 	// manifest, for example because they now point to another manifest.
 	OtherTags []*db.Tag
-	// Announced is when an unfinished push last added a back-reference to the manifest, or 0 if
-	// there is no such push. That push may still write a tag or an index that keeps the manifest.
+	// Announced is the time of the newest back-reference whose tag or index does not keep the
+	// manifest now, but could still be written by a push. It is 0 if there is none. The caller must
+	// judge from this time whether that push may still be in progress.
 	Announced format.Timestamp
 	// Repushed is the time at which the manifest was pushed again by digest, if that happened after
 	// a tag or an index last referred to it. Otherwise, it is 0.

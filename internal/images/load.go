@@ -266,8 +266,8 @@ func (r *RepositoryLoader) AddManifest(ctx context.Context, m *LoadedManifest) e
 }
 
 // addEvicted adds an evicted blob, whose content is only in the bucket, to the batch b. It queues
-// the blob's record, and the link that makes the blob readable in the repository. It skips either
-// record if that record was queued before.
+// the blob's record, and the link that makes the blob readable in the repository. A record that an
+// earlier call has queued is not queued again.
 func (r *RepositoryLoader) addEvicted(b *batch, d digest.Digest, e *format.Evicted, ts format.Timestamp, actor string) {
 	name := db.PackDigest(d)
 	if !r.blobs[name] {

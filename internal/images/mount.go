@@ -137,7 +137,8 @@ func (s *Store) mountInOneBatch(ctx context.Context, repository, source string, 
 }
 
 // keepMounted returns the blob to mount from source, and revives the blob if it is marked for
-// deletion. The record blob must have been read after the mount added its back-reference.
+// deletion. The argument blob is the blob's record. The caller must read it only after adding the
+// back-reference.
 func (s *Store) keepMounted(ctx context.Context, source string, d digest.Digest, sourceLink, blob *format.Record) (*Blob, error) {
 	b, err := s.found(ctx, source, d, sourceLink, blob)
 	if err == nil {

@@ -47,7 +47,7 @@ type logins struct {
 // unusable.
 //
 // The OIDC issuers come before the htpasswd file in l.sources. Clients send OIDC tokens as
-// passwords, so the htpasswd check would count a valid token as a wrong password.
+// passwords, and the htpasswd check would otherwise count a valid token as a wrong password.
 func newLogins(c *config.Config, log *slog.Logger) (l logins, err error) {
 	if len(c.Auth.OIDC) > 0 {
 		if l.issuers, err = newIssuers(c.Auth.OIDC, log); err != nil {
@@ -94,8 +94,8 @@ func (l *logins) close() {
 	}
 }
 
-// newAuthorizer returns the authorizer, or nil if every client has full access. Robot tokens and
-// personal tokens (stored) are tried before the other login methods, because their format makes
+// newAuthorizer returns the authorizer, or nil if every client has full access. The authorizer
+// tries robot tokens and personal tokens before the other login methods, because their format makes
 // them cheap to recognize.
 func newAuthorizer(s *config.Settings, parts hostParts, stored *tokens.Store, secret func(context.Context) ([]byte, error), log *slog.Logger) *access.Authorizer {
 	if s.Policy.Access == nil && len(parts.logins.sources) == 0 && parts.logins.external == nil {

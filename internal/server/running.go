@@ -62,9 +62,9 @@ func (h *host) mirroredRepository(ctx context.Context, upstream, path string) st
 }
 
 // runningProblems checks the lists of running images. Clients send one such list for each
-// environment, such as a Kubernetes cluster. It reports the lists that are out of date or have
-// shrunk suspiciously. It also reports the running images whose next pull would fail, because they
-// were deleted or a pull rule refuses them.
+// environment, such as a Kubernetes cluster. runningProblems reports the lists that are out of date
+// or have shrunk suspiciously. It also reports the running images whose next pull would fail,
+// because they were deleted or a pull rule refuses them.
 func (s *Server) runningProblems(ctx context.Context) (list []problem.Problem, err error) {
 	l, err := running.Read(ctx, s.host.store)
 	switch {

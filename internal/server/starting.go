@@ -40,7 +40,7 @@ func newStarting(groups []uint32, log *slog.Logger) *starting {
 }
 
 // report publishes the progress of the startup while the embedded node reads the data of a group.
-// done is the number of bytes read so far, and total is the size of the group's data.
+// done is the number of bytes read so far, and total is the number of bytes to read.
 func (s *starting) report(group uint32, done, total int64) {
 	s.say(fmt.Sprintf("the registry is starting: group %d has read %d%% of its data", group, done*100/max(total, 1)))
 }

@@ -35,8 +35,8 @@ const (
 	// chunk's checksums.
 	farWindow  = 4 << 20
 	farLatency = 10 * time.Millisecond
-	// A window may take at most 1/shareParts of the Reader's fair share of the memory budget
-	// (budget.share). This limits the memory that a stalled client blocks, because its Reader keeps
+	// shareParts limits a window to 1/shareParts of the Reader's fair share of the memory budget
+	// (budget.share). A stalled client therefore blocks little memory, because its Reader keeps
 	// only one window.
 	shareParts = 8
 	// readStall is how long a client may take to read the data that the Reader has just delivered.

@@ -12,10 +12,10 @@ import (
 // the trash removes the extent unless a record references it.
 
 const (
-	// A writer does not know in advance how many chunks an extent will have. Its first intent
-	// covers firstIntentChunks chunks. Whenever the writer has used up an intent, it adds another
-	// that covers intentGrowth times as many. Covering too many chunks is harmless, because
-	// emptying the trash then merely tries to remove keys that do not exist.
+	// firstIntentChunks is the number of chunks that an extent's first intent covers. The writer
+	// does not know the final number, so whenever it has used up an intent, it adds another that
+	// covers intentGrowth times as many. Covering too many chunks is harmless, because emptying the
+	// trash then merely tries to remove keys that do not exist.
 	firstIntentChunks = 16
 	intentGrowth      = 4
 )

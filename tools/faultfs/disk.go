@@ -72,9 +72,9 @@ func (d *disk) inode(path string) uint64 {
 	return info.Sys().(*syscall.Stat_t).Ino
 }
 
-// The method "before" saves the part of a file that is about to change, so that a power loss can
-// restore it. Call it before writing n bytes at off, or with n < 0 before truncating the file at
-// off. It ignores files that have been removed.
+// before saves the part of a file that is about to change, so that a power loss can restore it. It
+// must be called ahead of a write of n bytes at off or, with n < 0, a truncation at off. It ignores
+// files that have been removed.
 func (d *disk) before(ino uint64, path string, off, n int64) {
 	f, err := os.Open(d.real(path))
 	if err != nil {

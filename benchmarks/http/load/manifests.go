@@ -181,9 +181,9 @@ func (c *Client) walk(ctx context.Context, path, last string, size, pages int, k
 	return names, nil
 }
 
-// Tags lists the tags of a repository in pages of size tags. A size of 0 selects the registry's
-// default. If after is not empty, the list starts after that tag. pages limits the number of pages
-// to read, and 0 means no limit.
+// Tags lists the tags of a repository. If after is not empty, the list starts after that tag. size
+// is the page size, and 0 selects the registry's default. pages limits the number of pages to read,
+// and 0 means no limit.
 func (c *Client) Tags(ctx context.Context, repo, after string, size, pages int) ([]string, error) {
 	return c.walk(ctx, "/v2/"+repo+"/tags/list", after, size, pages, "tags")
 }

@@ -235,8 +235,8 @@ func (d *destination) sync() error {
 // the next export can reuse its blobs.
 func (d *destination) close() error { return d.lock.Close() }
 
-// prune moves the dated exports into unfinishedDir, except for the newest ones, of which it keeps
-// the given number. It returns the names of the moved exports. The caller deletes them by calling
+// prune keeps the given number of the newest dated exports, and moves the older ones into
+// unfinishedDir. It returns the names of the moved exports. The caller deletes them by calling
 // clear. If the process is killed before that, a later export deletes them.
 func (d *destination) prune(keep int) (removed []string, err error) {
 	all, err := d.list()

@@ -9,9 +9,9 @@ import (
 
 const (
 	workPrefix = ".export-"
-	// A work directory is created with unlockedPrefix, then locked, and only then renamed to
-	// workPrefix. If it had workPrefix before it was locked, another export could mistake it for an
-	// abandoned directory and remove it.
+	// unlockedPrefix starts the name of a new work directory. The directory gets workPrefix only
+	// after it is locked, because another export could otherwise mistake it for an abandoned
+	// directory and remove it.
 	unlockedPrefix = ".new-export-"
 	workLock       = ".lock" // the lock file; its name cannot collide with a repository name
 )

@@ -6,7 +6,8 @@
 // its results in this registry's storage (state.go), so that the next run continues where the last
 // one ended. A damaged image does not affect other images. The old registry is never modified.
 //
-// In the old registry, an image is one layer with a pointer to its parent image. It has four files:
+// In the old registry, an image is one layer with a pointer to its parent image. The import checks
+// and converts four files of each image:
 //
 //   - ancestry lists the image and its ancestors, and so determines the order of the layers. All
 //     listed images must exist and be complete. The list must agree with their parent pointers, and

@@ -66,9 +66,10 @@ const (
 	// list. The time is short because the new list may begin with images that were just pushed, and
 	// a pull rule may block these images until they are scanned.
 	listAge = 30 * time.Second
-	// maxIdleLists is how many times in a row Run retries after an empty list before it fails. The
-	// registry lists the due images from its search index, so the list can be empty merely because
-	// that index is still being built. Each request waits up to 10 seconds for the index.
+	// maxIdleLists limits how long Run waits for the registry's search index, from which the
+	// registry lists the due images. While that index is incomplete, an empty list does not mean
+	// that no image is due. Run then retries up to this many times in a row before it fails. Each
+	// request waits up to 10 seconds for the index.
 	maxIdleLists = 90
 )
 

@@ -87,9 +87,9 @@ func (c *Cluster) checkAdmitted(ctx context.Context) (witnessed uint64, refusal 
 		}
 	}
 	// An address may now belong to a machine of an unrelated cluster, for example a replacement
-	// that was started with the wrong seeds. Such a machine refuses this member, which must not
-	// keep this cluster's majority from restarting. So ignore the unrelated machines, as long as
-	// they number at most half of this cluster's members.
+	// that was started with the wrong seeds. Such a machine refuses this member, but its refusal
+	// must not keep this cluster's majority from restarting. So ignore the unrelated machines, as
+	// long as they number at most half of this cluster's members.
 	unrelated := func(a answer) bool {
 		return a.hello.Cluster != own.Cluster && a.hello.Predecessor != own.Cluster && (own.Predecessor == 0 || a.hello.Predecessor != own.Predecessor)
 	}

@@ -18,7 +18,7 @@ type Source struct {
 	// cheap, and can leave Interval at 0.
 	Interval time.Duration
 	// Shared is true if the problems concern the whole registry rather than one machine. In a
-	// cluster, one member is enough to run a shared check, whereas every member runs the others.
+	// cluster, only one member needs to run a shared check. Any other check runs on every member.
 	Shared bool
 }
 

@@ -21,9 +21,9 @@ const (
 	// evictBatch is how many blobs are evicted together. The keys that are marked for deletion are
 	// read from the bucket once for each batch.
 	evictBatch = 64
-	// recentlyUsed is how long the evictor waits for a blob to be backed up, counted from the
-	// blob's last push or pull. During that time, it does not evict a more recently used blob in
-	// its place, unless the disk is nearly full.
+	// recentlyUsed is how long the evictor waits for a backup round to find a blob, counted from
+	// the blob's last push or pull. During that time, it does not evict a more recently used blob
+	// in its place, unless the disk is nearly full.
 	recentlyUsed = time.Minute
 	// The pause between the evictor's requests for a backup round doubles from minRoundPause to
 	// maxRoundPause.

@@ -124,8 +124,7 @@ func checkDoubleStar(prefix, pattern string) error {
 func CheckSeparators(pattern string) error {
 	for _, variant := range expand(pattern) {
 		// Replace each wildcard with "x", and check the resulting name. A letter is valid anywhere
-		// in a name, so if this name is invalid, every name that the pattern matches is invalid
-		// too.
+		// in a name, so if this name is invalid, the variant matches no valid name.
 		for part := range strings.SplitSeq(wildcard.ReplaceAllString(variant, "x"), "/") {
 			if part != "" && !component.MatchString(part) {
 				return Caveat(variant + " matches no repository name: a dot, an underscore, or a hyphen must have letters or digits on both sides")

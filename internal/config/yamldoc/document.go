@@ -71,9 +71,9 @@ func Parse(text []byte) (*yaml.Node, error) {
 	return r.resolve(document)
 }
 
-// newerVersion matches a %YAML version directive at the start of a file. The parser refuses "%YAML
-// 1.2", so withoutVersion disables the directive. The differences between YAML versions do not
-// matter for configurations.
+// newerVersion matches a %YAML version directive at the start of a file. The parser refuses
+// "%YAML 1.2", so withoutVersion disables the directive. The differences between YAML versions do
+// not matter for configurations.
 var newerVersion = regexp.MustCompile(`\A(?:\s*(?:#[^\n]*)?\n)*%YAML 1\.[0-9]+\s`)
 
 // withoutVersion turns a %YAML directive into a comment, which preserves line numbers.

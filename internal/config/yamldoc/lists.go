@@ -9,8 +9,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// A list in a configuration is either a YAML sequence, or a string such as "a b", "a, b", or "[a,
-// b]" that is split into items. The values of HTTP headers and OIDC claims are not split in this
+// A list in a configuration is either a YAML sequence, or a string that is split into items, such
+// as "a b", "a, b", or "[a, b]". The values of HTTP headers and OIDC claims are not split in this
 // way, because one value can contain spaces and commas (see Texts and Claim).
 
 var number = regexp.MustCompile(`^[0-9]+$`)

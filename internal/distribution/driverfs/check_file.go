@@ -122,9 +122,9 @@ func (c *Checker) checkListed(ctx context.Context, rec *format.Record) (*check.F
 		if err != nil || !now.Exists() {
 			return err
 		}
-		// This repair cannot undo a concurrent deletion. relist takes the timestamp of its LINK
-		// entry from the file's record instead of from the clock, so the deletion is newer, and
-		// wins.
+		// This repair cannot undo a concurrent deletion. relist derives the timestamp of its LINK
+		// entry from the file's record and old entry, not from the clock, so the deletion is newer
+		// and wins.
 		if err := c.fs.relist(ctx, now, e.Timestamp); err != nil {
 			return err
 		}

@@ -178,8 +178,8 @@ const maxAttempts = 30
 var ErrConflict = errors.New("changed by another request at the same time")
 
 // Retry calls f until it returns something other than ErrConflict or kv.ErrStale, but at most
-// maxAttempts times. Each call gets a new timestamp. Error messages begin with the string what,
-// which names the operation.
+// maxAttempts times. Each call gets a new timestamp. If Retry gives up, its error message begins
+// with the string what, which names the operation.
 func (db *DB) Retry(ctx context.Context, what string, f func(ts format.Timestamp) error) error {
 	return db.RetryFrom(ctx, db.records.Now(), what, f)
 }

@@ -68,8 +68,8 @@ func Unreadable(r *format.Record) bool {
 }
 
 // NeedsRefresh reports whether a manifest's record is older than Options.Renewal. If so, pushing
-// the manifest again must rewrite the record to reset its age. Otherwise, a retention rule could
-// remove the manifest as too old before the client has pushed the index or tag that refers to it.
+// the manifest again must rewrite the record to reset its age. Without the rewrite, a retention
+// rule could remove the manifest before the client has pushed the index or tag that refers to it.
 func (db *DB) NeedsRefresh(r *format.Record) bool {
 	return r.Mtime.Time().Add(db.opt.Renewal).Before(db.opt.Now())
 }

@@ -13,8 +13,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
-// Selection selects the local repositories for Promote, Resume, or Failback. Each of these commands
-// returns the repositories that it has changed, and can be repeated after an interruption.
+// Selection selects the local repositories for an operator's command, such as Diff or Promote.
+// Promote, Resume, and Failback return the repositories that they have changed, and can be repeated
+// after an interruption.
 type Selection struct {
 	Repositories policy.Patterns // patterns for local repository names; empty selects all
 	DryRun       bool

@@ -19,8 +19,8 @@ import (
 // layer's upload because the layer already existed. If collectNow removes that layer before the
 // manifest arrives, the client has to push the layer again.
 //
-// collectNow does not remove manifests that are deleted after it has started. It therefore ends
-// even if clients keep deleting manifests.
+// Manifests that other requests delete after collectNow has started remain restorable. collectNow
+// therefore ends even if clients keep deleting manifests.
 func (r *collection) collectNow(ctx context.Context) error {
 	r.immediate = true
 	// r.start must be later than every past deletion, even if the deleting registry's clock is

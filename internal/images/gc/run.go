@@ -84,7 +84,7 @@ type collection struct {
 	Result
 	// A run with RunOptions.Now has two phases. It first executes the due reviews as usual, and
 	// then calls collectNow, which ignores grace periods. ignoresGrace is true during both phases
-	// of such a run.
+	// of such a run. It is also true in FreeQuota, which runs only the second phase.
 	ignoresGrace bool
 	// immediate is true only while collectNow runs.
 	immediate bool

@@ -67,8 +67,8 @@ type analysis struct {
 	starts sync.Map
 
 	mu sync.Mutex
-	// suspects is the set of objects that may be garbage. Each key is an encoded db.Review, which
-	// here serves only to identify the object.
+	// suspects is the set of objects that may be garbage. Each key is the encoded db.Review that
+	// must be scheduled if the object really is garbage (see checkSuspects).
 	suspects map[string]bool
 	// unowned holds the stored blobs that a manifest needs, but that are not linked to the
 	// manifest's repository.

@@ -134,10 +134,10 @@ func (a *analysis) reportUnlisted(ctx context.Context, k *listKind, name string,
 		return err
 	}
 	a.report(check.Finding{Problem: "unlisted " + k.item, Path: k.path(name)}, func() error {
-		// The list has a removal of the name that would override the new entry, so first advance
+		// If the list has a removal of the name that would override the new entry, first advance
 		// the record's timestamp past that removal. Doing so could override a write of the record
-		// that is still in flight. Give up unless the removal is older than the grace period, by
-		// which time all earlier writes have finished.
+		// that is still in flight, so give up unless the removal is older than the grace period. By
+		// then, all earlier writes have finished.
 		if m.ts >= rec.Timestamp {
 			if !a.stable(m.ts) {
 				return db.ErrConflict

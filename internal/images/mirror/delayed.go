@@ -101,7 +101,8 @@ type advanced struct {
 	upstream    digest.Digest // the digest that the tag points to upstream
 	upstreamErr error         // why the tag could not be resolved upstream
 	// checkErr is the error of the request that checks, at the end of an image's delay, whether
-	// upstream still has the image. "Not found" is a valid answer, and leaves checkErr nil.
+	// upstream still has the image. A "not found" from the registry is a valid answer, and leaves
+	// checkErr nil. A 404 from a proxy counts as an error.
 	checkErr error
 }
 

@@ -72,7 +72,8 @@ func PublicOrigin(r *http.Request, httpHost *url.URL) url.URL {
 // returns false in these cases:
 //
 //   - Host is malformed.
-//   - Host has no port, although X-Forwarded-Port names one. The proxy may have removed the port.
+//   - Host has no port, although X-Forwarded-Port names a non-default port. The proxy may have
+//     removed the port.
 //   - Host looks like the internal address at which the proxy reaches the registry, such as
 //     "registry" or "127.0.0.1:5000".
 func hostPreserved(r *http.Request, o origin) bool {

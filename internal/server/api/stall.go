@@ -125,8 +125,8 @@ type body struct {
 }
 
 // maxPaused is the upper limit of body.paused, the extra time that a client gets after the registry
-// has paused reading. The value matches the longest such pause: package store lets a push wait this
-// long for buffer memory.
+// has paused reading. It equals the longest time that package store lets a push wait for buffer
+// memory.
 const maxPaused = 30 * time.Second
 
 // read returns the request's body, wrapped so that reading fails if the client stalls or if the

@@ -193,8 +193,8 @@ func (h *Handler) artifact(ctx context.Context, repository string, d digest.Dige
 	})
 }
 
-// summarize reads a manifest and the blobs that describe it, and returns a summary. If a blob was
-// unavailable, it returns final as false, because a later call may return a more complete summary.
+// summarize reads a manifest and the blobs that describe it, and returns a summary. The result
+// final is false if a blob was unavailable. A later call may then return a more complete summary.
 func (h *Handler) summarize(ctx context.Context, repository string, d digest.Digest) (a artifact, final bool, err error) {
 	m, parsed, err := h.readManifest(ctx, repository, d)
 	if err != nil {

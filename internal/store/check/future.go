@@ -112,9 +112,9 @@ type Rewriter struct {
 	plan   *futurePlan
 }
 
-// futurePlan maps future timestamps to corrected timestamps, and preserves their order. The oldest
-// future timestamp is mapped to the first microsecond after "base", the next one to the second
-// microsecond, and so on. "base" is the time at which the plan was computed.
+// futurePlan maps future timestamps to corrected timestamps, and preserves their order. versions[0]
+// is mapped to the first microsecond after "base", versions[1] to the second, and so on. "base" is
+// the time at which the plan was computed.
 type futurePlan struct {
 	base     format.Timestamp
 	versions []format.Timestamp // the future timestamps to correct, in ascending order

@@ -254,9 +254,8 @@ func (c *Checker) syncNamed(ctx context.Context, s *Copies, p string) (findings 
 		}
 	}
 	if !c.opt.AcceptLoss && len(bad) > 0 && len(groups)-len(bad) < len(groups)-len(groups)/2 {
-		// Fewer than a majority of the replicas are valid, so they may all have missed the last
-		// acknowledged write. Copy the newest valid replica only if the Overlay confirms that it is
-		// current.
+		// Most replicas are damaged, so the valid ones may all have missed the last acknowledged
+		// write. Copy the newest valid replica only if the Overlay confirms that it is current.
 		if rejected != nil {
 			return nil, rejected
 		}

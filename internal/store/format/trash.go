@@ -30,8 +30,8 @@ type TrashEntry struct {
 	// flag, and decode it as the flag Unneeded.
 	Removed bool
 	// Sent distinguishes uploads from deletions. Before a writer sends chunks, it lists them in the
-	// trash, with Sent set to the current time. The chunks are then removed even if the writer
-	// crashes before a record references them. For a deletion, Sent is zero.
+	// trash, with Sent set to the current time. If the writer crashes before a record references
+	// the chunks, this entry causes them to be removed. For a deletion, Sent is zero.
 	Sent Timestamp
 }
 

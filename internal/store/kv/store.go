@@ -24,10 +24,10 @@ type Store interface {
 	// Salvage is like Read, but does not fail if the value is damaged. The damaged parts of the
 	// result contain arbitrary bytes.
 	Salvage(ctx context.Context, group uint32, key string, offset, size uint64) (Value, error)
-	// OpenLocal returns a reader for a value that is stored on this machine, and ErrNotLocal for
-	// any other value. size is the length that the caller expects the value to have. The reader
-	// sends no requests, and fails instead of waiting for the disk. If OpenLocal or the reader
-	// fails, the caller must fall back to Read.
+	// OpenLocal returns a reader for a value that is stored on this machine, or ErrNotLocal if the
+	// backend cannot read the value directly. size is the length that the caller expects the value
+	// to have. The reader sends no requests, and fails instead of waiting for the disk. If
+	// OpenLocal or the reader fails, the caller must fall back to Read.
 	OpenLocal(ctx context.Context, group uint32, key string, size int) (io.ReaderAt, error)
 	// Write stores a value; it does not use w.Data after it has returned. It can fail with
 	// ErrConflict, ErrNoSpace, or ErrReadOnly.

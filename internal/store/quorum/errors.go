@@ -50,9 +50,9 @@ var ErrConcurrent = errors.New("the record was changed concurrently")
 var ErrGroupUnavailable = errors.New("not every group can be read")
 
 // unreadableCopy remembers the first error that says that a group's copy of a record is unreadable
-// (kv.IsUnreadable). An operation that fails with ErrGroupUnavailable adds this error as the cause,
-// so that callers can tell one bad record from an unreachable group. An unreadableCopy is safe for
-// concurrent use.
+// (kv.IsUnreadable). ReadTails and readRecordFrom add this error to ErrGroupUnavailable as the
+// cause, so that callers can tell one bad record from an unreachable group. An unreadableCopy is
+// safe for concurrent use.
 type unreadableCopy struct{ first atomic.Pointer[error] }
 
 func (r *unreadableCopy) note(group uint32, err error) {

@@ -20,9 +20,9 @@ const (
 	MaxCompactions = 64
 
 	// A log keeps the tombstone of a deleted name for at least this long, so that an older entry
-	// cannot bring the name back. With one group, such an entry can come only from a delayed
-	// append, so a short time is enough. With several groups, it can also come from a group that
-	// was offline during the deletion.
+	// cannot bring the name back. With one group, a short time is enough: such an entry can come
+	// only from a delayed append, and at worst the log then lists a name whose record is gone. With
+	// several groups, the entry can also come from a group that was offline during the deletion.
 	retainDeletedOneGroup   = 10 * time.Minute
 	retainDeletedReplicated = 24 * time.Hour
 )

@@ -8,12 +8,12 @@ import (
 
 // This file saves a round trip when a follower reads.
 //
-// Before the leader answers a ReadIndex request, a quorum must confirm that it was still in the
-// leader's term after the read began (thesis, section 6.4). Raft collects these confirmations with
-// a round of heartbeats. But the follower's request is already such a confirmation: it was sent
-// after the read began, and its log summary contains the follower's term. With up to three voters,
-// that follower and the leader are a quorum, so the leader can skip the heartbeats. This shortcut
-// does not depend on clocks.
+// Before the leader answers a ReadIndex request, a quorum of members must confirm that they were
+// still in the leader's term after the read began (thesis, section 6.4). Raft collects these
+// confirmations with a round of heartbeats. But the follower's request is already such a
+// confirmation: it was sent after the read began, and its log summary contains the follower's term.
+// With up to three voters, a voting follower and the leader are a quorum, so the leader can skip
+// the heartbeats. This shortcut does not depend on clocks.
 
 // answerConfirmedRead answers a MsgReadIndex at once if its sender and the leader form a quorum, so
 // that no heartbeats are needed. It reports whether it has answered. The caller must have checked

@@ -49,8 +49,8 @@ type Member struct {
 	failed         error // why the member has stopped
 	divergenceSync Sync  // syncs the record that Member.mark has written; nil if there is none
 
-	// ahead is the highest log index that records copied from another member may reflect. Snapshots
-	// and repairs copy such records, so ahead can exceed the applied index; see inOrder.
+	// ahead is the highest log index whose changes may have reached the local records through a
+	// snapshot or a repair. It can exceed the applied index; see inOrder.
 	ahead atomic.Uint64
 }
 

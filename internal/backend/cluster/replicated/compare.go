@@ -22,8 +22,9 @@ const (
 	// defaultCompareInterval is the pause between the comparisons of two ranges. At this pace, a
 	// pass over a million records takes about 40 minutes.
 	defaultCompareInterval = 5 * time.Second
-	// These constants set the pause between two passes over all records, in multiples of
-	// Config.CompareInterval. A pass is partial if some member could not be compared.
+	// pauseAfterPartialPass and pauseAfterPass set the pause between two passes over all records,
+	// in multiples of Config.CompareInterval. A pass is partial if some member could not be
+	// compared.
 	pauseAfterPartialPass, pauseAfterPass = 12, 120
 	// digestTimeout limits the time that members have to produce their digests of one range.
 	digestTimeout = 10 * time.Second

@@ -56,8 +56,8 @@ type Config struct {
 	// Removal describes a pending removal of other members from the cluster, according to the
 	// membership that this member has applied. This field is optional.
 	Removal func(context.Context) Removal
-	// Rebuildable names the metadata records that the user of this package can recreate. It must
-	// rewrite such a record if KV.Metadata reports that no member has an intact copy.
+	// Rebuildable names the metadata records that the caller of Start can recreate. That caller
+	// must rewrite such a record if KV.Metadata reports that no member has an intact copy.
 	Rebuildable []string
 	// Members returns the IDs of all members according to the newest known membership, or nil if
 	// the membership is not known yet. If this field is nil, the applied Raft configuration is

@@ -130,8 +130,8 @@ func (f *Fake) challenge(w http.ResponseWriter, r *http.Request, scope string) {
 }
 
 // lacks reports whether a request for a manifest must fail with the product's own error code,
-// f.MissingTag. Every product uses that code for a missing tag. Only Harbor also uses it for a
-// missing digest.
+// f.MissingTag. A product that has such a code uses it for a missing tag. Only Harbor also uses it
+// for a missing digest.
 func (f *Fake) lacks(ctx context.Context, repository, reference string) bool {
 	if images.CheckTag(reference) == nil {
 		_, err := f.Store.Tag(ctx, repository, reference)
