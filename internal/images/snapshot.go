@@ -3,6 +3,8 @@ package images
 import (
 	"context"
 	"fmt"
+	"hash/maphash"
+	"slices"
 	"sync"
 	"time"
 
@@ -25,6 +27,29 @@ type Snapshot struct {
 	*Store
 	at   format.Timestamp
 	busy map[BusyTagError]TagSnapshot
+	// listed holds the manifests that each repository listed just before the snapshot. A later push
+	// can renew a manifest's timestamps, which would otherwise make it look newer than the snapshot.
+	listed map[string]nameSet
+}
+
+// nameSet is a compact set of the names in a list. It holds their sorted hashes, so it can contain
+// a name by mistake, with negligible probability.
+type nameSet []uint64
+
+var nameSeed = maphash.MakeSeed()
+
+func newNameSet(list *store.List) nameSet {
+	set := make(nameSet, 0, list.Len())
+	for e := range list.All() {
+		set = append(set, maphash.String(nameSeed, e.Name))
+	}
+	slices.Sort(set)
+	return set
+}
+
+func (s nameSet) has(name string) bool {
+	_, found := slices.BinarySearch(s, maphash.String(nameSeed, name))
+	return found
 }
 
 // BusyTagError means that a tag has changed so often since the snapshot that its history no longer
@@ -49,18 +74,26 @@ func (s *Store) Snapshot(ctx context.Context, busy ...BusyTagError) (*Snapshot, 
 	if err != nil {
 		return nil, err
 	}
+	var mu sync.Mutex
+	listed := make(map[string]nameSet)
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(snapshotReads)
 	for e := range repositories.All() {
 		g.Go(func() error {
-			_, _, err := s.db.Lists(gctx, e.Name)
-			return err
+			manifests, _, err := s.db.Lists(gctx, e.Name)
+			if err != nil {
+				return err
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			listed[e.Name] = newNameSet(manifests)
+			return nil
 		})
 	}
 	if err := g.Wait(); err != nil {
 		return nil, err
 	}
-	m := &Snapshot{s, s.records.Now(), make(map[BusyTagError]TagSnapshot)}
+	m := &Snapshot{Store: s, at: s.records.Now(), busy: make(map[BusyTagError]TagSnapshot), listed: listed}
 	for _, b := range busy {
 		t, err := m.Repository(b.Repository).Tag(ctx, b.Tag)
 		if err != nil {
@@ -331,10 +364,6 @@ func (r *RepositorySnapshot) existed(rec *format.Record) bool {
 
 // Manifests calls f, one call at a time, for each manifest that existed at the time of the
 // snapshot, whether tagged or not.
-//
-// It misses a manifest that has been pushed again since the snapshot, if that push has renewed the
-// manifest's list entry. Callers can find such a manifest only through a tag or an index that
-// refers to it.
 func (r *RepositorySnapshot) Manifests(ctx context.Context, f func(digest.Digest) error) error {
 	list, err := r.records.List(ctx, db.ManifestsList(r.name))
 	if err != nil {
@@ -345,8 +374,11 @@ func (r *RepositorySnapshot) Manifests(ctx context.Context, f func(digest.Digest
 	g.SetLimit(snapshotReads)
 	for e := range list.ByAge() {
 		d, err := db.UnpackDigest(e.Name)
-		if err != nil || e.Timestamp > r.at {
-			continue // skip manifests pushed after the snapshot, and entries that only a newer release can decode
+		if err != nil {
+			continue // skip an entry that only a newer release can decode
+		}
+		if e.Timestamp > r.at && !r.listed[r.name].has(e.Name) {
+			continue // the manifest was first pushed after the snapshot
 		}
 		g.Go(func() error {
 			rec, err := r.readManifest(gctx, d)

@@ -3,6 +3,7 @@ package images_test
 import (
 	"testing"
 
+	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -33,4 +34,23 @@ func TestSnapshotOfTagDeletedBefore(t *testing.T) {
 			require.Empty(t, tag.States)
 		})
 	}
+}
+
+// A push by digest renews a manifest's timestamps. That must not remove an untagged manifest, such
+// as a signature, from an earlier snapshot.
+func TestSnapshotKeepsManifestThatIsPushedAgain(t *testing.T) {
+	s := imagestest.NewStore(t, imagestest.NewMemStore(1), db.Options{})
+	earlier := imagestest.PutImage(t, s, "r", 1)
+	snapshot, err := s.Snapshot(t.Context())
+	require.NoError(t, err)
+	imagestest.PutImage(t, s, "r", 1)
+	imagestest.PutImage(t, s, "r", 2)
+
+	var found []digest.Digest
+	err = snapshot.Repository("r").Manifests(t.Context(), func(d digest.Digest) error {
+		found = append(found, d)
+		return nil
+	})
+	require.NoError(t, err)
+	require.Equal(t, []digest.Digest{earlier.Digest}, found)
 }
