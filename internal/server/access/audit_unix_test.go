@@ -43,3 +43,20 @@ func TestAuditLogMadeByRoot(t *testing.T) {
 	write(filepath.Join(dir, "link.log"))
 	require.Equal(t, 0, owner(elsewhere))
 }
+
+// The registry's user owns the directory of the log. With a symbolic link, that user must not be
+// able to make a command that runs as root write to any other file.
+func TestRootIgnoresLinkOfAnotherUser(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("only root can change a link's owner")
+	}
+	const service = 54321
+	elsewhere := filepath.Join(t.TempDir(), "file")
+	link := filepath.Join(t.TempDir(), "audit.log")
+	require.NoError(t, os.Symlink(elsewhere, link))
+	require.NoError(t, os.Lchown(link, service, service))
+
+	_, err := openLog(link)
+	require.ErrorContains(t, err, "is a symbolic link of another user")
+	require.NoFileExists(t, elsewhere)
+}
