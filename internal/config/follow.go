@@ -105,7 +105,7 @@ func (d *decoder) checkFollow(c *Config) {
 		} else if f.Username == "" && f.Password+f.PasswordFile != "" {
 			d.missing(key+"username", "; a password needs one")
 		}
-		isOpen := c.Auth.Type() == "" && c.Policy.Access == nil
+		isOpen := c.Auth.Type() == "" && !d.has("policy.access")
 		if f.HasLogin() && isOpen {
 			d.warn(key+"url", "the source needs a login, but this registry has neither auth nor policy.access, so anyone who can reach it can pull the followed images")
 		}

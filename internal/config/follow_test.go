@@ -30,6 +30,9 @@ func TestFollowSection(t *testing.T) {
 	s, err = load(hq + ", username: a, password: b}]\npolicy: {access: [{name: all, repositories: ['**'], pull: ['robot:ci']}]}")
 	require.NoError(t, err)
 	require.NotContains(t, strings.Join(s.Warnings, "\n"), "anyone who can reach it")
+	s, err = load(hq + ", username: a, password: b}]\npolicy:\n  access:") // without rules, everything is denied
+	require.NoError(t, err)
+	require.NotContains(t, strings.Join(s.Warnings, "\n"), "anyone who can reach it")
 
 	for section, want := range map[string]string{
 		"follow: [{url: 'https://hq.example.com'}]":                       "follow[0].name",
