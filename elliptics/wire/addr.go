@@ -93,9 +93,10 @@ func ParseRemote(s string) (Remote, error) {
 		return Remote{}, fmt.Errorf("remote %q: %s; expected host:port:family with family 2 (IPv4) or 10 (IPv6), as in 127.0.0.1:1025:2, or unix:PATH", s, why)
 	}
 	if path, ok := strings.CutPrefix(s, unixPrefix); ok {
-		// Reject a name that starts with @. It denotes an abstract socket, which file permissions
-		// cannot protect.
-		if path == "" || path[0] == '@' || strings.IndexByte(path, 0) >= 0 {
+		if strings.HasPrefix(path, "@") {
+			return fail("abstract sockets are not supported, because file permissions cannot protect them")
+		}
+		if path == "" || strings.IndexByte(path, 0) >= 0 {
 			return fail("no path")
 		}
 		return Remote{Family: FamilyUnix, Path: path}, nil

@@ -68,7 +68,7 @@ func TestParseRemote(t *testing.T) {
 	}
 	for s, why := range map[string]string{
 		"unix:":             "no path",
-		"unix:@abstract":    "no path",
+		"unix:@abstract":    "abstract sockets are not supported",
 		"":                  "no port",
 		"localhost":         "no port",
 		":1025":             "no host or no port",
