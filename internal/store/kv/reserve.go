@@ -14,8 +14,8 @@ const (
 	// only after a grace period, such as deleting an image, and for other operations that must work
 	// on a full disk, such as revoking a token.
 	PriorityReserve
-	// PriorityReclaim is for operations that release space immediately. Such writes may use all of
-	// the reserved space.
+	// PriorityReclaim is for operations that release space immediately. Such writes may use more
+	// of the reserved space than writes with PriorityReserve.
 	PriorityReclaim
 )
 
