@@ -43,6 +43,7 @@ func TestNotationsOfAdvisories(t *testing.T) {
 		for _, text := range []string{"CVE-2021-45046 CVE-2020-*", "log4j-core <2.14.1", "log4j-core >2.14.1 <2.17", "log4j-core 2.1.x", "org.example:other:2.14.1"} {
 			assert.Empty(t, f.find(text), text)
 		}
+		assert.Len(t, f.search("log4j-core <2.15 >=2.15").Hits, 2, "bounds that exclude each other are alternatives")
 		for _, text := range []string{
 			"", " , ", strings.Repeat("a", 501), "shop/app CVE-2021-44228", "Log4Shell (CVE-2021-44228)", "Apache Log4j", "Apache Log4j 2.14.1", "log4j-core log4j-api",
 			"log4j-core ^2.14", "log4j-core ~2.14", "log4j-core~=2.14", "log4j-core !=2.17", "log4j-core 2.14+", "log4j-core 2.0-2.14.1", "log4j-core <2.*.1",

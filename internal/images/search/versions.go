@@ -81,7 +81,8 @@ func (r *versionRange) narrow(other versionRange) bool {
 		return false
 	}
 	both := versionRange{lower: cmp.Or(r.lower, other.lower), upper: cmp.Or(r.upper, other.upper)}
-	if order, _ := compareVersions(both.lower.version, both.upper.version); order > 0 {
+	order, known := compareVersions(both.lower.version, both.upper.version)
+	if order > 0 || known && order == 0 && !both.upper.inclusive {
 		return false
 	}
 	*r = both
