@@ -15,7 +15,7 @@ import (
 type routeTable struct {
 	remotes int                // number of connected remotes
 	groups  map[uint32][]route // the ring of each group, sorted by id
-	shards  map[uint32][]int32 // for each group, the distinct index shard counts that its nodes announced
+	shards  map[uint32][]int32 // each group's settings for the number of shards per tag; its nodes may disagree
 }
 
 // route is a position on the ring of a group, and its owner.

@@ -175,7 +175,8 @@ func shown(key string, value any) string {
 	return fmt.Sprintf(" %q", s)
 }
 
-// decode decodes the value of a key. A null value counts as a missing key.
+// decode decodes the value of a key. A null value counts as a missing key, except that a null
+// storage.elliptics counts as an empty section.
 func (d *decoder) decode(n *yaml.Node, to reflect.Value, f field, key string) {
 	if yamldoc.IsNull(n) && to.Type() != reflect.TypeFor[ellipticsKeys]() {
 		return

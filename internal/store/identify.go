@@ -164,7 +164,8 @@ func foreignOrDamaged(ctx context.Context, s kv.Store, group uint32, id wire.ID,
 	})
 }
 
-// maxPath limits the path stored in a chunk, in bytes. A longer path indicates corruption.
+// A chunk ends with the path of the record that it was written for. maxPath limits the length of
+// that path, in bytes. A longer path indicates corruption.
 const maxPath = 64 << 10
 
 // VerifyBalanced verifies that every group is balanced, which means that each record is on the node

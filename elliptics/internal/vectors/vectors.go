@@ -82,7 +82,8 @@ func Load(t testing.TB, dir, name string) []Packet {
 }
 
 // IDs contains the expected secondary-index IDs for one key: ObjectTable and ObjectShard if the key
-// names an object, and IndexShards if it names a tag.
+// names an object, and IndexShards if it names a tag. The documentation of package elliptics
+// defines these terms.
 type IDs struct {
 	Namespace   string
 	Key         string

@@ -55,14 +55,15 @@ func (o *Offline) Check() (Recovery, error) {
 	return o.report(r)
 }
 
-// Recover turns the replica into a new cluster whose only member has the given ID. It also replaces
-// one metadata record: note is the record's name, and text is its new content.
-func (o *Offline) Recover(id uint64, note string, text []byte) (Recovery, error) {
+// Recover turns the replica into a new cluster whose only member has the given ID. The caller keeps
+// its own list of members in a record (see KV.Metadata), so Recover also stores the new list,
+// members, under the given key.
+func (o *Offline) Recover(id uint64, key string, members []byte) (Recovery, error) {
 	r, err := consensus.Recover(consensus.Config{ID: id, Records: withoutData{o.records}}, kv.IsDamage)
 	if err != nil {
 		return Recovery{}, err
 	}
-	sync, err := o.records.Put(metadataKey(note), consensus.Record{Index: r.Index, Data: text})
+	sync, err := o.records.Put(metadataKey(key), consensus.Record{Index: r.Index, Data: members})
 	if err == nil {
 		err = sync.Wait(o.records.ctx)
 	}

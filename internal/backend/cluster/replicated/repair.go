@@ -55,7 +55,7 @@ func (s *KV) restore(ctx context.Context, id wire.ID, damaged bool) error {
 	case here.Exists && isReplicated(here.UserFlags):
 		return s.repair(ctx, id)
 	case here.Exists && format.RecordKindOf(here.UserFlags) != format.RecordChunk:
-		// The record is not replicated, so no other member has a copy.
+		// This is the node's private log of its routing table, so no other member has a copy.
 		return wire.ErrChecksum
 	}
 	c, err := s.fetchChunk(ctx, id, here.Exists, hedgeAfter)
