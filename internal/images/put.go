@@ -503,8 +503,9 @@ func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag
 	if len(left) > 0 {
 		lists = append(lists, s.db.ReviewEntries(s.records.Now(), left...))
 	}
-	if !catalogued && !p.isListed(db.CatalogList, p.repository, 0) {
-		add(db.CatalogList, format.Add(p.repository, s.records.Now()))
+	inCatalog, isStored := p.catalogEntry()
+	if !catalogued && !isStored {
+		add(db.CatalogList, inCatalog)
 	}
 	manifest, tagRecords := store.Step{Appends: lists}, store.Step{}
 	if rec != old {
@@ -520,6 +521,7 @@ func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag
 	if catalogued {
 		return nil
 	}
+	s.catalogEntries.set(p.repository, inCatalog.Timestamp)
 	if err := s.db.AddToCatalog(ctx, p.repository); err != nil || !named {
 		return err
 	}
@@ -611,12 +613,27 @@ func (p *put) withoutTags() *put {
 	}
 }
 
-// isListed reports whether the cached copy of a list has an entry for name with a timestamp of at
-// least oldest. It does no I/O.
+// isListed reports whether a list is known to have an entry for name with a timestamp of at least
+// oldest. It does no I/O.
 func (p *put) isListed(list, name string, oldest format.Timestamp) bool {
 	e, ok := p.store.records.Known(list, name)
-	return ok && !e.Dropped() && e.Timestamp >= oldest
+	return ok && !e.Dropped() && e.Timestamp >= oldest && p.hasOneGroup()
 }
+
+// catalogEntry returns the repository's entry for the catalog, and whether that entry is known to
+// be stored already. It does no I/O.
+func (p *put) catalogEntry() (e format.ListEntry, isStored bool) {
+	e, ok := p.store.records.Known(db.CatalogList, p.repository)
+	if !ok || e.Dropped() {
+		return format.Add(p.repository, p.store.records.Now()), false
+	}
+	return e, p.hasOneGroup() || p.store.catalogEntries.get(p.repository) == e.Timestamp
+}
+
+// hasOneGroup reports whether the storage has a single replica group. Only then does reading a list
+// entry prove that it is safely stored. With several groups, the entry may come from a refused
+// request that reached only one group, and would disappear with that group.
+func (p *put) hasOneGroup() bool { return len(p.store.records.Groups().IDs) == 1 }
 
 // takesOver reports whether the request pushes a manifest that the pull-through cache has already
 // fetched from upstream. The manifest then becomes an ordinary pushed manifest, which the cache

@@ -55,6 +55,9 @@ type Store struct {
 	// storage can skip steps, such as adding the repository to the catalog. The repository must
 	// still be there, because only an empty repository leaves the catalog.
 	catalogued directCache[format.Timestamp]
+	// catalogEntries caches, by repository, the timestamp of a catalog entry that is known to be in
+	// a majority of the groups.
+	catalogEntries directCache[format.Timestamp]
 
 	fingerprinter *Fingerprinter
 }
