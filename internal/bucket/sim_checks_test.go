@@ -40,6 +40,9 @@ func (s *sim) store(writer *simRegistry, key string, o simObject) {
 	}
 	s.bucket.ever[key] = o.content
 	s.bucket.put(key, o)
+	if strings.HasPrefix(key, "sweeps/") {
+		s.excuseOvertaken(writer)
+	}
 }
 
 // delete removes an object, and checks that every complete snapshot stays complete.

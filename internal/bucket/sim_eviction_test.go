@@ -78,11 +78,12 @@ func (s *sim) evict(r *simRegistry, p *simProcess) error {
 // checkEvictedSurvive is called after an object of a blob was deleted. A registry's own cleanup
 // must never delete the last copy. A registry that has fallen behind another one can lose blobs.
 func (s *sim) checkEvictedSurvive(op *operation, d digest.Digest) {
-	if d == "" || s.hasObject(d) {
+	if d == "" {
 		return
 	}
+	s.excuseOvertaken(op.registry)
 	for _, r := range s.registries {
-		if !s.isEvicted(r, d) {
+		if s.hasObject(d) || !s.isEvicted(r, d) {
 			continue
 		}
 		if r == op.registry && !s.destroyed[d] {
@@ -90,6 +91,29 @@ func (s *sim) checkEvictedSurvive(op *operation, d digest.Digest) {
 		}
 		r.lost[d], r.overtaken[d] = true, true
 	}
+}
+
+// excuseOvertaken is called after a registry has deleted or condemned objects. It excuses the other
+// registries' evicted blobs whose own object is gone, and whose remaining objects are condemned,
+// because a registry never switches to a condemned object.
+func (s *sim) excuseOvertaken(by *simRegistry) {
+	for _, r := range s.registries {
+		for _, d := range s.blobs() {
+			if r != by && s.isEvicted(r, d) && !s.hasUsableObject(r, d) {
+				r.lost[d] = true
+				r.overtaken[d] = true
+			}
+		}
+	}
+}
+
+func (s *sim) hasUsableObject(r *simRegistry, d digest.Digest) bool {
+	keys := s.bucket.below(layout.BlobKey(d, ""))
+	if slices.Contains(keys, layout.BlobKey(d, s.blobRecord(r, d).Evicted.Object)) {
+		return true
+	}
+	_, condemned, err := s.checker.Condemned(s.t.Context())
+	return err != nil || slices.ContainsFunc(keys, func(key string) bool { return !condemned[key] })
 }
 
 // noteMissingObjects excuses the evicted blobs that a disk had lost before it was started.
