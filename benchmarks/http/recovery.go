@@ -36,9 +36,15 @@ type recovery struct {
 // recoveryCosts holds the results of the recovery benchmark for one build of the registry.
 type recoveryCosts struct {
 	small, large       firstPull
-	backupMemory       int64 // the peak RSS during the first backup, in bytes
+	memory             backupMemory
 	lag                time.Duration
 	idleDay, activeDay float64 // S3 requests in a day, without pushes and with one push per second
+}
+
+// backupMemory compares a registry's RSS without a bucket and with one, in bytes.
+type backupMemory struct {
+	without int64 // after the pushes
+	peak    int64 // during the first backup, which follows a restart
 }
 
 // firstPull holds the costs of a recovery, from the start with an empty disk until the first pull
@@ -87,7 +93,8 @@ func (b *buckets) printRecoveries(ctx context.Context, o options, out io.Writer)
 	if o.layer > smallLayer {
 		pullRows(fmt.Sprintf("layers of %d KiB", o.layer>>10), func(c recoveryCosts) firstPull { return c.large })
 	}
-	row("peak RSS during the first backup, MiB", func(c recoveryCosts) float64 { return float64(c.backupMemory >> 20) })
+	row("RSS after the pushes, without a bucket, MiB", func(c recoveryCosts) float64 { return float64(c.memory.without >> 20) })
+	row("peak RSS during the first backup, MiB", func(c recoveryCosts) float64 { return float64(c.memory.peak >> 20) })
 	if o.period > 0 {
 		row("time until an isolated push is in the bucket, s", func(c recoveryCosts) float64 { return c.lag.Seconds() })
 		row("requests in a day, idle", func(c recoveryCosts) float64 { return c.idleDay })
@@ -98,7 +105,7 @@ func (b *buckets) printRecoveries(ctx context.Context, o options, out io.Writer)
 
 func (r *recovery) measure(ctx context.Context, largeLayer int64) (c recoveryCosts, err error) {
 	prefix := unique()
-	c.backupMemory, err = r.backUp(ctx, prefix, smallLayer, func(client *load.Client) error { return r.measureRounds(ctx, client, &c) })
+	c.memory, err = r.backUp(ctx, prefix, smallLayer, func(client *load.Client) error { return r.measureRounds(ctx, client, &c) })
 	if err != nil {
 		return c, err
 	}
@@ -124,32 +131,37 @@ func pushNumbered(ctx context.Context, c *load.Client, i int, layer int64) error
 	return errors.Join(c.PutBlob(ctx, repository, image.Config), c.PutBlob(ctx, repository, image.Layers[0]), c.PutManifest(ctx, repository, tag, image))
 }
 
-// backUp pushes images to a registry, restarts it with a bucket, and waits for the first backup. It
-// returns the registry's peak RSS during that backup, in bytes. Before it stops the registry and
-// deletes the data directory, it calls the function use with a client of the registry.
-func (r *recovery) backUp(ctx context.Context, prefix string, layer int64, use func(*load.Client) error) (peak int64, err error) {
+// backUp pushes images to a registry, restarts it with a bucket, and waits for the first backup.
+// Before it stops the registry and deletes the data directory, it calls the function use with a
+// client of the registry.
+func (r *recovery) backUp(ctx context.Context, prefix string, layer int64, use func(*load.Client) error) (m backupMemory, err error) {
 	dir, err := os.MkdirTemp(r.dir, "")
 	if err != nil {
-		return 0, err
+		return m, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	r.say("%s: pushing %d images with layers of %d bytes", r.ours, r.images, layer)
-	err = session(func() (*server, error) { return r.start(ctx, dir, "none", "", 0) }, func(_ *server, c *load.Client) error {
-		return inParallel(ctx, r.images, func(ctx context.Context, i int) error { return pushNumbered(ctx, c, i, layer) })
+	err = session(func() (*server, error) { return r.start(ctx, dir, "none", "", 0) }, func(s *server, c *load.Client) error {
+		if err := inParallel(ctx, r.images, func(ctx context.Context, i int) error { return pushNumbered(ctx, c, i, layer) }); err != nil {
+			return err
+		}
+		used, err := s.counters()
+		m.without = used.resident
+		return err
 	})
 	if err != nil {
-		return 0, err
+		return m, err
 	}
 	r.say("backing up")
-	var used counters
-	err = session(func() (*server, error) { return r.start(ctx, dir, "none", prefix, 0) }, func(s *server, c *load.Client) (err error) {
+	err = session(func() (*server, error) { return r.start(ctx, dir, "none", prefix, 0) }, func(s *server, c *load.Client) error {
 		if err := r.sync(ctx, dir); err != nil {
 			return err
 		}
-		used, err = s.counters()
+		used, err := s.counters()
+		m.peak = used.peak
 		return errors.Join(err, use(c), r.sync(ctx, dir))
 	})
-	return used.peak, err
+	return m, err
 }
 
 // measureRounds measures how long a single push takes to reach the bucket, and how many S3 requests
