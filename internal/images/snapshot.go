@@ -28,7 +28,7 @@ type Snapshot struct {
 	at   format.Timestamp
 	busy map[BusyTagError]TagSnapshot
 	// listed holds the manifests that each repository listed just before the snapshot. A later push
-	// can renew a manifest's timestamps, which would otherwise make it look newer than the snapshot.
+	// can renew a manifest's timestamps, so that it looks newer than the snapshot.
 	listed map[string]nameSet
 }
 
