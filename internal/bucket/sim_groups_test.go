@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -200,11 +201,15 @@ func (g groupsSim) heal() {
 	}
 	g.advance(2 * time.Hour)
 	g.collect(g.r)
-	// A refused push can leave a manifest that can be read by its digest, but that no list names.
-	// The backup need not have it. All other doubts end now, but not for earlier snapshots.
+	// A refused push can leave a manifest that no list names, or a tag in a repository that the
+	// catalog lacks. Both can be read, but the backup need not have them. All other doubts end now,
+	// but not for earlier snapshots.
+	listed, _, err := g.r.clients.Repositories(g.t.Context(), "", len(simRepositories))
+	require.NoError(g.t, err)
 	isUnsettled := func(name string, _ digest.Digest) bool { return g.r.doubtUntil[name] == math.MaxInt }
 	for name, until := range g.r.doubtUntil {
-		if !strings.Contains(name, "@") {
+		repository, _, _ := strings.Cut(name, ":")
+		if !strings.Contains(name, "@") && slices.Contains(listed, repository) {
 			g.r.doubtUntil[name] = min(until, len(g.r.log)-1)
 		}
 	}
