@@ -383,7 +383,7 @@ func (p *put) changeTags(ts format.Timestamp, tags []*db.Tag, exists bool) ([]ta
 	var changes []tagChange
 	for _, t := range tags {
 		if exists && t.Digest == p.Digest {
-			if len(p.store.records.Groups().IDs) > 1 && !p.store.records.FromTheFuture(t.Record.Timestamp) {
+			if !p.hasOneGroup() && !p.store.records.FromTheFuture(t.Record.Timestamp) {
 				rec := *t.Record
 				rec.Timestamp = p.store.records.Now()
 				changes = append(changes, tagChange{t, &rec})
