@@ -15,28 +15,45 @@ import (
 // Dependabot.
 var pinned = regexp.MustCompile(`uses: (\./\S+|[\w./-]+@[0-9a-f]{40} # v\d+\.\d+\.\d+)$`)
 
-// Workflows use pinned actions and have no more permissions than they need.
-func TestWorkflows(t *testing.T) {
+// workflowFile is a GitHub Actions workflow, with the fields that the tests check.
+type workflowFile struct {
+	text        string
+	Permissions map[string]string `json:"permissions"`
+	Jobs        map[string]struct {
+		Uses    string `json:"uses"`
+		Timeout int    `json:"timeout-minutes"`
+		Steps   []struct {
+			Uses string         `json:"uses"`
+			With map[string]any `json:"with"`
+		} `json:"steps"`
+	} `json:"jobs"`
+}
+
+// readWorkflows returns the project's workflows by file name.
+func readWorkflows(t *testing.T) map[string]workflowFile {
+	t.Helper()
 	files, err := filepath.Glob("../../.github/workflows/*.yml")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("workflows: %v %v", files, err)
 	}
+	workflows := make(map[string]workflowFile)
 	for _, file := range files {
 		b, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
 		}
-		var workflow struct {
-			Permissions map[string]string `json:"permissions"`
-			Jobs        map[string]struct {
-				Uses    string           `json:"uses"`
-				Timeout int              `json:"timeout-minutes"`
-				Steps   []map[string]any `json:"steps"`
-			} `json:"jobs"`
-		}
+		workflow := workflowFile{text: string(b)}
 		if err := sigsyaml.Unmarshal(b, &workflow); err != nil {
 			t.Fatalf("%s: %v", file, err)
 		}
+		workflows[file] = workflow
+	}
+	return workflows
+}
+
+// Workflows use pinned actions and have no more permissions than they need.
+func TestWorkflows(t *testing.T) {
+	for file, workflow := range readWorkflows(t) {
 		if len(workflow.Permissions) != 1 || workflow.Permissions["contents"] != "read" {
 			t.Errorf("%s: permissions %v; a job asks for more itself", file, workflow.Permissions)
 		}
@@ -45,7 +62,7 @@ func TestWorkflows(t *testing.T) {
 				t.Errorf("%s: job %s has no time-out, or nothing to do", file, name)
 			}
 		}
-		for line := range strings.Lines(string(b)) {
+		for line := range strings.Lines(workflow.text) {
 			if line = strings.TrimRight(line, "\n"); strings.Contains(line, "uses: ") && !pinned.MatchString(line) {
 				t.Errorf("%s: %s is not pinned by a commit hash", file, strings.TrimSpace(line))
 			}
@@ -81,5 +98,37 @@ func TestWorkflowsRunEveryStep(t *testing.T) {
 		if !slices.Contains(listed, step) {
 			t.Errorf("the step %s is neither required nor nightly", step)
 		}
+	}
+}
+
+// Workflows install the latest patch release of the Go version in go.mod. With "go-version-file",
+// setup-go would install exactly the minimum version, and releases would lack Go's security fixes.
+func TestWorkflowsUseLatestGoPatch(t *testing.T) {
+	module, err := os.ReadFile("../../go.mod")
+	if err != nil {
+		t.Fatal(err)
+	}
+	match := regexp.MustCompile(`(?m)^go (\d+\.\d+)`).FindSubmatch(module)
+	if match == nil {
+		t.Fatal("go.mod names no Go version")
+	}
+	version := string(match[1])
+
+	found := false
+	for file, workflow := range readWorkflows(t) {
+		for name, job := range workflow.Jobs {
+			for _, step := range job.Steps {
+				if !strings.HasPrefix(step.Uses, "actions/setup-go@") {
+					continue
+				}
+				found = true
+				if step.With["go-version"] != version || step.With["check-latest"] != true {
+					t.Errorf("%s: job %s needs go-version: %q and check-latest: true", file, name, version)
+				}
+			}
+		}
+	}
+	if !found {
+		t.Error("no workflow installs Go")
 	}
 }
