@@ -80,6 +80,9 @@ func (s cache) blob(ctx context.Context, repository string, d digest.Digest) (*i
 // mount links a blob into a repository from another cached repository of the same upstream
 // registry. It does not look in any other repositories, which may hold private blobs. If it did,
 // upstream could expose such a blob by claiming to have its digest.
+//
+// A repository counts as cached if its name begins with the upstream registry's name. That includes
+// a repository that was pushed under such a name before the mirror was configured.
 func (s cache) mount(ctx context.Context, repository string, d digest.Digest) (*images.Blob, error) {
 	var from func(string) bool
 	if s.origin != "" {
