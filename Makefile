@@ -89,19 +89,21 @@ whole: chaos
 SOAK ?= 10m
 soak: soak-race soak-models soak-faults ## run the next three targets, which take much longer than CI: SOAK=1h
 
+# Some packages run a dozen tests at once. With the race detector on two cores, requests would then
+# wait for the CPU until they time out.
 soak-race: ## run all tests with the race detector, and the Elliptics client under load for SOAK
-	$(RACE) -timeout 0 ./...
+	$(RACE) -timeout 2h -parallel 4 ./...
 	$(RACE) -timeout 0 ./elliptics -run TestSoak -soak $(SOAK)
 
 soak-models: ## run the models and the simulations with many seeds, and with their planted bugs
-	$(GO) test -timeout 0 ./driver -run Suite -big
-	$(GO) test -timeout 0 ./internal/images -run 'TestModel$$|TestModelUndeletes' -model.runs=20000 -undelete.runs=5000
-	$(GO) test -timeout 0 ./internal/distribution/driverfs -run 'TestModel$$' -model.runs=20000
-	$(GO) test -timeout 0 ./internal/images/model -run RandomScenarios -registers.walks=1000000
-	$(GO) test -timeout 0 ./internal/backend/cluster -run TestSimulation -sim.seeds=1000 -sim.planted
-	$(GO) test -timeout 0 ./internal/bucket -run TestSimulation -sim.seeds=1000 -sim.planted
-	$(GO) test -timeout 0 ./internal/images/follow -run TestSimulation -simulation.runs=2000
-	$(GO) test -timeout 0 ./cmd/elliptics-registry -run TestFeaturesTogether -together.seeds=100 -together.planted
+	$(GO) test -timeout 4h ./driver -run Suite -big
+	$(GO) test -timeout 4h ./internal/images -run 'TestModel$$|TestModelUndeletes' -model.runs=20000 -undelete.runs=5000
+	$(GO) test -timeout 4h ./internal/distribution/driverfs -run 'TestModel$$' -model.runs=20000
+	$(GO) test -timeout 4h ./internal/images/model -run RandomScenarios -registers.walks=1000000
+	$(GO) test -timeout 4h ./internal/backend/cluster -run TestSimulation -sim.seeds=1000 -sim.planted
+	$(GO) test -timeout 4h ./internal/bucket -run TestSimulation -sim.seeds=1000 -sim.planted
+	$(GO) test -timeout 4h ./internal/images/follow -run TestSimulation -simulation.runs=2000
+	$(GO) test -timeout 4h ./cmd/elliptics-registry -run TestFeaturesTogether -together.seeds=100 -together.planted
 	$(GO) test -timeout 1h ./internal/images/follow -run TestPollsProgressUnderRateLimits -count 200 -cpu 1,4
 
 soak-faults: ## run each chaos test for SOAK, and the tests of damage and of full disks at a large size

@@ -191,21 +191,27 @@ func TestRecoveryLoadsAgain(t *testing.T) {
 	p.image("shop/old", "1.0", "anna", "the old app", nil)
 	old.run(0, "bucket sync")
 
-	paused, resume := make(chan struct{}), make(chan struct{})
+	paused, resumed := make(chan struct{}), make(chan struct{})
+	resume := sync.OnceFunc(func() { close(resumed) })
+	defer resume()
 	var hasPaused atomic.Bool
 	fake.Intercept(func(_ http.ResponseWriter, r *http.Request) bool {
 		if r.Method == http.MethodGet && strings.Contains(r.URL.Path, "/indexes/") && !hasPaused.Swap(true) {
 			close(paused)
-			<-resume
+			<-resumed
 		}
 		return false
 	})
 	site := newRecoveringSite(t, fake)
 	_, started := site.startInBackground()
-	<-paused
+	select {
+	case <-paused:
+	case err := <-started:
+		require.Fail(t, "the start ended without reading the catalog", "%v", err)
+	}
 	require.NoError(t, p.store.DeleteTag(t.Context(), "shop/old", "1.0", "anna"))
 	old.run(0, "bucket sync")
-	close(resume)
+	resume()
 	require.NoError(t, <-started)
 	site.requireImage("shop/app:1.0", app, "the app")
 	status, _ := site.request("GET", "/v2/shop/old/manifests/1.0")

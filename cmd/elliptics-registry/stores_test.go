@@ -104,8 +104,8 @@ func distantWindow() string {
 	return from.Format("15:04-") + from.Add(2*time.Hour).Format("15:04")
 }
 
-// storeTimeout limits the run time of a registry on an unpacked store.
-var storeTimeout = 3 * time.Minute
+// storeTimeout limits each wait for a registry on an unpacked store.
+const storeTimeout = 3 * time.Minute
 
 // serveStore runs "serve" in a directory, and returns the registry's address and a function that
 // stops the registry.
@@ -113,8 +113,8 @@ func serveStore(t *testing.T, dir string) (address string, stop func()) {
 	t.Helper()
 	exe, err := os.Executable()
 	require.NoError(t, err)
-	ctx, cancel := context.WithTimeout(t.Context(), storeTimeout)
-	t.Cleanup(cancel)
+	ctx, kill := context.WithCancel(t.Context())
+	t.Cleanup(kill)
 	cmd := exec.CommandContext(ctx, exe, "serve", "--config", "registry.yml")
 	cmd.Dir, cmd.Env = dir, environment(dir)
 	var errOut bytes.Buffer
@@ -122,6 +122,10 @@ func serveStore(t *testing.T, dir string) (address string, stop func()) {
 	out, err := cmd.StdoutPipe()
 	require.NoError(t, err)
 	require.NoError(t, cmd.Start())
+	// Only the start and the stop have a deadline, because the test in between can take much longer
+	// under the race detector.
+	deadline := time.AfterFunc(storeTimeout, kill)
+	defer deadline.Stop()
 	here := regexp.MustCompile(`push to +(localhost:\d+),`)
 	for lines := bufio.NewScanner(out); address == "" && lines.Scan(); {
 		if m := here.FindStringSubmatch(lines.Text()); m != nil {
@@ -133,6 +137,8 @@ func serveStore(t *testing.T, dir string) (address string, stop func()) {
 		require.Fail(t, "the registry does not start", errOut.String())
 	}
 	return address, func() {
+		deadline.Reset(storeTimeout)
+		defer deadline.Stop()
 		require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
 		require.NoError(t, cmd.Wait(), errOut.String())
 	}

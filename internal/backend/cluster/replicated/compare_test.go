@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime/debug"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -62,13 +63,21 @@ func (ms *machines) writeOutsideLog(id uint64) *replicated.KV {
 	return s
 }
 
+// hasRaceDetector reports whether the test binary was built with -race.
+func hasRaceDetector() bool {
+	info, ok := debug.ReadBuildInfo()
+	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
+}
+
 // Writes, appends, and removals during a comparison of several ranges cause no false alarm.
 func TestCompareUnderLoad(t *testing.T) {
 	t.Parallel()
 	ms := newMachinesWith(t, 3, noBackgroundComparison)
 	stable := 5000
-	if testing.Short() {
-		stable = 200 // with the race detector, Pebble's own checks make each lookup take milliseconds
+	if testing.Short() || hasRaceDetector() {
+		// With the race detector, Pebble's own checks make each lookup take milliseconds, so the
+		// digest of a full range would time out.
+		stable = 200
 	}
 	parts := make([]kv.Part, stable)
 	for i := range parts {
