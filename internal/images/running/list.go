@@ -89,15 +89,21 @@ func (l *List) Damaged() bool { return l != nil && l.list.Damaged() }
 // withPrefix yields the list entries whose names begin with a prefix, in order.
 func (l *List) withPrefix(prefix string) iter.Seq[format.ListEntry] {
 	return func(yield func(format.ListEntry) bool) {
+		if l.Empty() {
+			return
+		}
+		after := prefix
 		// Most prefixes match nothing, so begin with a small page.
-		for after, size, more := prefix, 1, !l.Empty(); more; size = min(4*size, 1024) {
-			var page []format.ListEntry
-			page, more = l.list.Page(after, size, nil)
+		for size := 1; ; size = min(4*size, 1024) {
+			page, more := l.list.Page(after, size, nil)
 			for _, e := range page {
 				if !strings.HasPrefix(e.Name, prefix) || !yield(e) {
 					return
 				}
 				after = e.Name
+			}
+			if !more {
+				return
 			}
 		}
 	}

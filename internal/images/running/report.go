@@ -180,7 +180,8 @@ func (l *List) checkRoom(reporter string, growth int) error {
 // Losing exactly half of the tags and digests is normal: during a rollout, both the old and the new
 // images run, and afterwards only the new images do.
 func hasShrunk(old []entry, reported map[Image]bool) bool {
-	references, before, after := 0, make(map[string]bool), make(map[string]bool)
+	references := 0
+	before, after := make(map[string]bool), make(map[string]bool)
 	for _, e := range old {
 		if e.state == listed {
 			references++

@@ -167,7 +167,8 @@ func (h *Handler) sortReferences(r *request, receipt *running.Receipt) (pushed, 
 			continue
 		}
 		seen[reference] = true
-		upstream, repository, list := reference.Host, "", &pushed
+		list := &pushed
+		upstream, repository := reference.Host, ""
 		if own[withoutPort(reference.Host)] {
 			upstream, repository = "", reference.Path
 		}
