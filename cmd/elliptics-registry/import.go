@@ -60,8 +60,8 @@ cannot be imported is listed, and makes the exit status 1. So does a REPOSITORY 
 pattern that selects nothing.
 
 Without SOURCE, the command converts the registry's own storage in place from the layout
-of CNCF Distribution, which early versions and the storage driver use. Layers are not
-copied. The conversion cannot be undone, so copy the data first.` + cli.ExitHelp
+of CNCF Distribution, which the storage driver uses. Layers are not copied. The
+conversion cannot be undone, so copy the data first.` + cli.ExitHelp
 
 const importExamples = `  elliptics-registry import https://harbor.example.com shop --tags 'v*'
   elliptics-registry import /var/lib/registry --dry-run
