@@ -325,8 +325,9 @@ func (c *comparison) run(ctx context.Context, inventory images.Inventory) error 
 			return c.noteItem(ctx, clip("referrer "+string(referrer)), c.syncReferrer(ctx, referrer, subject))
 		})
 	}
-	if err = runAll(ordinary); !isInterruption(ctx, err) {
-		err = runAll(attached)
+	concurrency := c.concurrency(maxConcurrentTags)
+	if err = runAll(ordinary, concurrency); !isInterruption(ctx, err) {
+		err = runAll(attached, concurrency)
 	}
 	if !isInterruption(ctx, err) {
 		err = c.noteItem(ctx, "signatures", c.findRevoked(ctx, inventory))
@@ -381,10 +382,10 @@ func (c *comparison) noteItem(ctx context.Context, item string, err error) error
 // runAll runs steps concurrently. If a step finds the source unavailable or is canceled, runAll
 // skips the remaining steps and returns that error. Otherwise, it runs all steps, and returns the
 // first error in the order of the list.
-func runAll(steps []func() error) error {
+func runAll(steps []func() error, concurrency int) error {
 	errs := make([]error, len(steps))
 	g, unavailable := errgroup.WithContext(context.Background())
-	g.SetLimit(maxConcurrentTags)
+	g.SetLimit(concurrency)
 	for i, step := range steps {
 		g.Go(func() error {
 			if unavailable.Err() == nil {

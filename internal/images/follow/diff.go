@@ -176,7 +176,7 @@ func (d *differ) repository(ctx context.Context, name, sourceName string) error 
 			d.add(TagDiff{Name: name + ":" + tag, Local: have})
 		}
 	}
-	return runAll(steps)
+	return runAll(steps, maxConcurrentTags)
 }
 
 // lackingFinder returns a function that checks whether the local copy of an image has all the child

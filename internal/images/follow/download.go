@@ -8,6 +8,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/images/remote"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
 )
 
@@ -123,6 +124,21 @@ func (c *comparison) startDownload(ctx context.Context, image digest.Digest) *do
 	}
 	c.copying[image] = d
 	return d
+}
+
+// hasRateLimitedDownload reports whether one of the downloads that the last comparison left running
+// has since failed because of a rate limit.
+func (r *repository) hasRateLimitedDownload() bool {
+	for _, d := range r.copying {
+		select {
+		case <-d.done:
+			if errors.Is(d.err, remote.ErrRateLimited) {
+				return true
+			}
+		default:
+		}
+	}
+	return false
 }
 
 // setResult stores the outcome of a repository's latest comparison, and the time of that

@@ -78,10 +78,11 @@ type Follower struct {
 	// repository follows the source any more. Clients now push to this registry, so the follower
 	// must not start to follow new repositories. The value changes only at the start of a pass.
 	failedOver bool
-	// pollStart is when the follower began its current check of all the source's repositories (a
-	// poll). If a rate limit interrupts the check, pollStart stays set, so that the next call of
-	// Pass resumes the check instead of starting over. It is zero once the check has ended.
+	// pollStart is when the follower began its latest check of all the source's repositories (a
+	// poll). A poll takes one pass, unless a rate limit interrupts it.
 	pollStart time.Time
+	// resuming is true from the time that a rate limit interrupts a poll until that poll ends.
+	resuming  bool
 	downloads atomic.Int64 // the number of running downloads
 	// largeComparison ensures that only one repository with a very long tag list is compared at a
 	// time, because a comparison holds every tag in memory.
@@ -180,7 +181,7 @@ func (f *Follower) Run(ctx context.Context) {
 func (f *Follower) startPasses(ctx context.Context, passed chan<- struct{}) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	clear(f.repositories) // another process may have followed the source in the meantime
-	f.pollStart = time.Time{}
+	f.resuming = false
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for ctx.Err() == nil {

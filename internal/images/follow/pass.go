@@ -63,8 +63,9 @@ type repository struct {
 	// unnoticed.
 	tagged atomic.Bool
 	// verified holds the source's digest for each tag that the current comparison has already
-	// checked. If a rate limit interrupts the comparison, the next pass skips these tags. The map
-	// is cleared once the comparison has finished.
+	// checked, or "" if the source lacks the tag. If a rate limit interrupts the comparison, the
+	// next pass skips these tags. The map is cleared once the comparison and its downloads have
+	// finished, and when a new poll starts.
 	verified map[string]digest.Digest
 	// searchedImages holds the images that the current search for new referrers has already
 	// checked. With a slow source, the search takes several passes, and would otherwise start over
@@ -113,20 +114,11 @@ var (
 // Pass compares the repositories that may have changed, applies the differences, and returns the
 // new status. The method Run calls Pass periodically. Calls of Pass must not overlap.
 func (f *Follower) Pass(ctx context.Context) Status {
-	concurrency := maxConcurrentRepositories
-	if !f.pollStart.IsZero() {
-		// A rate limit interrupted the previous pass, and this pass continues its work. Compare one
-		// repository at a time, because concurrent comparisons could use up all permitted requests
-		// before any of them finishes.
-		concurrency = 1
-	}
-	f.pollStart = cmp.Or(f.pollStart, f.now())
-	start := f.pollStart
-	report, err := f.pass(ctx, concurrency)
+	report, err := f.pass(ctx)
 	if errors.Is(err, remote.ErrRateLimited) {
 		err = fmt.Errorf("%w; the next pass continues where this one stopped", err)
 	} else {
-		f.endPoll()
+		f.resuming = false
 	}
 	if ctx.Err() != nil {
 		return f.Status()
@@ -140,7 +132,7 @@ func (f *Follower) Pass(ctx context.Context) Status {
 		f.status.Error, f.status.Report = "", report
 	}
 	if err == nil && report.Problems+report.Held+report.Copying == 0 {
-		f.status.Synced = start
+		f.status.Synced = f.pollStart
 	}
 	if f.status.FirstCopied.IsZero() && report.Tags > 0 && report.Copying == 0 {
 		f.status.FirstCopied = f.now()
@@ -161,17 +153,42 @@ func (f *Follower) Pass(ctx context.Context) Status {
 	return f.Status()
 }
 
-// endPoll forgets which repositories and tags have already been checked, so that the next pass
-// starts from the beginning instead of resuming.
-func (f *Follower) endPoll() {
-	f.pollStart = time.Time{}
+// startOrResumePoll resumes the current poll if a rate limit has kept it from finishing. Otherwise,
+// it starts a new poll at the given time, and forgets which repositories and tags were checked.
+//
+// A download can fail because of the limit after its pass has ended. The poll is resumed in that
+// case too, because a new poll would spend the permitted requests on the other repositories again,
+// and could reach the limit at the same download every time.
+func (f *Follower) startOrResumePoll(start time.Time) {
+	for _, r := range f.repositories {
+		// Skip a repository whose comparison fails, because it may keep its downloads forever.
+		if r.err == nil && r.hasRateLimitedDownload() {
+			r.polled = time.Time{}
+			f.resuming = true
+		}
+	}
+	if f.resuming {
+		return
+	}
+	f.pollStart = start
 	for _, r := range f.repositories {
 		r.polled, r.verified = time.Time{}, nil
 	}
 }
 
-// pass does the work of Pass, for the given number of repositories at a time.
-func (f *Follower) pass(ctx context.Context, concurrency int) (Report, error) {
+// concurrency returns how many repositories or tags the pass works on at a time, up to maximum. A
+// resumed poll works on only one, because concurrent work could use up all permitted requests
+// before any of it finishes.
+func (f *Follower) concurrency(maximum int) int {
+	if f.resuming {
+		return 1
+	}
+	return maximum
+}
+
+// pass does the work of Pass.
+func (f *Follower) pass(ctx context.Context) (Report, error) {
+	start := f.now()
 	if err := f.readOwners(ctx); err != nil {
 		return Report{}, err
 	}
@@ -182,16 +199,23 @@ func (f *Follower) pass(ctx context.Context, concurrency int) (Report, error) {
 	if err != nil {
 		return Report{}, err
 	}
+	// Decide only now, because the listing has waited for any rate limit to end. The downloads that
+	// the limit held up have therefore either failed or continued.
+	f.startOrResumePoll(start)
 	due, err := f.plan(ctx, offered)
 	if err != nil {
 		return Report{}, err
 	}
+	concurrency := f.concurrency(maxConcurrentRepositories)
 	interrupted := each(ctx, due, concurrency, func(ctx context.Context, r *repository) error {
 		if r.err = f.compare(ctx, r); isInterruption(ctx, r.err) {
 			r.polled = time.Time{}
 			return r.err
 		}
-		r.polled, r.verified = f.pollStart, nil
+		r.polled = f.pollStart
+		if r.behind == nil {
+			r.verified = nil
+		}
 		return nil
 	})
 	if interrupted != nil && !errors.Is(interrupted, remote.ErrRateLimited) {
@@ -207,6 +231,7 @@ func (f *Follower) pass(ctx context.Context, concurrency int) (Report, error) {
 	changed := slices.DeleteFunc(slices.Clone(all), func(r *repository) bool { return len(r.changes) == 0 })
 	err = each(ctx, changed, concurrency, func(ctx context.Context, r *repository) error { return f.apply(ctx, r, interrupted == nil) })
 	if err = cmp.Or(interrupted, err); err != nil {
+		f.resuming = errors.Is(err, remote.ErrRateLimited)
 		return Report{}, err
 	}
 	return f.report(ctx, all, slices.Concat(differences, invalid))

@@ -41,7 +41,7 @@ func (c *comparison) repair(ctx context.Context, local []*db.Tag) error {
 			return nil
 		})
 	}
-	if err := runAll(steps); err != nil {
+	if err := runAll(steps, maxConcurrentTags); err != nil {
 		return err
 	}
 	owner, err := c.store.Owner(ctx, c.r.name)

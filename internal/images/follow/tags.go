@@ -47,6 +47,8 @@ func (c *comparison) syncTag(ctx context.Context, local *db.Tag) error {
 	case !isListed && !c.opt.Deletions && (!c.source.extended || c.r.kept[name]):
 		c.record(func() { c.kept[name] = true })
 		return nil
+	case !isListed && !c.source.extended && c.isVerifiedMissing(name):
+		return c.submit(ctx, &change{local: local, to: images.TagState{Name: name}})
 	}
 	theirs, err := c.source.tag(ctx, c.r.offered.Name, name)
 	switch {
@@ -67,6 +69,7 @@ func (c *comparison) syncTag(ctx context.Context, local *db.Tag) error {
 		c.noteVerified(theirs)
 		return nil
 	case theirs.Digest == "":
+		c.noteVerified(theirs)
 		return c.submit(ctx, &change{local: local, to: theirs})
 	}
 	ch := &change{local: local, to: theirs}
@@ -102,6 +105,15 @@ func (c *comparison) noteVerified(theirs images.TagState) {
 		}
 		c.r.verified[theirs.Name] = theirs.Digest
 	})
+}
+
+// isVerifiedMissing reports whether the source has already answered, in the current poll, that it
+// does not have a tag. Follower.deleteTag asks once more before it deletes the local tag.
+func (c *comparison) isVerifiedMissing(tag string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	d, isVerified := c.r.verified[tag]
+	return isVerified && d == ""
 }
 
 // noteSearched records that an image's referrers were copied, so that the current search for new
