@@ -133,8 +133,8 @@ func (c *comparison) isNeededByRunningImage(ctx context.Context, local *db.Tag) 
 }
 
 // apply moves and deletes the tags of a repository as planned in r.changes, except for changes that
-// await an operator's confirmation. If reachable is false, it also postpones the deletions, because
-// each deletion must first be verified with the source.
+// await an operator's confirmation. If reachable is false, it also postpones the deletions and the
+// confirmed moves, because each must first be verified with the source.
 //
 // Attached tags, such as cosign signatures, are handled last. If an image and its signature are
 // both to be deleted, the image's deletion then removes the signature, so an undelete of the image
@@ -154,10 +154,12 @@ func (f *Follower) apply(ctx context.Context, r *repository, reachable bool) (er
 			// any confirmation that an operator has given for it, and the operator would be asked
 			// again.
 			return false
-		case c.to.Digest != "":
+		case c.to.Digest != "" && !c.confirmed:
 			failed = f.setTag(ctx, r, c)
 		case !reachable || err != nil:
 			return false
+		case c.to.Digest != "":
+			failed = f.setConfirmedTag(ctx, r, c)
 		case c.signature != "":
 			failed = f.deleteSignature(ctx, r, c.signature)
 		default:
@@ -175,6 +177,19 @@ func (f *Follower) apply(ctx context.Context, r *repository, reachable bool) (er
 		return true
 	})
 	return err
+}
+
+// setConfirmedTag is like setTag, but first checks that the source's tag has not changed. A resumed
+// poll may have planned the move hours before an operator confirmed it.
+func (f *Follower) setConfirmedTag(ctx context.Context, r *repository, c *change) error {
+	theirs, err := f.source.tag(ctx, r.offered.Name, c.local.Name)
+	if err != nil {
+		return err
+	}
+	if theirs.Digest != c.to.Digest {
+		return errors.New("the source has changed it again, so the confirmed move was not applied")
+	}
+	return f.setTag(ctx, r, c)
 }
 
 // setTag points a tag to an image that has been copied, unless the local tag has changed since it

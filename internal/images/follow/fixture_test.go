@@ -114,6 +114,12 @@ func (s *site) push(repository string, tags ...string) *images.Manifest {
 	return imagestest.PutImage(s.t, s.Store, repository, lastSeed.Add(1), tags...)
 }
 
+func (s *site) setTag(repository, tag string, m *images.Manifest) {
+	s.t.Helper()
+	_, err := s.PutManifest(s.t.Context(), repository, images.PutManifest{Content: m.Content, Tags: []string{tag}})
+	require.NoError(s.t, err)
+}
+
 // pushMany pushes a new image for each of the tags v0 to v(n-1).
 func (s *site) pushMany(repository string, n int) {
 	s.t.Helper()

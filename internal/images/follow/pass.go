@@ -199,8 +199,8 @@ func (f *Follower) pass(ctx context.Context) (Report, error) {
 	if err != nil {
 		return Report{}, err
 	}
-	// Decide only now, because the listing has waited for any rate limit to end. The downloads that
-	// the limit held up have therefore either failed or continued.
+	// Decide only now, because the listing may have waited for a rate limit, and downloads may have
+	// failed in the meantime.
 	f.startOrResumePoll(start)
 	due, err := f.plan(ctx, offered)
 	if err != nil {

@@ -120,19 +120,24 @@ func TestPollsProgressWithLargeIndexes(t *testing.T) {
 	})
 }
 
+// limitBlobs makes the source answer all requests for a repository's blobs with status 429.
+func (s *site) limitBlobs(repository string) {
+	s.intercept(func(w http.ResponseWriter, r *http.Request, registry http.Handler) {
+		if strings.HasPrefix(r.URL.Path, "/v2/"+repository+"/blobs/") {
+			w.WriteHeader(http.StatusTooManyRequests)
+		} else {
+			registry.ServeHTTP(w, r)
+		}
+	})
+}
+
 func TestWaitingDownloadDoesNotDelayOtherRepositories(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, true, func(t *testing.T, source, local *site, f *follow.Follower) {
 		defer time.Sleep(time.Hour) // synctest requires that the download has ended
 		source.push("busy", "v1")
 		source.push("quiet", "v1")
-		source.intercept(func(w http.ResponseWriter, r *http.Request, registry http.Handler) {
-			if strings.HasPrefix(r.URL.Path, "/v2/busy/blobs/") {
-				w.WriteHeader(http.StatusTooManyRequests)
-			} else {
-				registry.ServeHTTP(w, r)
-			}
-		})
+		source.limitBlobs("busy")
 		require.Equal(t, 1, pass(t, f).Copying)
 		m := source.push("quiet", "v2")
 		pass(t, f)
@@ -152,4 +157,67 @@ func converge(t *testing.T, f *follow.Follower, source, local *site, window time
 	}
 	require.Equal(t, source.tags(), local.tags())
 	time.Sleep(time.Second)
+}
+
+// interruptPoll pushes a tag to the repository "app", and runs a pass whose download of that tag
+// fails because of a rate limit. It returns an hour later, when the limit has ended.
+func interruptPoll(t *testing.T, f *follow.Follower, source *site) {
+	t.Helper()
+	source.push("app", "new")
+	source.limitBlobs("app")
+	require.Equal(t, 1, f.Pass(t.Context()).Copying)
+	time.Sleep(time.Hour)
+	source.intercept(nil)
+}
+
+// finishPoll runs the passes that an interrupted poll still needs.
+func finishPoll(t *testing.T, f *follow.Follower) {
+	t.Helper()
+	require.Contains(t, f.Pass(t.Context()).Error, "the next pass continues")
+	require.Empty(t, f.Pass(t.Context()).Error)
+}
+
+func TestResumedPollHoldsDeletionsOfARollback(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, true, func(t *testing.T, source, local *site, f *follow.Follower) {
+		first := source.push("app", "v1", "latest")
+		pass(t, f)
+		source.push("app", "v2", "latest")
+		pass(t, f)
+		interruptPoll(t, f, source)
+		source.setTag("app", "latest", first)
+		require.NoError(t, source.DeleteTag(t.Context(), "app", "v2", ""))
+		finishPoll(t, f)
+		require.Equal(t, 2, f.Pass(t.Context()).Held)
+		require.Contains(t, local.tags(), "app:v2")
+	})
+}
+
+func TestResumedPollSkipsAConfirmedMoveThatIsOutdated(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, true, func(t *testing.T, source, local *site, f *follow.Follower) {
+		first := source.push("web", "latest")
+		pass(t, f)
+		second := source.push("web", "latest")
+		pass(t, f)
+		source.setTag("web", "latest", first)
+		interruptPoll(t, f, source)
+		require.Equal(t, []string{"web:latest"}, local.confirm())
+		source.setTag("web", "latest", second)
+		finishPoll(t, f)
+		require.Equal(t, second.Digest, local.tags()["web:latest"])
+		pass(t, f)
+	})
+}
+
+func TestResumedPollSearchesTagsThatItHasVerified(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, true, func(t *testing.T, source, local *site, f *follow.Follower) {
+		m := source.push("app", "v1")
+		pass(t, f)
+		signature := imagestest.Attach(t, source.Store, "app", m, "signature")
+		interruptPoll(t, f, source)
+		finishPoll(t, f)
+		require.True(t, local.has("app", signature.Digest))
+	})
 }

@@ -30,8 +30,11 @@ func (c *comparison) syncTag(ctx context.Context, local *db.Tag) error {
 		}
 		needed = manifests.Has(db.PackDigest(subject))
 	}
-	if isListed && !c.source.extended {
-		c.record(func() { listed.Digest = c.r.verified[name] })
+	// A resumed poll skips the tags that it has verified, even those that are no longer listed.
+	// Otherwise, it could see the deletions of a rollback, but not the moves that reveal it.
+	isVerified := false
+	if !c.source.extended {
+		c.record(func() { listed.Digest, isVerified = c.r.verified[name] })
 	}
 	switch {
 	case local.Digest == "" && (!isListed || !needed && !c.selection.HasTag(name)):
@@ -43,11 +46,14 @@ func (c *comparison) syncTag(ctx context.Context, local *db.Tag) error {
 		c.record(func() { c.paused = append(c.paused, name) })
 		return nil
 	case local.Digest != "" && local.Digest == listed.Digest:
+		if isListed && c.isSearchDue(local) {
+			return c.copy(ctx, local.Digest)
+		}
 		return c.completeIndex(ctx, local.Digest)
 	case !isListed && !c.opt.Deletions && (!c.source.extended || c.r.kept[name]):
 		c.record(func() { c.kept[name] = true })
 		return nil
-	case !isListed && !c.source.extended && c.isVerifiedMissing(name):
+	case !isListed && isVerified && listed.Digest == "":
 		return c.submit(ctx, &change{local: local, to: images.TagState{Name: name}})
 	}
 	theirs, err := c.source.tag(ctx, c.r.offered.Name, name)
@@ -105,15 +111,6 @@ func (c *comparison) noteVerified(theirs images.TagState) {
 		}
 		c.r.verified[theirs.Name] = theirs.Digest
 	})
-}
-
-// isVerifiedMissing reports whether the source has already answered, in the current poll, that it
-// does not have a tag. Follower.deleteTag asks once more before it deletes the local tag.
-func (c *comparison) isVerifiedMissing(tag string) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	d, isVerified := c.r.verified[tag]
-	return isVerified && d == ""
 }
 
 // noteSearched records that an image's referrers were copied, so that the current search for new
