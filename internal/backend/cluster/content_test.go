@@ -67,3 +67,22 @@ func TestOnlyUnnamedChunksAreDiscarded(t *testing.T) {
 		}
 	})
 }
+
+// A comparison of chunks includes a member as soon as that member answers, even if the stream of
+// Raft messages has not reconnected yet. Otherwise, it would miss chunks that only this member has.
+func TestReturnedMemberListsItsChunksAtOnce(t *testing.T) {
+	simulate(t, 3, func(t *testing.T, s *site) {
+		s.form(s.names...)
+		network, returning := s.at(s.names[0]).network, s.names[2]
+		id := uint64(s.at(returning).Self().ID)
+		// The stream reconnects once per second, which can happen before the restart has finished.
+		for attempt := 0; attempt == 0 || network.Err(id) == nil; attempt++ {
+			require.Less(t, attempt, 20, "the stream always reconnects first")
+			s.kill(returning)
+			time.Sleep(5*time.Second + time.Duration(attempt)*300*time.Millisecond)
+			s.restart(returning, s.names...)
+		}
+		_, _, err := replicated.Transport{Network: network}.List(t.Context(), id, wire.ID{})
+		require.NoError(t, err)
+	})
+}

@@ -129,9 +129,11 @@ type record struct {
 func (t Transport) List(ctx context.Context, from uint64, first wire.ID) (ids []wire.ID, complete bool, err error) {
 	ctx, done := t.whileConnected(ctx, from)
 	defer done()
-	resp, err := t.get(ctx, from, listPath, first)
+	// Ask even if the stream of Raft messages is broken, unlike Transport.get. A member's return
+	// starts a comparison, which must include that member although the stream reconnects later.
+	resp, err := t.Call(ctx, from, listPath+hex.EncodeToString(first[:]), nil)
 	if err != nil {
-		return nil, false, err
+		return nil, false, wireError(err)
 	}
 	defer resp.Body.Close()
 	b, err := readAll(resp.Body, resp.ContentLength)
