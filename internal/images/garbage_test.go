@@ -60,6 +60,20 @@ func (m *model) newest(prefix string) map[string]*format.Record {
 	return found
 }
 
+// hasStrandedTag reports whether a tag of one of the strandedPushes still points to a manifest.
+func (m *model) hasStrandedTag(repo string, a *artifact) bool {
+	records := m.newest("tag:")
+	for _, push := range m.strandedPushes() {
+		for _, name := range push.tags {
+			t, err := db.ParseTag(repo, name, records[repo+":"+name])
+			if err == nil && push.repo == repo && push.artifact == a && t.Digest == a.digest {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // leftovers describes one unreferenced object that still exists, or returns "" if there is none.
 func (m *model) leftovers() string {
 	used, held := make(map[string]bool), make(map[string]bool)
@@ -69,6 +83,7 @@ func (m *model) leftovers() string {
 		i := artifactOf(digest.Digest(d))
 		switch {
 		case rec.State == format.StateTombstone:
+		case db.Restorable(rec) && m.hasStrandedTag(repo, allArtifacts[i]):
 		case !db.Visible(rec):
 			wrong = append(wrong, fmt.Sprintf("manifest %s is still there, state %d", allArtifacts[i].name, rec.State))
 		default:

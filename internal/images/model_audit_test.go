@@ -4,6 +4,7 @@ import (
 	"context"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -60,9 +61,41 @@ func enterAudit(m *model, c *call) {
 			return o.kind == putManifest && o.repo == f.Path && o.unknown()
 		})
 	})
+	found = slices.DeleteFunc(found, func(f check.Finding) bool {
+		return f.Problem == "tag without manifest" && slices.ContainsFunc(m.strandedPushes(), func(o *call) bool {
+			repo, tag, _ := strings.Cut(f.Path, ":")
+			return o.repo == repo && slices.Contains(o.tags, tag)
+		})
+	})
 	if len(found) > 0 && (m.sound || c.must) {
 		m.fail("an audit finds %s", found[0])
 	}
+}
+
+// strandedPushes returns the failed pushes that may have left a tag whose manifest cannot be
+// restored, because clients have deleted both the manifest and one of its layers or children. Only
+// an operator removes such a tag, after an audit has reported it.
+func (m *model) strandedPushes() (pushes []*call) {
+	for _, push := range m.calls {
+		if push.kind != putManifest || len(push.tags) == 0 || !push.unknown() {
+			continue
+		}
+		manifestDeleted, partDeleted := false, false
+		for _, o := range m.calls {
+			switch {
+			case o.repo != push.repo:
+			case o.kind == deleteManifest && o.artifact == push.artifact:
+				manifestDeleted = true
+			case o.kind == deleteManifest && slices.Contains(push.artifact.children, o.artifact),
+				o.kind == deleteBlob && slices.Contains(push.artifact.layers, o.layer):
+				partDeleted = true
+			}
+		}
+		if manifestDeleted && partDeleted {
+			pushes = append(pushes, push)
+		}
+	}
+	return pushes
 }
 
 // auditTwice runs a repairing audit, and checks that a second audit finds nothing.

@@ -124,17 +124,21 @@ func (a *analysis) whileUnchanged(ctx context.Context, key string, inspect func(
 	return err == nil && db.Visible(after) && after.Timestamp == before.Timestamp, err
 }
 
-// reportDanglingTag reports a tag whose manifest is missing. It ignores the tag if the manifest is
-// deleted but restorable, because the next pull of the tag, or garbage collection, will restore the
-// manifest. That state arises when a push races with the deletion, and crashes after setting the
-// tag but before restoring the manifest.
+// reportDanglingTag reports a tag whose manifest is missing.
+//
+// A tag can point to a deleted manifest if a push has raced with the deletion, and has failed
+// before it could restore the manifest. The next pull of the tag, or garbage collection, restores
+// it. Such a tag is reported only if that is impossible, because a layer or child is gone too.
 func (a *analysis) reportDanglingTag(ctx context.Context, repository, tag string, d digest.Digest) error {
 	wrong, err := a.whileUnchanged(ctx, db.TagKey(repository, tag), func(rec *format.Record) (bool, error) {
 		if t, err := db.ParseTag(repository, tag, rec); err != nil || t.Digest != d {
 			return false, err
 		}
-		rec, err := a.records.Read(ctx, db.ManifestKey(repository, d))
-		return !db.Visible(rec) && !db.Restorable(rec) && !db.Unreadable(rec), err
+		manifest, err := a.records.Read(ctx, db.ManifestKey(repository, d))
+		if err == nil && db.Restorable(manifest) && a.stable(rec.Changed()) {
+			return a.lacksReference(ctx, repository, d, manifest)
+		}
+		return !db.Visible(manifest) && !db.Restorable(manifest) && !db.Unreadable(manifest), err
 	})
 	if err != nil || !wrong {
 		return err
@@ -142,6 +146,32 @@ func (a *analysis) reportDanglingTag(ctx context.Context, repository, tag string
 	a.report(check.Finding{Problem: "tag without manifest", Path: repository + ":" + tag, Detail: "it points to " + string(d),
 		Remedy: a.remedy(ctx, repository, "push the tag again, or delete it")}, nil)
 	return nil
+}
+
+// lacksReference reports whether the repository lacks a blob or child that the manifest d requires.
+// rec is the manifest's record.
+func (a *analysis) lacksReference(ctx context.Context, repository string, d digest.Digest, rec *format.Record) (bool, error) {
+	doc, err := a.Document(ctx, d, rec)
+	if err != nil {
+		return false, err
+	}
+	for _, r := range doc.References {
+		isChild, err := a.isManifest(ctx, repository, r.Digest)
+		if err != nil {
+			return false, err
+		}
+		if isChild || r.Optional || r.RefusedURL {
+			continue
+		}
+		link, _, err := a.ReadBlob(ctx, repository, r.Digest)
+		if err != nil {
+			return false, err
+		}
+		if !db.Visible(link) && !db.Revivable(link) {
+			return true, nil
+		}
+	}
+	return false, nil
 }
 
 // isManifest reports whether the repository has d as a manifest, so that a reference to d is not

@@ -115,3 +115,49 @@ func TestCheckDuringTheFirstPush(t *testing.T) {
 	require.NoError(t, err)
 	require.True(t, list.Has(name))
 }
+
+// A push can set a tag while a deletion removes the manifest, and fail before it restores the
+// manifest. The next pull restores it, but only while the manifest's layers are still there.
+func TestCheckOfATagWhoseManifestIsDeleted(t *testing.T) {
+	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+	m := imagestest.PutImage(t, a.Store, "r", 1, "v1")
+	records := a.DB().Records()
+	tag, err := records.Read(t.Context(), db.TagKey("r", "v1"))
+	require.NoError(t, err)
+	require.NoError(t, a.DeleteManifest(t.Context(), "r", m.Digest, ""))
+	tag.Timestamp = records.Now()
+	require.NoError(t, records.Append(t.Context(), db.TagsList("r"), format.Add("v1", tag.Timestamp)))
+	require.NoError(t, records.Write(t.Context(), tag))
+	a.Advance(5 * time.Hour)
+	require.NotContains(t, problemsOf(a), "tag without manifest")
+
+	_, references, err := a.References(m.Content, m.MediaType)
+	require.NoError(t, err)
+	require.NoError(t, a.DeleteBlob(t.Context(), "r", references[0].Digest))
+	require.Contains(t, problemsOf(a), "tag without manifest")
+	require.NoError(t, a.DeleteTag(t.Context(), "r", "v1", ""))
+	require.NotContains(t, problemsOf(a), "tag without manifest")
+}
+
+// The check reads a list before it reads the records, so it can miss the entry of a tag that was
+// just undeleted. The timestamp of such a tag is old, and only its Mtime shows that it is new.
+func TestCheckToleratesAnUnlistedTagAfterAnUndelete(t *testing.T) {
+	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+	imagestest.PutImage(t, a.Store, "r", 1, "v1")
+	require.NoError(t, a.DeleteTag(t.Context(), "r", "v1", ""))
+	a.Advance(5 * time.Hour)
+	_, err := a.Undelete(t.Context(), images.Undelete{Repository: "r", Tag: "v1"})
+	require.NoError(t, err)
+	a.Groups.Lose(t, db.TagsList("r"))
+	require.NotContains(t, problemsOf(a), "unlisted tag")
+	a.Advance(5 * time.Hour)
+	require.Contains(t, problemsOf(a), "unlisted tag")
+}
+
+// problemsOf runs a check without repairs, and returns the kinds of problems that it finds.
+func problemsOf(a *imagestest.Registry) (problems []string) {
+	for _, f := range a.Fsck(false) {
+		problems = append(problems, f.Problem)
+	}
+	return problems
+}

@@ -78,8 +78,9 @@ func (a *analysis) reportUncounted(ctx context.Context, list, name string) error
 	if !ok {
 		return nil
 	}
-	ts, there, err := a.ItemExists(ctx, &t)
-	if err != nil || !there || !a.stable(ts) && !a.isDamaged(list) {
+	item, err := a.records.Read(ctx, t.Key())
+	exists := db.Visible(item) || db.Revivable(item)
+	if err != nil || !exists || !a.stable(item.Changed()) && !a.isDamaged(list) {
 		return err
 	}
 	key := ""
@@ -97,7 +98,7 @@ func (a *analysis) reportUncounted(ctx context.Context, list, name string) error
 		t.Size = rec.Size()
 	}
 	a.report(check.Finding{Problem: "missing in a quota", Path: t.String(), Detail: "exists, but is not counted"}, func() error {
-		e := format.Add(name, ts)
+		e := format.Add(name, item.Timestamp)
 		e.Size = uint64(t.Size)
 		return a.records.Append(ctx, list, e)
 	})

@@ -130,7 +130,7 @@ func (a *analysis) checkList(ctx context.Context, listKey []byte, wantEntries []
 // record also removes the entry.
 func (a *analysis) reportUnlisted(ctx context.Context, k *listKind, name string, m listEntry) error {
 	rec, err := a.records.Read(ctx, k.key(name))
-	if err != nil || !db.Visible(rec) || !a.stable(rec.Timestamp) && !a.isDamaged(k.list) {
+	if err != nil || !db.Visible(rec) || !a.stable(rec.Changed()) && !a.isDamaged(k.list) {
 		return err
 	}
 	a.report(check.Finding{Problem: "unlisted " + k.item, Path: k.path(name)}, func() error {
