@@ -137,7 +137,10 @@ func checkTenDisks(t *testing.T, b *bucketBed, disk int) {
 		requireImages(t, b.machines[n%len(b.machines)].process, i)
 	}
 	for _, m := range b.machines {
-		require.Eventually(t, func() bool { return free(t, m.data) > int64(disk/3) }, commandTimeout, 100*time.Millisecond, "%s frees no space", m.name)
+		if !assert.Eventually(t, func() bool { return free(t, m.data) > int64(disk/3) }, commandTimeout, 100*time.Millisecond) {
+			status, _ := b.tool(0, "bucket", "status")
+			require.FailNow(t, m.name+" frees no space", "%d bytes are free, and its cache has %d\n%s", free(t, m.data), cachedBytes(m), status)
+		}
 		b.log("%s uses %d of %d MiB", m.name, (int64(disk)-free(t, m.data))>>20, disk>>20)
 		require.NotContains(t, m.output(), "quarantined")
 	}
