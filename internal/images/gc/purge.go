@@ -569,7 +569,7 @@ func (p *purge) erase(ctx context.Context, key string, is func(rec *format.Recor
 	}
 	// Add the content to the trash before removing the record. In the opposite order, a crash
 	// between the two steps would leak the content.
-	if p.gentle && !rec.Content.Empty() {
+	if !rec.Content.Empty() {
 		if err := p.records.Discard(ctx, rec.Content, rec.Name); err != nil {
 			return err
 		}

@@ -220,6 +220,31 @@ func TestPurgeWithConcurrentPush(t *testing.T) {
 	}
 }
 
+// Once a blob's record is erased, only the trash knows its chunks.
+func TestKilledPurgeLeaksNoContent(t *testing.T) {
+	for at, ended := int64(1), false; !ended; at += imagestest.Stride(1) {
+		a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+		config := imagestest.PutBlob(t, a.Store, "r", []byte("{}"))
+		layer := imagestest.PutBlob(t, a.Store, "r", imagestest.Random(2*format.InlineLimit, 1))
+		m := a.Put("r", imagestest.Image(t, config, nil, layer), "v1")
+		a.Advance(2 * gc.PendingUseTimeout)
+		storage := imagestest.NewInterrupted(a.Groups)
+		storage.Interrupt(at, nil)
+		records, err := store.New(storage, store.Options{Now: a.DB().Options().Now})
+		require.NoError(t, err)
+		purger, err := images.New(records, *a.DB().Options())
+		require.NoError(t, err)
+		_, err = gc.New(purger, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: "r", Digest: m.Digest})
+		ended = err == nil
+		require.NoError(t, records.Close())
+
+		known, err := a.KnowsBlob(t.Context(), layer.Digest)
+		require.NoError(t, err)
+		a.Pass(3)
+		require.Equal(t, known, a.Keys("chunk:") > 0, "after %d operations", at)
+	}
+}
+
 // An unfinished push protects the blobs that it has announced. The purge must say which blobs
 // remain, because the erased manifest cannot be purged a second time.
 func TestPurgeNamesTheBlobsThatMustWait(t *testing.T) {
