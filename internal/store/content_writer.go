@@ -496,7 +496,8 @@ func (w *ContentWriter) release() {
 	w.segs = nil
 }
 
-// Abandon gives up the write, and moves the chunks that were already sent to the trash.
+// Abandon gives up the write, and moves the chunks that were already sent to the trash. Where it
+// can, it also removes them at once (see removesAtOnce).
 //
 // It is safe to call Abandon after a failed write of the record, although such a write may still
 // have taken effect. EmptyTrash does not remove chunks that a record references.
@@ -508,15 +509,25 @@ func (w *ContentWriter) Abandon() {
 	}
 	ctx, cancel := w.store.Detach(kv.UseReserve(context.Background()))
 	defer cancel()
-	lost := format.TrashEntry{Content: format.Content{ID: w.base.ID, Extents: w.extents}, Paths: []string{w.name}}
-	select {
-	case <-w.failed:
-		lost.Removed = !w.flushed // remove the chunks now, unless Start or Flush has returned them for use in a record
-	default:
-	}
+	lost := format.TrashEntry{Content: format.Content{ID: w.base.ID, Extents: w.extents}, Paths: []string{w.name}, Removed: w.removesAtOnce()}
 	if err := w.store.AddTrash(ctx, lost); err != nil {
 		w.store.groups.Warn("trash", "cannot move abandoned content to the trash; it keeps using disk space", "record", w.name, "error", err)
 	} else if lost.Removed {
 		_ = w.store.removeContent(ctx, w.extents) // if this fails, EmptyTrash removes the content later
+	}
+}
+
+// removesAtOnce reports whether Abandon removes the chunks without waiting for the trash to be
+// emptied. Otherwise, the retries of a write that keeps failing could fill the disk.
+func (w *ContentWriter) removesAtOnce() bool {
+	if w.flushed {
+		return false // a record may reference the chunks
+	}
+	select {
+	case <-w.failed:
+		return true // the storage has refused a chunk, so it may be full
+	default:
+		// A removal waits for every group, so one unresponsive group would delay the caller.
+		return len(w.store.groups.IDs) == 1
 	}
 }

@@ -76,8 +76,10 @@ func (s *Records) reapContent(ctx context.Context, e format.TrashEntry, r *Reape
 	if err := s.removeContent(ctx, lost); err != nil {
 		return err
 	}
-	for _, x := range lost {
-		r.Chunks += x.Chunks()
+	if !e.Removed { // a repeated removal does not count
+		for _, x := range lost {
+			r.Chunks += x.Chunks()
+		}
 	}
 	if len(lost) == len(e.Content.Extents) && len(o.Paths) > 0 {
 		return s.groups.RemoveEverywhere(ctx, format.OwnerKey(e.Content.ID))

@@ -98,7 +98,7 @@ func TestTrashCursorFromTheFuture(t *testing.T) {
 	}
 }
 
-// The chunks of a refused upload take no space, unlike those of an upload that the client gave up.
+// The chunks of a refused upload take no space, unlike those that a record may have received.
 func TestRefusedUploadsDoNotCountAsTrash(t *testing.T) {
 	const size = 1 << 20
 	groups := kvtest.NewMem(1)
@@ -128,4 +128,35 @@ func TestRefusedUploadsDoNotCountAsTrash(t *testing.T) {
 	trash, refusal = abandon()
 	require.NoError(t, refusal)
 	require.EqualValues(t, size, trash)
+}
+
+// A source that keeps breaking off must not fill the disk with the chunks of the failed attempts.
+// With several groups, the chunks wait in the trash, because a group may be unresponsive.
+func TestBrokenOffWriteIsRemovedAtOnceFromASingleGroup(t *testing.T) {
+	for _, ids := range [][]uint32{{1}, {1, 2, 3}} {
+		groups := kvtest.NewMem(ids...)
+		s := newTestStore(t, groups, Options{ChunkSize: 128 << 10})
+		w := s.NewWriter(t.Context(), "blob")
+		_, err := w.Write(randomBytes(1<<20, 1))
+		require.NoError(t, err)
+		w.Abandon()
+		require.NoError(t, s.Close())
+		require.Equal(t, len(ids) > 1, len(groups.Keys(1, "chunk:")) > 0)
+	}
+}
+
+func TestRepeatedRemovalsDoNotAddUp(t *testing.T) {
+	s := newTestStore(t, kvtest.NewMem(1), Options{})
+	require.NoError(t, s.InitTrash(t.Context()))
+	w := s.NewWriter(t.Context(), "blob")
+	_, err := w.Write(randomBytes(1<<20, 1))
+	require.NoError(t, err)
+	content, _, err := w.Flush(t.Context())
+	require.NoError(t, err)
+	require.NoError(t, s.Discard(t.Context(), content, "blob"))
+	for range 3 {
+		reaped, err := s.EmptyTrashNow(t.Context(), "upload:")
+		require.NoError(t, err)
+		require.LessOrEqual(t, reaped.Chunks, content.Extents[0].Chunks())
+	}
 }
