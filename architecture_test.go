@@ -140,7 +140,7 @@ var libraries = map[string][]string{
 
 	"internal/bucket":           {"github.com/opencontainers/go-digest", "golang.org/x/sync"},
 	"internal/bucket/blobcache": {"github.com/opencontainers/go-digest", "golang.org/x/sync"},
-	"internal/bucket/evict":     {"github.com/opencontainers/go-digest"},
+	"internal/bucket/evict":     {"github.com/opencontainers/go-digest", "golang.org/x/sync"},
 	"internal/bucket/layout":    {"github.com/klauspost/compress", "github.com/opencontainers/go-digest", "golang.org/x/sync"},
 	"internal/bucket/restore":   {"github.com/dustin/go-humanize", "github.com/opencontainers/go-digest", "golang.org/x/sync"},
 	"internal/s3":               {"github.com/minio/minio-go/v7", "gopkg.in/ini.v1"},

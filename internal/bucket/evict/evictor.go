@@ -245,11 +245,23 @@ func (e *Evictor) evict(ctx context.Context, entries []format.ListEntry) error {
 	var mu sync.Mutex
 	var dropped []format.ListEntry
 	var evicted survey
-	failed := e.bucket.Each(ctx, len(entries), func(ctx context.Context, i int) error {
+	limit := newLimiter(e.opt.Local)
+	failed := e.bucket.Each(ctx, len(entries), func(batchCtx context.Context, i int) error {
 		rec := versions[i]
 		isResident := rec != nil && rec.State == format.StateLive && rec.Evicted == nil
 		if isResident {
-			if done, err := e.evictBlob(ctx, digests[i], rec, condemned); !done {
+			object, err := e.findObject(batchCtx, digests[i], rec.Size(), condemned)
+			if err != nil || object == "" {
+				return err
+			}
+			var done bool
+			err = limit.run(batchCtx, rec.Size(), func() (err error) {
+				// Do not use batchCtx, because the failure of another blob cancels it. That would
+				// strand the chunks of this blob.
+				done, err = e.store.EvictBlob(ctx, rec, object)
+				return err
+			})
+			if !done {
 				return err
 			}
 		}
@@ -288,10 +300,12 @@ func (e *Evictor) currentCondemnations(ctx context.Context) (map[string]bool, er
 	return e.condemned, nil
 }
 
-func (e *Evictor) evictBlob(ctx context.Context, d digest.Digest, rec *format.Record, condemned map[string]bool) (done bool, err error) {
-	object, err := usableObject(ctx, e.bucket, d, rec.Size(), condemned)
+// findObject returns the ID of a usable object for a blob of the given size in bytes. If there is
+// none, it returns "", and makes the backup upload the blob again.
+func (e *Evictor) findObject(ctx context.Context, d digest.Digest, size int64, condemned map[string]bool) (object string, err error) {
+	object, err = usableObject(ctx, e.bucket, d, size, condemned)
 	if err != nil {
-		return false, err
+		return "", err
 	}
 	if object == "" {
 		// The backup believed that the bucket has this blob, but there is no usable object. Request
@@ -299,7 +313,7 @@ func (e *Evictor) evictBlob(ctx context.Context, d digest.Digest, rec *format.Re
 		if e.backup.Unpublish(d) {
 			_, err = state.RequestSync(ctx, e.store)
 		}
-		return false, err
+		return "", err
 	}
-	return e.store.EvictBlob(ctx, rec, object)
+	return object, nil
 }

@@ -42,7 +42,9 @@ func (e *Evictor) selectReturning(blobs []sizedBlob) []sizedBlob {
 // reload copies evicted blobs back to the disk, in the given order.
 func (e *Evictor) reload(ctx context.Context, blobs []sizedBlob) error {
 	for batch := range slices.Chunk(blobs, reloadBatch) {
-		err := e.bucket.Each(ctx, len(batch), func(ctx context.Context, i int) error {
+		// Ignore the context that Each provides, because the first failure cancels it. The running
+		// downloads should finish, so that each pass makes progress despite an unreadable object.
+		err := e.bucket.Each(ctx, len(batch), func(_ context.Context, i int) error {
 			_, err := e.store.Reload(ctx, batch[i].digest)
 			return err
 		})
