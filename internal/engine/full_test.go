@@ -102,6 +102,24 @@ func TestFullDiskWithoutReserve(t *testing.T) {
 	require.NoError(t, set(s, key(1), []byte("again")))
 }
 
+// Pebble starts any pending compaction while the store opens. If that compaction made the store
+// read-only, no deletion could free space on the full disk.
+func TestIndexCompactionThatFillsTheDiskAtStartupOnlyFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs := newFaultFS(newMemFS(), 1)
+		require.NoError(t, fs.MkdirAll("store", 0o700))
+		fs.set(fault{full: true, err: syscall.ENOSPC}, 0)
+		fs.free(1000)
+		fsys := newIndexFS(fs, "store", newDiskReserve(fs, "store", 0, quiet), quiet, func(error) {})
+		fsys.starting.Store(true)
+		table, err := fsys.Create("store/000001.sst", compactionCategory)
+		require.NoError(t, err)
+		_, err = table.Write(make([]byte, 1<<20))
+		require.NoError(t, fsys.detached())
+		require.ErrorIs(t, err, errNoIndexRoom)
+	})
+}
+
 // Once a full disk has space again, the store recovers without a restart, even if the index was
 // blocked.
 func TestIndexWaitsForRoom(t *testing.T) {

@@ -36,7 +36,7 @@ type indexFS struct {
 	// is not called if the reason for detaching is ErrClosed.
 	onDetach func(error)
 
-	starting atomic.Bool // set during Open, when a write must not wait for disk space
+	starting atomic.Bool // set during Open, when only a compaction may wait for disk space
 	// noCompactions is set after damage or a fatal error in the index, to keep pebble from starting
 	// further compactions.
 	noCompactions atomic.Bool
@@ -203,7 +203,7 @@ func (fsys *indexFS) Create(name string, category vfs.DiskWriteCategory) (vfs.Fi
 		<-fsys.ending
 		return nil, errNoCompactions
 	}
-	compacts := category == compactionCategory && !fsys.starting.Load()
+	compacts := category == compactionCategory
 	if compacts && !fsys.awaitCompactionRoom() {
 		return nil, errNoCompactions
 	}
