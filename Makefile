@@ -102,9 +102,9 @@ soak-models: ## run the models and the simulations with many seeds, and with the
 	$(GO) test -timeout 4h ./internal/images/model -run RandomScenarios -registers.walks=1000000
 	$(GO) test -timeout 4h ./internal/backend/cluster -run TestSimulation -sim.seeds=1000 -sim.planted
 	$(GO) test -timeout 4h ./internal/bucket -run TestSimulation -sim.seeds=1000 -sim.planted
-	$(GO) test -timeout 4h ./internal/images/follow -run TestSimulation -simulation.runs=2000
+	$(GO) test -timeout 4h ./internal/replication/follow -run TestSimulation -simulation.runs=2000
 	$(GO) test -timeout 4h ./cmd/elliptics-registry -run TestFeaturesTogether -together.seeds=100 -together.planted
-	$(GO) test -timeout 1h ./internal/images/follow -run TestPollsProgressUnderRateLimits -count 200 -cpu 1,4
+	$(GO) test -timeout 1h ./internal/replication/follow -run TestPollsProgressUnderRateLimits -count 200 -cpu 1,4
 
 soak-faults: ## run each chaos test for SOAK, and the tests of damage and of full disks at a large size
 	E2E_CHAOS=$(SOAK) E2E_LIFE=$(SOAK) E2E_DAMAGE=250 E2E_DISK=50 E2E_EVICTION=1024 E2E_FULL=1 E2E_GROWTH=10240 E2E_MEMORY=1024 E2E_RECOVERY=100 $(GO) test -tags e2e -timeout 0 -parallel 1 -v -run 'Chaos|Life|DamagedData|DiskThatFails|FullDisk|TenDisks|DiskIsLost|GrowAndRejoin|TestMemory' ./e2e -for $(SOAK)

@@ -21,7 +21,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/images/search"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 )
 
 const scanConfig = `version: 0.1

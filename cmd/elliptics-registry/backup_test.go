@@ -21,11 +21,11 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/admin/backup"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/export"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/importer"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
@@ -233,7 +233,7 @@ func TestBackupWhileClientsPush(t *testing.T) {
 		default:
 		}
 		begun := time.Now()
-		report, err := backup.NewExporter(registry, backup.ExportOptions{Snapshots: true, NoSync: true}).Run(t.Context(), filepath.Join(dir, "backup"))
+		report, err := export.NewExporter(registry, export.ExportOptions{Snapshots: true, NoSync: true}).Run(t.Context(), filepath.Join(dir, "backup"))
 		require.NoError(t, err)
 		require.Empty(t, report.Problems)
 		snapshots = append(snapshots, snapshot{report.Path, begun, time.Now()})
@@ -293,7 +293,7 @@ func restored(t *testing.T, path string) map[string]digest.Digest {
 	defer func() { require.NoError(t, records.Close()) }()
 	s, err := images.New(records, images.Options{})
 	require.NoError(t, err)
-	source, err := backup.Open(t.Context(), path)
+	source, err := export.Open(t.Context(), path)
 	require.NoError(t, err)
 	defer source.Close()
 	report, err := importer.New(source, s, importer.Options{}).Run(t.Context())

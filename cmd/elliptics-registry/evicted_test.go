@@ -16,7 +16,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/admin/backup"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/export"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
@@ -167,7 +167,7 @@ func TestToolsFindLostObjects(t *testing.T) {
 		}
 		return false
 	})
-	var exported backup.ExportReport
+	var exported export.ExportReport
 	s.json(cli.StatusProblems, "export "+filepath.Join(t.TempDir(), "all.tar"), &exported)
 	require.Equal(t, [2]int{3, 1}, [2]int{exported.ProblemCount, exported.EvictedBlobs})
 	require.Equal(t, fsck.Evicted{Blobs: 4, Bytes: evictedBytes, Lost: 3, Verified: 1}, s.check(cli.StatusProblems, "fsck --download"))

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
-	"github.com/elliptics-registry/elliptics-registry/internal/admin/backup"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/export"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -55,7 +55,7 @@ type exportFlags struct {
 	settings   settingsFlags
 	report     cli.ReportFlags
 	rate       cli.ByteRate
-	options    backup.ExportOptions
+	options    export.ExportOptions
 	since      string
 	groups     []uint
 	acceptLoss bool
@@ -101,7 +101,7 @@ func (f *exportFlags) run(cmd *cobra.Command, destination string, repositories [
 	case f.since != "" && f.options.Snapshots:
 		return cli.Usagef("--since cannot be used with --snapshot, because every dated export must be complete")
 	}
-	if err := backup.CheckDestination(destination, f.options.Snapshots); err != nil {
+	if err := export.CheckDestination(destination, f.options.Snapshots); err != nil {
 		return cli.UsageError{Err: err}
 	}
 	if err := errors.Join(checkJobs(f.options.Jobs), f.report.Check()); err != nil {
@@ -114,7 +114,7 @@ func (f *exportFlags) run(cmd *cobra.Command, destination string, repositories [
 	}
 	warnWithoutEmbeddedNode(cmd, &settings.Storage, "accept-loss")
 	if f.since != "" {
-		if f.options.Since, err = backup.ReadBase(cmd.Context(), f.since, destination); err != nil {
+		if f.options.Since, err = export.ReadBase(cmd.Context(), f.since, destination); err != nil {
 			return cli.Usagef("--since: %v", explainPermission(err))
 		}
 	}
@@ -122,7 +122,7 @@ func (f *exportFlags) run(cmd *cobra.Command, destination string, repositories [
 		f.options.Outdated = outdated
 		f.options.Tokens, f.options.NoSync = tokens.Save, settings.Storage.Sync == "none"
 		_, f.bucketErr = attachBucket(settings, store)
-		return f.runExport(cmd, backup.NewExporter(store, f.options), destination)
+		return f.runExport(cmd, export.NewExporter(store, f.options), destination)
 	})
 }
 
@@ -148,7 +148,7 @@ func (f *exportFlags) load() (*config.Settings, error) {
 	return settings, checkStore(*p)
 }
 
-func (f *exportFlags) runExport(cmd *cobra.Command, ex *backup.Exporter, destination string) error {
+func (f *exportFlags) runExport(cmd *cobra.Command, ex *export.Exporter, destination string) error {
 	show := cli.StartProgress(cmd, f.report.Quiet)
 	defer show.End()
 	show.Follow(func() cli.Stage {
@@ -166,7 +166,7 @@ func (f *exportFlags) runExport(cmd *cobra.Command, ex *backup.Exporter, destina
 		ended = errors.New("interrupted; to continue, run the same command again")
 	case errors.Is(ended, store.ErrEvicted) && f.bucketErr != nil:
 		ended = fmt.Errorf("cannot export the layers that are only in the bucket: %w", f.bucketErr)
-	case errors.Is(ended, backup.ErrDestination):
+	case errors.Is(ended, export.ErrDestination):
 		ended = cli.UsageError{Err: ended}
 	}
 	if ended == nil || report.ProblemCount > 0 {
@@ -188,14 +188,14 @@ func (f *exportFlags) runExport(cmd *cobra.Command, ex *backup.Exporter, destina
 // errIncompleteExport means that an export has finished, but had to leave out some of the content.
 var errIncompleteExport = errors.New("cannot export")
 
-func describeNewestTag(r *backup.ExportReport) string {
+func describeNewestTag(r *export.ExportReport) string {
 	if r.NewestTag.IsZero() {
 		return "it has no tags"
 	}
 	return "its newest tag was set at " + r.NewestTag.Format(time.RFC3339)
 }
 
-func printExported(w io.Writer, r *backup.ExportReport, quiet bool) {
+func printExported(w io.Writer, r *export.ExportReport, quiet bool) {
 	for _, p := range r.Problems {
 		fmt.Fprintln(w, "failed:", p)
 	}

@@ -21,7 +21,7 @@ import (
 	"oras.land/oras-go/v2/registry/remote/auth"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/follow"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
 )
 
 // robotClient pushes and pulls with a token. It caches bearer tokens, as container clients do, and

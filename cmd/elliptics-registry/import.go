@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
-	"github.com/elliptics-registry/elliptics-registry/internal/admin/backup"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/export"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/restore"
@@ -21,8 +21,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/importer"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -136,8 +136,8 @@ func (f *importFlags) run(cmd *cobra.Command, name string, repositories []string
 	if isURL(name) {
 		return f.importRegistry(cmd, name)
 	}
-	name = backup.Newest(name)
-	source, err := backup.Open(cmd.Context(), name)
+	name = export.Newest(name)
+	source, err := export.Open(cmd.Context(), name)
 	// The argument is not an existing file, so the user may have meant a registry's host name.
 	if errors.Is(err, os.ErrNotExist) && !filepath.IsAbs(name) {
 		if strings.Contains(name, "@") { // Do not echo a name that may contain a password.

@@ -10,7 +10,7 @@ import (
 
 	docker "oras.land/oras-go/v2/registry/remote/credentials"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/images/remote"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 )
 
 // credentialHelperTimeout limits the run time of a credential helper, which may ask for a

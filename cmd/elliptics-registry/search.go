@@ -13,7 +13,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/search"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 )
 
 func searchCommand() *cobra.Command {

@@ -17,7 +17,7 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/admin/backup"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/export"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/importv1"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/scanner"
@@ -26,11 +26,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/restore"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/follow"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/search"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 )
 
 // eachCommand calls f with each command and its name, except for the root command.
@@ -94,7 +94,7 @@ var jsonDocuments = map[string]struct {
 	"history":                        {"history shop/app:1.0", tagVersion{}},
 	"ls":                             {"ls shop/app", imageList{}},
 	"rm":                             {"rm shop/other:1.0", imageRemovalReport{}},
-	"export":                         {"export FILE-images", backup.ExportReport{}},
+	"export":                         {"export FILE-images", export.ExportReport{}},
 	"import":                         {"", importer.Report{}}, // TestImport runs it
 	"import-v1":                      {"", importv1.Report{}}, // TestImportV1 runs it
 	"merge":                          {"merge --dry-run", fsck.MergeReport{}},

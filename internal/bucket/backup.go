@@ -13,7 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/catalog"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/contents"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/lease"
 )
 
@@ -157,5 +157,5 @@ func (b *Backup) Watch(ctx context.Context) {
 // token. The leader computes the hash about once a second, so that it can back up such a change
 // without waiting for the next regular round.
 func (b *Backup) fingerprint(ctx context.Context) (string, error) {
-	return catalog.Fingerprint(ctx, b.store, b.opt.Tokens)
+	return contents.Fingerprint(ctx, b.store, b.opt.Tokens)
 }

@@ -1,5 +1,5 @@
 // Package bucket continuously backs up a registry to an S3 bucket. Package layout defines the
-// objects, package catalog finds the changes, and package restore reads a backup.
+// objects, package contents finds the changes, and package restore reads a backup.
 //
 // Client requests never wait for the bucket, except for those that need an evicted blob, which is a
 // blob that is stored only in the bucket.

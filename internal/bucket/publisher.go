@@ -11,7 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/catalog"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/contents"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
@@ -32,7 +32,7 @@ type publisher struct {
 
 	inventory *inventory // nil if the bucket must be listed again
 	listed    time.Time  // when the inventory was listed
-	catalog   *catalog.Catalog
+	contents  *contents.Table
 	// hourlyDue makes the next scan also read the data that is normally backed up only once an
 	// hour, such as pull times and scan findings.
 	hourlyDue  bool
@@ -107,7 +107,7 @@ func (p *publisher) forget() {
 
 // rescan makes the next round read the whole registry.
 func (p *publisher) rescan() {
-	p.catalog = nil
+	p.contents = nil
 	p.head = layout.Name{}
 	p.waiting = nil
 }
@@ -337,23 +337,23 @@ func hasLostNewest(before, after *layout.History, branch string) bool {
 // capture scans the registry. It publishes a snapshot if anything has changed, and at least once an
 // hour even without a change.
 func (p *publisher) capture(ctx context.Context) error {
-	if p.catalog == nil {
-		p.catalog = catalog.New(p.store, catalog.Options{Salt: p.state.Value.ID, Need: p.uploads.need, Tokens: p.opt.Tokens, PartSize: p.catalogPart})
+	if p.contents == nil {
+		p.contents = contents.New(p.store, contents.Options{Salt: p.state.Value.ID, Need: p.uploads.need, Tokens: p.opt.Tokens, PartSize: p.catalogPart})
 	}
 	began, scan := p.opt.Now(), p.uploads.beginScan()
 	// Some data, such as pull times, is normally read only for the first snapshot of each hour. The
 	// last condition is a fallback: if a new hour begins between a scan and the writing of its
 	// snapshot, that snapshot becomes the hour's first without having read the data.
 	if p.hourlyDue || p.state.Value.IsHourOver(began) || began.Sub(p.hourlyRead) > time.Hour {
-		p.catalog.RefreshHourly()
+		p.contents.RefreshHourly()
 		p.hourlyRead = began
 	}
-	if err := p.catalog.Scan(ctx); err != nil {
+	if err := p.contents.Scan(ctx); err != nil {
 		return err
 	}
 	p.hourlyDue = false
-	parts, problems := p.catalog.Parts(), p.catalog.Problems()
-	unchanged := slices.EqualFunc(parts, p.headParts, func(a catalog.Part, b layout.Part) bool { return a.Fingerprint == b.Fingerprint })
+	parts, problems := p.contents.Parts(), p.contents.Problems()
+	unchanged := slices.EqualFunc(parts, p.headParts, func(a contents.Part, b layout.Part) bool { return a.Fingerprint == b.Fingerprint })
 	if !unchanged || p.head.IsZero() || len(problems) != p.problems || p.state.Value.IsHourOver(began) {
 		if err := p.publish(ctx, parts); err != nil {
 			return err
@@ -374,12 +374,12 @@ func (p *publisher) capture(ctx context.Context) error {
 // publish writes a snapshot with the result of the last scan. It then lists the sweeps, and fails
 // if one has begun since the inventory was listed. That sweep may have missed the new snapshot, and
 // may therefore delete objects that the snapshot needs.
-func (p *publisher) publish(ctx context.Context, parts []catalog.Part) (err error) {
+func (p *publisher) publish(ctx context.Context, parts []contents.Part) (err error) {
 	s := &p.state.Value
-	snapshot := &layout.Snapshot{Time: p.opt.Now().UTC(), Complete: s.Complete, Kinds: p.catalog.Kinds(), Problems: len(p.catalog.Problems())}
-	snapshot.Manifests, snapshot.Tags = p.catalog.Count()
-	if snapshot.Parts, err = p.writeParts(ctx, parts); errors.Is(err, catalog.ErrChanged) {
-		p.catalog = nil
+	snapshot := &layout.Snapshot{Time: p.opt.Now().UTC(), Complete: s.Complete, Kinds: p.contents.Kinds(), Problems: len(p.contents.Problems())}
+	snapshot.Manifests, snapshot.Tags = p.contents.Count()
+	if snapshot.Parts, err = p.writeParts(ctx, parts); errors.Is(err, contents.ErrChanged) {
+		p.contents = nil
 		return errContentChanged
 	} else if err != nil {
 		return err
@@ -413,7 +413,7 @@ func (p *publisher) publish(ctx context.Context, parts []catalog.Part) (err erro
 
 // writeParts uploads the parts of the catalog that the bucket lacks, and returns the locations of
 // all parts. If it fails, the next call reuses the parts that were already uploaded.
-func (p *publisher) writeParts(ctx context.Context, parts []catalog.Part) ([]layout.Part, error) {
+func (p *publisher) writeParts(ctx context.Context, parts []contents.Part) ([]layout.Part, error) {
 	written := make([]layout.Part, len(parts))
 	for i, part := range parts {
 		written[i] = p.parts[part.Fingerprint]
@@ -422,7 +422,7 @@ func (p *publisher) writeParts(ctx context.Context, parts []catalog.Part) ([]lay
 		if written[i].Key != "" {
 			return nil
 		}
-		lines, err := p.catalog.Lines(ctx, parts[i])
+		lines, err := p.contents.Lines(ctx, parts[i])
 		if err != nil {
 			return err
 		}

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
 )
 
 // NewRoom returns a transfer.Room for the store. An operation that copies images into the store,

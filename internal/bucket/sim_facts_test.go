@@ -39,8 +39,8 @@ func init() {
 	plantedBugs = append(plantedBugs, []struct{ name, file, old, new string }{
 		{"a repeated push leaves no trace", "../images/put.go", "case p.fromClient():", "case !BUG && p.fromClient():"},
 		{"a restore forgets when a manifest was pushed", "restore/load.go", "loaded.ManifestTimes = m.times", "if !BUG { OLD }"},
-		{"pulls are never read again", "../images/catalog/facts.go", "{ c.hourlyDue = true }", "{ c.hourlyDue = c.hourlyDue || !BUG }"},
-		{"pulls are uploaded in every round", "../images/catalog/facts.go", "k.Hourly && !c.hourlyDue", "!BUG && OLD"},
+		{"pulls are never read again", "../images/contents/facts.go", "{ c.hourlyDue = true }", "{ c.hourlyDue = c.hourlyDue || !BUG }"},
+		{"pulls are uploaded in every round", "../images/contents/facts.go", "k.Hourly && !c.hourlyDue", "!BUG && OLD"},
 		{"outdated pulls are trusted", "restore/load_facts.go", "<= maxPullsAge", "OLD || BUG"},
 		{"going back undoes blocks and revocations", "restore/facts.go", "if k.FromNewest {", "if k.FromNewest && !BUG {"},
 		{"going back undoes a purge", "restore/load.go", "len(r.purged) > 0", "!BUG && OLD"},
@@ -48,7 +48,7 @@ func init() {
 		{"a missing kind counts as empty", "restore/facts.go", "slices.Contains(snapshot.Kinds, k.Name)", "BUG || OLD"},
 		{"an outdated purge marker removes an image", "restore/load_facts.go", "r.follows(h.Name)", "!BUG && OLD"},
 		{"a tag goes back beyond a restore that left it out", "restore/fallback.go", "isTruncated &&", "(BUG || isTruncated) &&"},
-		{"the purges of earlier versions are not saved", "../images/catalog/facts.go", "_ = c.store.ListEarlierPurges(ctx)", "if !BUG { OLD }"},
+		{"the purges of earlier versions are not saved", "../images/contents/facts.go", "_ = c.store.ListEarlierPurges(ctx)", "if !BUG { OLD }"},
 	}...)
 }
 

@@ -10,7 +10,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/catalog"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/contents"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -137,7 +137,7 @@ func (u *uploader) beginScan() uint64 {
 	return u.scan
 }
 
-// need queues a blob unless the bucket has it. It implements catalog.Options.Need.
+// need queues a blob unless the bucket has it. It implements contents.Options.Need.
 func (u *uploader) need(ctx context.Context, d digest.Digest, statedSize int64) error {
 	u.mu.Lock()
 	known := u.inventory.has(d, statedSize) || u.pending[d] != nil
@@ -155,7 +155,7 @@ func (u *uploader) need(ctx context.Context, d digest.Digest, statedSize int64) 
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if version, ok := u.corrupt[d]; ok && version == rec.Timestamp {
-		return catalog.ErrLost
+		return contents.ErrLost
 	}
 	// Check the inventory again with the blob's real size, because statedSize comes from a
 	// manifest, and an imported manifest can state a wrong size.
@@ -169,14 +169,14 @@ func (u *uploader) need(ctx context.Context, d digest.Digest, statedSize int64) 
 	return nil
 }
 
-// readRecord returns the record of a blob, or fails with catalog.ErrLost if it has no content.
+// readRecord returns the record of a blob, or fails with contents.ErrLost if it has no content.
 func (u *uploader) readRecord(ctx context.Context, d digest.Digest) (*format.Record, error) {
 	rec, err := u.store.BlobRecord(ctx, d)
 	if db.Unreadable(rec) && rec.Evicted != nil {
-		return nil, catalog.ErrObjectLost
+		return nil, contents.ErrObjectLost
 	}
 	if images.IsLost(err) || err == nil && !db.Visible(rec) && !db.Revivable(rec) {
-		return nil, catalog.ErrLost
+		return nil, contents.ErrLost
 	}
 	return rec, err
 }
@@ -261,7 +261,7 @@ func (u *uploader) uploadNext(ctx context.Context, queue int) (found bool, err e
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	switch {
-	case errors.Is(err, catalog.ErrLost):
+	case errors.Is(err, contents.ErrLost):
 		u.lost, err = true, nil
 	case err != nil || inv != u.inventory:
 		// Queue the blob again after an error, and also if the inventory was replaced during the
@@ -324,7 +324,7 @@ func (u *uploader) attempt(ctx context.Context, up *upload, inv *inventory) erro
 		inv.set(up.digest, up.size, time.Time{})
 	case errors.Is(err, errMismatch), images.IsLost(err), errors.Is(err, images.ErrBlobUnknown):
 		u.corrupt[up.digest] = rec.Timestamp
-		return catalog.ErrLost
+		return contents.ErrLost
 	}
 	return err
 }

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/delay"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
 )
 
 var delayDamaged = problem.Define("mirror-delay-damaged", problem.Critical)

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/pullrules"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
 )
 
 var servesUnscanned = problem.Define("pull-rule-unscanned", problem.Warning)

@@ -10,7 +10,7 @@ import (
 
 	"github.com/distribution/distribution/v3/health"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/images/follow"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/signin"
 )

@@ -9,7 +9,7 @@ import (
 	"net/url"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/remote"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 )
 
 // NewLocal returns a Client that sends all requests to the given address on this machine, whatever

@@ -39,7 +39,7 @@ func TestTableHasEveryDeclaredKey(t *testing.T) {
 			}
 		}
 	}
-	for _, dir := range []string{"../../images", "../../bucket", "../../server", "../../admin"} {
+	for _, dir := range []string{"../../images", "../../supplychain", "../../replication", "../../bucket", "../../server", "../../admin"} {
 		require.NoError(t, filepath.WalkDir(dir, func(file string, _ fs.DirEntry, err error) error {
 			if err != nil || !strings.HasSuffix(file, ".go") || strings.HasSuffix(file, "_test.go") {
 				return err

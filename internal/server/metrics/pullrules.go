@@ -3,7 +3,7 @@ package metrics
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/images/pullrules"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
 )
 
 var pullRuleImages = desc("pull_rule_images", "Recently pulled images that violate a pull rule now, or will within 14 days.", "rule", "status")

@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/follow"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/remote"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 )
 
 // Follow converts the configuration's follow section, which lists the registries to copy

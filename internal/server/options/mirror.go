@@ -17,8 +17,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/mirrorcache"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirrorcache"
 )
 
 // Proxy converts the proxy section to the options of package mirror.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/mirrorcache"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirrorcache"
 )
 
 // OpenMirror returns the configured pull-through cache, for tools that run alongside the registry.

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/signatures"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
 )
 
 // Attached is a signature, an SBOM, or another artifact that refers to an image.

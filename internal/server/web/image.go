@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/pullrules"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/signatures"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
 )
 
 // Image is the page of one image or artifact.

@@ -17,7 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/jsonlimit"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/sbom"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/signatures"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
 )
 
 // The pages read pushed content, which is untrusted. These constants limit the size of that content

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/images/search"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 )
 
 // SearchPage is the page that searches all repositories.

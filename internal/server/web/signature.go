@@ -9,7 +9,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/signatures"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
 )
 
 // Signature is the result of verifying one signature.

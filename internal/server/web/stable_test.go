@@ -7,7 +7,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/search"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 )
 
 // documentTypes are the types of all JSON responses.

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/pullrules"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/search"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 )
 
 // VulnerabilitiesPage lists the vulnerabilities of all images that the viewer may pull, with the

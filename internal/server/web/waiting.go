@@ -3,7 +3,7 @@ package web
 import (
 	"slices"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/images/delay"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
 )
 
 // WaitingImages lists new upstream images that the pull-through cache does not serve yet. An

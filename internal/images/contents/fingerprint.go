@@ -1,0 +1,37 @@
+package contents
+
+import (
+	"context"
+	"crypto/sha256"
+	"math"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// Fingerprint returns a value that changes with each push, each deletion, and each change of a
+// token, in any process. It costs much less than a scan. tokens lists the stored tokens, and may be
+// nil.
+//
+// A push changes the value shortly before it writes its tag. A scan that starts as soon as the
+// value changes may therefore still miss that tag.
+func Fingerprint(ctx context.Context, store *images.Store, tokens func(context.Context, func(stored []byte) error) error) (string, error) {
+	ctx = kv.AsOf(ctx, time.Now())
+	names, _, err := store.Repositories(ctx, "", math.MaxInt)
+	if err != nil {
+		return "", err
+	}
+	repositories, err := store.Fingerprints(ctx, names)
+	if err != nil {
+		return "", err
+	}
+	hash := sha256.New()
+	for _, r := range repositories {
+		hash.Write([]byte(r.Fingerprint))
+	}
+	if tokens != nil {
+		err = tokens(ctx, func(stored []byte) error { hash.Write(stored); return nil })
+	}
+	return string(hash.Sum(nil)), err
+}

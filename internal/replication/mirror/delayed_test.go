@@ -1,0 +1,396 @@
+package mirror_test
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+)
+
+const (
+	testDelay   = 10 * time.Hour
+	delayedName = "upstream.example/app"
+)
+
+// delayedTag is a movingTag with a delay and a running poller.
+type delayedTag struct {
+	*movingTag
+	registries *mirror.Registries
+}
+
+// withDelayedTag runs a test in a synctest bubble, after a client has pulled the tag's first image.
+func withDelayedTag(t *testing.T, test func(t *testing.T, m *delayedTag, first digest.Digest)) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := &delayedTag{movingTag: newMovingTag(t, "upstream.example")}
+		m.store, m.groups = newStore(t, images.Options{})
+		m.start(testDelay)
+		first := m.move()
+		m.mustPull("amd64", first)
+		test(t, m, first)
+	})
+}
+
+func (m *delayedTag) start(delay time.Duration) {
+	m.Close()
+	time.Sleep(time.Second)
+	var err error
+	m.registries, err = mirror.NewRegistries(m.store, []mirror.Registry{{Options: mirror.Options{
+		Name: m.name, URL: "http://upstream.example", CheckInterval: checkInterval, Delay: delay, Dial: m.network.dial, Lookup: lookupInMemory,
+	}}})
+	require.NoError(m.t, err)
+	m.Mirror = m.registries.Mirrors()[0]
+	m.client = &http.Client{Transport: within{api.New(m.Mirror, api.Options{Secret: []byte("a secret of the test that is long")})}}
+	m.registries.Poll()
+	synctest.Wait()
+}
+
+// move points the upstream tag to a new image, and waits until the next pull would notice that.
+func (m *delayedTag) move() digest.Digest {
+	m.version++
+	d := m.pushImage("amd64", "stable").Digest
+	time.Sleep(2 * checkInterval)
+	return d
+}
+
+func (m *delayedTag) moveBack(d digest.Digest) {
+	image, err := m.upstream.Manifest(m.t.Context(), "app", d)
+	require.NoError(m.t, err)
+	_, err = m.upstream.PutManifest(m.t.Context(), "app", images.PutManifest{Content: image.Content, Tags: []string{"stable"}})
+	require.NoError(m.t, err)
+	time.Sleep(2 * checkInterval)
+}
+
+func (m *delayedTag) deleteUpstream(d digest.Digest) {
+	require.NoError(m.t, m.upstream.DeleteManifest(m.t.Context(), "app", d, ""))
+}
+
+// evict removes the tag and its image from the cache.
+func (m *delayedTag) evict() {
+	if tag, err := m.store.Tag(m.t.Context(), delayedName, "stable"); !errors.Is(err, images.ErrTagUnknown) {
+		require.NoError(m.t, m.store.DeleteManifest(m.t.Context(), delayedName, tag.Digest, ""))
+	}
+}
+
+func (m *delayedTag) block(d digest.Digest) {
+	require.NoError(m.t, m.store.Block(m.t.Context(), images.Block{Image: delayedName + "@" + string(d)}))
+	time.Sleep(2 * checkInterval)
+}
+
+func (m *delayedTag) waiting() (digests []digest.Digest) {
+	list, err := m.registries.Waiting(m.t.Context(), delayedName)
+	require.NoError(m.t, err)
+	for _, image := range list {
+		digests = append(digests, image.Digest)
+	}
+	return digests
+}
+
+// failStorage makes the requests of one kind fail if their key contains the given text.
+func (m *delayedTag) failStorage(operation, text string) {
+	m.groups.SetFaults(func(_ uint32, op, key string) (before, after error) {
+		if op == operation && strings.Contains(key, text) {
+			return errors.New("the disk has failed"), nil
+		}
+		return nil, nil
+	}, nil)
+}
+
+// Whatever happens to the mirror, clients get no image that upstream withdraws within the delay. No
+// pull fails, and legitimate images arrive in the end.
+func TestHijackIsNeverServed(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(12) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			withDelayedTag(t, func(t *testing.T, m *delayedTag, good digest.Digest) {
+				r := rand.New(rand.NewPCG(seed, 0))
+				legitimate := map[digest.Digest]bool{good: true}
+				live := func() {
+					for range 4 {
+						switch r.IntN(7) {
+						case 0:
+							m.start(testDelay)
+						case 1:
+							m.evict()
+						case 2:
+							m.failStorage("read", []string{"", "tag:", db.DelayedList}[r.IntN(3)])
+						case 3:
+							m.failStorage("write", []string{"", db.DelayedList}[r.IntN(2)])
+						}
+						got, err := m.pull("amd64")
+						require.NoError(t, err)
+						require.True(t, legitimate[got])
+						m.groups.SetFaults(nil, nil)
+						time.Sleep(time.Duration(r.IntN(120)) * time.Minute)
+					}
+				}
+				for range 6 {
+					hijacked := m.move()
+					live()
+					if r.IntN(2) == 0 {
+						m.moveBack(good)
+					} else {
+						good = m.move()
+						legitimate[good] = true
+						m.deleteUpstream(hijacked)
+					}
+					live()
+				}
+				_, err := m.pull("amd64")
+				require.NoError(t, err)
+				time.Sleep(testDelay + time.Hour)
+				m.mustPull("amd64", good)
+			})
+		})
+	}
+}
+
+func TestDelayedTagAdvancesWithoutPulls(t *testing.T) {
+	withDelayedTag(t, func(t *testing.T, m *delayedTag, first digest.Digest) {
+		second := m.move()
+		m.mustPull("amd64", first)
+		time.Sleep(testDelay / 2)
+		third := m.move()
+		time.Sleep(testDelay/2 - 3*checkInterval)
+		require.Equal(t, []digest.Digest{second, third}, m.waiting())
+		m.upstream.takeRequests()
+		time.Sleep(time.Hour)
+		require.Equal(t, []digest.Digest{third}, m.waiting())
+		require.Contains(t, strings.Join(m.upstream.takeRequests(), "\n"), "GET app/blobs/")
+
+		time.Sleep(testDelay)
+		require.Empty(t, m.waiting())
+		require.NotContains(t, strings.Join(m.upstream.takeRequests(), "\n"), "GET", "nobody has pulled the second image")
+		m.upstream.setFault(dropsConnection)
+		m.mustPull("amd64", second)
+		m.upstream.setFault(nil)
+		time.Sleep(2 * checkInterval)
+		m.mustPull("amd64", third)
+	})
+}
+
+func TestOutageProlongsTheDelay(t *testing.T) {
+	withDelayedTag(t, func(t *testing.T, m *delayedTag, first digest.Digest) {
+		second := m.move()
+		m.mustPull("amd64", first)
+		failure := func() string {
+			for _, s := range m.store.DB().Records().Tasks().Statuses() {
+				if s.Name == "mirror-delay" {
+					return s.Error
+				}
+			}
+			return "no task"
+		}
+		m.upstream.setFault(respondsWith(http.StatusServiceUnavailable))
+		time.Sleep(30 * time.Minute)
+		require.Empty(t, failure())
+		time.Sleep(2 * testDelay)
+		require.Contains(t, failure(), "the waiting images of upstream.example/app:stable cannot advance")
+		m.mustPull("amd64", first)
+		m.upstream.setFault(nil)
+		time.Sleep(30 * time.Minute)
+		require.Empty(t, failure())
+		m.mustPull("amd64", second)
+	})
+}
+
+func TestDelayDoesNotProlongAHijack(t *testing.T) {
+	withDelayedTag(t, func(t *testing.T, m *delayedTag, first digest.Digest) {
+		hijacked := m.move()
+		mature := func() {
+			m.mustPull("amd64", first)
+			time.Sleep(testDelay + time.Hour)
+			m.mustPull("amd64", hijacked)
+		}
+		mature()
+		m.moveBack(first)
+		m.mustPull("amd64", first)
+		m.moveBack(hijacked)
+		mature()
+
+		m.block(hijacked)
+		m.refused("app/manifests/stable", http.StatusForbidden, "DENIED")
+		fix := m.move()
+		m.mustPull("amd64", fix)
+
+		m.block(m.move())
+		m.mustPull("amd64", fix)
+		require.Empty(t, m.waiting())
+	})
+}
+
+func TestReleaseOfAWaitingImage(t *testing.T) {
+	withDelayedTag(t, func(t *testing.T, m *delayedTag, first digest.Digest) {
+		release := func(d digest.Digest) (digest.Digest, error) {
+			return m.registries.Release(t.Context(), mirror.Image{Repository: delayedName, Tag: "stable", Digest: d})
+		}
+		var moves []digest.Digest
+		for range 3 {
+			moves = append(moves, m.move())
+			m.mustPull("amd64", first)
+		}
+		_, err := release(digest.FromString("unknown"))
+		require.ErrorIs(t, err, mirror.ErrNotWaiting)
+		m.deleteUpstream(moves[0])
+		_, err = release(moves[0])
+		require.ErrorContains(t, err, "cannot confirm")
+		_, err = release(moves[1])
+		require.NoError(t, err)
+		m.mustPull("amd64", moves[1])
+		require.Equal(t, moves[2:], m.waiting())
+
+		fix := m.move()
+		released, err := release("")
+		require.NoError(t, err)
+		require.Equal(t, fix, released)
+		require.Empty(t, m.waiting())
+		m.upstream.setFault(dropsConnection)
+		m.mustPull("amd64", fix)
+	})
+}
+
+func TestDeletingThePreviousImageDoesNotEndTheDelay(t *testing.T) {
+	withDelayedTag(t, func(t *testing.T, m *delayedTag, first digest.Digest) {
+		m.deleteUpstream(first)
+		time.Sleep(2 * checkInterval)
+		m.mustPull("amd64", first)
+		second := m.move()
+		m.mustPull("amd64", first)
+		m.evict()
+		require.Contains(t, string(m.refused("app/manifests/stable", http.StatusForbidden, "DENIED").body), "mirror release upstream.example/app:stable")
+		time.Sleep(testDelay)
+		m.mustPull("amd64", second)
+	})
+}
+
+func TestDelayWithRefusals(t *testing.T) {
+	withDelayedTag(t, func(t *testing.T, m *delayedTag, first digest.Digest) {
+		refuse := func(reference string) {
+			m.upstream.setFault(refuses("/manifests/"+reference, http.StatusForbidden, "DENIED"))
+			time.Sleep(2 * checkInterval)
+		}
+		second := m.move()
+		m.mustPull("amd64", first)
+		refuse("stable")
+		time.Sleep(2 * testDelay)
+		m.mustPull("amd64", first)
+
+		refuse(string(second))
+		third := m.move()
+		m.mustPull("amd64", first)
+		for _, reference := range []string{string(first), ""} {
+			m.block(second)
+			refuse(reference)
+			require.Contains(t, string(m.refused("app/manifests/stable", http.StatusForbidden, "DENIED").body), "it is vulnerable")
+			m.refused("app/manifests/"+string(first), http.StatusForbidden, "DENIED")
+		}
+		m.upstream.setFault(nil)
+		time.Sleep(testDelay)
+		m.mustPull("amd64", third)
+	})
+}
+
+func TestDelayIsSwitchedOn(t *testing.T) {
+	withDelayedTag(t, func(t *testing.T, m *delayedTag, _ digest.Digest) {
+		m.start(0)
+		m.groups.SetFaults(func(_ uint32, _, key string) (before, after error) {
+			if strings.Contains(key, db.DelayedList) {
+				t.Error("a mirror without a delay has used", key)
+			}
+			return nil, nil
+		}, nil)
+		second := m.move()
+		m.mustPull("amd64", second)
+		other := m.pushImage("amd64", "other").Digest
+		require.Equal(t, other, digest.FromBytes(m.do("GET", "app/manifests/other").body))
+		m.groups.SetFaults(nil, nil)
+
+		m.start(testDelay)
+		m.evict()
+		m.move()
+		m.pushImage("amd64", "other")
+		m.mustPull("amd64", second)
+		require.Equal(t, other, digest.FromBytes(m.do("GET", "app/manifests/other").body))
+	})
+}
+
+func TestWhatIsNotDelayed(t *testing.T) {
+	withDelayedTag(t, func(t *testing.T, m *delayedTag, first digest.Digest) {
+		signature := images.CosignTags(first)[0]
+		for i := range 2 {
+			m.move()
+			tag := fmt.Sprint("new", i)
+			d := m.pushImage("amd64", signature, tag).Digest
+			for _, reference := range []string{signature, tag, string(d)} {
+				require.Equal(t, d, digest.FromBytes(m.do("GET", "app/manifests/"+reference).body), reference)
+			}
+			m.mustPull("amd64", first)
+		}
+	})
+}
+
+func TestUnreadableStateDoesNotMakeATagNew(t *testing.T) {
+	withDelayedTag(t, func(t *testing.T, m *delayedTag, first digest.Digest) {
+		m.move()
+		m.evict()
+		m.failStorage("read", db.DelayedList)
+		m.start(testDelay)
+		require.GreaterOrEqual(t, m.do("GET", "app/manifests/stable").StatusCode, 500)
+		m.groups.SetFaults(nil, nil)
+		m.mustPull("amd64", first)
+	})
+}
+
+func TestDamagedStateDoesNotMakeATagNew(t *testing.T) {
+	withDelayedTag(t, func(t *testing.T, m *delayedTag, _ digest.Digest) {
+		second := m.move()
+		m.evict()
+		m.groups.Damage(1, db.DelayedList)
+		records, err := store.New(m.groups, store.Options{})
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, records.Close()) })
+		m.store, err = images.New(records, images.Options{})
+		require.NoError(t, err)
+		m.start(testDelay)
+		_, err = m.Tagged(t.Context(), "app", "stable")
+		require.ErrorIs(t, err, delay.ErrDamaged)
+		_, err = m.registries.Release(t.Context(), mirror.Image{Repository: delayedName, Tag: "stable"})
+		require.NoError(t, err)
+		m.mustPull("amd64", second)
+	})
+}
+
+func TestWrongClockDoesNotShortenTheDelay(t *testing.T) {
+	withDelayedTag(t, func(t *testing.T, m *delayedTag, first digest.Digest) {
+		restart := func(behind time.Duration) {
+			now := func() time.Time { return time.Now().Add(-behind) }
+			records, err := store.New(m.groups, store.Options{Now: now})
+			require.NoError(t, err)
+			t.Cleanup(func() { require.NoError(t, records.Close()) })
+			m.store, err = images.New(records, images.Options{Now: now})
+			require.NoError(t, err)
+			m.start(testDelay)
+		}
+		restart(10 * testDelay)
+		second := m.move()
+		m.mustPull("amd64", first)
+		restart(0)
+		m.mustPull("amd64", first)
+		time.Sleep(2 * testDelay)
+		m.mustPull("amd64", second)
+	})
+}

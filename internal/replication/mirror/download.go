@@ -1,0 +1,379 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
+)
+
+const (
+	// smallBlob is the size in bytes up to which a blob is stored with a single write, without
+	// making partial data available. If the first request for such a blob fails, the retry stores
+	// it in parts like a large blob.
+	smallBlob = 1 << 20
+	// A download is stored in parts, and clients can read a part only once it is complete. A part
+	// ends after partSize bytes or at a time limit, whichever comes first. The time limit grows
+	// from minPartTime to maxPartTime as the download goes on. That keeps the number of parts
+	// small, which matters because each part needs its own record in the storage.
+	partSize    = 32 << 20
+	minPartTime = 200 * time.Millisecond
+	maxPartTime = 5 * time.Second
+	// retryTimeout is how long a download is retried if it has not received any data yet. Once data
+	// has arrived, resumeTimeout applies instead, which is long enough for upstream to restart.
+	retryTimeout  = time.Second
+	resumeTimeout = 30 * time.Second
+	// minRetryPause and maxRetryPause limit the exponential backoff between requests that make no
+	// progress.
+	minRetryPause = 200 * time.Millisecond
+	maxRetryPause = 3 * time.Second
+	// mismatchTTL is how long a blob is proxied without being stored after a digest mismatch.
+	// storageErrorTTL is how long it is proxied after a storage error. Without these periods, each
+	// pull would leave another partial copy as garbage.
+	mismatchTTL     = time.Hour
+	storageErrorTTL = time.Minute
+	// resumableTTL is how long an interrupted download can be resumed.
+	resumableTTL = 24 * time.Hour
+)
+
+// download fetches a blob into an upload of this registry, and clients read that upload while it
+// grows. Clients therefore wait neither for each other nor for the end of the download, and a
+// broken connection loses no data.
+type download struct {
+	m          *Mirror
+	repository string
+	digest     digest.Digest
+	size       int64 // in bytes; negative if unknown
+
+	mu      sync.Mutex
+	changed chan struct{} // closed when a field below changes
+	part    *images.Blob  // the data received so far, without the final part; nil if there is none yet
+	blob    *images.Blob  // the complete, verified blob
+	err     error         // why the download failed
+	ended   bool
+	first   int64     // the size of the first part in bytes, for estimating the speed
+	firstAt time.Time // when the first part was stored
+}
+
+// download returns the download of a blob, and starts it if necessary.
+func (m *Mirror) download(repository string, d digest.Digest, size int64) *download {
+	n := &download{m: m, repository: repository, digest: d, size: size, changed: make(chan struct{})}
+	key := n.key()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if at := m.downloads[key]; at != nil {
+		return at
+	}
+	if m.closed {
+		n.err, n.ended = context.Canceled, true
+		return n
+	}
+	m.downloads[key] = n
+	m.wg.Go(func() {
+		blob, err := n.run(m.ctx)
+		if err != nil {
+			m.opt.Logger.Log(m.ctx, levelOf(err), "cannot fetch a blob", "repository", repository, "digest", d, "error", err)
+		}
+		m.mu.Lock()
+		delete(m.downloads, key)
+		m.mu.Unlock()
+		n.publish(func() {
+			n.blob = blob
+			n.err = err
+			n.ended = true
+		})
+	})
+	return n
+}
+
+func (d *download) key() string { return d.repository + "@" + string(d.digest) }
+
+func (d *download) publish(change func()) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	change()
+	close(d.changed)
+	d.changed = make(chan struct{})
+}
+
+// run fetches the blob with as many requests as necessary.
+func (d *download) run(ctx context.Context) (*images.Blob, error) {
+	waiting, cancel := context.WithTimeout(ctx, newTagTimeout)
+	defer cancel()
+	if d.m.downloadSlots.Acquire(waiting, 1) != nil {
+		return nil, d.m.up.busy(ctx)
+	}
+	defer d.m.downloadSlots.Release(1)
+	if b, err := d.m.cache.blob(ctx, d.repository, d.digest); err == nil {
+		return b, nil // Another download has just stored the blob.
+	}
+	u := d.begin(ctx)
+	b, err := d.m.cache.withReservation(ctx, d.repository, d.digest, d.size, func() (*images.Blob, error) { return u.requests(ctx) })
+	var failed *remote.Error
+	switch {
+	case err == nil, ctx.Err() != nil:
+	case errors.Is(err, remote.ErrNotFound), errors.As(err, &failed) && !errors.Is(err, errDigestMismatch):
+		if u.have > 0 {
+			d.m.resumable.Put(d.key(), u.id, resumableTTL)
+		}
+	default:
+		last := storageErrorTTL
+		if failed != nil {
+			last = d.m.mismatchTTL
+		}
+		d.m.proxyOnly.Put(d.key(), struct{}{}, last)
+		if cancelled := d.m.cache.cancel(ctx, d.repository, u.id); cancelled != nil {
+			d.m.opt.Logger.Debug("an incomplete blob stays until its upload expires", "digest", d.digest, "error", cancelled)
+		}
+	}
+	return b, err
+}
+
+// upload is the state of the goroutine that stores a download.
+type upload struct {
+	*download
+	id           string
+	have         int64
+	started      time.Time
+	storePartial bool // store even a small blob in several parts, because a request has failed
+}
+
+// begin resumes the upload that an interrupted download left behind, or starts a new upload.
+func (d *download) begin(ctx context.Context) *upload {
+	u := &upload{download: d, started: time.Now()}
+	if id, ok := d.m.resumable.Get(d.key()); ok {
+		if part, err := d.m.cache.uploaded(ctx, d.repository, id); err == nil {
+			u.id, u.storePartial = id, true
+			u.grown(part)
+			return u
+		}
+	}
+	u.id = images.NewUploadID()
+	return u
+}
+
+// grown is called when another part of the blob has been stored. It makes the data stored so far
+// available to the waiting clients. It withholds the last part, which clients may read only after
+// the digest has been verified.
+func (u *upload) grown(part *images.Blob) {
+	u.have = part.Size
+	if u.size < 0 || u.have < u.size {
+		u.publish(func() {
+			u.part = part
+			if u.firstAt.IsZero() {
+				u.first, u.firstAt = part.Size, time.Now()
+			}
+		})
+	}
+}
+
+// requests sends upstream requests until the blob is complete, a permanent error occurs, or the
+// retries time out.
+func (u *upload) requests(ctx context.Context) (*images.Blob, error) {
+	pause, since := minRetryPause, time.Time{}
+	for {
+		before := u.have
+		b, err := u.request(ctx)
+		var failed *remote.Error
+		if err == nil || !errors.As(err, &failed) || !failed.IsTransient() || errors.Is(err, errDigestMismatch) || ctx.Err() != nil {
+			return b, err
+		}
+		limit := retryTimeout
+		if u.have > 0 {
+			limit = u.m.resumeTimeout
+		}
+		if u.have > before || since.IsZero() {
+			pause, since = minRetryPause, time.Now()
+		}
+		left := limit - time.Since(since)
+		if left <= 0 {
+			return nil, err
+		}
+		u.storePartial = true
+		if sleep.For(ctx, min(pause, left)) != nil {
+			return nil, ctx.Err()
+		}
+		pause = min(2*pause, maxRetryPause)
+	}
+}
+
+// request sends one request to upstream for the bytes of the blob that are still missing, stores
+// them, and completes the blob.
+func (u *upload) request(ctx context.Context) (*images.Blob, error) {
+	if u.size < 0 || u.have < u.size {
+		body, err := u.m.up.Blob(ctx, u.repository, u.digest, u.have, 0)
+		if err != nil {
+			return nil, err
+		}
+		defer body.Close()
+		expected := &exactReader{from: body, m: u.m, left: u.size - u.have}
+		if !u.storePartial && u.size >= 0 && u.size <= smallBlob {
+			return u.finish(ctx, expected)
+		}
+		if err := u.store(ctx, expected); err != nil {
+			return nil, err
+		}
+	}
+	return u.finish(ctx, nil)
+}
+
+// finish stores the last part and completes the blob, provided that the digest matches.
+func (u *upload) finish(ctx context.Context, rest io.Reader) (*images.Blob, error) {
+	b, err := u.m.cache.finish(ctx, u.repository, u.id, u.have, rest, u.digest)
+	if errors.Is(err, images.ErrDigestMismatch) {
+		return nil, &remote.Error{Upstream: u.m.up.URL.Host, Sent: "a blob that does not match its digest", Err: fmt.Errorf("%w: %w", errDigestMismatch, err)}
+	}
+	return b, err
+}
+
+// store reads r to its end, and appends the data to the upload one part at a time, so that clients
+// can read each finished part.
+func (u *upload) store(ctx context.Context, r io.Reader) error {
+	for {
+		p := &part{r: r, left: partSize, until: time.Now().Add(min(max(time.Since(u.started)/16, minPartTime), maxPartTime))}
+		now, err := u.m.cache.appendUpload(ctx, u.repository, u.id, u.have, u.digest.Algorithm(), p)
+		if now.Size > u.have {
+			stored, err := u.m.cache.uploaded(ctx, u.repository, u.id)
+			if err != nil {
+				return err
+			}
+			u.grown(stored)
+		}
+		if err != nil || !p.full {
+			return err
+		}
+	}
+}
+
+// part is a reader for one part of a download. It ends after a given number of bytes, or at a
+// deadline.
+type part struct {
+	r        io.Reader
+	left     int64
+	until    time.Time
+	nonEmpty bool
+	full     bool // the part ended at its size limit or deadline, so more data may follow
+}
+
+func (p *part) Read(b []byte) (int, error) {
+	p.full = p.left == 0 || p.nonEmpty && !time.Now().Before(p.until)
+	if p.full {
+		return 0, io.EOF
+	}
+	n, err := p.r.Read(b[:min(int64(len(b)), p.left)])
+	p.left -= int64(n)
+	p.nonEmpty = p.nonEmpty || n > 0
+	return n, err
+}
+
+// exactReader reads the remaining bytes of a blob from a response, and adds their number to the
+// mirror's statistics. It ignores any excess data, and fails if the response ends early.
+type exactReader struct {
+	from io.Reader
+	m    *Mirror
+	left int64 // the number of bytes still expected; negative if unknown
+}
+
+func (e *exactReader) Read(p []byte) (int, error) {
+	if e.left == 0 {
+		return 0, io.EOF
+	}
+	if e.left > 0 {
+		p = p[:min(int64(len(p)), e.left)]
+	}
+	n, err := e.from.Read(p)
+	e.m.counters.received.Add(uint64(n))
+	if e.left > 0 {
+		e.left -= int64(n)
+		if e.left > 0 && errors.Is(err, io.EOF) {
+			err = e.m.up.Failed(io.ErrUnexpectedEOF)
+		}
+	}
+	return n, err
+}
+
+// after waits until the download has passed the given offset, and returns a blob with the data
+// received so far.
+func (d *download) after(ctx context.Context, offset int64) (*images.Blob, error) {
+	return d.await(ctx, offset, func(int64) bool { return false })
+}
+
+// errTooFarAhead means that a client should read from upstream instead of waiting for the download.
+var errTooFarAhead = errors.New("the range is too far ahead of the download")
+
+// afterIfNear waits until the download has passed the given offset, and returns the data received
+// so far. It returns errTooFarAhead instead if the offset is more than maxWaitAhead bytes ahead of
+// the download.
+//
+// whole means that the client needs the entire blob, and can therefore wait longer. Such a client
+// gets errTooFarAhead only if, in addition, the estimated wait exceeds maxPartWait.
+func (d *download) afterIfNear(ctx context.Context, offset int64, whole bool) (*images.Blob, error) {
+	return d.await(ctx, offset, func(have int64) bool {
+		ahead, since := offset-have, have-d.first
+		if ahead <= maxWaitAhead || !whole {
+			return ahead > maxWaitAhead
+		}
+		return since > 0 && float64(ahead)/float64(since)*float64(time.Since(d.firstAt)) > float64(d.m.partWait)
+	})
+}
+
+// await waits until the download has passed the given offset, and returns the data received so far.
+// While it waits, it calls isFar with the number of bytes available. If isFar returns true, await
+// gives up with errTooFarAhead.
+func (d *download) await(ctx context.Context, offset int64, isFar func(have int64) bool) (*images.Blob, error) {
+	for {
+		d.mu.Lock()
+		part := d.part
+		changed := d.changed
+		have := int64(0)
+		if part != nil {
+			have = part.Size
+		}
+		blob := d.blob
+		err := d.err
+		ended := d.ended
+		far := isFar(have)
+		d.mu.Unlock()
+		switch {
+		case blob != nil:
+			return blob, nil
+		case have > offset:
+			return part, nil
+		case far:
+			return nil, errTooFarAhead
+		case ended:
+			return nil, err
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// whole waits until the download is complete, and returns the blob.
+func (d *download) whole(ctx context.Context) (*images.Blob, error) {
+	const all = 1<<63 - 1
+	return d.after(ctx, all)
+}
+
+// errDigestMismatch means that content does not match its digest. A retry would not help.
+var errDigestMismatch = errors.New("the content does not match its digest")
+
+// busy returns the error for a download that timed out waiting for a download slot.
+func (u *upstream) busy(ctx context.Context) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	return &remote.Error{Upstream: u.URL.Host, Status: http.StatusServiceUnavailable, RetryAfter: "5", Err: errors.New("too many concurrent downloads from this upstream registry")}
+}

@@ -1,0 +1,185 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
+)
+
+// listTTL is how long a list of tags or referrers from upstream is cached, so that a client can
+// page through it.
+const listTTL = 10 * time.Second
+
+// cachedList holds the list that was requested most recently. Upstream registries differ in how
+// they order and page lists, so the mirror reads the whole list and pages it itself.
+type cachedList struct {
+	mu   sync.Mutex
+	key  string
+	at   time.Time
+	list any
+}
+
+// fetchList returns the list of tags or referrers that key identifies. If that list is not cached,
+// fetchList calls read and caches the result. limit is the longest time to wait for read.
+func fetchList[T any](ctx context.Context, m *Mirror, limit time.Duration, key string, read func(context.Context) ([]T, error)) ([]T, error) {
+	r := &m.lastList
+	r.mu.Lock()
+	if r.key == key && time.Since(r.at) < listTTL {
+		defer r.mu.Unlock()
+		return r.list.([]T), nil
+	}
+	r.mu.Unlock()
+	list, err := m.coalesce(ctx, limit, key, func(ctx context.Context) (any, error) {
+		if err := m.readSlots.Acquire(ctx, 1); err != nil {
+			return nil, m.up.Failed(err)
+		}
+		defer m.readSlots.Release(1)
+		return read(ctx)
+	})
+	if err != nil {
+		return nil, err
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.key = key
+	r.at = time.Now()
+	r.list = list
+	return list.([]T), nil
+}
+
+// incompleteList is the error that is returned together with a tag list that contains only the
+// cached tags.
+type incompleteList struct{ reason *remote.Error }
+
+func (e *incompleteList) Error() string { return e.reason.Error() }
+
+// Warning returns the text for the response's Warning header.
+func (e *incompleteList) Warning() string {
+	_, why, _ := e.reason.Failure()
+	if errors.Is(e.reason, errBackingOff) {
+		why = "the upstream registry " + e.reason.Upstream + " has failed recently and was not contacted again"
+	}
+	return why + ": the list has only the tags that were pulled here"
+}
+
+// cachedTags lists the cached tags. The result ok is false if no tags are cached.
+func (m *Mirror) cachedTags(ctx context.Context, repository, after string, n int) (page []string, more, ok bool) {
+	if first, _, err := m.cache.tags(ctx, repository, "", 1); err != nil || len(first) == 0 {
+		return nil, false, false
+	}
+	page, more, err := m.cache.tags(ctx, repository, after, n)
+	return page, more, err == nil
+}
+
+// Tags lists upstream's tags rather than the cached ones, because clients use the list to find new
+// versions. If upstream is unavailable, it returns the cached tags together with an error. That
+// error's Warning method provides the text for the response's Warning header.
+func (m *Mirror) Tags(ctx context.Context, repository, after string, n int) (page []string, more bool, err error) {
+	repository = m.up.Name(repository)
+	if err := errors.Join(m.blocked(ctx, repository, "", ""), m.checkNamespace(ctx, repository, images.ErrNameUnknown)); err != nil {
+		return nil, false, err
+	}
+	key, limit := "tags of "+repository, newTagTimeout
+	if _, _, ok := m.cachedTags(ctx, repository, "", 1); ok {
+		limit = m.knownTagTimeout
+	}
+	all, err := fetchList(ctx, m, limit, key, func(ctx context.Context) ([]string, error) {
+		if _, failed := m.up.isBackingOff(key); failed && limit != newTagTimeout {
+			return nil, m.up.Failed(errBackingOff)
+		}
+		if err := m.checkPublic(ctx, repository, images.ErrNameUnknown); err != nil {
+			return nil, err
+		}
+		return m.up.Tags(ctx, repository)
+	})
+	hidden := errors.Is(err, images.ErrNameUnknown)
+	var failed *remote.Error
+	if errors.As(err, &failed) {
+		if page, more, ok := m.cachedTags(ctx, repository, after, n); ok {
+			if !errors.Is(failed, errBackingOff) {
+				m.up.backOff(key, m.opt.CheckInterval, failed)
+			}
+			return page, more, &incompleteList{failed}
+		}
+	}
+	switch {
+	case hidden, errors.Is(err, remote.ErrNotFound):
+		if !errors.Is(err, remote.ErrProxyNotFound) && !m.opt.FollowDeletions {
+			if page, more, err := m.cache.tags(ctx, repository, after, n); err == nil {
+				return page, more, nil // Upstream has deleted the repository, so the cached list is complete.
+			}
+		}
+		if hidden {
+			return nil, false, err
+		}
+		return nil, false, fmt.Errorf("%s: %w in the upstream registry", repository, images.ErrNameUnknown)
+	case err != nil:
+		return nil, false, err
+	}
+	page, more = pageAfter(all, after, n, func(tag string) string { return tag })
+	return page, more, nil
+}
+
+// Referrers merges the referrers that upstream lists with the cached referrers, so that an image
+// can still be verified after upstream has deleted the image's signature. If upstream is
+// unavailable and no referrers are cached, it returns an error instead of an empty list.
+func (m *Mirror) Referrers(ctx context.Context, repository string, d digest.Digest, artifactType string, after digest.Digest, n int) (page []v1.Descriptor, more bool, err error) {
+	repository = m.up.Name(repository)
+	if err := errors.Join(m.blocked(ctx, repository, "", ""), m.checkNamespace(ctx, repository, images.ErrNameUnknown)); err != nil {
+		return nil, false, err
+	}
+	key, limit := "referrers of "+repository+"@"+string(d), newTagTimeout
+	cached, moreCached, err := m.cache.referrers(ctx, repository, d, artifactType, after, n)
+	nonEmpty := err == nil && len(cached) > 0
+	if nonEmpty {
+		if active, _ := m.up.isBackingOff(key); active {
+			return cached, moreCached, nil
+		}
+		limit = m.knownTagTimeout
+	}
+	all, err := fetchList(ctx, m, limit, key, func(ctx context.Context) ([]v1.Descriptor, error) {
+		if err := m.checkPublic(ctx, repository, images.ErrNameUnknown); err != nil {
+			return nil, err
+		}
+		return m.up.Referrers(ctx, repository, d)
+	})
+	var failed *remote.Error
+	switch {
+	case nonEmpty && errors.Is(err, images.ErrNameUnknown):
+		return cached, moreCached, nil
+	case nonEmpty && errors.As(err, &failed):
+		m.up.backOff(key, m.opt.CheckInterval, failed)
+		return cached, moreCached, nil
+	case err != nil:
+		return nil, false, err
+	}
+	if artifactType != "" {
+		all = slices.DeleteFunc(slices.Clone(all), func(r v1.Descriptor) bool { return r.ArtifactType != artifactType })
+	}
+	page, more = pageAfter(all, string(after), n, func(r v1.Descriptor) string { return string(r.Digest) })
+	if nonEmpty && !m.opt.FollowDeletions {
+		page, more = remote.SortUnique(append(slices.Clone(page), cached...)), more || moreCached
+		page, more = page[:min(n, len(page))], more || len(page) > n
+	}
+	return page, more, nil
+}
+
+// pageAfter returns up to n elements of a sorted list, starting after the given name.
+func pageAfter[T any](all []T, after string, n int, name func(T) string) (page []T, more bool) {
+	from, found := slices.BinarySearchFunc(all, after, func(e T, after string) int { return strings.Compare(name(e), after) })
+	if found {
+		from++
+	}
+	to := min(from+n, len(all))
+	return all[from:to], to < len(all)
+}

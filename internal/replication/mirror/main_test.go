@@ -1,0 +1,209 @@
+package mirror_test
+
+import (
+	"bytes"
+	"encoding/json"
+	"flag"
+	"net/http"
+	"net/http/httptest"
+	"runtime/debug"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	"github.com/opencontainers/image-spec/specs-go"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
+)
+
+func TestMain(m *testing.M) {
+	// Most tests wait for an unresponsive upstream, so run several in parallel. A -parallel flag on
+	// the command line overrides this.
+	_ = flag.Set("test.parallel", "4")
+	debug.SetGCPercent(200)
+	kvtest.UseLargeStacks()
+	goleak.VerifyTestMain(m, goleak.IgnoreCurrent())
+}
+
+// origin is the upstream registry in tests: a real registry with injectable faults.
+type origin struct {
+	*images.Store
+	url      string
+	registry http.Handler // serves requests without faults
+
+	mu       sync.Mutex
+	requests []string
+	// fault, if not nil, may answer a request in place of the registry.
+	fault func(w http.ResponseWriter, r *http.Request) (done bool)
+}
+
+func newStore(t testing.TB, opt images.Options) (*images.Store, *kvtest.Mem) {
+	groups := kvtest.NewMem(1)
+	records, err := store.New(groups, store.Options{ChunkSize: 1 << 20, Now: opt.Now})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, records.Close()) })
+	opt.Validation.Disabled = true
+	store, err := images.New(records, opt)
+	require.NoError(t, err)
+	return store, groups
+}
+
+func newOrigin(t testing.TB) *origin {
+	store, _ := newStore(t, images.Options{})
+	return serve(t, store)
+}
+
+// serve starts another upstream server for the same images. Its faults are independent of those of
+// other servers.
+func serve(t testing.TB, store *images.Store) *origin {
+	o := newHandler(store)
+	server := httptest.NewServer(o)
+	t.Cleanup(server.Close)
+	o.url = server.URL
+	return o
+}
+
+func newHandler(store *images.Store) *origin {
+	return &origin{Store: store, registry: api.New(store, api.Options{Secret: []byte("a secret of the test that is long")})}
+}
+
+func (o *origin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	o.mu.Lock()
+	o.requests = append(o.requests, r.Method+" "+strings.TrimPrefix(r.URL.Path, "/v2/"))
+	fault := o.fault
+	o.mu.Unlock()
+	if fault == nil || !fault(w, r) {
+		o.registry.ServeHTTP(w, r)
+	}
+}
+
+func (o *origin) setFault(f func(w http.ResponseWriter, r *http.Request) bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.fault = f
+}
+
+// dropsConnection closes every connection without a response.
+func dropsConnection(http.ResponseWriter, *http.Request) bool { panic(http.ErrAbortHandler) }
+
+// takeRequests returns the requests since the last call.
+func (o *origin) takeRequests() []string {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	list := o.requests
+	o.requests = nil
+	return list
+}
+
+func (o *origin) blob(t testing.TB, repository string, content []byte) v1.Descriptor {
+	d := digest.FromBytes(content)
+	_, err := o.PutBlob(t.Context(), repository, bytes.NewReader(content), d, "")
+	require.NoError(t, err)
+	return v1.Descriptor{MediaType: v1.MediaTypeImageLayer, Digest: d, Size: int64(len(content))}
+}
+
+// image pushes an image with one layer.
+func (o *origin) image(t testing.TB, name string, layer []byte, change ...func(*v1.Manifest)) (digest.Digest, v1.Descriptor) {
+	repository, tag, _ := strings.Cut(name, ":")
+	l := o.blob(t, repository, layer)
+	m := v1.Manifest{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest, Config: o.blob(t, repository, []byte("{}")), Layers: []v1.Descriptor{l}}
+	for _, f := range change {
+		f(&m)
+	}
+	content, err := json.Marshal(m)
+	require.NoError(t, err)
+	put := images.PutManifest{Content: content}
+	if tag != "" {
+		put.Tags = []string{tag}
+	}
+	pushed, err := o.PutManifest(t.Context(), repository, put)
+	require.NoError(t, err)
+	return pushed.Digest, l
+}
+
+// patientTimeout replaces knownTagTimeout in tests that run in real time. Otherwise a mirror would
+// serve outdated tags on a busy machine. It must be less than newTagTimeout.
+const patientTimeout = 30 * time.Second
+
+// testMirror is a registry that mirrors an origin.
+type testMirror struct {
+	*mirror.Mirror
+	t      testing.TB
+	url    string
+	groups *kvtest.Mem
+	client *http.Client
+}
+
+func newMirror(t testing.TB, address string, change ...func(*mirror.Options)) *testMirror {
+	return newMirrorIn(t, address, images.Options{}, change...)
+}
+
+func newMirrorIn(t testing.TB, address string, in images.Options, change ...func(*mirror.Options)) *testMirror {
+	opt := mirror.Options{URL: address}
+	for _, f := range change {
+		f(&opt)
+	}
+	store, groups := newStore(t, in)
+	m, err := mirror.New(store, opt)
+	require.NoError(t, err)
+	m.SetKnownTagTimeout(patientTimeout)
+	server := httptest.NewServer(api.New(m, api.Options{ReadOnly: "this registry is a mirror", Secret: []byte("a secret of the test that is long")}))
+	t.Cleanup(func() {
+		server.Close()
+		m.Close()
+	})
+	return &testMirror{Mirror: m, t: t, url: server.URL, groups: groups, client: server.Client()}
+}
+
+// answer is a response together with the error from reading its body.
+type answer struct {
+	*http.Response
+	body []byte
+	err  error
+}
+
+func (c *testMirror) do(method, path string, headers ...string) answer {
+	r, err := http.NewRequestWithContext(c.t.Context(), method, c.url+"/v2/"+path, http.NoBody)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	for i := 0; i < len(headers); i += 2 {
+		r.Header.Add(headers[i], headers[i+1])
+	}
+	resp, err := c.client.Do(r)
+	if err != nil {
+		return answer{err: err}
+	}
+	defer resp.Body.Close()
+	b := bytes.NewBuffer(make([]byte, 0, max(resp.ContentLength, 0)+bytes.MinRead))
+	_, err = b.ReadFrom(resp.Body)
+	return answer{resp, b.Bytes(), err}
+}
+
+// gets requires a GET to return the complete expected body.
+func (c *testMirror) gets(path string, want []byte, headers ...string) {
+	c.t.Helper()
+	a := c.do("GET", path, headers...)
+	require.NoError(c.t, a.err)
+	require.Less(c.t, a.StatusCode, 300, "%s", a.body)
+	require.True(c.t, bytes.Equal(want, a.body), "%s: %d bytes, %d expected", path, len(a.body), len(want))
+}
+
+// refused requires a GET to fail with the given status and OCI error code.
+func (c *testMirror) refused(path string, status int, code string) answer {
+	c.t.Helper()
+	a := c.do("GET", path)
+	require.NoError(c.t, a.err)
+	require.Equal(c.t, status, a.StatusCode, string(a.body))
+	require.Contains(c.t, string(a.body), `{"errors":[{"code":"`+code+`"`)
+	return a
+}

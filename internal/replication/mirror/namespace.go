@@ -1,0 +1,35 @@
+package mirror
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
+)
+
+// otherRegistry is a context key. It marks a request for a registry that is not mirrored.
+type otherRegistry struct{}
+
+// Namespace handles the ns query parameter, in which a client names the registry that an image
+// comes from. It returns the context for such a request, and reports whether the named registry is
+// this mirror's upstream.
+//
+// If the client names another registry, the mirror fetches nothing for the request. It reports
+// every tag as unknown, so that the client falls back to that registry. It still serves cached
+// content by digest.
+func (m *Mirror) Namespace(ctx context.Context, ns string) (context.Context, bool) {
+	if slices.Contains(m.up.Names, remote.HostName(ns, m.up.URL.Scheme)) {
+		return ctx, true
+	}
+	return context.WithValue(ctx, otherRegistry{}, true), false
+}
+
+// checkNamespace returns an error that wraps err if the client's ns query parameter named a
+// registry other than this mirror's upstream. Otherwise, it returns nil.
+func (m *Mirror) checkNamespace(ctx context.Context, name string, err error) error {
+	if ctx.Value(otherRegistry{}) == nil {
+		return nil
+	}
+	return fmt.Errorf("%s: %w here: this registry mirrors %s only (see proxy.aliases)", name, err, m.up.Names[0])
+}

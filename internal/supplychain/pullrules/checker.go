@@ -1,0 +1,309 @@
+package pullrules
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/memo"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
+)
+
+const (
+	// Notice is how far in advance the web pages and the metrics warn that an image will be
+	// refused.
+	Notice = 14 * 24 * time.Hour
+	// timeout limits the duration of checking one manifest against the rules.
+	timeout = 15 * time.Second
+	// maxReads limits how many manifests and blobs are read in one traversal of a manifest's
+	// children, or of the indexes that list it.
+	maxReads = 1000
+	// maxDepth limits how deeply indexes may be nested, because the traversal of an index keeps
+	// each level in memory.
+	maxDepth = 8
+)
+
+// Options configure a Checker.
+type Options struct {
+	// Mirrored reports whether a repository is a cache of another registry. In such a repository,
+	// violations are reported but not enforced, because containerd would pull a refused image from
+	// upstream instead. If Mirrored is nil, no repository is mirrored.
+	Mirrored func(repository string) bool
+	// Now returns the time. The default is time.Now.
+	Now func() time.Time
+}
+
+// Checker applies pull rules. It is safe for concurrent use.
+type Checker struct {
+	opt      Options
+	images   *images.Store
+	scans    *scans.Store
+	verifier *signatures.Verifier
+	config   atomic.Pointer[configuration]
+
+	// signedIndexes speeds up the search for a signature. It maps an image to the signed parent
+	// index that the image's last check found, so that the next check can try that index first.
+	signedIndexes memo.Cache[manifestKey, digest.Digest]
+	// entries caches whether a given index lists a given manifest.
+	entries memo.Cache[indexEntry, bool]
+	fixable memo.Cache[scanKey, []vulnerability]
+	// scanned holds the repositories in which Checker.Unscanned has found no unscanned images to
+	// report. It maps each name to the repository's fingerprint (a hash of its contents) at that
+	// time. Unscanned skips the repository until the fingerprint changes.
+	scanned  memo.Cache[string, string]
+	decoding ctxlock.Mutex // held while a scan report is decoded
+}
+
+type manifestKey struct {
+	repository string
+	digest     digest.Digest
+}
+
+type indexEntry struct{ index, child digest.Digest }
+
+// configuration holds the rules together with the keys that they name, so that a reload replaces
+// both at once.
+type configuration struct {
+	rules   *policy.Rules
+	trust   *signature.TrustStore
+	signers map[*policy.PullRule]*signature.TrustStore
+}
+
+// rulesFor returns the rules that apply to a pull.
+func (c *configuration) rulesFor(p Pull) []*policy.PullRule {
+	return slices.DeleteFunc(c.rules.PullRules(p.Repository), func(r *policy.PullRule) bool { return p.MayScan || c.rules.Exempts(r, p.User) })
+}
+
+// New returns a Checker without rules. It does no I/O.
+func New(store *images.Store, opt Options) *Checker {
+	if opt.Mirrored == nil {
+		opt.Mirrored = func(string) bool { return false }
+	}
+	if opt.Now == nil {
+		opt.Now = time.Now
+	}
+	c := &Checker{opt: opt, images: store, scans: scans.New(store), verifier: signatures.NewVerifier(store, opt.Now), decoding: ctxlock.New()}
+	c.signedIndexes.Capacity = 30_000
+	c.entries.Capacity = 30_000
+	c.fixable.Capacity = 200_000
+	c.scanned.Capacity = 200_000
+	c.Configure(&policy.Rules{}, nil)
+	return c
+}
+
+// Configure replaces the rules and the trusted keys for subsequent checks.
+func (c *Checker) Configure(rules *policy.Rules, trust *signature.TrustStore) {
+	config := &configuration{rules, trust, make(map[*policy.PullRule]*signature.TrustStore)}
+	for i := range rules.Pull {
+		config.signers[&rules.Pull[i]] = trust.Only(rules.Pull[i].Signers)
+	}
+	c.config.Store(config)
+}
+
+// Trust returns all keys and CAs that were passed to Configure.
+func (c *Checker) Trust() *signature.TrustStore { return c.config.Load().trust }
+
+// HasRules reports whether any pull rule is configured.
+func (c *Checker) HasRules() bool { return len(c.config.Load().rules.Pull) > 0 }
+
+// Status says what a violation means for clients.
+type Status string
+
+// The values of Status appear in JSON and in metric labels.
+const (
+	Refused   Status = "refused"   // pulls are refused
+	Undecided Status = "undecided" // pulls fail until the check can be completed
+	Upcoming  Status = "upcoming"  // pulls will be refused at Violation.From
+	Reported  Status = "reported"  // pulls would fail if the rule were enforced
+)
+
+// Statuses lists all values of Status, the most severe first.
+var Statuses = []Status{Refused, Undecided, Upcoming, Reported}
+
+// Violation is a reason why an image does not satisfy a rule.
+type Violation struct {
+	Rule   string `json:"rule"`
+	Status Status `json:"status"`
+	// From is the future time at which the violation begins, or zero if it has begun.
+	From time.Time `json:"from,omitzero"`
+	// Reason explains the violation to users, in a clause such as "it is not signed by release",
+	// where "it" is the image and "release" is a signer.
+	Reason string `json:"reason"`
+	// Platforms and Vulnerabilities are a short form of Reason, for use in tables. Vulnerabilities
+	// lists the IDs that Reason names. If the image is an index, Platforms lists the affected
+	// platforms. Both may be empty.
+	Platforms       []string `json:"-"`
+	Vulnerabilities []string `json:"-"`
+	// Err is the storage error that prevented a decision, or nil. It is only for the log.
+	Err error `json:"-"`
+}
+
+// Blocks reports whether the violation makes a pull fail now.
+func (v Violation) Blocks() bool { return v.Status == Refused || v.Status == Undecided }
+
+// Pull describes a request for a manifest.
+type Pull struct {
+	Repository string
+	Tag        string // "" for a pull by digest
+	Manifest   *images.Manifest
+	// User identifies the client, for rules that exempt certain users. The zero value stands for a
+	// client that is not exempt from any rule.
+	User policy.User
+	// MayPush is true if the client may push to the repository. Such a client may pull any Helm
+	// chart by digest despite the rules, because "helm push" uploads a chart by digest and then
+	// downloads its manifest in order to tag it.
+	MayPush bool
+	// MayScan is true if the client has the scan permission, which exempts it from all rules.
+	MayScan bool
+	// Within, if positive, makes Check also return the violations that will begin within this
+	// period from now.
+	Within time.Duration
+}
+
+// Check returns the violations of the rules that apply to a pull, the most severe first. A failure
+// of the storage is reported as a violation too, so that a caller cannot allow a pull that was not
+// checked.
+func (c *Checker) Check(ctx context.Context, p Pull) (list []Violation) {
+	config := c.config.Load()
+	rules := config.rulesFor(p)
+	if len(rules) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	now := c.opt.Now()
+	var failures []failure
+	for _, rule := range rules {
+		k := &check{Checker: c, repository: p.Repository, rule: rule, now: now, horizon: now.Add(p.Within)}
+		if len(rule.Signers) > 0 {
+			failures = append(failures, k.signature(ctx, config.signers[rule], p.Manifest.Digest)...)
+		}
+		if rule.LimitsSeverity() {
+			failures = append(failures, k.severity(ctx, p.Manifest)...)
+		}
+	}
+	if len(failures) == 0 {
+		return nil
+	}
+	exempt, err := c.isExempt(ctx, p)
+	if exempt {
+		return nil
+	}
+	for _, f := range failures {
+		if err != nil {
+			f.err = err
+		}
+		list = append(list, f.violation(now, f.rule.Enforce && !c.opt.Mirrored(p.Repository)))
+	}
+	slices.SortStableFunc(list, bySeverity)
+	return list
+}
+
+// check holds the state for applying one rule to one pull.
+type check struct {
+	*Checker
+	repository string
+	rule       *policy.PullRule
+	// now is the time of the check. Failures that will begin after horizon are ignored.
+	now, horizon time.Time
+}
+
+// failure is a requirement of a rule that an image does not meet.
+type failure struct {
+	rule   *policy.PullRule
+	from   time.Time // when the image stops meeting the requirement
+	reason string
+	err    error // the error that prevented checking the requirement, or nil
+
+	// If the failure is due to vulnerabilities, these fields list the affected platforms of an
+	// index, and the IDs of the vulnerabilities.
+	platforms       []string
+	vulnerabilities []string
+}
+
+// undecided is the error for a check that cannot be completed because of the image itself, for
+// example because the image has not been scanned yet. Unlike the text of a storage error, its text
+// is shown to clients.
+type undecided string
+
+func (e undecided) Error() string { return string(e) }
+
+const errTooDeep = undecided("its indexes are nested too deeply to be checked")
+
+// fail applies the rule's exceptions to the failure f: if an exception covers the manifest d, the
+// failure begins only when the exception expires. It returns the failure as a one-element slice, or
+// nil if the failure begins after k.horizon, the latest time that the caller cares about.
+func (k *check) fail(ctx context.Context, d digest.Digest, f failure) []failure {
+	if f.from.After(k.horizon) {
+		return nil
+	}
+	until, err := k.exceptedUntil(ctx, d)
+	f.rule = k.rule
+	if until.After(f.from) {
+		f.from = until
+	}
+	if f.from.After(k.horizon) {
+		return nil
+	}
+	if f.err == nil {
+		f.err = err
+	}
+	return []failure{f}
+}
+
+// exceptedUntil returns the time until which the rule has an exception for a manifest, or for an
+// index that lists the manifest. An exception for an index must cover the images that the index
+// lists, because a client that pulls the index pulls one of these images next.
+func (k *check) exceptedUntil(ctx context.Context, d digest.Digest) (until time.Time, err error) {
+	mayApply := func(e policy.Exception) bool {
+		return e.IsForImage() && e.Until.After(k.now) && e.AppliesTo(k.repository)
+	}
+	if !slices.ContainsFunc(k.rule.Exceptions, mayApply) {
+		return until, nil
+	}
+	for ancestor, err := range k.lineage(ctx, k.repository, d) {
+		if err != nil {
+			return until, err
+		}
+		if end := k.rule.ExceptedUntil(k.repository, string(ancestor)); end.After(until) {
+			until = end
+		}
+		if until.After(k.horizon) {
+			break
+		}
+	}
+	return until, nil
+}
+
+func (f *failure) violation(now time.Time, enforced bool) Violation {
+	v := Violation{Rule: f.rule.Name, Status: Refused, Reason: f.reason}
+	if f.err == nil {
+		v.Platforms = f.platforms
+		v.Vulnerabilities = f.vulnerabilities
+	}
+	var known undecided
+	switch {
+	case errors.As(f.err, &known):
+		v.Status, v.Reason = Undecided, known.Error()
+	case f.err != nil:
+		v.Status = Undecided
+		v.Reason = "it could not be checked, because the storage failed or is busy"
+		v.Err = f.err
+	}
+	if f.from.After(now) {
+		v.Status, v.From = Upcoming, f.from.UTC()
+	}
+	if !enforced {
+		v.Status = Reported
+	}
+	return v
+}
