@@ -76,9 +76,11 @@ func New(records *store.Records, opt Options) (*Store, error) {
 }
 
 // DB returns the underlying database. Only the subpackages of images, and tests, may call it, as
-// architecture_test.go enforces. Any other package must use the methods of Store, or must be given
-// the store.Records if it keeps records of its own.
+// architecture_test.go enforces. Any other package must use the methods of Store.
 func (s *Store) DB() *db.DB { return s.db }
+
+// Records returns the storage, for packages that keep records of their own beside the images.
+func (s *Store) Records() *store.Records { return s.records }
 
 // Now returns the time according to Options.Now.
 func (s *Store) Now() time.Time { return s.opt.Now() }
