@@ -91,7 +91,7 @@ a pull is refused, or will be within 14 days. That needs access to the storage.`
 					list[i].Allowed = anonymous.Allowed
 				}
 			}
-			for _, note := range overridingSettings(settings.Config, mirrored, list) {
+			for _, note := range overridingSettings(settings.Config, repository, list) {
 				fmt.Fprintln(cmd.ErrOrStderr(), "warning:", note)
 			}
 			verdict := ""
@@ -158,16 +158,11 @@ func whyLoginFails(c *config.Config, user string) (string, error) {
 
 // overridingSettings finds the actions in list that will be refused although the access rules allow
 // them, for example because the registry is read-only. It returns an explanation for each.
-func overridingSettings(c *config.Config, mirrored bool, list []permission) (notes []string) {
+func overridingSettings(c *config.Config, repository string, list []permission) (notes []string) {
+	writes := options.Writes{Config: c}
 	for _, p := range list {
-		switch {
-		case !p.Allowed || p.Action != policy.Push && p.Action != policy.Delete:
-		case c.Storage.Maintenance.ReadOnly.Enabled:
-			notes = append(notes, fmt.Sprintf("%s is refused for everyone, because storage.maintenance.readonly is enabled", p.Action))
-		case p.Action == policy.Push && mirrored:
-			notes = append(notes, "push is refused for everyone, because the repository is mirrored")
-		case p.Action == policy.Delete && !c.Storage.Delete.Enabled:
-			notes = append(notes, "delete is refused for everyone, because storage.delete.enabled is not set")
+		if why := writes.WhyRefusedIn(repository, p.Action); p.Allowed && why != "" {
+			notes = append(notes, fmt.Sprintf("%s is refused for everyone, because %s", p.Action, why))
 		}
 	}
 	return notes

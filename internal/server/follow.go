@@ -8,13 +8,11 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
-	"slices"
 	"sync"
 
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
-	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
@@ -139,17 +137,14 @@ func (h *host) followStatus() (list []follow.Status) {
 	return list
 }
 
-// checkUpload returns a function that refuses blob uploads to a followed repository, that is, one
-// that this registry copies from a source registry. The store would refuse the manifest of such a
-// push anyway. Refusing early only spares the client from sending its layers.
+// checkUpload refuses blob uploads to a followed repository. The store would refuse the manifest of
+// such a push anyway. Refusing early only spares the client from sending its layers.
 //
-// The function reads from the store only if the configuration's follow section matches the
-// repository, so it does not slow down other uploads.
-func (h *host) checkUpload(c *config.Config) func(context.Context, string) error {
-	return func(ctx context.Context, repository string) error {
-		if !slices.ContainsFunc(c.Follow, func(f config.FollowedRegistry) bool { return f.Selects(repository) }) {
-			return nil
-		}
-		return h.store.CheckWriter(ctx, repository, "")
+// It reads from the store only if the configuration's follow section selects the repository, so it
+// does not slow down other uploads.
+func (h *host) checkUpload(ctx context.Context, repository string) error {
+	if h.writes.Source(repository) == "" {
+		return nil
 	}
+	return h.store.CheckWriter(ctx, repository, "")
 }

@@ -40,11 +40,13 @@ type host struct {
 	collector  *gc.Collector
 	pullRules  *pullrules.Checker
 	tokens     *tokens.Store
+	writes     options.Writes
 	authorizer *access.Authorizer  // nil if every client has full access
 	mirror     func() mirror.Stats // returns the pull-through cache's statistics; nil without one
 	// registries is the pull-through cache for the upstream registries in the configuration's
 	// mirror section. It is nil if that section lists none.
 	registries *mirror.Registries
+	proxy      *mirror.Mirror // the pull-through cache of the proxy section; nil without one
 	// cache limits the disk space that mirrored images use. It is nil if the configuration's mirror
 	// section lists no registries, or if the registry is read-only.
 	cache *mirrorcache.Cache
@@ -130,6 +132,7 @@ func newHostParts(s *config.Settings, log *slog.Logger) (p hostParts, err error)
 // must not serve the stored images.
 func newHost(ctx context.Context, s *config.Settings, parts hostParts, opened *backend.Storage, log *slog.Logger) (_ *host, err error) {
 	h := &host{records: opened.Store(), audit: parts.audit, closers: []func(){parts.logins.close}}
+	h.writes = options.Writes{Config: s.Config, Suspended: h.suspended}
 	defer func() {
 		if err != nil {
 			h.close()
@@ -178,6 +181,7 @@ func (h *host) openMirror(c *config.Config, parts hostParts, opened *backend.Sto
 		if err != nil {
 			return nil, err
 		}
+		h.proxy = m
 		h.mirror, h.closers = m.Stats, append(h.closers, m.Close)
 		return m, nil
 	}
@@ -221,9 +225,7 @@ func (h *host) apiOptions(s *config.Settings, parts hostParts, log *slog.Logger)
 		TagsMax:           c.Tags.MaxTags,
 		CatalogMax:        c.Catalog.MaxEntries,
 		MaxChunk:          int64(c.HTTP.MaxChunk),
-		ReadOnly:          whyReadOnly(c),
-		Suspended:         h.suspended,
-		DeleteEnabled:     c.Storage.Delete.Enabled,
+		WhyRefused:        h.writes.WhyRefused,
 		Secret:            []byte(c.HTTP.Secret),
 		UploadExpiry:      parts.images.UploadExpiry,
 		StallTimeout:      s.Storage.StallTimeout,
@@ -231,7 +233,7 @@ func (h *host) apiOptions(s *config.Settings, parts hostParts, log *slog.Logger)
 		Public:            isPublic(h.authorizer),
 		PullsUnknown:      c.Auth.Token != nil,
 		Followable:        h.store,
-		CheckUpload:       h.checkUpload(c),
+		CheckUpload:       h.checkUpload,
 		CheckPull:         checkPull(h.pullRules, h.authorizer, log),
 		Host:              parts.url,
 		Unavailable:       unavailable,
@@ -328,15 +330,4 @@ func collectOptions(s *config.Settings, opened *backend.Storage, audit *access.A
 		opt.Window = w.Left
 	}
 	return opt
-}
-
-// whyReadOnly returns the message for clients that attempt a change, or "" if changes are allowed.
-func whyReadOnly(c *config.Config) string {
-	switch {
-	case c.Proxy.RemoteURL != "":
-		return "this registry is a mirror: push to the upstream registry"
-	case options.ReadOnly(c):
-		return "this registry is read-only"
-	}
-	return ""
 }

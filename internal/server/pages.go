@@ -32,7 +32,7 @@ import (
 // newPages returns the handler of the web pages.
 func (s *Server) newPages(parts hostParts) *web.Handler {
 	c := s.config
-	logins := &sessions{config: c, suspended: s.host.suspended, authorizer: s.host.authorizer, issuers: parts.logins.issuers, host: parts.url, log: s.log}
+	logins := &sessions{config: c, writes: s.host.writes, authorizer: s.host.authorizer, issuers: parts.logins.issuers, host: parts.url, log: s.log}
 	s.search = search.New(s.host.store, search.Options{})
 	opt := web.Options{
 		Images: s.host.store, Collector: s.host.collector, Usage: usage.New(s.host.store), Sessions: logins,
@@ -119,7 +119,7 @@ func (s *Server) cluster(ctx context.Context) web.Cluster {
 // as in the API.
 type sessions struct {
 	config     *config.Config
-	suspended  func() string      // returns why the backup makes the registry read-only, or ""
+	writes     options.Writes
 	authorizer *access.Authorizer // checks logins and permissions; nil if there are no users
 	issuers    *oidc.Source       // the OIDC issuers to sign in with; nil if none is configured
 	host       *url.URL
@@ -135,58 +135,78 @@ func (s *sessions) publicPath(r *http.Request) string {
 
 // Viewer returns the user who is requesting a page.
 func (s *sessions) Viewer(r *http.Request) *web.Viewer {
-	v := &web.Viewer{Why: cmp.Or(whyReadOnly(s.config), s.suspended()), DeletionDisabled: !s.config.Storage.Delete.Enabled}
-	readOnly := v.Why != ""
-	if readOnly {
-		v.Why = strings.ToUpper(v.Why[:1]) + v.Why[1:]
+	v := &web.Viewer{
+		Why:              capitalized(s.writes.WhyRefused(policy.Push)),
+		WhyNoRelease:     capitalized(s.writes.WhyRefused(policy.Report)),
+		DeletionDisabled: !s.config.Storage.Delete.Enabled,
+		Users:            s.authorizer != nil,
 	}
-	if s.authorizer == nil {
-		if v.Why == "" && !isLocal(r) {
-			v.Why = "Without authentication, changes can be made only on the registry's own machine"
-			if r.Close {
-				v.Why += `, and not with "Connection: close", which a proxy or Python's urllib sends; use a client that keeps its connection, such as curl`
-			}
-		}
-		_, v.Admin = s.authorizer.May(access.Identity{}, "", policy.Admin)
-		mayScan := isLocal(r) && !options.ReadOnly(s.config)
-		v.May = func(action, _ string) bool {
-			return (action != web.Delete || !v.DeletionDisabled) && (action != web.Scan || mayScan) && (action != web.Report || !readOnly)
-		}
-		return v
-	}
-	v.Users = true
 	var id access.Identity
+	isStranger := !v.Users && !isLocal(r)
+	switch {
+	case v.Users:
+		id, v.Refused = s.identify(r)
+		v.Name = id.Name
+		v.ByToken = id.Limits != nil || strings.HasPrefix(id.Credential, tokens.CredentialPrefix)
+		v.Manages = s.authorizer.Manages(id)
+	case isStranger:
+		v.Why = cmp.Or(v.Why, whyOnlyLocal(r))
+		v.WhyNoRelease = cmp.Or(v.WhyNoRelease, whyOnlyLocal(r))
+	}
+	if v.Name != "" {
+		exchangeOf(r).user = v.Name
+	}
+	isRefused := func(action string) bool {
+		if action == web.Push { // The pages never push. They show quotas to those who normally may.
+			return false
+		}
+		return isStranger && action == web.Scan || s.writes.WhyRefused(policy.Action(action)) != ""
+	}
+	v.May = func(action, repository string) bool {
+		_, ok := s.authorizer.May(id, repository, policy.Action(action))
+		return ok && !isRefused(action)
+	}
+	_, v.Admin = s.authorizer.May(id, "", policy.Admin)
+	v.MayRevoke = v.Users && v.Admin && (s.authorizer.HasRules() || !tokens.IsRobot(id.Name))
+	return v
+}
+
+// identify authenticates a request by its session cookie or its Authorization header. If the header
+// is rejected, identify returns the reason.
+func (s *sessions) identify(r *http.Request) (id access.Identity, refused string) {
 	if cookie, err := r.Cookie(sessionCookie); err == nil {
 		if id, err = s.authorizer.SignedIn(r.Context(), cookie.Value); err != nil {
 			s.log.Debug("invalid session", "remote", r.RemoteAddr, "error", err)
 		}
 	}
-	if id.Name == "" && r.Header.Get("Authorization") != "" { // An API client sends credentials instead of a cookie.
-		var err error
-		var refusal *api.Refusal
-		if id, err = s.authorizer.Identify(r); errors.As(err, &refusal) {
-			v.Refused = refusal.Message
-		} else if err != nil {
-			s.log.Error("cannot check a login", "error", err)
-			v.Refused = "the login cannot be checked now: try again later"
-		}
+	if id.Name != "" || r.Header.Get("Authorization") == "" {
+		return id, ""
 	}
-	v.ByToken = id.Limits != nil || strings.HasPrefix(id.Credential, tokens.CredentialPrefix)
-	v.Name = id.Name
-	if v.Name != "" {
-		exchangeOf(r).user = v.Name
+	id, err := s.authorizer.Identify(r)
+	var refusal *api.Refusal
+	switch {
+	case errors.As(err, &refusal):
+		return id, refusal.Message
+	case err != nil:
+		s.log.Error("cannot check a login", "error", err)
+		return id, "the login cannot be checked now: try again later"
 	}
-	v.May = func(action, repository string) bool {
-		if action == web.Delete && v.DeletionDisabled || action == web.Scan && options.ReadOnly(s.config) || action == web.Report && readOnly {
-			return false
-		}
-		_, ok := s.authorizer.May(id, repository, policy.Action(action))
-		return ok
+	return id, ""
+}
+
+// whyOnlyLocal explains the refusal of a remote change in a registry without authentication.
+func whyOnlyLocal(r *http.Request) string {
+	why := "Without authentication, changes can be made only on the registry's own machine"
+	if r.Close {
+		why += `, and not with "Connection: close", which a proxy or Python's urllib sends; use a client that keeps its connection, such as curl`
 	}
-	v.Manages = s.authorizer.Manages(id)
-	_, v.Admin = s.authorizer.May(id, "", policy.Admin)
-	v.MayRevoke = v.Admin && (s.authorizer.HasRules() || !tokens.IsRobot(id.Name))
-	return v
+	return why
+}
+
+// capitalized returns a message with its first letter in upper case.
+func capitalized(message string) string {
+	first := min(len(message), 1)
+	return strings.ToUpper(message[:first]) + message[first:]
 }
 
 // isLocal reports whether a request comes from a loopback address, and is known not to have passed

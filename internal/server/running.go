@@ -33,7 +33,7 @@ func (s *Server) runningOptions(parts hostParts) web.RunningOptions {
 	if parts.url != nil {
 		opt.Hosts = append(opt.Hosts, parts.url.Host)
 	}
-	if s.host.registries != nil {
+	if s.host.registries != nil || s.host.proxy != nil {
 		opt.Mirrored = s.host.mirroredRepository
 	}
 	if s.storage.Cluster != nil {
@@ -50,6 +50,13 @@ func (s *Server) runningOptions(parts hostParts) web.RunningOptions {
 // yield "docker.io/library/alpine". If upstream is empty, path is resolved like the repository name
 // in a pull from this registry.
 func (h *host) mirroredRepository(ctx context.Context, upstream, path string) string {
+	if h.proxy != nil {
+		if _, isUpstream := h.proxy.Namespace(ctx, upstream); upstream != "" && !isUpstream {
+			return ""
+		}
+		name, _ := h.proxy.Mirrored(path) // never fails
+		return name
+	}
 	known := h.registries != nil
 	if known && upstream != "" {
 		ctx, known = h.registries.Namespace(ctx, upstream)

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
@@ -156,7 +157,7 @@ func newMirrorIn(t testing.TB, address string, in images.Options, change ...func
 	m, err := mirror.New(store, opt)
 	require.NoError(t, err)
 	m.SetKnownTagTimeout(patientTimeout)
-	server := httptest.NewServer(api.New(m, api.Options{ReadOnly: "this registry is a mirror", Secret: []byte("a secret of the test that is long")}))
+	server := httptest.NewServer(api.New(m, api.Options{WhyRefused: refuseChanges, Secret: []byte("a secret of the test that is long")}))
 	t.Cleanup(func() {
 		server.Close()
 		m.Close()
@@ -207,3 +208,5 @@ func (c *testMirror) refused(path string, status int, code string) answer {
 	require.Contains(c.t, string(a.body), `{"errors":[{"code":"`+code+`"`)
 	return a
 }
+
+func refuseChanges(policy.Action) string { return "this registry is a mirror" }

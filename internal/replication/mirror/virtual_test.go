@@ -25,7 +25,7 @@ func virtualProxy(t testing.TB) (*origin, *testMirror) {
 	m, err := mirror.New(store, opt)
 	require.NoError(t, err)
 	t.Cleanup(m.Close)
-	c := virtualClient(t, m, api.New(m, api.Options{ReadOnly: "this registry is a mirror", Secret: []byte("a secret of the test that is long")}))
+	c := virtualClient(t, m, api.New(m, api.Options{WhyRefused: refuseChanges, Secret: []byte("a secret of the test that is long")}))
 	c.groups = groups
 	return o, c
 }

@@ -22,6 +22,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/memory"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
@@ -337,14 +338,10 @@ func (c *call) whyRefused(method string) string {
 	switch {
 	case method == http.MethodGet || method == http.MethodHead:
 		return ""
-	case c.h.opt.ReadOnly != "":
-		return c.h.opt.ReadOnly
-	case c.h.opt.Suspended != nil && c.h.opt.Suspended() != "":
-		return c.h.opt.Suspended()
-	case method == http.MethodDelete && c.route.kind != kindUpload && !c.h.opt.DeleteEnabled:
-		return "deletion is disabled: see storage.delete.enabled"
+	case method == http.MethodDelete && c.route.kind != kindUpload:
+		return c.h.opt.WhyRefused(policy.Delete)
 	}
-	return ""
+	return c.h.opt.WhyRefused(policy.Push)
 }
 
 // allowed returns the Allow header (RFC 9110, 10.2.1). It lists the methods that the path supports

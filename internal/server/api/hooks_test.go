@@ -13,6 +13,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
@@ -105,8 +106,14 @@ func TestReadOnlyAndWithoutDeletion(t *testing.T) {
 	d := digest.FromString("x").String()
 	changes := []string{"PUT /v2/a/manifests/v", "POST /v2/a/blobs/uploads/", "PATCH /v2/a/blobs/uploads/x", "PUT /v2/a/blobs/uploads/x", "DELETE /v2/a/blobs/uploads/x"}
 	deletions := []string{"DELETE /v2/a/manifests/v", "DELETE /v2/a/manifests/" + d, "DELETE /v2/a/blobs/" + d}
-	readOnly := newRegistry(t, func(o *Options) { o.ReadOnly = "this registry is read-only" })
-	noDelete := newRegistry(t, func(o *Options) { o.DeleteEnabled = false })
+	readOnly := newRegistry(t, func(o *Options) {
+		o.WhyRefused = func(policy.Action) string { return "this registry is read-only" }
+	})
+	noDelete := newRegistry(t, func(o *Options) {
+		o.WhyRefused = func(a policy.Action) string {
+			return map[policy.Action]string{policy.Delete: "deletion is disabled"}[a]
+		}
+	})
 	for _, request := range append(changes, deletions...) {
 		method, path, _ := strings.Cut(request, " ")
 		a := readOnly.do(method, path, nil)

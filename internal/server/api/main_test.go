@@ -78,9 +78,8 @@ func newRegistry(t *testing.T, change ...func(*Options)) *registry {
 func unserved(t *testing.T, change ...func(*Options)) *registry {
 	g := &registry{t: t, store: newFaulty(t), log: &lockedBuffer{}}
 	opt := Options{
-		DeleteEnabled: true,
-		Secret:        []byte("a secret of the test that is long"),
-		Logger:        slog.New(slog.NewTextHandler(g.log, nil)),
+		Secret: []byte("a secret of the test that is long"),
+		Logger: slog.New(slog.NewTextHandler(g.log, nil)),
 		Unavailable: func(err error) string {
 			if errors.Is(err, errUnreachable) {
 				return "the storage cannot be reached (0 of 1 groups answered, 1 needed)"

@@ -10,6 +10,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -45,13 +46,9 @@ type Options struct {
 	// unlimited.
 	MaxChunk int64
 
-	// ReadOnly, if not "", refuses all changes with 405 and this message.
-	ReadOnly string
-	// Suspended, if not nil, returns the reason why changes are currently refused, or "" if they
-	// are allowed. It has the same effect as ReadOnly, but can change while the registry runs.
-	Suspended func() string
-	// DeleteEnabled allows DELETE of blobs, manifests and tags.
-	DeleteEnabled bool
+	// WhyRefused returns why the registry currently refuses policy.Push or policy.Delete to every
+	// client, or "". Such a request gets 405 with that message. By default, nothing is refused.
+	WhyRefused func(policy.Action) string
 
 	// Secret is the key that signs upload URLs. All registries behind one address must use the same
 	// key. The default is a shared secret in the store.
@@ -136,6 +133,9 @@ func (o *Options) fill() {
 	}
 	if o.Authorize == nil {
 		o.Authorize = func(*http.Request, []Access) (Grant, error) { return Grant{}, nil }
+	}
+	if o.WhyRefused == nil {
+		o.WhyRefused = func(policy.Action) string { return "" }
 	}
 	if o.CheckUpload == nil {
 		o.CheckUpload = func(context.Context, string) error { return nil }

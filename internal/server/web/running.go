@@ -213,7 +213,7 @@ func (h *Handler) release(action string, apply func(context.Context, *images.Sto
 		if err := running.CheckName(name); err != nil {
 			return nil, badRequest("%v.", err)
 		}
-		change := Change{Action: action, User: r.viewer.Name, Environment: name, Denied: r.viewer.Why}
+		change := Change{Action: action, User: r.viewer.Name, Environment: name, Denied: r.viewer.WhyNoRelease}
 		if !r.viewer.Admin {
 			change.Denied = "This action requires the admin permission."
 		}

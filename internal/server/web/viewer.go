@@ -37,6 +37,9 @@ type Viewer struct {
 	Manages []policy.RobotRule
 	// Why is a sentence that explains why the pages are read-only, or "" if they are not.
 	Why string
+	// WhyNoRelease explains why no environment can be confirmed or removed, or is "". It differs
+	// from Why in a cache in proxy mode, which accepts reports but no pushes.
+	WhyNoRelease string
 	// DeletionDisabled is true if the configuration lets nobody delete or restore images.
 	DeletionDisabled bool
 	// Refused is the reason why the Authorization header was rejected, or "".

@@ -1,0 +1,54 @@
+package main
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// "check-access" warns about a push exactly if the server refuses it.
+func TestCheckAccessAgreesWithServer(t *testing.T) {
+	t.Parallel()
+	source := startSite(t, "embedded", "")[0]
+	source.pushTag("v1", http.StatusCreated)
+	site := startSite(t, "embedded", fmt.Sprintf(`follow: [{name: hq, url: %q, check: 100ms, repositories: ["shop/**"]}]
+mirror: {registries: [{name: vendor.test, url: %[1]q, repositories: ["shop/*"]}]}
+`, source.base))[0]
+	site.await("/v2/shop/app/manifests/v1")
+	proxy := startSite(t, "embedded", fmt.Sprintf("proxy: {remoteurl: %q}\n", source.base))[0]
+	for _, c := range []struct {
+		registry   *testMember
+		repository string
+		status     int
+	}{
+		{site, "own/app", http.StatusCreated},
+		{site, "vendor.test", http.StatusCreated},
+		{site, "shop/app", http.StatusForbidden},
+		{site, "vendor.test/shop/app", http.StatusForbidden},
+		{site, "vendor.test/unlisted", http.StatusForbidden},
+		{proxy, "shop/app", http.StatusMethodNotAllowed},
+	} {
+		(&client{t: t, base: c.registry.base}).do("PUT", "/v2/"+c.repository+"/manifests/new", ociIndex, emptyIndex("new"), c.status)
+		r := runCommand(t, "check-access", "anonymous", c.repository, "--config", c.registry.config)
+		require.Zero(t, r.status, r.errOut)
+		require.Equal(t, c.status != http.StatusCreated, strings.Contains(r.errOut, "push is refused for everyone"), "%s: %s", c.repository, r.errOut)
+	}
+}
+
+func TestProxyModeAcceptsReports(t *testing.T) {
+	t.Parallel()
+	proxy := startSite(t, "embedded", fmt.Sprintf("proxy: {remoteurl: 'http://%s', aliases: [vendor.test]}\n", unusedAddresses(t, 1)[0]))[0]
+	input := filepath.Join(t.TempDir(), "images")
+	names := strings.TrimPrefix(proxy.base, "http://") + "/shop/app:1\nvendor.test/shop/app:2\nother.test/shop/app:3\n"
+	require.NoError(t, os.WriteFile(input, []byte(names), 0o600))
+
+	r := runCommand(t, "running", "report", proxy.base, "production", "--file", input)
+	require.Contains(t, r.out, "2 references of this registry, and 1 of other registries (other.test)", r.errOut)
+	r = runCommand(t, "running", "rm", proxy.base, "production", "--json")
+	require.JSONEq(t, `{"environment": "production", "images": 2}`, r.out, r.errOut)
+}
