@@ -92,6 +92,23 @@ func (s *Store) DeleteUntagged(ctx context.Context, repository string, d digest.
 	})
 }
 
+// DeleteIfUntagged is like DeleteUntagged, but reads the manifest's version itself, and works on a
+// full disk. After that read, it calls confirm, which can veto the deletion. It reports whether it
+// has deleted the manifest.
+func (s *Store) DeleteIfUntagged(ctx context.Context, repository string, d digest.Digest, actor string, confirm func() (bool, error)) (bool, error) {
+	rec, err := s.records.Read(ctx, db.ManifestKey(repository, d))
+	if err != nil || !db.Visible(rec) {
+		return false, err
+	}
+	if confirmed, err := confirm(); err != nil || !confirmed {
+		return false, err
+	}
+	ctx, cancel := s.db.DetachFreeing(ctx)
+	defer cancel()
+	err = s.DeleteUntagged(ctx, repository, d, rec, actor)
+	return err == nil, err
+}
+
 // DeleteUnless deletes the version rec of a manifest with its tags, unless checkTag returns an
 // error for a tag that points to the manifest. It fails with db.ErrConflict if the manifest was
 // pushed again, because the tags may belong to that push.

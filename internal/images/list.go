@@ -12,6 +12,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
+// CurrentTags returns the tags that point to a manifest.
+func (s *Store) CurrentTags(ctx context.Context, repository string, d digest.Digest) ([]string, error) {
+	return s.db.CurrentTags(ctx, repository, d)
+}
+
 // Tags returns up to n tags that sort after the given name, in byte order. The result more is true
 // if further tags follow. Tags fails with ErrNameUnknown if the repository has neither manifests
 // nor tags.

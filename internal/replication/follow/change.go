@@ -233,14 +233,9 @@ func (f *Follower) deleteTag(ctx context.Context, r *repository, c *change) erro
 	if f.opt.Changed != nil {
 		f.opt.Changed(r.name, c.local.Name, "")
 	}
-	rec, err := f.store.DB().Records().Read(ctx, db.ManifestKey(r.name, d))
-	if err != nil || !withImage || !db.Visible(rec) {
-		return err
+	_, err = f.store.DeleteIfUntagged(ctx, r.name, d, f.actor, func() (bool, error) { return withImage, nil })
+	if errors.As(err, new(*images.InUseError)) {
+		return nil
 	}
-	ctx, cancel := f.store.DB().DetachFreeing(ctx)
-	defer cancel()
-	if err := f.store.DeleteUntagged(ctx, r.name, d, rec, f.actor); !errors.As(err, new(*images.InUseError)) {
-		return err
-	}
-	return nil
+	return err
 }

@@ -19,7 +19,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
-	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
 const (
@@ -249,7 +248,7 @@ func (f *Follower) checkFollowable(ctx context.Context, r *repository, owner *im
 	case len(f.repositories) > maxRepositories:
 		return fmt.Errorf("it is not followed, because the limit is %d repositories", maxRepositories)
 	}
-	manifests, err := manifestsOf(ctx, f.store, r.name)
+	manifests, err := f.store.ManifestSet(ctx, r.name)
 	if err == nil && manifests.Len() > 0 {
 		return errors.New(`it has local images, so it is not followed; set into, remove them, or run "follow failback"`)
 	}
@@ -487,8 +486,8 @@ func (c *comparison) syncReferrer(ctx context.Context, referrer, subject digest.
 	if err := errors.Join(images.CheckDigest(referrer), images.CheckDigest(subject)); err != nil {
 		return err
 	}
-	manifests, err := manifestsOf(ctx, c.store, c.r.name)
-	if err != nil || !manifests.Has(db.PackDigest(subject)) {
+	manifests, err := c.store.ManifestSet(ctx, c.r.name)
+	if err != nil || !manifests.Has(subject) {
 		return err
 	}
 	// Read the referrer's record instead of checking the list of manifests, because a crash can
@@ -520,9 +519,4 @@ func (c *comparison) copy(ctx context.Context, d digest.Digest) error {
 		}
 	})
 	return last.err
-}
-
-// manifestsOf returns the list of a repository's manifests.
-func manifestsOf(ctx context.Context, s *images.Store, repository string) (*store.List, error) {
-	return s.DB().Records().List(ctx, db.ManifestsList(repository))
 }

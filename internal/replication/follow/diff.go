@@ -13,7 +13,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
 )
 
@@ -114,7 +113,7 @@ func (d *differ) repository(ctx context.Context, name, sourceName string) error 
 	if err != nil && !errors.Is(err, images.ErrNameUnknown) {
 		return err
 	}
-	manifests, err := manifestsOf(ctx, d.store, name)
+	manifests, err := d.store.ManifestSet(ctx, name)
 	if err != nil {
 		return err
 	}
@@ -134,7 +133,7 @@ func (d *differ) repository(ctx context.Context, name, sourceName string) error 
 	}
 	isSelected := func(tag string) bool {
 		subject := images.AttachedTo(tag)
-		return d.selection.HasTag(tag) || subject != "" && manifests.Has(db.PackDigest(subject))
+		return d.selection.HasTag(tag) || subject != "" && manifests.Has(subject)
 	}
 	findLacking := d.lackingFinder(ctx, name, sourceName, theirs)
 	unconfirmed, err := d.unconfirmedSignatures(ctx, name, theirs)

@@ -205,7 +205,7 @@ func (r *Report) addDifferences(differences []difference, isAcknowledged map[str
 // storeDifferences updates db.FollowDifferencesList, and returns the keys of the acknowledged
 // differences. When a difference no longer exists, its acknowledgment is removed too.
 func (f *Follower) storeDifferences(ctx context.Context, differences []difference) (isAcknowledged map[string]bool, err error) {
-	records, key := f.store.DB().Records(), db.FollowDifferencesList(f.opt.Name)
+	records, key := f.store.Records(), db.FollowDifferencesList(f.opt.Name)
 	list, err := records.List(ctx, key)
 	if err != nil {
 		return nil, err
@@ -243,7 +243,7 @@ func (f *Follower) storeDifferences(ctx context.Context, differences []differenc
 // is true, it withdraws acknowledgments instead. It returns a description of each affected
 // difference.
 func Acknowledge(ctx context.Context, s *images.Store, source string, selected Selection, undo bool) (changed []string, err error) {
-	records, key := s.DB().Records(), db.FollowDifferencesList(source)
+	records, key := s.Records(), db.FollowDifferencesList(source)
 	list, err := records.List(ctx, key)
 	if err != nil {
 		return nil, err

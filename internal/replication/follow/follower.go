@@ -238,7 +238,7 @@ func (f *Follower) renew(ctx context.Context, l *lease.Lease, holder string) err
 	if err != nil {
 		return err
 	}
-	records := f.store.DB().Records()
+	records := f.store.Records()
 	if err := records.Replace(ctx, &format.Record{State: format.StateLive, Mtime: records.Now(), Name: db.FollowStatusKey(f.opt.Name), Inline: value}, rec); err != nil {
 		return err
 	}

@@ -40,7 +40,7 @@ const (
 // decisions about changes that are no longer planned. Otherwise it keeps them, because the changes
 // may belong to a repository that was not compared.
 func (f *Follower) admit(ctx context.Context, all []*repository, complete bool) error {
-	records := f.store.DB().Records()
+	records := f.store.Records()
 	list, err := records.List(ctx, db.FollowChangesList(f.opt.Name))
 	if err != nil {
 		return err
@@ -125,7 +125,7 @@ func (f *Follower) newTags(all []*repository) (n int) {
 // these tags again before the follower has applied the confirmed change, a new confirmation is
 // needed.
 func Confirm(ctx context.Context, s *images.Store, source string, dryRun bool) (tags []string, err error) {
-	records := s.DB().Records()
+	records := s.Records()
 	list, err := records.List(ctx, db.FollowChangesList(source))
 	if err != nil {
 		return nil, err

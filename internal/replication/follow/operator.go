@@ -34,7 +34,7 @@ func Promote(ctx context.Context, s *images.Store, source string, selected Selec
 // Resume lets the follower overwrite all tags that have been changed locally up to this moment. It
 // also makes the follower fetch lost layers and manifests again, and search for new referrers.
 func Resume(ctx context.Context, s *images.Store, source string, selected Selection) ([]string, error) {
-	return selected.updateFollowed(ctx, s, source, func(o *images.Owner) { o.Since, o.Repair = s.DB().Records().Now().Time(), true })
+	return selected.updateFollowed(ctx, s, source, func(o *images.Owner) { o.Since, o.Repair = s.Records().Now().Time(), true })
 }
 
 // Failback reverses a failover: it makes the selected repositories follow the source, even if they
@@ -58,7 +58,7 @@ func (f *Follower) Failback(ctx context.Context, selected Selection) (changed, l
 			return false
 		}
 		f.assign(o, offered[name])
-		o.Since = f.store.DB().Records().Now().Time()
+		o.Since = f.store.Records().Now().Time()
 		return true
 	})
 	return changed, localOnly, err
@@ -94,7 +94,7 @@ func (f *Follower) unoffered(ctx context.Context, selected Selection, offered ma
 }
 
 func (selected Selection) updateFollowed(ctx context.Context, s *images.Store, source string, change func(*images.Owner)) ([]string, error) {
-	list, err := s.DB().Records().List(ctx, db.FollowedList)
+	list, err := s.Records().List(ctx, db.FollowedList)
 	if err != nil {
 		return nil, err
 	}

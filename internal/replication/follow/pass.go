@@ -430,7 +430,7 @@ func (f *Follower) repository(name string) *repository {
 // changed since the last pass. In the first pass, it reads the records of all followed
 // repositories.
 func (f *Follower) readOwners(ctx context.Context) error {
-	list, err := f.store.DB().Records().List(ctx, db.FollowedList)
+	list, err := f.store.Records().List(ctx, db.FollowedList)
 	if err != nil {
 		return err
 	}

@@ -16,16 +16,14 @@ import (
 // repair fetches the lost layers and manifests of the repository again, and then clears
 // Owner.Repair. It runs only on an operator's request, because it looks up every layer.
 func (c *comparison) repair(ctx context.Context, local []*db.Tag) error {
-	manifests, err := manifestsOf(ctx, c.store, c.r.name)
+	manifests, err := c.store.ManifestSet(ctx, c.r.name)
 	if err != nil {
 		return err
 	}
 	// tagged maps each manifest that must be checked to whether a tag points to it.
 	tagged := make(map[digest.Digest]bool)
-	for e := range manifests.All() {
-		if d, err := db.UnpackDigest(e.Name); err == nil {
-			tagged[d] = false
-		}
+	for d := range manifests.All() {
+		tagged[d] = false
 	}
 	for _, t := range local {
 		if t.Digest != "" {

@@ -10,7 +10,6 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
 )
 
@@ -36,7 +35,7 @@ func (f *Follower) unconfirmedSignatures(ctx context.Context, repository string,
 	if err != nil && !errors.Is(err, images.ErrNameUnknown) {
 		return nil, err
 	}
-	manifests, err := manifestsOf(ctx, f.store, repository)
+	manifests, err := f.store.ManifestSet(ctx, repository)
 	if err != nil {
 		return nil, err
 	}
@@ -46,12 +45,12 @@ func (f *Follower) unconfirmedSignatures(ctx context.Context, repository string,
 	}
 	for _, t := range ours.Tags {
 		subject := images.AttachedTo(t.Name)
-		if subject != "" && signatures.LocationOfTag(t.Name) != 0 && !listed[t.Name] && manifests.Has(db.PackDigest(subject)) {
+		if subject != "" && signatures.LocationOfTag(t.Name) != 0 && !listed[t.Name] && manifests.Has(subject) {
 			list = append(list, signature{reference: t.Name, subject: subject, isTag: true})
 		}
 	}
 	for _, d := range slices.Sorted(maps.Keys(ours.Subjects)) {
-		if theirs.Subjects[d] != "" || !manifests.Has(db.PackDigest(ours.Subjects[d])) {
+		if theirs.Subjects[d] != "" || !manifests.Has(ours.Subjects[d]) {
 			continue
 		}
 		m, err := f.store.Manifest(ctx, repository, d)
@@ -148,17 +147,16 @@ func (c *comparison) suspectRevocation(s signature) string {
 // deleteSignature deletes the local copy of a revoked signature, which must be a referrer. It first
 // asks the source again, and does nothing unless the source confirms that the signature is gone.
 func (f *Follower) deleteSignature(ctx context.Context, r *repository, d digest.Digest) error {
-	rec, err := f.store.DB().Records().Read(ctx, db.ManifestKey(r.name, d))
-	if err != nil || !db.Visible(rec) {
-		return err
-	}
-	if deleted, err := f.source.isDeleted(ctx, r.offered.Name, string(d)); err != nil || !deleted {
-		return err
-	}
-	ctx, cancel := f.store.DB().DetachFreeing(ctx)
-	defer cancel()
-	if err := f.store.DeleteUntagged(ctx, r.name, d, rec, f.actor); err != nil {
+	var revoked bool
+	deleted, err := f.store.DeleteIfUntagged(ctx, r.name, d, f.actor, func() (_ bool, err error) {
+		revoked, err = f.source.isDeleted(ctx, r.offered.Name, string(d))
+		return revoked, err
+	})
+	if revoked && err != nil {
 		return fmt.Errorf(`the source has revoked it, and it cannot be deleted here: %w; remove it with "purge"`, err)
+	}
+	if !deleted {
+		return err
 	}
 	f.opt.Logger.Info("deleted a revoked signature", "name", images.Name(r.name, "", d))
 	if f.opt.Changed != nil {

@@ -197,7 +197,7 @@ type storedStatus struct {
 
 func readStatus(ctx context.Context, store *images.Store, source string) (storedStatus, *format.Record, error) {
 	s := storedStatus{Status: Status{Name: source}}
-	rec, err := store.DB().Records().Read(ctx, db.FollowStatusKey(source))
+	rec, err := store.Records().Read(ctx, db.FollowStatusKey(source))
 	if err == nil && db.Visible(rec) {
 		err = json.Unmarshal(rec.Inline, &s)
 	}

@@ -24,11 +24,11 @@ func (c *comparison) syncTag(ctx context.Context, local *db.Tag) error {
 	listed, isListed := c.listed[name]
 	needed := false // whether the tag is attached to an image that exists locally
 	if subject := images.AttachedTo(name); subject != "" {
-		manifests, err := manifestsOf(ctx, c.store, c.r.name)
+		manifests, err := c.store.ManifestSet(ctx, c.r.name)
 		if err != nil {
 			return err
 		}
-		needed = manifests.Has(db.PackDigest(subject))
+		needed = manifests.Has(subject)
 	}
 	// A resumed poll skips the tags that it has verified, even those that are no longer listed.
 	// Otherwise, it could see the deletions of a rollback, but not the moves that reveal it.

@@ -32,7 +32,7 @@ type chain struct {
 func (c *chain) read(ctx context.Context, target *images.Store) error {
 	c.imported, c.newTags = make(map[string]time.Time), make(map[string]bool)
 	return transfer.RetryStorage(ctx, func() error {
-		list, err := target.DB().Records().List(ctx, db.ImportedList)
+		list, err := target.Records().List(ctx, db.ImportedList)
 		if err != nil {
 			return err
 		}
@@ -95,7 +95,7 @@ func (r *repositoryImport) recordExport(ctx context.Context) error {
 	if r.failed.Load() || r.opt.DryRun || r.opt.NoTags || !r.chain.moment.After(r.chain.imported[r.name]) {
 		return nil
 	}
-	records := r.target.DB().Records()
+	records := r.target.Records()
 	e := format.Add(r.name, records.Now())
 	e.Size = uint64(r.chain.moment.UnixNano())
 	return transfer.RetryStorage(ctx, func() error { return records.Append(ctx, db.ImportedList, e) })

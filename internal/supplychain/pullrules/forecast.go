@@ -114,7 +114,7 @@ func (c *Checker) forecastRepository(ctx context.Context, repository string) (li
 				return nil, v.Err
 			}
 		}
-		tags, err := c.images.DB().CurrentTags(ctx, repository, d)
+		tags, err := c.images.CurrentTags(ctx, repository, d)
 		if err != nil {
 			return nil, err
 		}

@@ -102,17 +102,11 @@ func (c *Checker) unscannedIn(ctx context.Context, r images.RepositorySummary) (
 	if known, ok := c.scanned.Get(r.Name); ok && known == r.Fingerprint {
 		return nil, nil
 	}
-	entries, err := c.images.DB().Records().List(ctx, db.ManifestsList(r.Name))
+	manifests, err := c.images.ManifestSet(ctx, r.Name)
 	if err != nil {
 		return nil, err
 	}
-	var digests []digest.Digest
-	for e := range entries.All() {
-		if d, err := db.UnpackDigest(e.Name); err == nil {
-			digests = append(digests, d)
-		}
-	}
-	list, complete, err := c.acceptedUnscanned(ctx, r.Name, digests)
+	list, complete, err := c.acceptedUnscanned(ctx, r.Name, slices.Collect(manifests.All()))
 	if err == nil && complete && len(list) == 0 {
 		c.scanned.Put(r.Name, r.Fingerprint, 1)
 	}

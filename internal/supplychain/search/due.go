@@ -125,7 +125,7 @@ func (x *Index) expiresSoon(f found, now time.Time) bool {
 	if waited <= rescanInterval {
 		return false
 	}
-	limit := x.images.DB().Rules().MaxScanAge(f.repository.name)
+	limit := x.images.Rules().MaxScanAge(f.repository.name)
 	return limit != 0 && waited > limit/2
 }
 

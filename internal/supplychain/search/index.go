@@ -70,7 +70,7 @@ type entry struct {
 // New returns an empty Index of the images in s. It does no I/O. The caller must call Close.
 func New(s *images.Store, opt Options) *Index {
 	opt.Memory, opt.Wait = cmp.Or(opt.Memory, 512<<20), cmp.Or(opt.Wait, 10*time.Second)
-	x := &Index{opt: opt, images: s, scans: scans.New(s), changes: s.NewFingerprinter(db.ScansList), records: s.DB().Records(), now: s.Now}
+	x := &Index{opt: opt, images: s, scans: scans.New(s), changes: s.NewFingerprinter(db.ScansList), records: s.Records(), now: s.Now}
 	x.ctx, x.stop = context.WithCancel(context.Background())
 	return x
 }
