@@ -170,7 +170,12 @@ func (s *Store) Uploaded(ctx context.Context, repository, id string) (*Blob, err
 	if rec == nil || rec.State != format.StateOpen {
 		return nil, fmt.Errorf("upload %s: %w", id, ErrUploadUnknown)
 	}
-	return s.blob("", rec), nil
+	// Bypass ReadRecord, which serves and tracks blobs by their digests. An upload has no digest,
+	// and is never evicted.
+	open := func(ctx context.Context, offset, length int64) BlobReader {
+		return s.records.Reader(ctx, rec, offset, length)
+	}
+	return NewBlob("", rec.Size(), open), nil
 }
 
 func uploadOf(id string, rec *format.Record) Upload {

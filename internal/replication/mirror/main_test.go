@@ -18,6 +18,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
@@ -47,6 +49,8 @@ type origin struct {
 	fault func(w http.ResponseWriter, r *http.Request) (done bool)
 }
 
+// newStore returns a store that tracks the use of every blob for eviction, as it does for large
+// blobs with bucket.local. Its bucket is never contacted.
 func newStore(t testing.TB, opt images.Options) (*images.Store, *kvtest.Mem) {
 	groups := kvtest.NewMem(1)
 	records, err := store.New(groups, store.Options{ChunkSize: 1 << 20, Now: opt.Now})
@@ -55,6 +59,7 @@ func newStore(t testing.TB, opt images.Options) (*images.Store, *kvtest.Mem) {
 	opt.Validation.Disabled = true
 	store, err := images.New(records, opt)
 	require.NoError(t, err)
+	evict.Attach(store, layout.New(nil), nil).RecordUseNow(0)
 	return store, groups
 }
 

@@ -275,6 +275,12 @@ func (m *Mirror) storeManifest(ctx context.Context, repository string, received,
 		put.MediaType = received.MediaType
 	}
 	kept, err := m.cache.putManifest(ctx, repository, put)
+	if errors.Is(err, images.ErrPrecondition) {
+		// Another member of a cluster may have just cached the same tag, which is not a failure.
+		if other, err := m.cache.tagged(ctx, repository, tags[0]); err == nil && other.Digest == received.Digest {
+			return other
+		}
+	}
 	if err != nil {
 		m.opt.Logger.Log(ctx, levelOf(err), "cannot store a manifest; proxying it instead", "repository", repository, "digest", received.Digest, "tags", tags, "error", err)
 		return received

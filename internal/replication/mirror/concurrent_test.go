@@ -1,0 +1,59 @@
+package mirror_test
+
+import (
+	"bytes"
+	"log/slog"
+	"net/http"
+	"sync"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
+)
+
+// holdRequests makes upstream's requests of one method wait until release is called.
+func (o *origin) holdRequests(method string) (release func()) {
+	released := make(chan struct{})
+	o.setFault(func(_ http.ResponseWriter, r *http.Request) bool {
+		if r.Method == method {
+			<-released
+		}
+		return false
+	})
+	return func() { close(released) }
+}
+
+// Two members of a cluster fetch a new tag at the same time. The slower one finds the tag already
+// stored, and has nothing to warn about.
+func TestConcurrentFirstPullsLogNoWarning(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		o, opt := virtualOrigin(t)
+		d, _ := o.image(t, "app:v1", []byte("layer"))
+		store, _ := newStore(t, images.Options{})
+		var log bytes.Buffer
+		opt.Name = "upstream.example"
+		opt.Logger = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
+		release := o.holdRequests(http.MethodGet)
+		var members sync.WaitGroup
+		for range 2 {
+			m, err := mirror.New(store, opt)
+			require.NoError(t, err)
+			members.Go(func() {
+				defer m.Close()
+				got, err := m.Tagged(t.Context(), "app", "v1")
+				if assert.NoError(t, err) {
+					assert.Equal(t, d, got.Digest)
+				}
+			})
+		}
+		synctest.Wait()
+		release()
+		members.Wait()
+		require.NotContains(t, log.String(), "cannot store")
+	})
+}
