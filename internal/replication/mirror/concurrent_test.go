@@ -57,3 +57,25 @@ func TestConcurrentFirstPullsLogNoWarning(t *testing.T) {
 		require.NotContains(t, log.String(), "cannot store")
 	})
 }
+
+// Clients that wait for one layer cause no further requests, whether they arrive before upstream
+// has reported the layer's size, or during the download.
+func TestWaitingClientsSendNothingUpstream(t *testing.T) {
+	t.Parallel()
+	for _, held := range []string{http.MethodHead, http.MethodGet} {
+		synctest.Test(t, func(t *testing.T) {
+			o, m := virtualProxy(t)
+			layer := random(2<<20, 1)
+			blob := "app/blobs/" + o.blob(t, "app", layer).Digest.String()
+			release := o.holdRequests(held)
+			var clients sync.WaitGroup
+			for range 10 {
+				clients.Go(func() { assert.True(t, bytes.Equal(layer, m.do("GET", blob).body)) })
+				synctest.Wait()
+			}
+			release()
+			clients.Wait()
+			require.Equal(t, []string{"HEAD " + blob, "GET " + blob}, o.takeRequests())
+		})
+	}
+}

@@ -97,7 +97,7 @@ type Mirror struct {
 
 	readSlots       *semaphore.Weighted
 	downloadSlots   *semaphore.Weighted
-	flights         singleflight.Group // coalesces requests for manifests and lists
+	flights         singleflight.Group // coalesces requests for manifests, lists, and blob sizes
 	lastList        cachedList
 	resumable       expiring.Map[string]        // upload IDs of interrupted downloads
 	proxyOnly       expiring.Map[struct{}]      // blobs that recently could not be stored
@@ -348,9 +348,7 @@ func (m *Mirror) Blob(ctx context.Context, repository string, d digest.Digest) (
 		m.counters.hits.Add(1)
 		return have, nil
 	}
-	asking, cancel := context.WithTimeout(ctx, newTagTimeout)
-	defer cancel()
-	size, err := m.up.Size(asking, repository, d)
+	size, err := m.upstreamSize(ctx, repository, d)
 	switch {
 	case errors.Is(err, remote.ErrNotFound):
 		return nil, fmt.Errorf("%s: %w %s in the upstream registry", d, images.ErrBlobUnknown, repository)
@@ -378,6 +376,23 @@ func (m *Mirror) Blob(ctx context.Context, repository string, d digest.Digest) (
 		}
 		return &reader{ctx: ctx, from: m.download(repository, d, size), offset: offset, left: length}
 	}), nil
+}
+
+// upstreamSize returns the size in bytes that upstream reports for a blob of a repository, or a
+// negative number if it reports none. Clients that wait for the same blob share one request.
+func (m *Mirror) upstreamSize(ctx context.Context, repository string, d digest.Digest) (int64, error) {
+	key := repository + "@" + string(d)
+	m.mu.Lock()
+	running := m.downloads[key]
+	m.mu.Unlock()
+	if running != nil {
+		return running.size, nil
+	}
+	size, err := m.coalesce(ctx, newTagTimeout, "size "+key, func(ctx context.Context) (any, error) { return m.up.Size(ctx, repository, d) })
+	if err != nil {
+		return 0, err
+	}
+	return size.(int64), nil
 }
 
 // mounted tries to link a blob from another cached repository of the same upstream registry. It

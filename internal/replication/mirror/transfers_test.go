@@ -203,24 +203,20 @@ func TestParallelRanges(t *testing.T) {
 			o := serve(t, upstream.Store)
 			m := newMirror(t, o.url)
 			m.Wait(1000 * time.Hour) // long enough for any machine
-			// The full download waits for the HEAD request of each client, and for the request for
-			// the small range. Otherwise it could overtake that range.
-			const awaited = parts + 2
-			var requests atomic.Int64
+			// The full download waits for the request for the small range. Otherwise it could
+			// overtake that range.
 			ready := make(chan struct{})
+			release := sync.OnceFunc(func() { close(ready) })
 			var ranges sync.Map
 			o.setFault(func(_ http.ResponseWriter, r *http.Request) bool {
 				if wanted := r.Header.Get("Range"); wanted != "" {
 					ranges.Store(wanted, true)
+					release()
 				} else if r.Method == http.MethodGet {
 					select {
 					case <-ready:
 					case <-r.Context().Done():
 					}
-					return false
-				}
-				if requests.Add(1) == awaited {
-					close(ready)
 				}
 				return false
 			})
