@@ -21,6 +21,8 @@ import (
 type Bucket interface {
 	// Open returns a reader for a range of an evicted blob. The range must lie within the blob.
 	Open(ctx context.Context, d digest.Digest, rec *format.Record, offset, length int64) BlobReader
+	// IsCached reports whether Open can read an evicted blob without contacting the bucket.
+	IsCached(d digest.Digest) bool
 	// Used records an access to a blob that is on the disk. The access is a push if pushed is true,
 	// and a read otherwise. Used must not block.
 	Used(d digest.Digest, size int64, pushed bool)
@@ -35,6 +37,15 @@ var ErrBucketUnavailable = errors.New("the bucket is unavailable")
 
 // SetBucket lets the Store read evicted blobs. It must be called before the first request.
 func (s *Store) SetBucket(b Bucket) { s.bucket = b }
+
+// IsRemote reports whether each read of the blob may need a request to the bucket or to another
+// registry.
+func (b *Blob) IsRemote() bool {
+	if b.open != nil {
+		return true
+	}
+	return b.Evicted() && b.store.bucket != nil && !b.store.bucket.IsCached(b.Digest)
+}
 
 // checkEvicted returns an error if a blob is evicted and the bucket is not known to hold its
 // content. A push must not store a manifest that refers to such a blob.

@@ -215,6 +215,18 @@ func (c *Cache) unlock() {
 	}
 }
 
+// Has reports whether the whole blob is in the cache.
+func (c *Cache) Has(d digest.Digest) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	e := c.entries[d]
+	if e == nil {
+		return false
+	}
+	done, err := e.result()
+	return done && err == nil
+}
+
 // Bytes returns the total size of the cached blobs.
 func (c *Cache) Bytes() int64 {
 	c.mu.Lock()

@@ -79,3 +79,19 @@ func TestWaitingClientsSendNothingUpstream(t *testing.T) {
 		})
 	}
 }
+
+// A partial pull waits for the download, instead of passing each of its ranges on to upstream.
+func TestPartialPullSendsNoRangesUpstream(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		o, m := virtualProxy(t)
+		layer := random(10<<20, 1)
+		blob := "app/blobs/" + o.blob(t, "app", layer).Digest.String()
+		a := m.do("GET", blob, "Range", "bytes=9000000-9000099,9100000-9100099,-100")
+		require.NoError(t, a.err)
+		for _, start := range []int{9_000_000, 9_100_000, len(layer) - 100} {
+			require.True(t, bytes.Contains(a.body, layer[start:start+100]))
+		}
+		require.Equal(t, []string{"HEAD " + blob, "GET " + blob}, o.takeRequests())
+	})
+}

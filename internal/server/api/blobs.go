@@ -95,6 +95,19 @@ func (c *call) sendSpans(b *images.Blob, spans []span) error {
 	h.Set("Content-Type", "multipart/byteranges; boundary="+boundary)
 	h.Set("Content-Length", strconv.FormatInt(size, 10))
 	c.w.first = http.StatusPartialContent
+	send := c.sendEach
+	if b.IsRemote() && isFasterInOnePass(spans, b.Size) {
+		send = c.sendInOnePass
+	}
+	if err := send(b, spans, headers); err != nil {
+		return err
+	}
+	_, err := io.WriteString(c.w, end)
+	return err
+}
+
+// sendEach sends each range after its header, and reads each range separately.
+func (c *call) sendEach(b *images.Blob, spans []span, headers []string) error {
 	for i, s := range spans {
 		if _, err := io.WriteString(c.w, headers[i]); err != nil {
 			return err
@@ -103,8 +116,7 @@ func (c *call) sendSpans(b *images.Blob, spans []span) error {
 			return err
 		}
 	}
-	_, err := io.WriteString(c.w, end)
-	return err
+	return nil
 }
 
 // copy sends a range of a blob to the client. It writes directly from the storage's buffers,
