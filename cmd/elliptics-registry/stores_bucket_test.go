@@ -92,7 +92,7 @@ func TestBucketOfEarlierVersion(t *testing.T) {
 	for _, c := range []struct {
 		archive, registry string
 		evict             bool
-	}{{"d4bd9191", ".", false}, {"d4bd9191-cluster", "reg1", true}} {
+	}{{"d4bd9191", ".", false}, {"d4bd9191-cluster", "reg1", true}, {"eddac052", ".", true}, {"eddac052-cluster", "reg1", false}} {
 		t.Run(c.archive, func(t *testing.T) {
 			t.Parallel()
 			archive, want := storeOf(t, c.archive)
@@ -105,6 +105,7 @@ func TestBucketOfEarlierVersion(t *testing.T) {
 				return strings.Contains(a.Path+a.Body, "upstream.example.com") || a.Path == "/v2/_catalog" // Mirrored images are not backed up.
 			}))
 			requireMissing(t, address, want.Backup.Purged)
+			requirePages(t, address, want.BackedUpPages)
 			requireTokens(t, address, want)
 			for _, tag := range []string{"library/hello:latest", "library/hello:moved", "hq/shop/app:moved"} {
 				require.Equal(t, historyDigests(t, string(want.Histories[tag])), historyDigests(t, inStore(t, dir, "history", "--json", tag)), tag)

@@ -45,6 +45,8 @@ type storeContents struct {
 	Revoked string
 	Pages   []storePage
 	Backup  *storeBackup
+	// BackedUpPages are pages that a restored registry shows too.
+	BackedUpPages []storePage `json:"backed_up_pages"`
 }
 
 // followCounts holds the numbers that "follow status" reports for a source.
@@ -206,10 +208,11 @@ func requireUpload(t *testing.T, address string, want storeContents) {
 // Stores that were written by commit ee2d9e7 or later open with all their data: images, tag
 // histories, referrers, immutable tags, restorable deletions, and an unfinished upload. For stores
 // of commit d687163 or later, this includes tokens and mirrored images. Commit b4c51f11 adds
-// followed repositories, and d4bd9191 adds evicted layers, scan results, and purges.
+// followed repositories, d4bd9191 adds evicted layers, scan results, and purges, and eddac052 adds
+// running images, delayed tags, and the creators of tokens.
 func TestStoreOfEarlierVersion(t *testing.T) {
 	t.Parallel()
-	for _, commit := range []string{"ee2d9e7", "d687163", "fa26b40", "b4c51f11", "d4bd9191"} {
+	for _, commit := range []string{"ee2d9e7", "d687163", "fa26b40", "b4c51f11", "d4bd9191", "eddac052"} {
 		t.Run(commit, func(t *testing.T) {
 			t.Parallel()
 			dir, want := storeOf(t, commit)
@@ -220,7 +223,7 @@ func TestStoreOfEarlierVersion(t *testing.T) {
 
 // forEachArchivedCluster runs a test on the unpacked directory of each archived cluster.
 func forEachArchivedCluster(t *testing.T, test func(t *testing.T, dir string, want storeContents)) {
-	for _, commit := range []string{"fa26b40", "b4c51f11", "d4bd9191"} {
+	for _, commit := range []string{"fa26b40", "b4c51f11", "d4bd9191", "eddac052"} {
 		t.Run(commit, func(t *testing.T) {
 			t.Parallel()
 			dir, want := storeOf(t, commit+"-cluster")
@@ -278,7 +281,7 @@ func testEarlierCluster(t *testing.T, dir string, want storeContents) {
 		r := runIn(t, filepath.Join(dir, "reg3"), "cluster", "status")
 		return strings.Contains(r.out, "Any one machine can fail") && !slices.ContainsFunc(addresses, func(a string) bool { return !strings.Contains(r.out, a) })
 	}, storeTimeout, 200*time.Millisecond)
-	requirePages(t, registries[2], want.Pages)
+	requirePages(t, registries[2], slices.Concat(want.Pages, want.BackedUpPages))
 	for _, address := range registries {
 		requireAnswers(t, address, want.Answers)
 	}
@@ -304,7 +307,7 @@ func testEarlierStore(t *testing.T, dir, sourceDir string, want storeContents) {
 		require.NoError(t, os.WriteFile(file, bytes.Replace(text, []byte(`"http://127.0.0.1:2"`), []byte(source), 1), 0o600))
 	}
 	address, stop := serveStore(t, dir)
-	requirePages(t, address, want.Pages) // first, because pulls change the pages
+	requirePages(t, address, slices.Concat(want.Pages, want.BackedUpPages)) // first, because pulls change the pages
 	requireAnswers(t, address, want.Answers)
 	require.NotEmpty(t, want.Histories)
 	for tag, history := range want.Histories {

@@ -38,7 +38,7 @@ func writeCluster(program, dir string) Contents {
 		dirs[i] = filepath.Join(dir, fmt.Sprint("reg", i+1))
 		configs[i] = strings.Replace(config, "embedded: data", storage, 1)
 		check(os.Mkdir(dirs[i], 0o700))
-		configure(dirs[i], bucket.connect(source.connect(strings.ReplaceAll(configs[i], nobody, upstream))))
+		configure(dirs[i], whileFilling(configs[i], upstream, source, bucket))
 		wg.Go(func() { stops[i] = members[i].start(program, dirs[i]) })
 	}
 	wg.Wait()
@@ -49,7 +49,7 @@ func writeCluster(program, dir string) Contents {
 		stops[i] = members[i].start(program, dirs[i])
 		waitUntilInSync(program, dirs[0])
 	}
-	members[0].fill(program, dirs[0], source, bucket)
+	members[0].fill(program, dirs[0], upstream, source, bucket)
 	stops[0]()
 	stops[0] = members[0].start(program, dirs[0])
 	waitUntilInSync(program, dirs[0])

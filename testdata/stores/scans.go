@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"strings"
 )
 
 const (
@@ -26,11 +27,13 @@ type Page struct {
 }
 
 // scan pushes an image with findings, an image whose scan has failed, and an image with an SBOM.
-func (w *writer) scan() {
+func (w *writer) scan(program, dir string) {
+	token := output(program, dir, "token", "create", "--config", "registry.yml", "--for", "robot:scanner")
+	scanner := writer{base: w.base, secret: strings.TrimSpace(string(token))}
 	scanned := w.image("library/scanned", "vulnerable", "vulnerable")
-	w.must(http.StatusOK, http.MethodPost, "/ui/scans/library/scanned@"+scanned.Digest, "application/json", []byte(scanReport))
+	scanner.must(http.StatusOK, http.MethodPost, "/ui/scans/library/scanned@"+scanned.Digest, "application/json", []byte(scanReport))
 	failed := w.image("library/scanned", "failed", "unreadable")
-	w.must(http.StatusOK, http.MethodPost, "/ui/scans/library/scanned@"+failed.Digest, "application/json", []byte(`{"failure": "the scanner crashed"}`))
+	scanner.must(http.StatusOK, http.MethodPost, "/ui/scans/library/scanned@"+failed.Digest, "application/json", []byte(`{"failure": "the scanner crashed"}`))
 	listed := w.image("library/scanned", "listed", "listed")
 	w.manifest("library/scanned", "", manifest{
 		Version: 2, Type: typeImage, Artifact: typeSPDX, Subject: &listed,

@@ -6,6 +6,7 @@ import (
 	"archive/tar"
 	"bufio"
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"crypto/sha256"
 	"crypto/sha512"
@@ -45,13 +46,8 @@ type Contents struct {
 	Revoked string  `json:"revoked,omitempty"`
 	Pages   []Page  `json:"pages,omitempty"`
 	Backup  *Backup `json:"backup,omitempty"`
-}
-
-// Token is an access token that may only pull from some repositories.
-type Token struct {
-	Secret    string `json:"secret"`
-	Allowed   string `json:"allowed"`   // a path that the token may read
-	Forbidden string `json:"forbidden"` // a path that the token may not read
+	// BackedUpPages are pages that a registry also shows after it was restored from the bucket.
+	BackedUpPages []Page `json:"backed_up_pages,omitempty"`
 }
 
 // Answer is a recorded response to a GET.
@@ -94,9 +90,9 @@ policy:
     - {name: releases, repositories: ["team/**"], tags: ["v*"]}
   quotas:
     - {name: team, prefix: team, bytes: 1GiB}
-mirror:
+` + accessConfig + `mirror:
   registries:
-    - {name: upstream.example.com, url: "` + nobody + `", username: ` + user + `, password: ` + password + `, private: ["**"]}
+    - {name: upstream.example.com, url: "` + nobody + `", username: ` + user + `, password: ` + password + `, private: ["**"], check: 1s, delay: 36500d}
 ` + followConfig + bucketConfig
 	nobody = "http://127.0.0.1:1" // nothing listens here, which simulates an upstream that is down
 )
@@ -152,10 +148,10 @@ func writeStandalone(program, dir string) Contents {
 	defer source.stop()
 	bucket := startBucket()
 	defer bucket.Close()
-	configure(dir, bucket.connect(source.connect(strings.ReplaceAll(config, nobody, upstream))))
+	configure(dir, whileFilling(config, upstream, source, bucket))
 	w := new(writer)
 	stop := w.start(program, dir)
-	w.fill(program, dir, source, bucket)
+	w.fill(program, dir, upstream, source, bucket)
 	stop()
 	stop = w.start(program, dir)
 	w.recordPages()
@@ -163,6 +159,12 @@ func writeStandalone(program, dir string) Contents {
 	bucket.save(dir)
 	configure(dir, config)
 	return w.found
+}
+
+// whileFilling returns the configuration with which a store is filled.
+func whileFilling(config string, upstream *writer, s *source, b *bucketServer) string {
+	config = strings.Replace(config, laterAdmin, "", 1)
+	return b.connect(s.connect(strings.ReplaceAll(config, nobody, upstream.base)))
 }
 
 // configure writes the configuration of a registry, and the files that it names.
@@ -182,18 +184,22 @@ func output(program, dir string, args ...string) []byte {
 }
 
 // fill uses every feature that stores data, and records the results.
-func (w *writer) fill(program, dir string, s *source, b *bucketServer) {
+func (w *writer) fill(program, dir string, upstream *writer, s *source, b *bucketServer) {
 	w.found.Histories = make(map[string]json.RawMessage)
 	w.pushEvictable()
 	w.follow(program, dir, s)
 	w.purge(program, dir, b)
-	w.scan()
+	w.scan(program, dir)
+	w.reportRunning()
+	w.recordRunning()
+	w.delayTag(upstream)
 	w.push()
 	for _, tag := range []string{"library/hello:latest", "library/hello:moved", "team/app:v1"} {
 		w.found.Histories[tag] = output(program, dir, "history", "--json", "--config", "registry.yml", tag)
 	}
 	w.token(program, dir, "robot:ci", "team/**", "/v2/team/app/manifests/v1", "/v2/library/hello/manifests/1.0")
 	w.token(program, dir, user, "library/*", "/v2/library/hello/manifests/1.0", "/v2/team/app/manifests/v1")
+	w.tokensWithCreators(program, dir)
 	w.revokedToken(program, dir)
 	w.awaitEviction(program, dir)
 }
@@ -205,9 +211,10 @@ func check(err error) {
 }
 
 type writer struct {
-	first bool
-	base  string
-	found Contents
+	first  bool
+	base   string
+	secret string // a token that replaces the user's password
+	found  Contents
 }
 
 // start runs the registry until stop is called.
@@ -235,32 +242,17 @@ func (w *writer) start(program, dir string) (stop func()) {
 }
 
 // mirrored runs an upstream registry with one image until stop is called.
-func mirrored(program string) (address string, stop func()) {
+func mirrored(program string) (upstream *writer, stop func()) {
 	dir, err := os.MkdirTemp("", "upstream-")
 	check(err)
 	configure(dir, configFirst)
 	w := new(writer)
 	end := w.start(program, dir)
 	w.image("library/mirrored", "1.0", "mirrored")
-	return w.base, func() {
+	return w, func() {
 		end()
 		check(os.RemoveAll(dir))
 	}
-}
-
-// token creates a token that may pull from the given repositories.
-func (w *writer) token(program, dir, owner, repositories, allowed, forbidden string) {
-	secret := output(program, dir, "token", "create", "--config", "registry.yml", "--for", owner, "--repositories", repositories, "--actions", "pull")
-	w.found.Tokens = append(w.found.Tokens, Token{Secret: strings.TrimSpace(string(secret)), Allowed: allowed, Forbidden: forbidden})
-}
-
-// revokedToken creates a token, and revokes it after it has reached the bucket.
-func (w *writer) revokedToken(program, dir string) {
-	var token struct{ ID, Secret string }
-	check(json.Unmarshal(output(program, dir, "token", "create", "--config", "registry.yml", "--for", "robot:leaked", "--json"), &token))
-	syncBucket(program, dir)
-	output(program, dir, "token", "revoke", "--config", "registry.yml", token.ID)
-	w.found.Revoked = token.Secret
 }
 
 // push fills the registry, and records its responses.
@@ -451,7 +443,7 @@ func (w *writer) must(status int, method, target, contentType string, body []byt
 	}
 	r, err := http.NewRequest(method, target, bytes.NewReader(body))
 	check(err)
-	r.SetBasicAuth(user, password)
+	r.SetBasicAuth(user, cmp.Or(w.secret, password))
 	if contentType != "" {
 		r.Header.Set("Content-Type", contentType)
 	}
