@@ -113,17 +113,17 @@ func TestGoLiveWithREADME(t *testing.T) {
 	addDNSRecord(t, publicName, "192.0.2.1")
 	docker := startDocker(t)
 	h := newHost(t)
-	h.run("mkdir", "-p", "/home/ann/go/bin")
-	copyInto(t, h, program(t, "elliptics-registry"), "/home/ann/go/bin/elliptics-registry")
+	h.run("mkdir", "-p", "/home/ann")
+	copyInto(t, h, program(t, "elliptics-registry"), "/home/ann/elliptics-registry")
 	copyInto(t, h, authority.trust, "/trust.pem")
-	h.run("sh", "-ec", "chmod +x /home/ann/go/bin/*; chown -R 1234:1234 /home/ann")
+	h.run("sh", "-ec", "chmod +x /home/ann/elliptics-registry; chown -R 1234:1234 /home/ann")
 	asAnn := func(line string) *exec.Cmd {
 		words := append(h.as("1234"), "sh", "-ec", "cd; exec "+line)
 		cmd := exec.Command(words[0], words[1:]...)
-		cmd.Env = []string{"HOME=/home/ann", "PATH=/home/ann/go/bin:" + os.Getenv("PATH"), "SSL_CERT_FILE=/trust.pem", usePebbleEnv}
+		cmd.Env = []string{"HOME=/home/ann", "PATH=/usr/local/bin:" + os.Getenv("PATH"), "SSL_CERT_FILE=/trust.pem", usePebbleEnv}
 		return cmd
 	}
-	first, err := launch(t, registryLine, asAnn("elliptics-registry serve"))
+	first, err := launch(t, registryLine, asAnn("./elliptics-registry serve"))
 	require.NoError(t, err)
 	helloImage(t, docker, "localhost:5000/first", 1)
 	must(t, docker, "docker", "push", "localhost:5000/first")
@@ -131,6 +131,8 @@ func TestGoLiveWithREADME(t *testing.T) {
 
 	readme, err := os.ReadFile("../README.md")
 	require.NoError(t, err)
+	install := regexp.MustCompile(`(?m)^\$ sudo (install .*)`).FindStringSubmatch(string(readme))
+	h.run("sh", "-ec", "cd /home/ann; "+install[1])
 	section := regexp.MustCompile("(?s)## Go live.*?`sudo (.*?)`.*?```console\n(.*?)\n```").FindStringSubmatch(string(readme))
 	commands, _ := splitTranscript(section[2])
 	lines := strings.Split(commands, "\n")

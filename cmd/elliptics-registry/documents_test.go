@@ -85,7 +85,8 @@ func TestCommandsInDocuments(t *testing.T) {
 				if len(words) > 0 && strings.HasPrefix(words[0], "elliptics-registry") {
 					words = words[1:] // the previous word was a directory or user named like the program
 				}
-				if len(words) > 0 && !strings.HasPrefix(words[0], "-") {
+				// A path follows the program's name in a command that copies the program.
+				if len(words) > 0 && !strings.HasPrefix(words[0], "-") && !strings.HasPrefix(words[0], "/") {
 					check(line, words)
 				}
 			}
