@@ -32,7 +32,7 @@ test-kubernetes: ## follow docs/kubernetes.md under load, on a temporary node or
 # test binary. The arithmetic of TLS and bcrypt is not instrumented, because it
 # shares no memory and would take a fifth of the time.
 ARITHMETIC = $(addprefix crypto/internal/fips140/,bigmod edwards25519/... mlkem nistec/...) golang.org/x/crypto/blowfish
-RACE = GORACE=atexit_sleep_ms=50 CGO_ENABLED=1 $(GO) test -race $(ARITHMETIC:%=-gcflags=%=-race=false) -tags pebblegozstd -timeout 30m
+RACE = GORACE=atexit_sleep_ms=50 CGO_ENABLED=1 $(GO) test -race $(ARITHMETIC:%=-gcflags=%=-race=false) -tags pebblegozstd -timeout 30m $(TESTFLAGS)
 
 # Commands are mostly sequential, and their packages have their own tests, so
 # only the concurrent command tests run here. make soak-race runs them all.

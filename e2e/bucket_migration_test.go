@@ -15,7 +15,7 @@ import (
 // import reads the objects that Distribution's own s3 driver has written.
 func TestBucketOfDistribution(t *testing.T) {
 	t.Parallel()
-	distribution := program(t, distributionWithS3)
+	distribution := program(t, "distribution")
 	forEachS3Server(t, func(t *testing.T, s *s3Server) {
 		old := &process{addr: "127.0.0.1:" + freePort(t)}
 		config := filepath.Join(t.TempDir(), "config.yml")

@@ -18,6 +18,8 @@ import (
 // given is the path of an existing binary to test. If it is empty, the tests build the program.
 var given = flag.String("program", "", "the program to test, with its absolute path (default: build it)")
 
+var realClocks = flag.Bool("real-clocks", false, "do not shift the clocks in the chaos tests, which saves a build of all packages")
+
 // bin is the directory for the programs that the tests build: the registry and the clients.
 var bin string
 
@@ -40,12 +42,13 @@ func run(m *testing.M) int {
 	if *given != "" {
 		err = take(*given)
 	} else {
-		err = build("..", "./cmd/elliptics-registry")
+		err = build("elliptics-registry", "..", "./cmd/elliptics-registry")
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
+	defer buildTimes.print(os.Stdout)
 	return m.Run()
 }
 

@@ -27,79 +27,51 @@ const lastWithoutBuckets = "elliptics-registry-b4c51f1"
 // lastWithoutRecovery is the name of a build of the last version that cannot recover by itself.
 const lastWithoutRecovery = "elliptics-registry-d4bd919"
 
-// distributionWithS3 is the name of a build of Distribution that includes its s3 driver.
-const distributionWithS3 = "distribution-s3"
-
-// buildCommit builds the registry as of an earlier commit. It needs a Git clone with the full
-// history.
-func buildCommit(commit, name string) error {
-	source, archive := filepath.Join(bin, name+"-source"), filepath.Join(bin, name+".tar")
-	if _, err := output("git", "-C", "..", "archive", "--prefix", filepath.Base(source)+"/", "-o", archive, commit); err != nil {
-		return err
-	}
-	if _, err := output("tar", "-C", bin, "-xf", archive); err != nil {
-		return err
-	}
-	return build(source, "./cmd/elliptics-registry", "-buildvcs=false", "-o", filepath.Join(bin, name))
-}
-
 // take makes an existing program available in bin.
 func take(path string) error {
 	if _, err := os.Stat(path); err != nil || !filepath.IsAbs(path) {
 		return errors.Join(fmt.Errorf("-program %s: give the absolute path of a program", path), err)
 	}
-	return errors.Join(os.Symlink(path, filepath.Join(bin, "elliptics-registry")), os.Symlink(path, filepath.Join(bin, clocked)))
-}
-
-// build builds a module's program into bin.
-func build(module, path string, flags ...string) error {
-	args := append(append([]string{"-C", module, "build", "-o", bin + "/"}, flags...), path)
-	if out, err := exec.Command("go", args...).CombinedOutput(); err != nil {
-		return fmt.Errorf("go %v: %w\n%s", args, err, out)
-	}
-	return nil
+	return os.Symlink(path, filepath.Join(bin, "elliptics-registry"))
 }
 
 // tools holds the build functions of programs that Linux distributions do not package in a recent
 // enough version. Each program is built on first use.
 var tools = map[string]func() error{
-	hasty: sync.OnceValue(func() error {
-		return build("..", "./cmd/elliptics-registry", "-tags", "shorthours", "-o", filepath.Join(bin, hasty))
-	}),
+	hasty: sync.OnceValue(func() error { return build(hasty, "..", "./cmd/elliptics-registry", "-tags", "shorthours") }),
 	clocked: sync.OnceValue(func() error {
-		if *given != "" {
-			return nil
+		if *given != "" || *realClocks {
+			return os.Symlink("elliptics-registry", filepath.Join(bin, clocked))
 		}
 		overlay, err := output("go", "-C", "../tools/clock", "run", ".", filepath.Join(bin, "clock"))
 		if err != nil {
 			return err
 		}
-		return build("..", "./cmd/elliptics-registry", "-overlay", strings.TrimSpace(overlay), "-o", filepath.Join(bin, clocked))
+		return build(clocked, "..", "./cmd/elliptics-registry", "-overlay", strings.TrimSpace(overlay))
 	}),
-	distributionWithS3: sync.OnceValue(func() error {
-		return build("../benchmarks/http", "./distribution", "-tags", "s3", "-o", filepath.Join(bin, distributionWithS3))
-	}),
-	lastWithoutBuckets: sync.OnceValue(func() error {
-		return buildCommit("b4c51f114f64a37529fe0b28788c25550a9b8571", lastWithoutBuckets)
-	}),
-	lastWithoutRecovery: sync.OnceValue(func() error {
-		return buildCommit("d4bd9191918deb829088f499fe7d9399f38770e5", lastWithoutRecovery)
-	}),
-	firstWithClusters: sync.OnceValue(func() error { return buildCommit("fa26b40e8fdeb3ea38c11e838cc9c24487224556", firstWithClusters) }),
-	"crane":           tool("../tools", "github.com/google/go-containerregistry/cmd/crane"),
-	"oras":            tool("../tools", "oras.land/oras/cmd/oras"),
-	"regctl":          tool("../tools", "github.com/regclient/regclient/cmd/regctl"),
-	"distribution":    tool("../benchmarks/http", "./distribution"),
-	"conformance":     tool("../tools", "github.com/opencontainers/distribution-spec/conformance"),
-	"helm":            tool("../tools/deploy", "helm.sh/helm/v3/cmd/helm"),
-	"notation":        tool("../tools/notation", "."),
-	"provider":        tool("../tools/provider", "."),
-	"browser":         tool("../tools/browser", "."),
-	"faultfs":         tool("../tools/faultfs", "."),
+	lastWithoutBuckets:  oldVersion(lastWithoutBuckets, "b4c51f114f64a37529fe0b28788c25550a9b8571"),
+	lastWithoutRecovery: oldVersion(lastWithoutRecovery, "d4bd9191918deb829088f499fe7d9399f38770e5"),
+	firstWithClusters:   oldVersion(firstWithClusters, "fa26b40e8fdeb3ea38c11e838cc9c24487224556"),
+
+	"crane":        tool("crane", "../tools", "github.com/google/go-containerregistry/cmd/crane"),
+	"oras":         tool("oras", "../tools", "oras.land/oras/cmd/oras"),
+	"regctl":       tool("regctl", "../tools", "github.com/regclient/regclient/cmd/regctl"),
+	"distribution": tool("distribution", "../benchmarks/http", "./distribution", "-tags", "s3"),
+	"conformance":  tool("conformance", "../tools", "github.com/opencontainers/distribution-spec/conformance"),
+	"helm":         tool("helm", "../tools/deploy", "helm.sh/helm/v3/cmd/helm"),
+	"notation":     tool("notation", "../tools/notation", "."),
+	"provider":     tool("provider", "../tools/provider", "."),
+	"browser":      tool("browser", "../tools/browser", "."),
+	"faultfs":      tool("faultfs", "../tools/faultfs", "."),
 }
 
-func tool(module, path string) func() error {
-	return sync.OnceValue(func() error { return build(module, path) })
+// tool omits the version control stamp, so that a new commit does not outdate the kept build.
+func tool(name, module, path string, flags ...string) func() error {
+	return sync.OnceValue(func() error { return build(name, module, path, append(flags, "-buildvcs=false")...) })
+}
+
+func oldVersion(name, commit string) func() error {
+	return sync.OnceValue(func() error { return buildCommit(name, commit) })
 }
 
 // program returns the path of a built program or tool, or of a program on the PATH.

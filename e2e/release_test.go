@@ -45,8 +45,10 @@ func buildRelease(t *testing.T, commit string) release {
 		return release{"elliptics-registry", ".."}
 	}
 	name := "release-" + commit
-	require.NoError(t, buildCommit(commit, name))
-	return release{name, filepath.Join(bin, name+"-source")}
+	require.NoError(t, buildCommit(name, commit))
+	source, err := checkOut(name, commit)
+	require.NoError(t, err)
+	return release{name, source}
 }
 
 // run runs the program in a directory, and returns its standard output and its exit status.

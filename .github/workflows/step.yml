@@ -31,7 +31,7 @@ jobs:
             ~/go/pkg/mod
             ~/.cache/go-build
             ~/.cache/golangci-lint
-            ~/.cache/elliptics-registry/tools
+            ~/.cache/elliptics-registry
           key: ${{ inputs.step }}-${{ hashFiles('**/go.sum', 'tools/install.sh') }}
           restore-keys: ${{ inputs.step }}-
       # .ci/run installs the distribution's Docker, which conflicts with the runner's.
