@@ -120,12 +120,12 @@ func (m *Mirror) advance(ctx context.Context, repository, tag string) (now advan
 	}
 	// Stop if this registry's clock is behind. Otherwise, the delay of a new image would be
 	// recorded as starting in the past, and would end too early once the clock is corrected.
-	if old.Moved.Sub(m.DB().Options().Now()) > maxClockSkew {
+	if old.Moved.Sub(m.Now()) > maxClockSkew {
 		return now, fmt.Errorf("the tag last moved at %s, which is ahead of this registry's clock; see 'A clock was wrong' in the runbooks", old.Moved.UTC().Format(time.RFC3339))
 	}
 	now.upstream, now.upstreamErr = m.resolve(ctx, repository, tag)
 	next := old.Next(delay.Observation{
-		Time: m.DB().Options().Now(), Digest: now.upstream, TagDeleted: isDeletion(now.upstreamErr),
+		Time: m.Now(), Digest: now.upstream, TagDeleted: isDeletion(now.upstreamErr),
 		IsBlocked: func(d digest.Digest) bool { return m.blocked(ctx, repository, tag, d) != nil },
 		Check: func(d digest.Digest) delay.Availability {
 			_, err := m.resolve(ctx, repository, string(d))

@@ -154,8 +154,8 @@ func New(store *images.Store, opt Options) (*Mirror, error) {
 		}
 	}
 	if opt.Delay > 0 && store != nil { // A Mirror that is used only to resolve names has no store.
-		m.delayed = delay.NewStore(store.DB().Records())
-		m.started = store.DB().Records().Now().Time()
+		m.delayed = delay.NewStore(store.Records())
+		m.started = store.Records().Now().Time()
 	}
 	m.attachments.m = m
 	m.ctx, m.stop = context.WithCancel(context.Background())

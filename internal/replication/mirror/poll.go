@@ -35,7 +35,7 @@ func (r *Registries) Poll() {
 }
 
 func (m *mirrored) poll(ctx context.Context) {
-	task := m.DB().Records().Tasks().TaskFor("mirror-delay", m.opt.Name)
+	task := m.Tasks().TaskFor("mirror-delay", m.opt.Name)
 	interval := min(max(m.opt.Delay/10, time.Second), maxPollInterval)
 	adopted, failures := false, 0
 	for {

@@ -71,7 +71,7 @@ func (m *Mirror) prefetch(ctx context.Context, list []Pull) {
 				m.cache.pulled(p.Repository, d)
 			}
 		}
-		m.DB().Records().Tasks().TaskFor("mirror-prefetch", m.opt.Name).Report(ctx, failure)
+		m.Tasks().TaskFor("mirror-prefetch", m.opt.Name).Report(ctx, failure)
 		if failure == nil {
 			retry = prefetchRetry
 		} else if retry < pause {

@@ -96,7 +96,7 @@ func (c *Cache) free(ctx context.Context, bytes int64) error {
 // enforce evicts images that have not been pulled for too long, and then evicts as many further
 // images as needed to meet the space limit.
 func (c *Cache) enforce(ctx context.Context) error {
-	if c.opt.Now().Before(images.ClockFloor) {
+	if c.store.Now().Before(images.ClockFloor) {
 		// The system clock shows an impossibly early time, so it has not been set yet.
 		return nil
 	}

@@ -49,9 +49,7 @@ type Options struct {
 type Cache struct {
 	collector *gc.Collector
 	store     *images.Store
-	db        *db.DB
 	records   *store.Records
-	opt       *db.Options
 	limits    Options
 	evicting  ctxlock.Mutex // held during an eviction
 	storing   ctxlock.Mutex // held during storePulls
@@ -68,9 +66,8 @@ type Cache struct {
 
 // New returns a Cache. It does no I/O.
 func New(s *images.Store, opt Options) *Cache {
-	d := s.DB()
 	return &Cache{
-		collector: gc.New(s, gc.Options{}), store: s, db: d, records: d.Records(), opt: d.Options(), limits: opt,
+		collector: gc.New(s, gc.Options{}), store: s, records: s.Records(), limits: opt,
 		evicting: ctxlock.New(), storing: ctxlock.New(), pulls: make(map[string]format.Timestamp), pulled: make(chan struct{}, 1),
 	}
 }
@@ -118,8 +115,8 @@ func (c *Cache) Reserve(ctx context.Context, p Part) error {
 	if c.limits.Space > 0 && !p.Manifest {
 		// Cache a layer only if a stored manifest refers to it. If none does, the manifest
 		// presumably did not fit into the cache, and the layer alone would waste space.
-		u, err := c.db.ManifestUses(ctx, p.Repository, p.Digest)
-		if err == nil && u.Current == "" {
+		parent, err := c.store.Parent(ctx, p.Repository, p.Digest)
+		if err == nil && parent == "" {
 			err = errSpaceUsed
 		}
 		if err != nil {
@@ -162,7 +159,7 @@ func (c *Cache) Release(ctx context.Context, p Part) {
 	if c == nil {
 		return
 	}
-	ctx, cancel := c.db.Detach(ctx)
+	ctx, cancel := c.store.Detach(ctx)
 	defer cancel()
 	item, ts := p.item(), c.records.Now()
 	_, is, err := c.isMirrored(ctx, &item)
@@ -180,7 +177,7 @@ func (c *Cache) Release(ctx context.Context, p Part) {
 // daily.
 func (c *Cache) account(p Part, err error) {
 	if err != nil {
-		c.opt.Logger.Debug("cannot update the list of mirrored content; its size may be wrong for up to a day", "repository", p.Repository, "digest", p.Digest, "error", err)
+		c.store.Logger().Debug("cannot update the list of mirrored content; its size may be wrong for up to a day", "repository", p.Repository, "digest", p.Digest, "error", err)
 	}
 }
 

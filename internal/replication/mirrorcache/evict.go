@@ -95,7 +95,7 @@ func (c *Cache) evict(ctx context.Context, e eviction) (freed int64, err error) 
 		return 0, err
 	}
 	e.Cache = c
-	e.now = c.opt.Now()
+	e.now = c.store.Now()
 	e.gone = make(map[string]bool)
 	if err := e.readList(ctx); err != nil {
 		return 0, err
@@ -122,7 +122,7 @@ func (c *Cache) evict(ctx context.Context, e eviction) (freed int64, err error) 
 	}
 	c.removed.Add(int64(e.images))
 	if e.images > 0 {
-		c.opt.Logger.Info("removed mirrored images that were pulled least recently", "images", e.images, "bytes", e.freed, "why", e.by)
+		c.store.Logger().Info("removed mirrored images that were pulled least recently", "images", e.images, "bytes", e.freed, "why", e.by)
 	}
 	if err == nil {
 		// Advance the time of last use of the images that were skipped. Evictions begin with the
@@ -218,13 +218,12 @@ func (e *eviction) top(ctx context.Context, repository string, d digest.Digest) 
 		if err != nil {
 			return "", err
 		}
-		above := []digest.Digest{m.Subject}
-		u, err := e.db.ManifestUses(ctx, repository, d)
+		parent, err := e.store.Parent(ctx, repository, d)
 		if err != nil {
 			return "", err
 		}
-		above = append(above, digest.Digest(u.Current))
-		tags, err := e.db.CurrentTags(ctx, repository, d)
+		above := []digest.Digest{m.Subject, parent}
+		tags, err := e.store.CurrentTags(ctx, repository, d)
 		if err != nil {
 			return "", err
 		}
@@ -280,12 +279,12 @@ func (e *eviction) parts(ctx context.Context, repository string, top digest.Dige
 		if err != nil {
 			return nil, err
 		}
-		doc, err := e.db.Document(ctx, d, rec)
+		references, err := e.store.StoredReferences(ctx, d, rec)
 		if err != nil {
 			return nil, err
 		}
 		p := part{digest: d, pushed: m.Origin == ""}
-		for _, r := range doc.References {
+		for _, r := range references {
 			if r.Child {
 				add(r.Digest)
 			}
@@ -302,8 +301,8 @@ func (e *eviction) parts(ctx context.Context, repository string, top digest.Dige
 			}
 		}
 		for _, tag := range images.AttachedTags(d) {
-			t, err := e.db.ReadTag(ctx, repository, tag)
-			if err != nil {
+			t, err := e.store.Tag(ctx, repository, tag)
+			if err != nil && !errors.Is(err, images.ErrTagUnknown) && !errors.Is(err, images.ErrTagInvalid) {
 				return nil, err
 			}
 			add(t.Digest)
@@ -316,7 +315,7 @@ func (e *eviction) parts(ctx context.Context, repository string, top digest.Dige
 // parts[0] is the root manifest. If the root turns out to be in use, or a client has pushed it in
 // the meantime, remove keeps the image and returns false.
 func (e *eviction) remove(ctx context.Context, repository string, parts []part) (removed bool, err error) {
-	ctx, cancel := e.db.Detach(ctx) // a partly removed image is useless, so ignore cancellation
+	ctx, cancel := e.store.Detach(ctx) // a partly removed image is useless, so ignore cancellation
 	defer cancel()
 	mirroredAt := func(d digest.Digest) format.Timestamp {
 		t := db.QuotaItem{Kind: db.ItemBlob, Repository: repository, Digest: d}

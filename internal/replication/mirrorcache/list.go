@@ -156,7 +156,7 @@ const (
 // of downloads that never finished.
 func (c *Cache) compare(ctx context.Context) error {
 	list, err := c.records.List(ctx, db.MirroredList)
-	if err != nil || list.Fence().Time().Add(listInterval).After(c.opt.Now()) {
+	if err != nil || list.Fence().Time().Add(listInterval).After(c.store.Now()) {
 		return err
 	}
 	repositories, err := c.records.List(ctx, db.CatalogList)
@@ -177,7 +177,7 @@ func (c *Cache) compare(ctx context.Context) error {
 	g.SetLimit(listReads)
 	for e := range list.All() {
 		t, _, ok := db.ParseItem(e.Name)
-		if !ok || e.Timestamp.Time().Add(db.ClaimTTL).After(c.opt.Now()) {
+		if !ok || e.Timestamp.Time().Add(db.ClaimTTL).After(c.store.Now()) {
 			// Skip recent entries, because their download may still be running.
 			continue
 		}
@@ -208,7 +208,7 @@ func (c *Cache) enter(ctx context.Context, list *store.List, repository string) 
 		e.Size = uint64(t.Size)
 		missing = append(missing, e)
 	}
-	err = c.db.EachManifest(ctx, repository, func(d digest.Digest, rec *format.Record, doc *db.Document) error {
+	err = c.store.EachManifest(ctx, repository, func(d digest.Digest, rec *format.Record, references []db.Reference) error {
 		if is, err := isMirrored(d, rec); err != nil || !is {
 			return err
 		}
@@ -217,18 +217,18 @@ func (c *Cache) enter(ctx context.Context, list *store.List, repository string) 
 			last, _ := pulled.Get(db.PackDigest(d))
 			add(t, max(rec.Timestamp, last.Timestamp))
 		}
-		for _, r := range doc.References {
+		for _, r := range references {
 			t := db.QuotaItem{Kind: db.ItemBlob, Repository: repository, Digest: r.Digest}
 			if list.Has(t.Entry()) {
 				continue
 			}
-			link, blob, err := c.db.ReadBlob(ctx, repository, r.Digest)
+			link, found, err := c.store.Link(ctx, repository, r.Digest)
 			if err != nil {
 				return err
 			}
-			if db.Visible(link) && db.Visible(blob) {
-				t.Size = blob.Size()
-				add(t, link.Timestamp)
+			if found {
+				t.Size = link.Size
+				add(t, link.Written)
 			}
 		}
 		return nil
