@@ -5,6 +5,8 @@ import (
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
+	"sync"
+	"time"
 )
 
 // TuneCollector adjusts the GOGC and GOMEMLIMIT settings of Go's garbage collector after each
@@ -16,14 +18,31 @@ import (
 // continuously once the live heap reaches it.
 func TuneCollector() {
 	t := &tuner{
-		container:   containerLimit(),
+		container:   initialLimit(),
 		setsPercent: os.Getenv("GOGC") == "",
 		setsLimit:   os.Getenv("GOMEMLIMIT") == "",
 	}
-	if !t.setsPercent {
-		t.container = min(t.container, containerWithGOGC)
-	}
 	t.adjust()
+	if t.setsLimit {
+		go t.followContainer()
+	}
+}
+
+// rereadInterval is how often the container's limit is read. Kubernetes and systemd can change it
+// while the process runs. Tests shorten the interval.
+var rereadInterval = 15 * time.Second
+
+// followContainer applies each change of the container's limit. It never returns.
+func (t *tuner) followContainer() {
+	for range time.Tick(rereadInterval) {
+		limit, ok := readLimit()
+		t.mu.Lock()
+		if ok && limit != t.container {
+			t.container = limit
+			t.apply()
+		}
+		t.mu.Unlock()
+	}
 }
 
 // containerWithGOGC caps the container size that the tuner assumes if the environment sets GOGC.
@@ -31,11 +50,12 @@ func TuneCollector() {
 // memory limit, the collector would never run.
 const containerWithGOGC = 384 << 20
 
-// tuner applies the collector's settings. Only one call of adjust runs at a time.
+// tuner applies the collector's settings.
 type tuner struct {
-	container              int64 // the container's memory limit in bytes, or unlimited
 	setsPercent, setsLimit bool
 
+	mu        sync.Mutex
+	container int64 // the container's memory limit in bytes, or unlimited
 	// percent and limit are the values of GOGC and GOMEMLIMIT that were last applied. Applying a
 	// value stops all goroutines briefly, so an unchanged value is not applied again.
 	percent int
@@ -45,19 +65,30 @@ type tuner struct {
 // adjust applies the settings for the current heap, and schedules itself to run after the next
 // cycle.
 func (t *tuner) adjust() {
+	t.mu.Lock()
+	t.apply()
+	t.mu.Unlock()
+	// Allocate an unreferenced object with a cleanup, so that adjust is called again after the next
+	// collection cycle. The object is a pointer, because the runtime packs tiny pointer-free
+	// objects into shared blocks, which could delay the cleanup indefinitely.
+	runtime.AddCleanup(new(*tuner), (*tuner).adjust, t)
+}
+
+// apply sets GOGC and GOMEMLIMIT for the current heap. The caller holds t.mu.
+func (t *tuner) apply() {
 	h := readHeap()
 	if percent := h.garbagePercent(); t.setsPercent && percent != t.percent {
 		debug.SetGCPercent(percent)
 		t.percent = percent
 	}
-	if limit := h.softLimit(t.container); t.setsLimit && limit != t.limit {
+	container := t.container
+	if !t.setsPercent {
+		container = min(container, containerWithGOGC)
+	}
+	if limit := h.softLimit(container); t.setsLimit && limit != t.limit {
 		debug.SetMemoryLimit(limit)
 		t.limit = limit
 	}
-	// Allocate an unreferenced object with a cleanup, so that adjust is called again after the next
-	// collection cycle. The object is a pointer, because the runtime packs tiny pointer-free
-	// objects into shared blocks, which could delay the cleanup indefinitely.
-	runtime.AddCleanup(new(*tuner), (*tuner).adjust, t)
 }
 
 // heap describes the process's memory after a cycle of the collector, in bytes.

@@ -6,21 +6,16 @@ package memory
 import (
 	"math"
 	"sync"
-
-	"github.com/KimMachineGun/automemlimit/memlimit"
 )
 
 // unlimited is the value that stands for "no memory limit".
 const unlimited = math.MaxInt64
 
-// containerLimit returns the memory limit of the process's cgroup in bytes, as it was at the first
-// call. A limit that cannot be read counts as unlimited.
-var containerLimit = sync.OnceValue(func() int64 {
-	limit, err := memlimit.FromCgroup()
-	if err != nil {
-		return unlimited
-	}
-	return int64(min(limit, unlimited))
+// initialLimit returns the memory limit at the first call. Buffers are sized once, so they must all
+// see the same limit.
+var initialLimit = sync.OnceValue(func() int64 {
+	limit, _ := readLimit()
+	return limit
 })
 
 const (
@@ -34,7 +29,7 @@ const (
 // Scale reduces a default limit, given in bytes or in buffers, to suit a small container. If the
 // process's container has at least 1 GiB of memory, Scale returns limit unchanged. Otherwise, it
 // reduces limit in proportion to that memory, but never below a quarter, and rounds the result up.
-func Scale(limit int64) int64 { return scale(limit, containerLimit()) }
+func Scale(limit int64) int64 { return scale(limit, initialLimit()) }
 
 func scale(limit, container int64) int64 {
 	container = min(max(container, minSize), fullSize)

@@ -5,7 +5,9 @@ import (
 	"os/exec"
 	"runtime"
 	"runtime/debug"
+	"sync/atomic"
 	"testing"
+	"testing/fstest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -64,7 +66,7 @@ func TestCollectorPausesWhenTheHeapExceedsTheContainer(t *testing.T) {
 	if !inOwnProcess(t) {
 		return
 	}
-	containerLimit = func() int64 { return 64 << 20 }
+	readLimit = func() (int64, bool) { return 64 << 20, true }
 	TuneCollector()
 	require.EqualValues(t, 48<<20, debug.SetMemoryLimit(-1))
 
@@ -87,7 +89,7 @@ func TestEnvironmentTakesPrecedence(t *testing.T) {
 	if !inOwnProcess(t, "GOGC=77", "GOMEMLIMIT=333MiB") {
 		return
 	}
-	containerLimit = func() int64 { return 64 << 20 }
+	readLimit = func() (int64, bool) { return 64 << 20, true }
 	TuneCollector()
 	require.Positive(t, churn(50<<20))
 	require.EqualValues(t, 333<<20, debug.SetMemoryLimit(-1))
@@ -98,7 +100,39 @@ func TestGarbageIsCollectedWithGOGCOff(t *testing.T) {
 	if !inOwnProcess(t, "GOGC=off") {
 		return
 	}
-	containerLimit = func() int64 { return unlimited }
+	readLimit = func() (int64, bool) { return unlimited, true }
 	TuneCollector()
 	require.Positive(t, churn(containerWithGOGC))
+}
+
+func TestCollectorFollowsAResizedContainer(t *testing.T) {
+	if !inOwnProcess(t) {
+		return
+	}
+	var container atomic.Int64
+	container.Store(4 << 30)
+	readLimit = func() (int64, bool) { return container.Load(), true }
+	rereadInterval = time.Millisecond
+	TuneCollector()
+	for size, want := range map[int64]int64{256 << 20: 192 << 20, 8 << 30: 6 << 30, unlimited: unlimited} {
+		container.Store(size)
+		require.Eventually(t, func() bool { return debug.SetMemoryLimit(-1) == want }, time.Minute, time.Millisecond)
+	}
+}
+
+func TestHighLimitIsTheLowestOfAllAncestors(t *testing.T) {
+	root := fstest.MapFS{
+		"sys/fs/cgroup/memory.high":               {Data: []byte("900\n")},
+		"sys/fs/cgroup/slice/memory.high":         {Data: []byte("500\n")},
+		"sys/fs/cgroup/slice/service/memory.high": {Data: []byte("max\n")},
+	}
+	for groups, want := range map[string]int64{
+		"1:cpu:/other\n0::/slice/service\n": 500,
+		"0::/\n":                            900,
+		"0::/../outside\n":                  unlimited,
+		"4:memory:/slice\n":                 unlimited,
+	} {
+		root["proc/self/cgroup"] = &fstest.MapFile{Data: []byte(groups)}
+		require.Equal(t, want, highLimit(root), groups)
+	}
 }
