@@ -166,6 +166,9 @@ func (s *sessions) Viewer(r *http.Request) *web.Viewer {
 		_, ok := s.authorizer.May(id, repository, policy.Action(action))
 		return ok && !isRefused(action)
 	}
+	v.MaySomewhere = func(action string) bool {
+		return s.authorizer.MaySomewhere(id, policy.Action(action)) && !isRefused(action)
+	}
 	_, v.Admin = s.authorizer.May(id, "", policy.Admin)
 	v.MayRevoke = v.Users && v.Admin && (s.authorizer.HasRules() || !tokens.IsRobot(id.Name))
 	return v

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"mime"
 	"net/http"
@@ -16,6 +15,7 @@ import (
 	"unicode"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/workload"
 )
 
 // The code in this file rejects a POST request unless it understands every parameter, because
@@ -115,10 +115,9 @@ func (r *request) parseBody(accepted parameters) error {
 	if r.URL.RawQuery != "" {
 		return badRequest("This request takes no query string. Send its parameters in the body.")
 	}
-	body, err := io.ReadAll(r.Body)
+	body, err := r.readBody()
 	switch {
 	case err != nil:
-		return badRequest("The request body is incomplete or larger than %d MiB.", bodyLimit(r.Request)>>20)
 	case r.sentJSON():
 		r.PostForm, err = accepted.decodeJSON(credentials.ToUTF8(body))
 	case r.bodyType() == formType || len(body) == 0:
@@ -168,6 +167,7 @@ func (p parameters) decodeJSON(body []byte) (url.Values, error) {
 	if first, _ := d.Token(); first != json.Delim('{') || !json.Valid(body) {
 		return nil, badRequest("The request body must be a JSON object.")
 	}
+	d.UseNumber()
 	form := make(url.Values)
 	for d.More() {
 		key, _ := d.Token() // The body is valid, so this cannot fail.
@@ -180,6 +180,9 @@ func (p parameters) decodeJSON(body []byte) (url.Values, error) {
 			return nil, repeated(name)
 		}
 		values, err := want.decode(d)
+		if errors.Is(err, errLongList) {
+			return nil, badRequest("The parameter %q is limited to %d values.", name, maxListValues)
+		}
 		if err != nil {
 			return nil, want.mismatch(name)
 		}
@@ -193,25 +196,52 @@ func (p parameters) decodeJSON(body []byte) (url.Values, error) {
 	return form, nil
 }
 
-// decode reads the next JSON value from d, and converts it to form values. It fails if the value is
-// empty or does not have the type t.
+// maxListValues limits each list in a JSON body. The longest one is a report of running images.
+// url.ParseQuery limits the values of a form.
+const maxListValues = workload.MaxReferences
+
+var (
+	errLongList = errors.New("too many values")
+	errMismatch = errors.New("empty value or wrong type")
+)
+
+// decode reads the next value of a valid JSON document from d, and converts it to form values. It
+// fails if the value is empty or does not have the type t.
 func (t fieldType) decode(d *json.Decoder) (list []string, err error) {
-	var value json.RawMessage
-	switch err = d.Decode(&value); {
-	case err != nil:
-	case t.number:
-		list = []string{string(value)}
-		_, err = strconv.Atoi(list[0])
-	case t.list && bytes.HasPrefix(value, []byte("[")):
-		err = json.Unmarshal(value, &list)
-	default:
-		list = make([]string, 1)
-		err = json.Unmarshal(value, &list[0])
+	token, _ := d.Token()
+	if !t.list || token != json.Delim('[') {
+		value, err := t.convert(token)
+		return []string{value}, err
 	}
-	if err == nil && (len(list) == 0 || slices.ContainsFunc(list, isBlank)) {
-		err = errors.New("empty value")
+	for d.More() {
+		if len(list) == maxListValues {
+			return nil, errLongList
+		}
+		token, _ = d.Token()
+		value, err := t.convert(token)
+		if err != nil {
+			return nil, err
+		}
+		list = append(list, value)
 	}
+	if len(list) == 0 {
+		return nil, errMismatch
+	}
+	_, err = d.Token() // the end of the list
 	return list, err
+}
+
+// convert returns the form value of one JSON token.
+func (t fieldType) convert(token json.Token) (string, error) {
+	if number, ok := token.(json.Number); ok && t.number {
+		_, err := strconv.Atoi(string(number))
+		return string(number), err
+	}
+	text, _ := token.(string)
+	if t.number || isBlank(text) {
+		return "", errMismatch
+	}
+	return text, nil
 }
 
 // isBlank reports whether a form value consists only of commas and white space. These characters

@@ -49,7 +49,7 @@ var (
 
 func (h *Handler) addRunningRoutes() {
 	h.page("GET /ui/running", onlyJSON(h.environments))
-	h.page(reportRoute, onlyJSON(h.report))
+	h.page(reportRoute, withBodyBudget(h.readers.reportBytes, onlyJSON(h.report)))
 	// The report route does not use h.action, which would parse the body before onlyJSON has
 	// checked the login. Its parameters must therefore be registered here.
 	h.routes[reportRoute] = reportParameters

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"slices"
 	"strconv"
@@ -100,21 +99,25 @@ const maxUploadEntries = 1_500_000
 // lists, because a report with a misspelled field name would otherwise be stored as a scan without
 // findings.
 func (r *request) readUpload() (upload scan.Upload, err error) {
-	control := http.NewResponseController(r.w)
-	deadline, _ := r.Context().Deadline()
-	// Ignore the error: the response writers in tests do not support deadlines.
-	_ = control.SetReadDeadline(deadline)
-	body, err := io.ReadAll(r.Body)
+	body, err := r.readBody()
 	if err != nil {
-		return upload, badRequest("The request body is incomplete or larger than %d MiB.", scan.MaxBytes>>20)
+		return upload, err
 	}
-	_ = control.SetReadDeadline(time.Time{})
 	// Decode the severities separately, as pointers, to detect a finding without a severity. Such a
 	// finding would otherwise get the severity "unknown", and no pull rule would refuse the image
-	// for it.
+	// for it. This pass also counts the entries, which take almost no memory in it.
 	type rating struct{ Severity *scan.Severity }
-	var ratings struct{ Report struct{ Findings []rating } }
-	if err = jsonlimit.Unmarshal(body, &ratings, maxUploadEntries); err == nil {
+	var ratings struct {
+		Report struct {
+			Packages []struct{}
+			Findings []rating
+		}
+	}
+	err = jsonlimit.Unmarshal(body, &ratings, maxUploadEntries)
+	if len(ratings.Report.Packages) > scan.MaxPackages || len(ratings.Report.Findings) > scan.MaxFindings {
+		return upload, badRequest("A report is limited to %d packages and %d findings.", scan.MaxPackages, scan.MaxFindings)
+	}
+	if err == nil {
 		decoder := json.NewDecoder(bytes.NewReader(body))
 		decoder.DisallowUnknownFields()
 		err = decoder.Decode(&upload)
@@ -130,15 +133,4 @@ func (r *request) readUpload() (upload scan.Upload, err error) {
 		return upload, badRequest(`Every finding must have a "severity". Send "unknown" if the vulnerability has no rating.`)
 	}
 	return upload, nil
-}
-
-// bodyLimit returns the maximum size of a request's body in bytes.
-func bodyLimit(r *http.Request) int64 {
-	switch r.Pattern {
-	case storeScanRoute:
-		return scan.MaxBytes
-	case reportRoute:
-		return maxReportBytes
-	}
-	return 1 << 20
 }

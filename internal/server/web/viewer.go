@@ -30,6 +30,8 @@ type Viewer struct {
 	Users bool
 	// May reports whether the viewer may perform an action, such as Pull or Push, in a repository.
 	May func(action, repository string) bool
+	// MaySomewhere returns false if May is false in every repository. It may be nil.
+	MaySomewhere func(action string) bool
 	// Admin is true if the viewer has the admin permission, which is needed to see nodes, disks,
 	// and the total space, for example.
 	Admin bool
