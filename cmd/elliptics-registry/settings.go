@@ -20,6 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
@@ -129,11 +130,15 @@ func checkStore(p config.Parameters) error {
 }
 
 // openTool opens the registry's storage for a maintenance command, and starts logging with the
-// registry's log settings.
+// registry's log settings. If the settings come from no file, it adds the protections that the
+// registry has recorded in its data directory.
 func openTool(cmd *cobra.Command, settings *config.Settings) (*backend.Storage, *slog.Logger, error) {
 	log, err := startToolLog(cmd, settings.Config.Log)
 	if err != nil {
 		return nil, nil, err
+	}
+	if err := server.ApplyProtections(settings); err != nil && !onlyReads(cmd) {
+		return nil, nil, explainPermission(err)
 	}
 	warnWithoutEmbeddedNode(cmd, &settings.Storage, "data")
 	storageLog := log

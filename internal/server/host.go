@@ -11,6 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -63,6 +64,8 @@ type host struct {
 	audit   *access.Audit
 	event   func(method string, e api.Event) // called for each pull and change; set before requests arrive
 	closers []func()
+
+	recordProtections func(*policy.Rules)
 }
 
 // hostParts holds the registry's components and options that can be created from the configuration
@@ -169,6 +172,8 @@ func newHost(ctx context.Context, s *config.Settings, parts hostParts, opened *b
 	if err := h.checkCompatibility(ctx); isRefused(err) {
 		return nil, err
 	}
+	h.recordProtections = protectionsRecorder(s.Storage, log)
+	h.recordProtections(s.Policy)
 	logWrongClock(ctx, h.collector, log)
 	return h, nil
 }
@@ -286,6 +291,7 @@ func (h *host) setRules(s *config.Settings, log *slog.Logger) error {
 	}
 	h.store.SetRules(rules)
 	h.pullRules.Configure(rules, trust)
+	h.recordProtections(rules)
 	return nil
 }
 

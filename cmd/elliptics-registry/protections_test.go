@@ -1,0 +1,133 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+	"github.com/spf13/cobra"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
+)
+
+// serveOnce starts and stops the registry of a configuration file, and calls during in between.
+func serveOnce(t *testing.T, file string, during func(*server.Server)) {
+	settings, err := config.Load(file)
+	require.NoError(t, err)
+	registry, err := server.New(t.Context(), settings, slog.New(slog.DiscardHandler))
+	require.NoError(t, err)
+	ctx, stop := context.WithCancel(t.Context())
+	stop()
+	defer func() { require.NoError(t, registry.Run(ctx)) }()
+	during(registry)
+}
+
+// editFile replaces the first occurrence of a text in a file.
+func editFile(t *testing.T, file, old, replacement string) {
+	text, err := os.ReadFile(file)
+	require.NoError(t, err)
+	require.Contains(t, string(text), old)
+	require.NoError(t, os.WriteFile(file, []byte(strings.Replace(string(text), old, replacement, 1)), 0o600))
+}
+
+// With only --data, no command deletes an immutable tag, exceeds a quota, or runs retention.
+func TestEveryCommandObeysTheRegistrysProtections(t *testing.T) {
+	t.Parallel()
+	var release v1.Descriptor
+	dir, settings := stopped(t, func(p *pusher) {
+		release = p.image("team/app", "v1", "anna", "released", nil)
+		p.delete("shop/app", p.image("shop/app", "deleted", "anna", "deleted", nil), "anna")
+		p.image("shop/app", "1", "anna", "the app", nil)
+	})
+	other, _ := stopped(t, func(p *pusher) { p.image("shop/app", "imported", "anna", "imported", nil) })
+	export, file := filepath.Join(other, "export"), filepath.Join(dir, "registry.yml")
+	require.Zero(t, runIn(t, other, "export", export).status)
+	editFile(t, file, "sync: none", "sync: none, keepdeleted: 240h")
+	editFile(t, file, "  retention:", "  quotas: [{name: one, repositories: [shop/app], tags: 1}]\n  retention:")
+	serveOnce(t, file, func(*server.Server) {})
+	run := func(line string) result {
+		return runCommand(t, append(strings.Fields(line), "--data", settings.Storage.Embedded)...)
+	}
+	nightly, _ := stopped(t, func(p *pusher) {
+		for _, tag := range []string{"nightly-1", "nightly-2", "nightly-3"} {
+			p.image("ci/app", tag, "anna", tag, nil)
+		}
+	})
+	require.Zero(t, runIn(t, nightly, "export", filepath.Join(nightly, "export")).status)
+	require.Zero(t, run("import "+filepath.Join(nightly, "export")).status)
+
+	// Each attempt has its arguments, and the refusal that it must meet, if any.
+	attempts := map[string][2]string{
+		"rm":              {"team/app:v1", "immutable"},
+		"repository rm":   {"team/app", "immutable"},
+		"purge":           {"team/app@" + string(release.Digest) + " --yes", "immutable"},
+		"undelete":        {"shop/app:deleted", "quota"},
+		"import":          {export, "quota"},
+		"garbage-collect": {},
+		"fsck":            {"--repair"},
+		"scrub":           {},
+	}
+	exempt := []string{
+		"serve", "restore", // These define the registry, instead of obeying it.
+		"elliptics", "node", "merge", "cluster", // These work on records, below images.
+		"token", "bucket", "status", "health", "check-access", // These change no tag.
+		"mirror", "follow", // These copy nothing without their section of the configuration.
+		"import-v1", // It needs an old registry, and opens the store as "import" does.
+	}
+	tags := func() (all string) {
+		for _, repository := range []string{"team/app", "shop/app", "ci/app"} {
+			all += run("ls --json " + repository).out
+		}
+		return all
+	}
+	before := tags()
+	require.Contains(t, before, "nightly-1")
+	eachCommand(command(), func(cmd *cobra.Command, name string) {
+		attempt, isAttempted := attempts[name]
+		if !isAttempted {
+			if cmd.Flag("data") != nil && !onlyReads(cmd) {
+				require.Contains(t, exempt, strings.Fields(name)[0], "add an attempt for %q", name)
+			}
+			return
+		}
+		r := run(name + " " + attempt[0])
+		require.Equal(t, attempt[1] == "", r.status == 0, "%s: %s%s", name, r.out, r.errOut)
+		require.Contains(t, r.out+r.errOut, attempt[1], name)
+		require.Equal(t, before, tags(), name)
+	})
+
+	var removal imageRemovalReport
+	require.NoError(t, json.Unmarshal([]byte(run("rm shop/app:1 --json").out), &removal))
+	require.Greater(t, time.Until(*removal.Until), 9*24*time.Hour, "keepdeleted applies")
+}
+
+func TestProtectionsFollowTheConfiguration(t *testing.T) {
+	t.Parallel()
+	dir, settings := stopped(t, func(p *pusher) { p.image("team/app", "v1", "anna", "released", nil) })
+	file, data := filepath.Join(dir, "registry.yml"), settings.Storage.Embedded
+	remove := func() result { return runCommand(t, "rm", "team/app:v1", "--dry-run", "--data", data) }
+	serveOnce(t, file, func(registry *server.Server) {
+		require.Equal(t, cli.StatusProblems, remove().status)
+		editFile(t, file, transcriptRules, "")
+		require.NoError(t, registry.Reload())
+		require.Zero(t, remove().status)
+	})
+
+	// Later versions must read this file as it is written today.
+	recorded := filepath.Join(data, "protections.json")
+	require.NoError(t, os.WriteFile(recorded, []byte(`{"immutable": [{"Name": "a", "Repositories": ["**"], "Tags": ["*"], "Except": null}]}`), 0o600))
+	require.Contains(t, remove().errOut, "immutable")
+
+	require.NoError(t, os.WriteFile(recorded, []byte("{"), 0o600))
+	require.Contains(t, remove().errOut, "give the registry's configuration with --config")
+	require.Zero(t, runCommand(t, "ls", "--data", data).status, "damaged rules do not prevent reading")
+}
