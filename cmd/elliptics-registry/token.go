@@ -140,7 +140,7 @@ func ownerCredential(settings *config.Settings, name string) (string, error) {
 		return "", nil
 	}
 	if passwords == nil {
-		return "", cli.Usagef("--for: there is no user %q without auth.htpasswd; for a robot, give robot:%s", name, name)
+		return "", cli.Usagef("--for: there is no user %q without auth.htpasswd; give a --config with that section, or for a robot, give robot:%s", name, name)
 	}
 	users, err := access.NewPasswords(passwords.Path, slog.Default())
 	if err != nil {
@@ -187,28 +187,23 @@ All registries accept the token immediately.` + cli.ExitHelp,
 			if err := checkTokenOwner(owner); err != nil {
 				return err
 			}
-			t := tokens.Token{Name: name, For: policy.User{Name: owner}, By: tokens.ByCommand}
+			request := tokens.Request{Name: name, For: owner, By: tokens.ByCommand, Repositories: repositories, Actions: actions}
 			if expires != "" {
 				after, ok := config.ParseDuration(expires)
 				if !ok || after <= 0 {
 					return cli.Usagef("--expires: bad value %q; expected a duration, such as 90d or 12h", expires)
 				}
-				t.Expires = time.Now().Add(after)
-			}
-			if len(repositories)+len(actions) > 0 {
-				t.Limits = &access.Limits{Repositories: repositories}
-				for _, a := range actions {
-					t.Limits.Actions = append(t.Limits.Actions, policy.Action(a))
-				}
+				request.Expires = time.Now().Add(after)
 			}
 			settings, err := flags.loadExisting()
 			if err != nil {
 				return err
 			}
-			if t.OwnerCredential, err = ownerCredential(settings, owner); err != nil {
+			if request.OwnerCredential, err = ownerCredential(settings, owner); err != nil {
 				return err
 			}
-			if err := t.LimitLifetime(settings.Policy.Access, time.Now()); err != nil {
+			t, err := request.Token(settings.Policy.Access, time.Now())
+			if err != nil {
 				return cli.UsageError{Err: err}
 			}
 			return withTokens(cmd, settings, func(store *tokens.Store, audit *access.Audit) error {

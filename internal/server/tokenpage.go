@@ -51,33 +51,27 @@ func (p *tokenPage) Create(r *http.Request, t web.Token, creator *web.Viewer) (w
 	if strings.Contains(t.For, ":") && !tokens.IsRobot(t.For) {
 		return web.NewToken{}, &web.Problem{Status: http.StatusBadRequest, Message: "Names of robots can only have letters, digits, and . _ - /, such as shop-ci."}
 	}
-	made := tokens.Token{Name: t.Name, For: policy.User{Name: t.For}, By: creator.Name, Expires: t.Expires}
+	request := tokens.Request{Name: t.Name, For: t.For, By: creator.Name, Expires: t.Expires, Repositories: t.Repositories, Actions: t.Actions}
 	rules := p.rules()
 	switch {
 	case !tokens.IsRobot(t.For):
 	case creator.Admin:
-		made.Creator = tokens.Administrator
+		request.Creator = tokens.Administrator
 	default:
-		made.Creator = tokens.Manager
+		request.Creator = tokens.Manager
 	}
-	if key := rules.Privilege(made.For); key != "" && made.Creator == tokens.Manager {
+	if key := rules.Privilege(policy.User{Name: t.For}); key != "" && request.Creator == tokens.Manager {
 		message := fmt.Sprintf("Only an administrator can create a token for %s, because a rule lists it under %s.", t.For, key)
 		return web.NewToken{}, &web.Problem{Status: http.StatusForbidden, Message: message}
 	}
-	if len(t.Repositories)+len(t.Actions) > 0 {
-		made.Limits = &access.Limits{Repositories: t.Repositories}
-		for _, a := range t.Actions {
-			made.Limits.Actions = append(made.Limits.Actions, policy.Action(a))
-		}
-	}
 	if p.passwords != nil && !tokens.IsRobot(t.For) {
 		var err error
-		if made.OwnerCredential, err = p.passwords.Credential(t.For); err != nil && !errors.Is(err, access.ErrUnknown) {
+		if request.OwnerCredential, err = p.passwords.Credential(t.For); err != nil && !errors.Is(err, access.ErrUnknown) {
 			return web.NewToken{}, err
 		}
 	}
 	var secret string
-	err := made.LimitLifetime(rules.Access, time.Now())
+	made, err := request.Token(rules.Access, time.Now())
 	if err == nil {
 		made, secret, err = p.store.Create(r.Context(), made)
 	}
