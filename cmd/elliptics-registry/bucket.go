@@ -162,7 +162,12 @@ const defaultSyncTimeout = 24 * time.Hour
 // exit with status 1.
 func (t *bucketTool) finish(s bucket.Status, good bool) error {
 	printBucketStatus(t.text(), s)
-	err := t.report.Write(t.cmd.OutOrStdout(), s)
+	// Print the list even if it is empty, because scripts iterate over it to drop each branch.
+	document := struct {
+		bucket.Status
+		SupersededBranches []string `json:"superseded_branches"`
+	}{s, append([]string{}, s.SupersededBranches...)}
+	err := t.report.Write(t.cmd.OutOrStdout(), document)
 	if err == nil && !good {
 		err = cli.ProblemsError{Err: fmt.Errorf("the state of the backup is %q", s.State)}
 	}
@@ -196,7 +201,7 @@ func printBucketStatus(w io.Writer, s bucket.Status) {
 		row("pending", "%s, %s", cli.Plural(s.PendingBlobs, "blob"), cli.Size(s.PendingBytes))
 	}
 	if s.Evicts {
-		row("evicted", "%s, %s; a downgrade is unsafe until bucket.local is removed and all layers have returned",
+		row("evicted", "%s, %s; a downgrade is unsafe until bucket.local is removed and all layers have returned, except to d4bd9191 or later",
 			cli.Plural(s.EvictedBlobs, "blob"), cli.Size(s.EvictedBytes))
 	} else {
 		row("evicted", "nothing; the disk has all layers, so a downgrade is safe")

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -23,7 +22,7 @@ import (
 )
 
 const checkConfigHelp = `Check a configuration file and the files that it names, without starting anything.
-Without FILE, check the configuration of the installed package.
+Without FILE, check the configuration of the installed package, or else ./config.yml.
 
 The command fails for the errors that keep "serve" from starting, and for values that
 cannot mean what they appear to, which "serve" only logs. It warns about questionable
@@ -69,11 +68,11 @@ func checkConfigCommand() *cobra.Command {
 }
 
 func (f *checkConfigFlags) run(cmd *cobra.Command, args []string) error {
-	file := installedConfig
+	file := findConfig()
 	if len(args) > 0 {
 		file = args[0]
-	} else if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
-		return cli.Usagef("%s does not exist; name the file to check: check-config FILE", file)
+	} else if file == "" {
+		return cli.Usagef("%s does not exist; name the file to check: check-config FILE", installedConfig)
 	}
 	s, err := config.Load(file)
 	if err != nil {

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -61,7 +60,7 @@ func clusterStatusCommand() *cobra.Command {
 				return err
 			}
 			if asJSON {
-				return json.NewEncoder(cmd.OutOrStdout()).Encode(s)
+				return cli.WriteJSONLine(cmd.OutOrStdout(), s)
 			}
 			if err = printCluster(cmd.OutOrStdout(), &s); err == nil && machine != "" {
 				_, err = fmt.Fprintf(cmd.OutOrStdout(), "It is safe to stop %q now.\n", machine)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -87,6 +88,9 @@ func exportCommand() *cobra.Command {
 	return cmd
 }
 
+// userAtHost matches a destination in the notation of scp and rsync.
+var userAtHost = regexp.MustCompile(`^[^/@]+@[^/]+:`)
+
 func (f *exportFlags) run(cmd *cobra.Command, destination string, repositories []string) error {
 	for _, r := range repositories {
 		if err := checkRepository(r); err != nil {
@@ -103,6 +107,9 @@ func (f *exportFlags) run(cmd *cobra.Command, destination string, repositories [
 	}
 	if err := export.CheckDestination(destination, f.options.Snapshots); err != nil {
 		return cli.UsageError{Err: err}
+	}
+	if userAtHost.MatchString(destination) {
+		cmd.PrintErrf("warning: %q is a local path, because an export cannot be written to another machine; put ./ before it if that is intended\n", destination)
 	}
 	if err := errors.Join(checkJobs(f.options.Jobs), f.report.Check()); err != nil {
 		return err

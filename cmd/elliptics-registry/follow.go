@@ -136,7 +136,7 @@ func newFollower(c *config.Config, store *images.Store, source string) (*follow.
 	}
 	i := slices.IndexFunc(sources, func(opt follow.Options) bool { return opt.Name == source })
 	if i < 0 {
-		return nil, cli.Usagef("the follow section of the configuration has no source %q", source)
+		return nil, cli.Usagef("there is no source %q; give a --config whose follow section has it", source)
 	}
 	return follow.New(store, sources[i])
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -113,13 +114,25 @@ func removeImages(cmd *cobra.Command, settings *config.Settings, store *images.S
 			}
 			continue
 		}
-		failed = append(failed, err)
+		failed = append(failed, explainAddress(err, want, mirrored))
 		if !errors.As(err, new(cli.ProblemsError)) {
 			failed = []error{cli.IncompleteError{Err: errors.Join(failed...)}}
 			break
 		}
 	}
 	return errors.Join(append(failed, flags.Write(cmd.OutOrStdout(), reports...))...)
+}
+
+// explainAddress adds advice to the error about an unknown image whose name begins like a host
+// name. Such a name cannot be refused in advance, because it is a valid repository name.
+func explainAddress(err error, want images.ImageRef, mirrored bool) error {
+	host, rest, hasPath := strings.Cut(want.Repository, "/")
+	isUnknown := errors.Is(err, images.ErrTagUnknown) || errors.Is(err, images.ErrManifestUnknown) || errors.Is(err, images.ErrNameUnknown)
+	if mirrored || !isUnknown || !hasPath || !strings.Contains(host, ".") {
+		return err
+	}
+	want.Repository = rest
+	return fmt.Errorf("%w; this command is local, so omit the registry's address: %s", err, &want)
 }
 
 // removeImage removes one image. It returns no report if the image cannot be identified.

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -130,7 +129,7 @@ func (f *scanFlags) print(out io.Writer, o scanner.Outcome) {
 	if f.json {
 		// Ignore write errors, because the registry stores the scan result whether or not it is
 		// printed.
-		_ = json.NewEncoder(out).Encode(o)
+		_ = cli.WriteJSONLine(out, o)
 		return
 	}
 	parts := []string{cli.Plural(o.Packages, "package")}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/url"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -169,24 +170,29 @@ func printWelcome(w io.Writer, s *config.Settings, server *server.Server) {
 	}
 	fmt.Fprintf(w, "elliptics-registry %s\n", programVersion())
 	fmt.Fprintf(w, "  images in  %s\n", where)
-	if url := s.Config.Bucket.URL; url != "" {
+	if backup := s.Config.Bucket.URL; backup != "" {
 		if local := int64(s.Config.Bucket.Local); local > 0 {
-			url += ", which has the only copy of the layers beyond " + cli.Size(local)
+			backup += ", which has the only copy of the layers beyond " + cli.Size(local)
 		}
-		fmt.Fprintf(w, "  backup in  %s\n", url)
+		fmt.Fprintf(w, "  backup in  %s\n", backup)
 	}
 	if _, ok := server.Addr().(*net.TCPAddr); ok {
-		here := server.PushAddress(&s.Config.HTTP)
+		local := server.PushAddress(&s.Config.HTTP)
+		public, err := url.Parse(s.Config.HTTP.Host)
+		if err != nil || public.Host == "" {
+			public = &url.URL{Scheme: scheme(&s.Config.HTTP), Host: local}
+		}
+		here := public.Host
 		prefix := strings.TrimRight(s.Config.HTTP.Prefix, "/")
 		switch mirrored := s.Config.Proxy.RemoteURL; {
 		case prefix != "": // Container clients always request /v2/, and cannot add a path prefix.
-			fmt.Fprintf(w, "  listens on %s; clients need a reverse proxy that rewrites /v2/ to %s/v2/ (http.prefix)\n", here, prefix)
+			fmt.Fprintf(w, "  listens on %s; clients need a reverse proxy that rewrites /v2/ to %s/v2/ (http.prefix)\n", local, prefix)
 		case mirrored != "":
 			fmt.Fprintf(w, "  pull from  %s, a cache of %s\n", here, config.WithoutLogin(mirrored))
 		default:
 			fmt.Fprintf(w, "  push to    %s, as in: docker push %s/hello:1\n", here, here)
 		}
-		fmt.Fprintf(w, "  browse at  %s://%s%s/ui/\n", scheme(&s.Config.HTTP), here, prefix)
+		fmt.Fprintf(w, "  browse at  %s://%s%s/ui/\n", public.Scheme, here, prefix)
 	} else {
 		fmt.Fprintf(w, "  listens on %s, a unix socket\n", server.Addr())
 	}

@@ -46,6 +46,20 @@ func (f *settingsFlags) add(flags *pflag.FlagSet) {
 // their service. Tests change it.
 var installedConfig = "/etc/elliptics-registry/config.yml"
 
+// localConfig is the file that "init" writes if the program is not installed from a package.
+const localConfig = "config.yml"
+
+// findConfig returns installedConfig or else localConfig, or "" if neither exists. It is for
+// commands that cannot work without a configuration.
+func findConfig() string {
+	for _, file := range []string{installedConfig, localConfig} {
+		if _, err := os.Stat(file); !errors.Is(err, fs.ErrNotExist) {
+			return file
+		}
+	}
+	return ""
+}
+
 // findInstalled selects installedConfig as the configuration file if that file exists and no other
 // store is selected. Another store is selected if --config, --data, or an environment variable
 // names one, or if the default data directory holds one.

@@ -80,6 +80,9 @@ var withAddress = regexp.MustCompile(`^[^/@]+:[0-9]+/(.+)$`)
 // refuseAddress returns an error if an image name begins with a registry's address. Users often
 // copy such names from a "docker push" command.
 func refuseAddress(name string) error {
+	if err := cli.RefuseURL(name); err != nil {
+		return err
+	}
 	if m := withAddress.FindStringSubmatch(name); m != nil {
 		return cli.Usagef("%q: omit the address of the registry: %s", name, m[1])
 	}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 	"syscall"
@@ -168,10 +167,10 @@ func (f *userFile) find() (err error) {
 	case f.path != "":
 		return nil
 	case f.config == "":
-		if _, err := os.Stat(installedConfig); errors.Is(err, fs.ErrNotExist) {
+		f.config = findConfig()
+		if f.config == "" {
 			return cli.Usagef("--config is missing; give the registry's configuration, or an htpasswd file with --file")
 		}
-		f.config = installedConfig
 	}
 	if f.settings, err = config.Load(f.config); err != nil {
 		return cli.UsageError{Err: explainPermission(err)}

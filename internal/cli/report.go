@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/atomicfile"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/jsonescape"
 )
 
 // ReportFlags select the format of a long command's report: text, JSON, or text with the JSON in a
@@ -74,7 +75,7 @@ func (f *ReportFlags) Write(out io.Writer, reports ...any) error {
 		if err != nil {
 			return fmt.Errorf("report: %w", err)
 		}
-		b = append(append(b, one...), '\n')
+		b = append(append(b, jsonescape.Controls(one)...), '\n')
 	}
 	if f.JSON {
 		if _, err := out.Write(b); err != nil {
@@ -87,6 +88,15 @@ func (f *ReportFlags) Write(out io.Writer, reports ...any) error {
 		}
 	}
 	return nil
+}
+
+// WriteJSONLine writes v as one line of JSON that is safe for a terminal.
+func WriteJSONLine(out io.Writer, v any) error {
+	line, err := json.Marshal(v)
+	if err == nil {
+		_, err = out.Write(append(jsonescape.Controls(line), '\n'))
+	}
+	return err
 }
 
 // Text returns the writer for the text form of a report. It escapes control characters, and

@@ -125,8 +125,17 @@ func CheckUsage(root *cobra.Command) {
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error { return noEmptyValues(cmd.Flags()) }
 }
 
-// strayArgument rejects two kinds of arguments that were meant to be flags:
+// RefuseURL returns a usage error if an argument of a local command is the URL of a registry.
+func RefuseURL(arg string) error {
+	if !strings.HasPrefix(arg, "https://") && !strings.HasPrefix(arg, "http://") {
+		return nil
+	}
+	return Usagef("this command is local, and takes no URL; run it on the registry's machine, with --config FILE")
+}
+
+// strayArgument rejects three kinds of arguments that were meant to be flags:
 //
+//   - A URL for a command that opens the storage, and takes no arguments.
 //   - A flag that begins with a typographic dash instead of "--".
 //   - A configuration file without --config. Users of Distribution are used to passing the file as
 //     a plain argument.
@@ -134,6 +143,9 @@ func strayArgument(cmd *cobra.Command, args []string) error {
 	for _, arg := range args {
 		if dash, size := utf8.DecodeRuneInString(arg); cmd.ArgsLenAtDash() < 0 && size > 1 && unicode.Is(unicode.Pd, dash) {
 			return Usagef("%q begins with a typographic dash; write --%s", arg, strings.TrimLeftFunc(arg, func(r rune) bool { return unicode.Is(unicode.Pd, r) }))
+		}
+		if err := RefuseURL(arg); err != nil && cmd.Flags().Lookup("data") != nil && !strings.Contains(cmd.Use, " ") {
+			return err
 		}
 		isConfig := strings.HasSuffix(arg, ".yml") || strings.HasSuffix(arg, ".yaml")
 		if isConfig && cmd.Flags().Lookup("config") != nil && !cmd.Flags().Changed("config") && !strings.Contains(cmd.Use, " ") {
@@ -159,7 +171,21 @@ func helpOn(cmd *cobra.Command, args []string) error {
 	return about.Help()
 }
 
+// otherCommands maps commands that users know from other programs to this program's way of doing
+// the same.
+var otherCommands = map[string]string{
+	"backup":    `use "bucket sync" for the continuous backup, or "export" for a copy`,
+	"password":  `use "user passwd"`,
+	"prune":     `use "garbage-collect"`,
+	"reload":    `send SIGHUP to the registry, as "systemctl reload elliptics-registry" does`,
+	"retention": `set policy.retention in the configuration, and preview it with "garbage-collect --dry-run"`,
+	"robot":     `use "token create --for robot:NAME"`,
+}
+
 func unknownCommand(cmd *cobra.Command, name string) error {
+	if advice := otherCommands[name]; advice != "" && !cmd.HasParent() {
+		return Usagef("unknown command %q; %s %s", name, advice, SeeHelp(cmd))
+	}
 	var known []string
 	for _, sub := range cmd.Commands() {
 		if sub.IsAvailableCommand() {

@@ -22,7 +22,7 @@ func OpenMirror(s *config.Settings, store *images.Store, log *slog.Logger) (mirr
 		space := mirrorcache.New(store, Cache(c))
 		return mirror.NewRegistries(store, MirroredRegistries(c, space, log))
 	}
-	return nil, errors.New("this registry is not a mirror; add an upstream to mirror.registries")
+	return nil, errors.New("this registry is not a mirror; give a --config with an upstream in mirror.registries")
 }
 
 // FullName returns the name under which a repository is stored, and reports whether the repository
