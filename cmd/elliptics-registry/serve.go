@@ -177,22 +177,23 @@ func printWelcome(w io.Writer, s *config.Settings, server *server.Server) {
 		fmt.Fprintf(w, "  backup in  %s\n", backup)
 	}
 	if _, ok := server.Addr().(*net.TCPAddr); ok {
-		local := server.PushAddress(&s.Config.HTTP)
+		here := server.PushAddress(&s.Config.HTTP)
 		public, err := url.Parse(s.Config.HTTP.Host)
 		if err != nil || public.Host == "" {
-			public = &url.URL{Scheme: scheme(&s.Config.HTTP), Host: local}
+			public = &url.URL{Scheme: scheme(&s.Config.HTTP), Host: here}
 		}
-		here := public.Host
 		prefix := strings.TrimRight(s.Config.HTTP.Prefix, "/")
 		switch mirrored := s.Config.Proxy.RemoteURL; {
 		case prefix != "": // Container clients always request /v2/, and cannot add a path prefix.
-			fmt.Fprintf(w, "  listens on %s; clients need a reverse proxy that rewrites /v2/ to %s/v2/ (http.prefix)\n", local, prefix)
+			fmt.Fprintf(w, "  listens on %s; clients need a reverse proxy that rewrites /v2/ to %s/v2/ (http.prefix)\n", here, prefix)
 		case mirrored != "":
 			fmt.Fprintf(w, "  pull from  %s, a cache of %s\n", here, config.WithoutLogin(mirrored))
+		case public.Host != here: // Scripts read the listener's address from this line.
+			fmt.Fprintf(w, "  push to    %s, from this machine; from others: docker push %s/hello:1\n", here, public.Host)
 		default:
 			fmt.Fprintf(w, "  push to    %s, as in: docker push %s/hello:1\n", here, here)
 		}
-		fmt.Fprintf(w, "  browse at  %s://%s%s/ui/\n", public.Scheme, here, prefix)
+		fmt.Fprintf(w, "  browse at  %s://%s%s/ui/\n", public.Scheme, public.Host, prefix)
 	} else {
 		fmt.Fprintf(w, "  listens on %s, a unix socket\n", server.Addr())
 	}
