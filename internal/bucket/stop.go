@@ -2,6 +2,7 @@ package bucket
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -11,8 +12,8 @@ import (
 )
 
 const (
-	// stopAttempts limits how often a stopping process tries its final backup. Without the limit,
-	// an outage of the bucket would delay every shutdown until its deadline.
+	// stopAttempts is how often a stopping process tries its final backup, unless the caller of
+	// Finish asks it to keep trying.
 	stopAttempts     = 3
 	stopAttemptPause = 500 * time.Millisecond
 	// stopMemory is how long an entry in the shared list of stopping cluster members stays valid.
@@ -79,11 +80,15 @@ func isDone(m stopper) bool { return m.Done }
 // the call can be restored, except for the data listed in Status.Problems. After a failure, it
 // returns the last known status. Unlike Sync, Finish does not list the bucket's objects again.
 //
+// Finish makes stopAttempts attempts. If the rounds themselves fail, as in an outage of the bucket,
+// it keeps trying until retryFor has passed. A cluster member without a quorum does not, because
+// the other members have probably stopped.
+//
 // Finish must be called only once, while Run is still running, and ctx must have a deadline.
 //
 // While other members of a cluster are stopping too, Finish also waits for them, because they need
 // this member for their quorum.
-func (b *Backup) Finish(ctx context.Context) (Status, error) {
+func (b *Backup) Finish(ctx context.Context, retryFor time.Duration) (Status, error) {
 	close(b.stopping)
 	// Store the pull times that are still in memory, so that the final backup includes them. Ignore
 	// a failure, because the garbage collector tries again when it stops, and logs the error.
@@ -91,7 +96,7 @@ func (b *Backup) Finish(ctx context.Context) (Status, error) {
 	// The fingerprint serves only to detect later changes, so a failure to compute it at worst
 	// causes one more backup round.
 	fingerprint, _ := b.fingerprint(ctx)
-	s, err := b.lastRound(ctx)
+	s, err := b.lastRound(ctx, retryFor)
 	if b.opt.Member && b.setStopper(ctx, true) == nil && err == nil {
 		b.linger(ctx, fingerprint)
 	}
@@ -112,7 +117,7 @@ func (b *Backup) linger(ctx context.Context, fingerprint string) {
 			return
 		case current != fingerprint:
 			fingerprint = current
-			_, err = b.lastRound(ctx)
+			_, err = b.lastRound(ctx, 0)
 		case !slices.ContainsFunc(others, func(m stopper) bool { return !m.Done }):
 			return
 		default:
@@ -140,11 +145,18 @@ func (b *Backup) lookAtOthers(ctx context.Context) (others []stopper, fingerprin
 	return others, fingerprint, err
 }
 
-func (b *Backup) lastRound(ctx context.Context) (s Status, err error) {
+// roundError is the failure of a round, as opposed to a failure to request the round, or to read
+// its outcome from the storage.
+type roundError struct{ error }
+
+func (b *Backup) lastRound(ctx context.Context, retryFor time.Duration) (s Status, err error) {
 	s = b.Status()
+	began := time.Now()
 	for attempt := 1; ; attempt++ {
 		s, err = b.awaitLastRound(ctx, s)
-		if err == nil || s.ReadOnly != "" || attempt == stopAttempts || sleep.For(ctx, stopAttemptPause) != nil {
+		_, roundFailed := errors.AsType[roundError](err)
+		retry := attempt < stopAttempts || roundFailed && time.Since(began) < retryFor
+		if err == nil || s.ReadOnly != "" || !retry || sleep.For(ctx, stopAttemptPause) != nil {
 			return s, err
 		}
 	}
@@ -161,8 +173,11 @@ func (b *Backup) awaitLastRound(ctx context.Context, known Status) (Status, erro
 			return known, failed
 		}
 		known = s
-		if done, err := s.answers(s.stop, request); done {
-			return s, err
+		switch done, err := s.answers(s.stop, request); {
+		case err != nil:
+			return s, roundError{err}
+		case done:
+			return s, nil
 		}
 		err = sleep.For(ctx, pollInterval)
 	}

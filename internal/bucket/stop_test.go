@@ -71,7 +71,7 @@ func (m *runningMember) finish(t *testing.T) error {
 	defer m.kill()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	_, err := m.Finish(ctx)
+	_, err := m.Finish(ctx, time.Minute)
 	return errors.Join(err, ctx.Err())
 }
 
@@ -115,6 +115,27 @@ func TestSecondMemberBacksUpThePushesOfTheThird(t *testing.T) {
 	require.NoError(t, c.members[1].finish(t))
 	require.Error(t, c.members[2].finish(t), "the last member has no quorum")
 	require.Equal(t, []string{"second", "third"}, c.restoredTags())
+}
+
+func TestStopOutlastsAnOutageOfTheBucket(t *testing.T) {
+	t.Parallel()
+	c := &testCluster{t: t, disk: imagestest.NewMemStore(1), server: s3test.NewServer(t)}
+	m := c.start()
+	c.running.Add(2) // The storage stays available for the whole test.
+	_, err := bucket.Sync(t.Context(), m.store, func(bucket.Status) {})
+	require.NoError(t, err)
+	var refusals atomic.Int32
+	c.server.Intercept(func(w http.ResponseWriter, r *http.Request) bool {
+		// Each refusal fails one round.
+		refuse := r.Method == http.MethodPut && strings.Contains(r.URL.Path, "/snapshots/") && refusals.Add(1) <= 6
+		if refuse {
+			w.WriteHeader(http.StatusForbidden)
+		}
+		return refuse
+	})
+	imagestest.PutImage(t, m.store, "app", 1, "during-the-outage")
+	require.NoError(t, m.finish(t))
+	require.Equal(t, []string{"during-the-outage"}, c.restoredTags())
 }
 
 func TestRollingRestartDoesNotWaitForQuiet(t *testing.T) {

@@ -57,9 +57,14 @@ func (s *Server) finishBackup(ctx context.Context, b *bucket.Backup) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	s.logWarning(systemd.Stopping("backing up the last changes"))
-	status, err := b.Finish(ctx)
+	// Only a configured timeout is used up by retries, so that an outage of the bucket does not
+	// delay the shutdown of a registry whose disk keeps the changes anyway.
+	status, err := b.Finish(ctx, s.config.Bucket.StopTimeout)
 	if err != nil && ctx.Err() != nil {
 		err = fmt.Errorf("not finished within bucket.stoptimeout (%v)", timeout)
+		if status.Error != "" {
+			err = fmt.Errorf("%w: %s", err, status.Error)
+		}
 	}
 	switch {
 	case status.State == bucket.StateDrill:
