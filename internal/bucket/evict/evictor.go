@@ -1,6 +1,7 @@
 package evict
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -80,8 +81,9 @@ type Evictor struct {
 	lastRequest time.Time     // when the evictor last asked for a round
 	roundPause  time.Duration // the minimum pause between two requests for a round
 
-	surveyed  time.Time // the start of this process's last successful survey
-	tooLarge  bool      // the last survey found that the evicted blobs do not fit on the disk
+	surveyed  time.Time   // the start of this process's last successful survey
+	tooLarge  bool        // the last survey found that the evicted blobs do not fit on the disk
+	returning []sizedBlob // the evicted blobs that belong on the disk, in the order of their return
 	sweeps    layout.Sweeps
 	condemned map[string]bool // caches the keys that these sweeps have marked for deletion
 }
@@ -104,7 +106,8 @@ func (e *Evictor) WantsRound() bool {
 }
 
 // Pass does the evictor's periodic work once. If a survey is due, Pass first checks that each
-// evicted blob still has an object in the bucket. It then evicts as many blobs as necessary.
+// evicted blob still has an object in the bucket. It then copies back the blobs that belong on the
+// disk, and evicts as many others as necessary.
 func (e *Evictor) Pass(ctx context.Context) error {
 	s, err := state.Load(ctx, e.store)
 	if err == nil && !s.Value.Evicts && e.opt.Local > 0 {
@@ -129,16 +132,19 @@ func (e *Evictor) Pass(ctx context.Context) error {
 		}
 		e.surveyed = began
 	}
-	if e.tooLarge {
+	obstacle := e.reload(ctx, shortage)
+	switch {
+	case e.tooLarge:
 		return errTooLarge
-	}
-	if e.opt.Local == 0 {
-		return nil
+	case e.opt.Local == 0 && obstacle != nil:
+		return obstacle
+	case e.opt.Local == 0:
+		return e.endEviction(ctx)
 	}
 	if err := e.opt.MayEvict(true); err != nil {
 		return err
 	}
-	return e.evictExcess(ctx, shortage)
+	return cmp.Or(e.evictExcess(ctx, shortage), obstacle)
 }
 
 func (e *Evictor) surveyInterval(last survey, shortage int64) time.Duration {

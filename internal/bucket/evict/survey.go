@@ -49,8 +49,8 @@ func (s *survey) add(rec *format.Record) {
 //   - Correct the stored list of the large blobs on the disk (package resident), from which the
 //     evictor chooses the blobs to evict.
 //   - Make sure that each evicted blob has an object, or is quarantined.
-//   - Copy evicted blobs back to the disk: all of them if eviction is off, and otherwise those of
-//     at most Options.MaxResident bytes.
+//   - Choose the evicted blobs that return to the disk: all of them if eviction is off, and
+//     otherwise those of at most Options.MaxResident bytes.
 func (e *Evictor) survey(ctx context.Context, branch string, has func(d digest.Digest, size int64) bool) error {
 	onDisk, err := resident.List(ctx, e.store)
 	if err != nil {
@@ -110,17 +110,9 @@ func (e *Evictor) survey(ctx context.Context, branch string, has func(d digest.D
 	// they all fit. An operator may have turned eviction off by mistake, and a full disk would stop
 	// all pushes.
 	e.tooLarge = e.opt.Local == 0 && found.Bytes > e.opt.Free()
-	returning := e.selectReturning(evicted)
-	found.Returning = len(returning)
-	if _, err := surveyRecord.Update(ctx, e.store, func(s *survey) error { *s = found; return nil }); err != nil {
-		return err
-	}
-	if err := e.reload(ctx, returning); err != nil {
-		return err
-	}
-	if e.opt.Local == 0 && found.Returning == found.Blobs && found.Lost == 0 {
-		_, err = state.Update(ctx, e.store, func(s *state.State) error { s.Evicts = false; return nil })
-	}
+	e.returning = e.selectReturning(evicted)
+	found.Returning = e.countFitting(e.opt.Shortage(ctx))
+	_, err = surveyRecord.Update(ctx, e.store, func(s *survey) error { *s = found; return nil })
 	return err
 }
 
