@@ -81,6 +81,7 @@ func (b *backend) openStore() error {
 		Sync:         engine.SyncMode(b.node.cfg.Sync),
 		SyncInterval: b.node.cfg.SyncInterval,
 		MinFree:      b.node.cfg.MinFree,
+		Budget:       b.node.cfg.Budget,
 		AcceptLoss:   b.node.cfg.AcceptLoss,
 		NoGaps:       b.node.cfg.NoGaps,
 		Starting:     b.node.opening,

@@ -56,6 +56,11 @@ type Config struct {
 	// 128 MiB and at most 1 GiB. Any value, even the default, is capped at 1/16 of the file system.
 	MinFree int64
 
+	// Budget is roughly how many bytes each backend is meant to store, or 0 if only the file system
+	// limits it. A budget lowers the default of MinFree to a quarter of the budget, but not below
+	// 32 MiB, and not below what the backend's existing files need.
+	Budget int64
+
 	// IndexShards is the number of shards in which each tag of the secondary indexes lists its
 	// objects. It must never change after an index has been written. Default 16.
 	IndexShards int

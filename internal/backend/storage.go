@@ -141,7 +141,7 @@ func openNode(ctx context.Context, p config.Parameters, logger *slog.Logger, adj
 }
 
 func nodeConfig(p config.Parameters, logger *slog.Logger) (cfg node.Config, err error) {
-	cfg = node.Config{Listen: p.Listen, Logger: logger, AcceptLoss: p.AcceptLoss, Progress: p.Progress}
+	cfg = node.Config{Listen: p.Listen, Logger: logger, AcceptLoss: p.AcceptLoss, Progress: p.Progress, Budget: p.DiskBudget}
 	if p.Sync != "" {
 		if cfg.Sync, err = node.ParseSyncMode(p.Sync); err != nil {
 			return cfg, fmt.Errorf("storage.%s.sync: %w", config.Name, err)

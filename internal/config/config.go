@@ -248,6 +248,7 @@ func read(root *yaml.Node, environ []string, complete func(*yaml.Node)) (*Settin
 		}
 		rules.Retention = cacheRules(MirrorTTL(c)).Retention
 	}
+	d.storage.DiskBudget = int64(c.Bucket.Local)
 	return &Settings{
 		Config: c, Storage: d.storage, Policy: rules, Unsupported: d.unsupported,
 		root: root, places: d.places, tolerated: d.tolerated, warnings: d.warnings,

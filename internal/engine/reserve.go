@@ -65,6 +65,9 @@ const (
 	maxSegment      = 256 << 20
 	segmentShare    = 2048 // a segment is 1/2048 of the file system
 	reserveSegments = 4    // size of the reserve, in segments
+
+	budgetShare      = 16 // a segment is at most 1/16 of Options.Budget
+	minBudgetSegment = 8 << 20
 )
 
 // maxDefaultReserve limits the default of Options.MinFree, in bytes.
@@ -80,9 +83,15 @@ func LimitReserveInTests() { maxDefaultReserve = 8 << 20 }
 //
 // Both sizes shrink on a small file system: the reserve is at most 1/16 of the file system, and a
 // segment is at most 1/128 of it. A segment is never smaller than 256 KiB.
+//
+// Options.Budget shrinks both sizes too, but never below what an existing segment needs, because
+// the reserve must have room for the compaction of that segment.
 func (o *Options) setSizes(dir string) {
 	total := diskSize(o.FS, dir)
 	segment := min(max(minSegment, total/segmentShare), maxSegment)
+	if o.Budget > 0 {
+		segment = min(segment, max(o.Budget/budgetShare, minBudgetSegment, largestSegment(o.FS, dir)))
+	}
 	reserve := reserveSegments * segment
 	if total > 0 {
 		reserve = min(reserve, total/maxReserveShare)
@@ -94,6 +103,21 @@ func (o *Options) setSizes(dir string) {
 	if o.SegmentSize == 0 {
 		o.SegmentSize = segment
 	}
+}
+
+// largestSegment returns the size in bytes of the largest segment in a directory that may not exist
+// yet. It ignores errors, because Open reports them when it reads the segments.
+func largestSegment(fs vfs.FS, dir string) (size int64) {
+	names, _ := fs.List(dir)
+	for _, name := range names {
+		if _, _, ok := parseSegmentName(name); !ok {
+			continue
+		}
+		if info, err := fs.Stat(filepath.Join(dir, name)); err == nil {
+			size = max(size, info.Size())
+		}
+	}
+	return size
 }
 
 // diskSize returns the size of the file system for a directory that may not exist yet. It returns 0

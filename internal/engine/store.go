@@ -96,6 +96,9 @@ type Options struct {
 	// writes still work on a full disk. See setSizes for the default. The maximum is 1/16 of the
 	// file system.
 	MinFree int64
+	// Budget is roughly how many bytes the caller means to store, or 0 if only the file system
+	// limits the store. A small budget lowers the defaults of SegmentSize and MinFree.
+	Budget int64
 	// MaxUnsynced is the maximum number of bytes that may be written but not yet synced. The
 	// default is 64 MiB.
 	MaxUnsynced int64
