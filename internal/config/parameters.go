@@ -67,7 +67,7 @@ type Parameters struct {
 	// AcceptLoss lets the embedded node start even if some of its data files are missing. It comes
 	// from a command-line flag and applies to one start; it is not a configuration key.
 	AcceptLoss bool
-	// DiskBudget is the value of bucket.local, in bytes. It limits the embedded node's disk reserve.
+	// DiskBudget is the value of bucket.local, in bytes. It limits the size of the disk reserve.
 	DiskBudget int64
 	// Progress, if not nil, is called about once a second while the embedded node reads its data at
 	// startup. done and total are in bytes.
