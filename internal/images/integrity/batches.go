@@ -6,6 +6,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // listsTogether is the number of lists that are read with one request.
@@ -78,7 +80,10 @@ func (a *analysis) checkTogether(ctx context.Context, batch []listFacts) error {
 		defer a.starts.Delete(lists[i])
 	}
 	for _, p := range batch {
-		if err := a.checkFacts(ctx, p.key, p.facts); err != nil {
+		switch err := a.checkFacts(ctx, p.key, p.facts); {
+		case kv.IsRejected(err):
+			a.skipList(err)
+		case err != nil:
 			return err
 		}
 		a.mu.Lock()
@@ -89,6 +94,15 @@ func (a *analysis) checkTogether(ctx context.Context, batch []listFacts) error {
 		a.mu.Unlock()
 	}
 	return nil
+}
+
+// skipList reports a list that cannot be checked, because a server refuses to read the list or a
+// record that it names.
+func (a *analysis) skipList(cause error) {
+	a.mu.Lock()
+	a.incomplete = true
+	a.mu.Unlock()
+	a.report(check.Finding{Problem: "unchecked list", Detail: cause.Error(), Remedy: kv.RemedyRejected}, nil)
 }
 
 func (a *analysis) checkFacts(ctx context.Context, listKey []byte, facts [][]byte) error {
