@@ -46,6 +46,41 @@ func TestKeysOfReplacedDiskAreNotMissing(t *testing.T) {
 	require.Equal(t, refused, f.requireNoneMissing())
 }
 
+// A node runs without its disk for a while. When the disk returns, it may lack acknowledged writes,
+// so the group must wait for a backfill, but not for the substitute disk.
+func TestOwnDiskIsMountedAgain(t *testing.T) {
+	for _, backfilled := range []bool{false, true} {
+		t.Run(fmt.Sprint("substitute was backfilled: ", backfilled), func(t *testing.T) {
+			t.Parallel()
+			f := startInSync(t, 1, 1)
+			n := f.nodes[0]
+			own := *n
+			n.dir = filepath.Join(t.TempDir(), "substitute")
+			f.replaceDisk(0, 200)
+			require.NoError(t, f.write("other", record("other", "text", 200)))
+			if backfilled {
+				f.markInSync()
+			}
+			before := f.state()
+
+			n.dir, n.id = own.dir, own.id
+			f.restart(0, false)
+			f.direct(0)
+			for range 2 {
+				state := f.state()
+				require.False(t, state.InSync)
+				require.Greater(t, state.LostAt, before.LostAt)
+				require.Equal(t, 3, state.GroupCount)
+				require.Zero(t, f.requireNoneMissing())
+				require.NoError(t, f.write("other", record("other", "text", 300)))
+				f.restartRegistry(1)
+			}
+			f.markInSync()
+			require.NoError(t, f.store.CheckBalanced(t.Context(), 1))
+		})
+	}
+}
+
 // The old disk still had records when a new disk appeared at the address of the leaving node.
 func TestDiskOfLeavingNodeIsReplaced(t *testing.T) {
 	t.Parallel()

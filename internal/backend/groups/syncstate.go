@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -25,8 +26,9 @@ import (
 //
 //   - A node was wiped but kept its ids. Its disk marker is then missing (markers.go), and the
 //     topology remains valid.
-//   - All nodes have new disks with new ids. None of them has the log, and the old topology is
-//     discarded.
+//   - All nodes have other disks, with other ids, and the old topology is discarded. The disks may
+//     be new, or they may return after the nodes have run without them. Returning disks lack the
+//     writes that their substitutes have acknowledged, so they need a backfill too.
 //   - The operator declares that the missing nodes are lost permanently (KV.MarkLost).
 
 // SyncState implements kv.SyncTracker.
@@ -182,10 +184,7 @@ func (p *placement) checkDisks(ctx context.Context, v *view) (_ *view, ok bool) 
 		case len(proof) > 0:
 			entries = p.wipeEntries(proof)
 		case !p.hasNewLossEntry() && p.hasNewDisks(ctx):
-			// Backdate the loss entry to the time at which the logs were read. Since that read,
-			// another process may have recorded the same loss, and then marked the group as in sync
-			// again. A loss entry with the current time would void that in-sync entry.
-			entries = []format.ListEntry{p.entryAt(p.logsReadAt, entryLost, "")}
+			entries = p.replacementEntries()
 		}
 		if len(entries) > 0 {
 			// The cached view's sync state is now outdated, so discard the view here. update
@@ -205,13 +204,39 @@ func (p *placement) checkDisks(ctx context.Context, v *view) (_ *view, ok bool) 
 	return v, !p.replicated || v.readErr == nil
 }
 
-// hasNewLossEntry reports whether another process has recorded a loss since p.lastLog was read.
+// replacementEntries returns the log entries that record that all nodes have other disks. Called
+// with p.lock held.
+func (p *placement) replacementEntries() []format.ListEntry {
+	// Backdate the loss entry to the time at which the logs were read. Since that read, another
+	// process may have recorded the same loss, and then marked the group as in sync again. A loss
+	// entry with the current time would void that in-sync entry.
+	loss := p.entryAt(p.logsReadAt, entryLost, "")
+	// A returning disk knows the number of groups, which must outlive the loss (entryGroupCount).
+	var count format.ListEntry
+	for _, nodeLog := range p.nodeLogs {
+		for name, e := range nodeLog {
+			hasCount := name == entryGroupCount || strings.HasPrefix(name, inSyncPrefix)
+			if hasCount && e.Timestamp > count.Timestamp {
+				count = e
+			}
+		}
+	}
+	if count.Timestamp == 0 {
+		return []format.ListEntry{loss}
+	}
+	count.Name = entryGroupCount
+	count.Timestamp = loss.Timestamp + 1
+	return []format.ListEntry{loss, count}
+}
+
+// hasNewLossEntry reports whether another process has recorded a loss since p.lastLog was read. An
+// older loss entry belongs to a disk that has returned.
 func (p *placement) hasNewLossEntry() bool {
 	var lost format.Timestamp
 	for _, nodeLog := range p.nodeLogs {
 		lost = max(lost, nodeLog[entryLost].Timestamp)
 	}
-	return lost != 0 && lost != p.lastLog[entryLost].Timestamp
+	return lost > p.lastLog[entryLost].Timestamp
 }
 
 // hasNewDisks reports whether all nodes have new disks. The disks count as new if no node has any
