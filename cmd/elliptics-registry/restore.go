@@ -141,6 +141,8 @@ func (f *restoreFlags) restore(t *bucketTool, b *layout.Bucket) error {
 	if f.tokens {
 		f.options.Tokens = tokenStore.Restore
 	}
+	groups := t.storage.Store().Groups()
+	groups.AwaitEveryGroup()
 	report, err := runRestore(t, restore.New(t.store, b, f.options))
 	if report == nil {
 		return err
@@ -157,6 +159,9 @@ func (f *restoreFlags) restore(t *bucketTool, b *layout.Bucket) error {
 		return err
 	}
 	f.printNextStep(t.text(), b, report)
+	if incomplete := groups.Incomplete(); len(incomplete) > 0 {
+		fmt.Fprintf(t.cmd.ErrOrStderr(), "warning: groups %v have missed some writes; run \"scrub\" once all nodes answer\n", incomplete)
+	}
 	if n := report.ProblemCount; n > 0 {
 		return cli.ProblemsError{Err: fmt.Errorf("the registry can be served, but %s could not be restored for the reasons above", cli.Plural(n, "item"))}
 	}

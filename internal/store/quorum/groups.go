@@ -74,7 +74,8 @@ type Groups struct {
 	bootstrapped   atomic.Bool         // whether the method bootstrap has succeeded in this process
 	bootstrapping  *semaphore.Weighted // a lock that is held while the method bootstrap runs
 
-	all          []int // all indexes into IDs, from 0 to len(IDs)-1
+	awaitsAll    atomic.Bool // see AwaitEveryGroup
+	all          []int       // all indexes into IDs, from 0 to len(IDs)-1
 	health       *health
 	chunkRepairs chunkRepairs
 	counts       counts

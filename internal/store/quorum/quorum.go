@@ -234,7 +234,7 @@ func (gs *Groups) writeParts(ctx context.Context, n int, sendBatch func(ctx cont
 					errs[part] = err
 				}
 				if errs[part] != nil {
-					gs.Failed(gs.IDs[i], errs[part])
+					gs.writeFailed(i, errs[part])
 				}
 			}
 			outcome[i] = errs
@@ -292,7 +292,7 @@ func (gs *Groups) writeParts(ctx context.Context, n int, sendBatch func(ctx cont
 			failed = failed || lost
 			decided = decided && (lost || p.ok >= gs.Need)
 		}
-		if !decided {
+		if !decided || !failed && gs.awaitsPending(parts[0].errs) {
 			continue
 		}
 		if failed || answers == len(gs.IDs) || gs.onlyLagging(parts[0].errs) {
@@ -316,7 +316,7 @@ func (gs *Groups) queue(undecided context.Context, group int) (leave func(), err
 	h := &gs.health.groups[group]
 	switch {
 	case h.writing.TryAcquire(1):
-	case !h.lagging.Load():
+	case !h.lagging.Load(), gs.isAwaited(group):
 		return func() {}, nil
 	case h.writing.Acquire(undecided, 1) != nil:
 		return nil, errLagging

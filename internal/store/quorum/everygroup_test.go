@@ -1,0 +1,63 @@
+package quorum_test
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
+)
+
+func TestAwaitEveryGroup(t *testing.T) {
+	const jobs, writesPerJob = 64, 5
+	for name, tc := range map[string]struct {
+		delay      time.Duration // of group 3
+		received   int32
+		incomplete []uint32
+	}{
+		"slow":         {time.Second, jobs * writesPerJob, nil},
+		"unresponsive": {time.Hour, 0, []uint32{3}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				gs, err := quorum.New(kvtest.NewMem(1, 2, 3), quorum.Options{Timeout: time.Minute})
+				require.NoError(t, err)
+				defer gs.Tasks.Close()
+				gs.AwaitEveryGroup()
+				var received atomic.Int32
+				write := func(ctx context.Context, group uint32) error {
+					if group != 3 {
+						return nil
+					}
+					select {
+					case <-time.After(tc.delay):
+						received.Add(1)
+						return nil
+					case <-ctx.Done():
+						return ctx.Err()
+					}
+				}
+				began := time.Now()
+				var all sync.WaitGroup
+				for range jobs {
+					all.Go(func() {
+						for range writesPerJob {
+							assert.NoError(t, gs.Write(t.Context(), write, nil))
+						}
+					})
+				}
+				all.Wait()
+				require.Equal(t, tc.received, received.Load())
+				require.Equal(t, tc.incomplete, gs.Incomplete())
+				require.Less(t, time.Since(began), 2*time.Minute, "only one timeout passes on the simulated clock")
+			})
+		})
+	}
+}
