@@ -36,8 +36,7 @@ func Fsck(ctx context.Context, s *backend.Storage, opt Options) (*Report, error)
 		case errors.Is(err, kv.ErrDegraded) && len(r.result.Unreachable) > 0:
 			// Some nodes are unreachable, so switch to a dry run that checks only the reachable
 			// nodes. The report names the missing nodes.
-			r.opt.DryRun, r.result.DryRun = true, true
-			r.checker.ReportOnly()
+			r.reportOnly()
 		case err != nil:
 			return nil, fmt.Errorf("cannot repair anything now: %w", err)
 		}

@@ -100,7 +100,7 @@ func (m *merger) mergeAll(ctx context.Context) error {
 		}
 	}
 	for _, g := range p.Groups() {
-		if err := m.mergeGroup(ctx, p, g); err != nil {
+		if err := m.mergeGroup(ctx, p, g); err != nil && !m.maySkip(ctx, g, err) {
 			return fmt.Errorf("group %d: %w", g, err)
 		}
 	}
@@ -110,6 +110,16 @@ func (m *merger) mergeAll(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// maySkip reports whether the run can continue although the merge of group g has failed with err.
+// That is so only for a group that the checker skips too, because it cannot list its records.
+func (m *merger) maySkip(ctx context.Context, g uint32, err error) bool {
+	if !kv.IsUnreadable(err) {
+		return false
+	}
+	_, err = m.checker.Count(ctx, nil)
+	return err == nil && slices.ContainsFunc(m.checker.Unlistable(), func(f check.Finding) bool { return f.Groups[0] == g })
 }
 
 // releaseNode checks whether a leaving node can be stopped, after its records have been moved away.

@@ -124,7 +124,7 @@ func newRun(ctx context.Context, s *backend.Storage, command string, opt Options
 	r.checker = driverfs.NewChecker(r.files, driverfs.CheckOptions{
 		Options: check.Options{
 			Repair: !opt.DryRun, Grace: opt.Grace, Throttle: r.throttle, Incomplete: len(r.result.Unreachable) > 0,
-			AcceptLoss: opt.AcceptLoss,
+			AcceptLoss: opt.AcceptLoss, SkipUnlistable: command == "fsck" || command == "scrub",
 		},
 		Abandoned: abandoned,
 		Unique:    distpath.IsUpload,

@@ -32,7 +32,7 @@ type Report struct {
 func SaveLastRun(ctx context.Context, s *backend.Storage, r *Report) error {
 	return s.SaveLastRun(ctx, backend.LastRun{
 		Command: r.Command, Ended: r.Ended, Took: r.Ended.Sub(r.Begun), Repaired: r.Repaired, Left: r.Left,
-		Complete: r.Complete && len(r.Unreachable) == 0 && r.Evicted.Error == "",
+		Complete: r.Complete && len(r.Unreachable) == 0 && r.Evicted.Error == "" && r.Problems[check.ProblemUnlistable] == 0,
 	})
 }
 

@@ -88,6 +88,7 @@ func (r *run) runStepsFromState(ctx context.Context, steps []step) (err error) {
 	if err != nil {
 		return fmt.Errorf("every group must answer: %w", err)
 	}
+	r.noteUnlistable()
 	if r.state.Slices == 0 {
 		r.state.Slices = r.opt.slices
 	}
@@ -129,6 +130,28 @@ func (r *run) runStepsFromState(ctx context.Context, steps []step) (err error) {
 		}
 	}
 	return nil
+}
+
+// noteUnlistable reports the groups that cannot list their records. Scrub continues, because it
+// only copies records. Fsck becomes a dry run, because its repairs rely on having seen all records.
+func (r *run) noteUnlistable() {
+	findings := r.checker.Unlistable()
+	if len(findings) == 0 {
+		return
+	}
+	if r.result.Command == "fsck" {
+		r.reportOnly()
+	}
+	if r.result.Problems[check.ProblemUnlistable] == 0 { // A resumed run has these findings already.
+		r.report(findings...)
+	}
+}
+
+// reportOnly turns the run into a dry run.
+func (r *run) reportOnly() {
+	r.opt.DryRun = true
+	r.result.DryRun = true
+	r.checker.ReportOnly()
 }
 
 func (r *run) runSlices(ctx context.Context, s step) error {

@@ -52,9 +52,10 @@ func (c *Checker) AcceptLoss(ctx context.Context) error {
 }
 
 // Backfill copies the missing records to the groups that are not in sync, marks those groups as in
-// sync, and returns their IDs. Every node of every group must answer. Several processes may
-// backfill concurrently: each process starts at a random part of the key space, and skips the
-// records that are already present.
+// sync, and returns their IDs. Every node of every group must answer. If a group is unlistable,
+// Backfill still copies what it can find, but succeeds only if that includes every acknowledged
+// write. Several processes may backfill concurrently: each process starts at a random part of the
+// key space, and skips the records that are already present.
 func (c *Checker) Backfill(ctx context.Context) (backfilled []uint32, err error) {
 	all, err := c.groups.SyncStates(ctx)
 	if err == nil && !agreeOnGroupCount(all) { // the cached group counts may merely be stale
@@ -137,7 +138,7 @@ func (c *Checker) backfill(ctx context.Context, statesBefore quorum.SyncStates, 
 	}
 	// A missing node may store the only remaining copy of an acknowledged write, so make the scan
 	// fail if any node is missing.
-	counts, err := c.countGroups(ctx, kv.RequireAllNodes, nil)
+	counts, failed, err := c.countGroups(ctx, kv.RequireAllNodes, true, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -145,7 +146,7 @@ func (c *Checker) backfill(ctx context.Context, statesBefore quorum.SyncStates, 
 	first := rand.IntN(n)
 	var unreadable error
 	for i := range n {
-		skipped, err := copier.backfillSlice(ctx, (first+i)%n, n, targets)
+		skipped, err := copier.backfillSlice(ctx, (first+i)%n, n, targets, failed)
 		if err != nil {
 			return nil, err
 		}
@@ -159,6 +160,9 @@ func (c *Checker) backfill(ctx context.Context, statesBefore quorum.SyncStates, 
 				return nil, fmt.Errorf("group %d lost records during the backfill: %w", g, kv.ErrStale)
 			}
 		}
+	}
+	if err := c.checkSources(statesBefore, failed); err != nil {
+		return nil, err
 	}
 	if unreadable != nil && !c.opt.skipDamaged {
 		return nil, unreadable // the unreadable replica may be the only copy of an acknowledged write
@@ -197,8 +201,8 @@ func agreeOnGroupCount(all quorum.SyncStates) bool {
 // backfillSlice copies the records in one part of the key space to the target groups. If a record
 // cannot be copied because a replica is unreadable, backfillSlice continues with the other records,
 // and returns the first such error in the result "skipped".
-func (c *Checker) backfillSlice(ctx context.Context, slice, of int, targets []uint32) (skipped, err error) {
-	list, err := c.list(ctx, Slices(slice, of), kv.RequireAllNodes)
+func (c *Checker) backfillSlice(ctx context.Context, slice, of int, targets []uint32, partial unlistable) (skipped, err error) {
+	list, err := c.list(ctx, Slices(slice, of), kv.RequireAllNodes, partial)
 	if err != nil {
 		return nil, err
 	}

@@ -10,8 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -39,13 +37,16 @@ type Options struct {
 	// group can read. It also restores a record whose replicas are mostly damaged from the newest
 	// valid replica, which may be outdated. Set AcceptLoss only if every server is reachable.
 	AcceptLoss bool
+	// SkipUnlistable lets Count and Slice continue without a minority of groups whose servers end
+	// every scan with an error. The caller must then heed Checker.Unlistable.
+	SkipUnlistable bool
 
 	// skipDamaged lets a backfill succeed although it could not copy some unreadable records.
 	skipDamaged bool
 }
 
 // Checker finds and repairs inconsistencies in a store, one record at a time. All methods except
-// Backfill are safe for concurrent use.
+// Backfill and Count are safe for concurrent use.
 //
 // A Checker may run while registries serve requests. It reads a record again before repairing it,
 // and the repair keeps the record's timestamp instead of taking the current time. A concurrent
@@ -56,6 +57,7 @@ type Checker struct {
 	opt    Options
 
 	sawEvicted atomic.Bool
+	unlistable unlistable // the groups that Count could not list
 
 	mu      sync.Mutex
 	trashed map[format.ContentID]bool // the IDs of the contents and extents that are listed in the trash
@@ -172,6 +174,8 @@ type Copies struct {
 	ID     wire.ID
 	copies []kv.RecordInfo // metadata of each replica, indexed like Groups.IDs; zero if the group has none
 	loaded []kv.Value      // the replicas that Load has prefetched, indexed like Groups.IDs; may be nil
+
+	unlistable unlistable // the groups whose replicas may be absent from the field "copies"
 }
 
 // Kind returns the kind of record according to its user flags.
@@ -228,7 +232,11 @@ func (c Census) Slices() int {
 // the most records. If progress is not nil, it is called periodically with the number of records
 // counted so far.
 func (c *Checker) Count(ctx context.Context, progress func(records int)) (Census, error) {
-	counts, err := c.countGroups(ctx, kv.SkipMissingNodes, progress)
+	counts, failed, err := c.countGroups(ctx, kv.SkipMissingNodes, c.opt.SkipUnlistable, progress)
+	if err == nil && 2*len(failed) > len(c.groups.IDs) {
+		return Census{}, failed.err()
+	}
+	c.unlistable = failed
 	return largest(counts), err
 }
 
@@ -236,12 +244,13 @@ func largest(counts []Census) Census {
 	return slices.MaxFunc(counts, func(a, b Census) int { return a.Records - b.Records })
 }
 
-// countGroups is like Count, but returns the totals of every group, in the order of Groups.IDs.
-func (c *Checker) countGroups(ctx context.Context, missing kv.MissingNodes, seen func(records int)) ([]Census, error) {
+// countGroups is like Count, but returns the totals of every group, in the order of Groups.IDs. If
+// skip is set, an unlistable group is not an error.
+func (c *Checker) countGroups(ctx context.Context, missing kv.MissingNodes, skip bool, seen func(records int)) ([]Census, unlistable, error) {
 	counts := make([]Census, len(c.groups.IDs))
 	var mu sync.Mutex
 	total := 0
-	err := c.eachGroup(ctx, func(ctx context.Context, i int, g uint32) error {
+	failed, err := c.scanGroups(ctx, func(uint32) bool { return skip }, func(ctx context.Context, i int, g uint32) error {
 		return c.groups.Store.Scan(ctx, g, kv.Range{Last: store.MaxID}, missing, func(f kv.RecordInfo) error {
 			if f.Kind() == format.RecordForeign {
 				if f.Flags != format.FlagsRoutes && f.Flags != format.FlagsMoved {
@@ -263,33 +272,21 @@ func (c *Checker) countGroups(ctx context.Context, missing kv.MissingNodes, seen
 			return nil
 		})
 	})
-	return counts, err
-}
-
-func (c *Checker) eachGroup(ctx context.Context, f func(ctx context.Context, i int, g uint32) error) error {
-	all, ctx := errgroup.WithContext(ctx)
-	for i, g := range c.groups.IDs {
-		all.Go(func() error {
-			if err := f(ctx, i, g); err != nil {
-				return fmt.Errorf("group %d: %w", g, err)
-			}
-			return nil
-		})
-	}
-	return all.Wait()
+	return counts, failed, err
 }
 
 // Slice divides the key space into equal parts, and lists the records of the part with the given
 // index, in the order of their IDs. Every group must answer, but the records on a group's
-// unreachable nodes are omitted.
+// unreachable nodes are omitted, and so may be those of a group that Count has found unlistable.
 func (c *Checker) Slice(ctx context.Context, index, parts int) ([]*Copies, error) {
-	return c.list(ctx, Slices(index, parts), kv.SkipMissingNodes)
+	return c.list(ctx, Slices(index, parts), kv.SkipMissingNodes, c.unlistable)
 }
 
-// list returns the records in a range, in the order of their IDs.
-func (c *Checker) list(ctx context.Context, r kv.Range, missing kv.MissingNodes) ([]*Copies, error) {
+// list returns the records in a range, in the order of their IDs. Of the groups in partial, it
+// uses the records that they deliver before their scans fail.
+func (c *Checker) list(ctx context.Context, r kv.Range, missing kv.MissingNodes, partial unlistable) ([]*Copies, error) {
 	found := make([][]kv.RecordInfo, len(c.groups.IDs))
-	err := c.eachGroup(ctx, func(ctx context.Context, i int, g uint32) error {
+	_, err := c.scanGroups(ctx, partial.has, func(ctx context.Context, i int, g uint32) error {
 		return c.groups.Store.Scan(ctx, g, r, missing, func(f kv.RecordInfo) error {
 			if f.Kind() != format.RecordForeign {
 				found[i] = append(found[i], f)
@@ -305,7 +302,7 @@ func (c *Checker) list(ctx context.Context, r kv.Range, missing kv.MissingNodes)
 		for _, f := range found[i] {
 			s := byID[f.ID]
 			if s == nil {
-				s = &Copies{ID: f.ID, copies: make([]kv.RecordInfo, len(found))}
+				s = &Copies{ID: f.ID, copies: make([]kv.RecordInfo, len(found)), unlistable: partial}
 				byID[f.ID] = s
 			}
 			s.copies[i] = f
@@ -344,10 +341,11 @@ func (c *Checker) name(ctx context.Context, s *Copies) (n store.Name, err error)
 	removed := true
 	var rejected error
 	for i, g := range c.groups.IDs {
-		if s.copies[i].Flags == 0 {
+		info, ok := s.mayHave(i, g)
+		if !ok {
 			continue
 		}
-		if n, err = store.Identify(ctx, c.reader(s), g, s.copies[i]); err == nil || errors.Is(err, store.ErrForeign) {
+		if n, err = store.Identify(ctx, c.reader(s), g, info); err == nil || errors.Is(err, store.ErrForeign) {
 			return n, err
 		}
 		if kv.IsRejected(err) {

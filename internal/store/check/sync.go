@@ -64,7 +64,7 @@ func (c *Checker) Sync(ctx context.Context, s *Copies) ([]Finding, error) {
 func (c *Checker) unreadable(ctx context.Context, s *Copies) Finding {
 	f := Finding{Problem: "unreadable " + s.Kind().String(), Key: s.ID.String(), Groups: c.holders(s), Detail: "no group has a replica that identifies the record",
 		Remedy: "reconnect the disk that had it, or push the images that fsck reports again and discard the rest with scrub --accept-loss"}
-	if !c.opt.AcceptLoss {
+	if !c.acceptsLoss() {
 		return f
 	}
 	return c.Repair(f, func() error {
@@ -120,11 +120,12 @@ func (c *Checker) syncChunk(ctx context.Context, s *Copies, n store.Name) ([]Fin
 	var missing, damaged []uint32
 	var rejected error
 	for i, g := range c.groups.IDs {
-		if s.copies[i].Flags == 0 {
+		info, ok := s.mayHave(i, g)
+		if !ok {
 			missing = append(missing, g)
 			continue
 		}
-		if err := c.Throttle(ctx, int(s.copies[i].Size)); err != nil {
+		if err := c.Throttle(ctx, int(info.Size)); err != nil {
 			return nil, err
 		}
 		v, err := c.groups.ReadChunk(ctx, g, n.Extent, n.Number, n.Size)
@@ -253,7 +254,7 @@ func (c *Checker) syncNamed(ctx context.Context, s *Copies, p string) (findings 
 			outdatedIn = append(outdatedIn, g)
 		}
 	}
-	if !c.opt.AcceptLoss && len(bad) > 0 && len(groups)-len(bad) < len(groups)-len(groups)/2 {
+	if !c.acceptsLoss() && len(bad) > 0 && len(groups)-len(bad) < len(groups)-len(groups)/2 {
 		// Most replicas are damaged, so the valid ones may all have missed the last acknowledged
 		// write. Copy the newest valid replica only if the Overlay confirms that it is current.
 		if rejected != nil {

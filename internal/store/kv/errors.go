@@ -26,6 +26,9 @@ const (
 	ErrNoSpace = wire.ErrNoSpace
 	// ErrReadOnly means that a group refuses all changes, as it does after a disk error.
 	ErrReadOnly = wire.ErrReadOnly
+	// ErrTorn (ESPIPE) means that a data file of dnet_ioserv ends in the middle of a record. The
+	// server then ends every scan with this status, even after a restart.
+	ErrTorn = wire.Status(-29)
 )
 
 // Storage errors. They are returned wrapped, so use errors.Is.
@@ -61,8 +64,10 @@ func IsDamage(err error) bool {
 //
 // One cause is a bad sector. Another is a crash of the original Elliptics server (dnet_ioserv) in
 // the middle of a write. That server then rejects reads of the record that is stored just before
-// the incomplete one.
-func IsRejected(err error) bool { return errors.Is(err, wire.ErrInvalid) || errors.Is(err, wire.ErrIO) }
+// the incomplete one, or reports ErrTorn.
+func IsRejected(err error) bool {
+	return errors.Is(err, wire.ErrInvalid) || errors.Is(err, wire.ErrIO) || errors.Is(err, ErrTorn)
+}
 
 // RemedyRejected is the advice for an error that satisfies IsRejected.
 const RemedyRejected = "check the disk of that group's server, restart the server, and run scrub"
