@@ -243,8 +243,13 @@ func interopRanges(t *testing.T, p *peer) {
 
 func interopEmpty(t *testing.T, p *peer) {
 	key := p.key("k")
+	// For a plain write of nothing, the status of dnet_ioserv depends on an uninitialized variable.
 	_, err := p.WriteData(t.Context(), key, nil)
-	require.ErrorIs(t, err, elliptics.ErrNotFound, "a plain write of nothing makes no record")
+	if p.embedded || !errors.Is(err, wire.ErrInvalid) {
+		require.ErrorIs(t, err, elliptics.ErrNotFound)
+	}
+	_, err = p.Read(t.Context(), key, 0, 0)
+	require.True(t, elliptics.Missing(err), "a plain write of nothing makes no record: %v", err)
 	p.put(t, key, elliptics.Write{Flags: wire.IOPrepare | wire.IOCommit | wire.IOPlainWrite}, "")
 	r, err := p.Read(t.Context(), key, 0, 0)
 	require.NoError(t, err)
