@@ -53,6 +53,9 @@ func template(t *testing.T, values string, cluster installed) (map[string]string
 	if err != nil {
 		return nil, err // from values.schema.json
 	}
+	if cluster == nil {
+		return engine.Render(chart, all) // as "helm template" does
+	}
 	return engine.RenderWithClientProvider(chart, all, cluster)
 }
 

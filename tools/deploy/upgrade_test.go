@@ -185,3 +185,66 @@ func TestChartRestartsPodsOnlyIfNecessary(t *testing.T) {
 		}
 	}
 }
+
+// A rollback applies the ordinary objects of an old revision, so no Secret may be among them. Helm
+// deletes an object before it runs it as a hook, so an installed Secret must not run either.
+func TestRollbackKeepsSecrets(t *testing.T) {
+	const values, hook = "{url: 'https://registry.example.com', cluster: {replicas: 3}}", "helm.sh/hook"
+	cluster := slices.Clone(newNamespace)
+	for _, secret := range render(t, values, newNamespace...).secrets {
+		if secret.Annotations[hook] != "pre-install,pre-upgrade" {
+			t.Errorf("the new Secret %s has the annotations %v", secret.Name, secret.Annotations)
+		}
+		secret.Namespace = "registry"
+		cluster = append(cluster, &secret)
+	}
+	upgraded := render(t, values, cluster...).secrets
+	if len(upgraded) != 2 {
+		t.Fatalf("%d Secrets", len(upgraded))
+	}
+	for _, secret := range upgraded {
+		if secret.Annotations[hook] != "pre-install" {
+			t.Errorf("the installed Secret %s has the annotations %v", secret.Name, secret.Annotations)
+		}
+	}
+
+	// An earlier chart has made the Secrets part of the release, so they leave it in two upgrades.
+	for _, secret := range cluster[len(newNamespace):] {
+		secret.(metav1.Object).SetAnnotations(map[string]string{"meta.helm.sh/release-name": "images"})
+	}
+	rendered, err := template(t, values, cluster)
+	if err != nil || strings.Count(rendered[notesFile], "WARNING: A rollback to this revision") != 2 {
+		t.Errorf("%v\n%s", err, rendered[notesFile])
+	}
+	for _, secret := range slices.Concat(decode(t, rendered).secrets, render(t, values).secrets) {
+		if secret.Annotations[hook] != "" {
+			t.Errorf("%s is a hook in an earlier release, or without a connection", secret.Name)
+		}
+	}
+	for _, secret := range cluster[len(newNamespace):] {
+		secret.(metav1.Object).GetAnnotations()["helm.sh/resource-policy"] = "keep"
+	}
+	for _, secret := range render(t, values, cluster...).secrets {
+		if secret.Annotations[hook] != "pre-install" {
+			t.Errorf("%s stays in the release", secret.Name)
+		}
+	}
+}
+
+func TestChartWarnsAboutUpgrades(t *testing.T) {
+	const volumeless = "{persistence: {enabled: false}, bucket: {restore: true, url: s3://images/"
+	const url = "{url: 'https://registry.example.com', "
+	for _, c := range []struct{ from, to, want string }{
+		{volumeless + "a}}", volumeless + "b}}", "no longer serves the images in s3://images/a."},
+		{volumeless + "a}}", volumeless + "a/}}", ""},
+		{"bucket: {url: s3://images/a}", "bucket: {url: s3://images/b}", ""},
+		{url + "}", url + "auth: {admins: ['a:ann']}, config: {auth: {oidc: [{name: a, signin: true}]}}}", "Passwords no longer work"},
+		{url + "}", url + "auth: {admins: [admin, 'a:ann']}, config: {auth: {oidc: [{name: a, signin: true}]}}}", ""},
+	} {
+		rendered, err := template(t, c.to, install(t, c.from))
+		_, warnings, _ := strings.Cut(rendered[notesFile], "WARNING")
+		if err != nil || !strings.Contains(warnings, c.want) || c.want == "" && warnings != "" {
+			t.Errorf("from %q to %q: got %v and the warnings %q, want %q", c.from, c.to, err, warnings, c.want)
+		}
+	}
+}

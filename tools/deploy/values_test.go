@@ -203,6 +203,16 @@ func TestChartWarns(t *testing.T) {
 		"{x-small: &s {cpu: 123m}, resources: {requests: *s}, image: {tag: '1.10'}}":   "",
 		"config: {version: 0.1, policy: {retention: [{newest: 5, except: ['1.10']}]}}": "",
 
+		"{url: 'https://a', config: {policy: {access: [{pull: [bob]}]}}}":                                    "Nobody can manage",
+		"{url: 'https://a', config: {auth: {oidc: [{signin: true}]}, policy: {access: [{admin: [admin]}]}}}": "Nobody can manage",
+		"{url: 'https://a', config: {policy: {access: [{admin: [ann]}]}}}":                                   "admin is not an administrator",
+		"{url: 'https://a', config: {policy: {groups: {ops: [admin]}, access: [{admin: 'group:ops'}]}}}":     "",
+
+		"{url: 'https://a', auth: {admins: ['robot:ops']}, config: {auth: {oidc: [{name: k8s}]}}}":                         "issuer k8s can push",
+		"{url: 'https://a', auth: {admins: ['robot:ops']}, config: {auth: {oidc: [{name: a, signin: true}]}}}":             "",
+		"{url: 'https://a', config: {auth: {oidc: [{name: k8s}]}, policy: {access: [{push: ['k8s:*']}]}}}":                 "issuer k8s can push",
+		"{url: 'https://a', config: {auth: {oidc: [{name: k8s}]}, policy: {access: [{admin: ['k8s:a'], pull: [users]}]}}}": "",
+
 		"{small: &s {cpu: 123m}, resources: {requests: *s}}": "small has no effect",
 		"config: {auth: {oidc: [{name: company}]}}":          "Every user can delete images",
 		"{url: 'https://a', config: {auth: {oidc: [{}]}}}":   "Nobody can delete images",

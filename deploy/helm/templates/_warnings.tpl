@@ -20,6 +20,61 @@ WARNING: YAML has read {{ $path }} as {{ toJson $value }}. If you wrote somethin
 {{- end -}}
 {{- end -}}
 
+{{/*
+One line for each way in which the rules grant too much or too little: (list . $config $previous).
+The last two are the new and the installed configuration.
+*/}}
+{{- define "registry.accessWarnings" -}}
+{{- $root := index . 0 -}}
+{{- $config := index . 1 -}}
+{{- $previous := index . 2 -}}
+{{- $auth := $config.auth | default dict -}}
+{{- $rules := ($config.policy).access | default list -}}
+{{- $granted := dict "push" list "admin" list -}}
+{{- range $rule := $rules -}}
+{{- range $action, $entries := $granted -}}
+{{- $added := get $rule $action | default list -}}
+{{- range kindIs "slice" $added | ternary $added (list $added) -}}
+{{- $group := toString . | trimPrefix "group:" -}}
+{{- $members := and (ne $group (toString .)) (get (($config.policy).groups | default dict) $group) | default . -}}
+{{- $entries = concat $entries (toStrings $members) -}}
+{{- end -}}
+{{- $_ := set $granted $action $entries -}}
+{{- end -}}
+{{- end -}}
+
+{{- if and (or $auth.oidc $auth.htpasswd) (not $rules) }}
+WARNING: Every user can delete images, because there are no access rules. Set url and auth.admins.
+{{- end -}}
+
+{{- /* An issuer without sign-in is for machines, and accepts all of them unless it has claims. */ -}}
+{{- range kindIs "slice" $auth.oidc | ternary $auth.oidc list -}}
+{{- $open := not $rules -}}
+{{- range list "users" (print .name ":*") (print .name ":**") (print .name ":system:serviceaccount:*") -}}
+{{- $open = or $open (has . $granted.push) -}}
+{{- end -}}
+{{- if and $open (not .signin) (not .claims) }}
+WARNING: Every account of the issuer {{ .name }} can push, which in Kubernetes means every pod. In config.policy.access, grant push only to the accounts that need it.
+{{- end -}}
+{{- end -}}
+
+{{- /* Without passwords, only the names with a prefix, such as company:ann, can log in. */ -}}
+{{- $hasAdmin := false -}}
+{{- range $granted.admin -}}
+{{- $hasAdmin = or $hasAdmin $auth.htpasswd $auth.token (contains ":" .) (eq . "users") -}}
+{{- end -}}
+{{- $generated := and (include "registry.users" $root) (not $root.Values.auth.existingSecret) -}}
+{{- $ownRules := (($root.Values.config).policy).access -}}
+{{- if and $rules (not $hasAdmin) }}
+WARNING: Nobody can {{ if not $ownRules }}delete images or {{ end }}manage the registry. List your administrators in auth.admins, such as [admin, "group:company:ops"]. The default, [admin], does not apply to your own rules or logins.
+{{- else if and $generated $ownRules (not (include "registry.choseAdmins" $root)) (not (has "admin" $granted.admin)) (not (has "users" $granted.admin)) }}
+WARNING: The user admin is not an administrator under config.policy.access. If it should be, add a rule with admin: [admin].
+{{- end -}}
+{{- if and ($previous.auth).htpasswd $auth.oidc (not $auth.htpasswd) }}
+WARNING: Passwords no longer work, because config.auth.oidc replaces them. To keep them, list admin and a second administrator in auth.admins.
+{{- end -}}
+{{- end -}}
+
 {{/* One line for each value that is ignored, or that may have been misread. */}}
 {{- define "registry.warnings" -}}
 {{- $v := .Values -}}
@@ -87,14 +142,18 @@ WARNING: {{ $path }} has no effect {{ $reason }}.
 {{- end -}}
 {{- end -}}
 {{- end -}}
-{{- $own := ($v.config).auth | default dict -}}
-{{- if and (or $own.oidc $own.htpasswd) (not (or $v.configSecret (include "registry.hasRules" .) (($v.config).policy).access)) }}
-WARNING: Every user can delete images, because there are no access rules. Set url and auth.admins.
+{{- if not $v.configSecret -}}
+{{- $config := include "registry.config" . | fromYaml -}}
+{{- $previous := (lookup "v1" "ConfigMap" .Release.Namespace (include "registry.name" .)).data | default dict -}}
+{{- $previous = get $previous "config.yml" | fromYaml -}}
+{{- include "registry.accessWarnings" (list . $config $previous) -}}
+{{- $oldURL := ($previous.bucket).url | default "" | trimSuffix "/" -}}
+{{- $newURL := ($config.bucket).url | default "" | trimSuffix "/" -}}
+{{- if and (not $persistence.enabled) $oldURL (ne $oldURL $newURL) }}
+WARNING: bucket.url has changed, and the pod has no volume, so it no longer serves the images in {{ $oldURL }}. To get them back, set that URL again.
 {{- end -}}
-{{- $defaultRules := and (include "registry.hasRules" .) (not (($v.config).policy).access) (not (include "registry.choseAdmins" .)) -}}
-{{- if and $defaultRules $own.oidc (not (or $own.htpasswd (include "registry.users" .))) }}
-WARNING: Nobody can delete images or manage the registry. List your administrators in auth.admins, such as "group:company:ops".
 {{- end -}}
+{{- include "registry.secretWarnings" . -}}
 {{- if not (or $persistence.enabled ($v.bucket).url $v.configSecret) }}
 WARNING: All images are lost when the pod is replaced. Set bucket.url and bucket.restore, or persistence.enabled.
 {{- end -}}

@@ -1,13 +1,15 @@
 {{- if .Values.cluster.replicas }}
 {{- $name := include "registry.name" . }}
 {{- if not .Values.cluster.existingSecret }}
-# Upgrades keep this secret. To rotate it, see docs/clusters.md.
+{{- $installed := lookup "v1" "Secret" .Release.Namespace (include "registry.secret" .) }}
+# Upgrades and rollbacks keep this secret. To rotate it, see docs/clusters.md.
 apiVersion: v1
 kind: Secret
 metadata:
   name: {{ include "registry.secret" . }}
   labels: {{ include "registry.labels" . }}
-data: {{ (lookup "v1" "Secret" .Release.Namespace (include "registry.secret" .)).data | default (dict "cluster.secret" (randAlphaNum 64 | b64enc)) | toJson }}
+  annotations: {{ include "registry.secretAnnotations" (list . $installed) }}
+data: {{ $installed.data | default (dict "cluster.secret" (randAlphaNum 64 | b64enc)) | toJson }}
 ---
 {{- end }}
 {{- range $i := until (int .Values.cluster.replicas) }}

@@ -1,0 +1,52 @@
+{{/*
+The annotations of a generated Secret: (list . $installed), where $installed is the result of lookup.
+
+Operators edit these Secrets, and a rollback would restore the content of an earlier revision. They
+are therefore hooks, which a rollback does not apply. A Secret that exists gets the event that this
+operation does not trigger, because Helm would delete the Secret before creating it again.
+
+A Secret remains an ordinary object in these cases:
+
+  - The chart cannot look it up. Argo CD would run the hook at every sync.
+  - An earlier chart has created it without the policy "keep". Helm would delete it as it leaves the
+    release, so this upgrade adds the policy, and the next one makes it a hook.
+  - An earlier chart has created it, and this Helm may be too old to roll back to that chart once
+    the Secret has left the release.
+*/}}
+{{- define "registry.secretAnnotations" -}}
+{{- $root := index . 0 -}}
+{{- $installed := index . 1 -}}
+{{- $annotations := dict "helm.sh/resource-policy" "keep" -}}
+{{- $live := ($installed.metadata).annotations | default dict -}}
+{{- $recentHelm := semverCompare "^3.22.0-0 || >=4.2.0-0" $root.Capabilities.HelmVersion.Version -}}
+{{- $canLeave := and $recentHelm (eq (get $live "helm.sh/resource-policy") "keep") -}}
+{{- if and $installed.data (or $canLeave (hasKey $live "helm.sh/hook")) -}}
+{{- $_ := set $annotations "helm.sh/hook" ($root.Release.IsUpgrade | ternary "pre-install" "pre-upgrade") -}}
+{{- else if $installed -}}
+{{- /* A new namespace may have no ConfigMap yet, but only a connected Helm gets a list. */ -}}
+{{- else if or (include "registry.connected" $root) (lookup "v1" "ConfigMap" $root.Release.Namespace "") -}}
+{{- $_ := set $annotations "helm.sh/hook" "pre-install,pre-upgrade" -}}
+{{- /* With these annotations, an earlier chart can adopt the Secret after a downgrade. */ -}}
+{{- $_ := set $annotations "meta.helm.sh/release-name" $root.Release.Name -}}
+{{- $_ := set $annotations "meta.helm.sh/release-namespace" $root.Release.Namespace -}}
+{{- end -}}
+{{- toJson $annotations -}}
+{{- end -}}
+
+{{/* One line for each generated Secret of an earlier chart that is still an ordinary object. */}}
+{{- define "registry.secretWarnings" -}}
+{{- $v := .Values -}}
+{{- $names := list -}}
+{{- if and (include "registry.users" .) (not $v.auth.existingSecret) -}}
+{{- $names = append $names (include "registry.users" .) -}}
+{{- end -}}
+{{- if and $v.cluster.replicas (not $v.cluster.existingSecret) -}}
+{{- $names = append $names (include "registry.secret" .) -}}
+{{- end -}}
+{{- range $names -}}
+{{- $installed := lookup "v1" "Secret" $.Release.Namespace . -}}
+{{- if and $installed (not (include "registry.secretAnnotations" (list $ $installed) | contains "helm.sh/hook")) }}
+WARNING: A rollback to this revision would restore the present content of the Secret {{ . }}. Before you edit the Secret, upgrade once more, with Helm 3.22, 4.2, or later.
+{{- end -}}
+{{- end -}}
+{{- end -}}
