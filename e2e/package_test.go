@@ -130,16 +130,34 @@ func TestDebianPackage(t *testing.T) {
 	// Nodes are restarted one at a time.
 	h.run("sh", "-ec", `
 echo '# mine' >> /etc/elliptics-registry/config.yml
+chmod 0750 /var/backups/elliptics-registry
+rm -f /usr/sbin/policy-rc.d
 mkdir -p /run/systemd/system
 cat > /usr/local/bin/systemctl <<'END'
 #!/bin/sh
 [ "$1" != list-units ] || printf 'elliptics-registry-node@%s.service loaded active running A node\n' 1 2
 echo "$*" >> /restarted
+case "$*" in *is-enabled*.socket | *is-enabled*-scrub.timer | *is-enabled*-backup.timer) exit 1 ;; esac
 END
 chmod +x /usr/local/bin/systemctl`)
 	h.run(install...)
 	require.Equal(t, []string{"elliptics-registry.service", "elliptics-registry-node@1.service", "elliptics-registry-node@2.service"},
 		strings.Fields(h.run("sed", "-n", "s/^try-restart //p", "/restarted")))
+	require.Equal(t, "750\n", h.run("stat", "-c", "%a", "/var/backups/elliptics-registry"))
+
+	// A reinstallation enables the units that were enabled, and starts them unless policy-rc.d
+	// forbids it.
+	reinstall := func(action string) []string {
+		h.run("dpkg", "--remove", "elliptics-registry")
+		h.run("rm", "/restarted")
+		h.run(install...)
+		return strings.Fields(h.run("sed", "-n", "s/^"+action+" //p", "/restarted"))
+	}
+	enabled := []string{"elliptics-registry.service", "elliptics-registry-fsck.timer"}
+	require.Equal(t, enabled, reinstall("start"))
+	h.run("sh", "-ec", `printf '#!/bin/sh\nexit 101\n' > /usr/sbin/policy-rc.d; chmod +x /usr/sbin/policy-rc.d`)
+	require.Equal(t, enabled, reinstall("enable"))
+	require.NotContains(t, h.run("cat", "/restarted"), "start ")
 	h.run("rm", "-r", "/run/systemd", "/usr/local/bin/systemctl")
 	require.Contains(t, h.run("cat", "/etc/elliptics-registry/config.yml"), "# mine")
 	cmd, addr = h.serveUnit(newManager(t))
@@ -154,6 +172,8 @@ chmod +x /usr/local/bin/systemctl`)
 	require.ErrorContains(t, err, "/var/lib/elliptics-registry held a store before, but is now empty: mount its disk")
 	h.run("sh", "-c", "mv /disk/* /var/lib/elliptics-registry")
 
+	// A purge also removes the files of "init".
+	h.run("sh", "-ec", "rm /etc/elliptics-registry/config.yml; elliptics-registry init registry.example.com --tls self-signed")
 	h.run("dpkg", "--remove", "elliptics-registry")
 	h.run("dpkg", "--purge", "elliptics-registry")
 	h.run("sh", "-c", "! test -e /etc/elliptics-registry && test -e /var/lib/elliptics-registry/LOCK")

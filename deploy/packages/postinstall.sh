@@ -4,6 +4,25 @@
 set -e
 user=elliptics-registry
 config=/etc/elliptics-registry/config.yml
+removed=/var/lib/elliptics-registry.removed # the units that preremove.sh has disabled
+
+# permits ACTION UNIT fails if the local policy forbids the action (Debian Policy 9.3.3).
+permits() {
+	status=0
+	[ ! -x /usr/sbin/policy-rc.d ] || /usr/sbin/policy-rc.d "$2" "$1" || status=$?
+	[ "$status" != 101 ]
+}
+
+activate() {
+	systemctl enable "$1" || :
+	permits start "$1" || return 0
+	systemctl start "$1" || echo "$1 does not start: see systemctl status $1" >&2
+}
+
+restart() {
+	permits restart "$1" || return 0
+	systemctl try-restart "$1" || :
+}
 
 if ! getent passwd "$user" >/dev/null; then
 	if command -v systemd-sysusers >/dev/null; then
@@ -12,7 +31,11 @@ if ! getent passwd "$user" >/dev/null; then
 		useradd --system --user-group --no-create-home --home-dir "/var/lib/$user" --shell /usr/sbin/nologin "$user"
 	fi
 fi
-install -d -m 0700 -o "$user" -g "$user" "/var/lib/$user" "/var/lib/$user-known" "/var/backups/$user"
+install -d -m 0700 -o "$user" -g "$user" "/var/lib/$user" "/var/lib/$user-known"
+# An upgrade keeps the permissions with which another program may collect the backups.
+if [ "$1:$2" = configure: ] || [ "$1" = 1 ] || [ ! -d "/var/backups/$user" ]; then
+	install -d -m 0700 -o "$user" -g "$user" "/var/backups/$user"
+fi
 if [ "$1:$2" = configure: ] && [ ! -e "$config" ]; then
 	install -D -m 0640 /usr/share/elliptics-registry/config.yml "$config"
 fi
@@ -24,15 +47,20 @@ fi
 [ -d /run/systemd/system ] || exit 0
 systemctl daemon-reload
 case "$1:$2" in
-configure:)
-	systemctl enable --now elliptics-registry.service || echo "elliptics-registry does not start: see systemctl status elliptics-registry" >&2
-	;;
+configure:) activate elliptics-registry.service ;;
 1:) systemctl preset elliptics-registry.service ;;
 *)
-	systemctl try-restart elliptics-registry.service || :
+	restart elliptics-registry.service
 	# Restart the nodes one at a time, waiting until each is ready.
 	for node in $(systemctl list-units --plain --no-legend 'elliptics-registry-node@*' | cut -d ' ' -f 1); do
-		systemctl try-restart "$node" || :
+		restart "$node"
 	done
+	# After a removal, dpkg calls this script as it does for an upgrade.
+	if [ -e "$removed" ]; then
+		while read -r unit; do
+			activate "$unit"
+		done <"$removed"
+		rm "$removed"
+	fi
 	;;
 esac

@@ -3,8 +3,18 @@
 set -e
 [ -d /run/systemd/system ] && systemctl daemon-reload || :
 if [ "$1" = purge ]; then
-	rm -f /etc/elliptics-registry/config.yml
-	rmdir --ignore-fail-on-non-empty /etc/elliptics-registry 2>/dev/null || :
+	etc=/etc/elliptics-registry
+	# Remove the files that "init" has created, but none that the administrator has supplied.
+	if grep -qs 'written by "elliptics-registry init"' "$etc/config.yml"; then
+		rm -f "$etc/htpasswd"
+	fi
+	if [ -e "$etc/cert.pem.ca-key" ]; then
+		rm -f "$etc/cert.pem" "$etc/key.pem" "$etc/cert.pem.ca-key"
+	fi
+	rm -f "$etc/config.yml" /var/lib/elliptics-registry.removed
+	if [ -d "$etc" ] && ! rmdir "$etc" 2>/dev/null; then
+		echo "other files stay in $etc: remove them by hand, because they may hold secrets" >&2
+	fi
 fi
 case "$1" in
 purge | 0)

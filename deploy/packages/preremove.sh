@@ -7,6 +7,17 @@ remove | 0) ;;
 *) exit 0 ;;
 esac
 [ -d /run/systemd/system ] || exit 0
-systemctl disable --now elliptics-registry.service elliptics-registry.socket \
+action=$1
+# The socket comes first, because it cannot start while the service runs.
+set -- elliptics-registry.socket elliptics-registry.service \
 	elliptics-registry-fsck.timer elliptics-registry-scrub.timer \
-	elliptics-registry-backup.timer || :
+	elliptics-registry-backup.timer
+if [ "$action" = remove ]; then
+	# postinstall.sh enables these units if the package is installed again.
+	for unit; do
+		if systemctl --quiet is-enabled "$unit"; then
+			echo "$unit"
+		fi
+	done >/var/lib/elliptics-registry.removed
+fi
+systemctl disable --now "$@" || :
