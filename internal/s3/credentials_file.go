@@ -1,7 +1,6 @@
 package s3
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -120,10 +119,11 @@ func (f *credentialsFile) readProfile(cc *credentials.CredContext) (v credential
 }
 
 // findProfile returns the settings of a profile, with lowercase keys, or nil if there is no such
-// profile. As in the AWS SDKs, # and ; begin an inline comment only after a space.
+// profile. As in the AWS SDKs, # and ; begin an inline comment only after a space or a tab.
 func findProfile(text []byte, name string) map[string]string {
 	options := ini.LoadOptions{InsensitiveKeys: true, SpaceBeforeInlineComment: true, IgnoreContinuation: true, SkipUnrecognizableLines: true}
-	file, err := ini.LoadSources(options, bytes.ReplaceAll(text, []byte("\r"), []byte("\n")))
+	normalize := strings.NewReplacer("\r", "\n", "\t#", " #", "\t;", " ;")
+	file, err := ini.LoadSources(options, []byte(normalize.Replace(string(text))))
 	if err != nil { // Discard the parser's error, because it could quote the secret key.
 		return nil
 	}

@@ -4,6 +4,7 @@ import (
 	"crypto/x509"
 	"fmt"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
@@ -36,9 +37,21 @@ func roleCredentials() (*credentials.Credentials, string, error) {
 	}
 	iam := &credentials.IAM{Client: &http.Client{Timeout: roleTimeout, Transport: transport}}
 	if getenv("AWS_WEB_IDENTITY_TOKEN_FILE") != "" {
-		iam.Endpoint = getenv("AWS_ENDPOINT_URL_STS")
+		iam.Endpoint = stsEndpoint()
 	}
 	return credentials.New(&role{source: iam}), "the cloud role", nil
+}
+
+// stsEndpoint returns the URL of STS, or "" if minio-go's choice is right. Unlike the AWS SDKs, it
+// ignores AWS_ENDPOINT_URL, which existing installations set to a server that offers only S3.
+func stsEndpoint() string {
+	if endpoint := getenv("AWS_ENDPOINT_URL_STS"); endpoint != "" {
+		return endpoint
+	}
+	if region := getenv("AWS_REGION"); strings.HasPrefix(region, "eusc-") {
+		return "https://sts." + region + ".amazonaws.eu"
+	}
+	return ""
 }
 
 // role provides the temporary credentials of an IAM role. minio-go renews them before they expire.

@@ -71,12 +71,14 @@ func TestFormsOfCredentialsFile(t *testing.T) {
 		wide = append(wide, byte(unit), byte(unit>>8))
 	}
 	for name, text := range map[string]string{
-		"plain":            text,
-		"quotes":           fmt.Sprintf(plain, "'"+secret+"'"),
-		"comment":          fmt.Sprintf(plain, secret+" # for the backup"),
-		"upper case":       strings.ReplaceAll(text, "aws_secret_access_key", "AWS_SECRET_ACCESS_KEY"),
-		"carriage returns": strings.ReplaceAll(text, "\n", "\r"),
-		"UTF-16":           string(wide),
+		"plain":              text,
+		"quotes":             fmt.Sprintf(plain, "'"+secret+"'"),
+		"comment":            fmt.Sprintf(plain, secret+" # for the backup"),
+		"tab and comment":    fmt.Sprintf(plain, secret+"\t# rotated"),
+		"tabs and semicolon": fmt.Sprintf(plain, secret+"\t\t; rotated"),
+		"upper case":         strings.ReplaceAll(text, "aws_secret_access_key", "AWS_SECRET_ACCESS_KEY"),
+		"carriage returns":   strings.ReplaceAll(text, "\n", "\r"),
+		"UTF-16":             string(wide),
 	} {
 		got, err := secretOf(Options{Credentials: writeFile(t, filepath.Join(home, "file"), text)})
 		require.NoError(t, err, name)
@@ -196,4 +198,13 @@ func TestFailedRenewalKeepsValidCredentials(t *testing.T) {
 		_, err := creds.GetWithContext(nil)
 		require.ErrorContains(t, err, "the issuer is down")
 	})
+}
+
+func TestSTSEndpoint(t *testing.T) {
+	ClearEnvironment(t)
+	t.Setenv("AWS_ENDPOINT_URL", "https://s3.example.test")
+	for region, want := range map[string]string{"eu-west-1": "", "eusc-de-east-1": "https://sts.eusc-de-east-1.amazonaws.eu"} {
+		t.Setenv("AWS_REGION", region)
+		require.Equal(t, want, stsEndpoint())
+	}
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"net/url"
 	"strings"
@@ -54,6 +55,7 @@ func (c *client) explain(ctx context.Context, permission, key string, err error)
 
 func (c *client) explainNetwork(err error) string {
 	var request *url.Error
+	var lookup *net.DNSError
 	var certificate *tls.CertificateVerificationError
 	switch {
 	case errors.As(err, &certificate):
@@ -62,10 +64,17 @@ func (c *client) explainNetwork(err error) string {
 		return fmt.Sprintf("%s does not use TLS; begin the endpoint with http://", c.endpoint)
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		return fmt.Sprintf("%s did not answer in time; check the server and the network", c.endpoint)
+	case errors.As(err, &lookup) && lookup.IsNotFound && c.isVirtualHost(lookup.Name):
+		return fmt.Sprintf("the bucket's host name %s does not exist; set bucket.addressing to path, or check the endpoint and the region", lookup.Name)
 	case errors.As(err, &request):
 		return fmt.Sprintf("cannot reach %s (%v); check the endpoint and the network", c.endpoint, request.Err)
 	}
 	return fmt.Sprintf("a request to %s failed (%s); check the endpoint and %s", c.endpoint, excerpt(err.Error()), c.credentials)
+}
+
+// isVirtualHost reports whether virtual addressing has put the bucket's name into a host name.
+func (c *client) isVirtualHost(host string) bool {
+	return strings.HasPrefix(host, c.location.Bucket+".") && !strings.Contains(c.endpoint, "//"+host)
 }
 
 func (c *client) explainResponse(permission string, r *minio.ErrorResponse) string {
@@ -93,6 +102,8 @@ func (c *client) explainResponse(permission string, r *minio.ErrorResponse) stri
 		return fmt.Sprintf("%s is in another region (%s); correct bucket.region or AWS_REGION", c, excerpt(r.Message))
 	case r.StatusCode == http.StatusForbidden:
 		return c.explainDenial(permission, excerpt(r.Message))
+	case strings.HasPrefix(strings.ToLower(r.Code), "kms"), says("kms"):
+		return fmt.Sprintf("%s cannot use the encryption key (%s); check bucket.encryption, and that the KMS key exists and is enabled", c.endpoint, excerpt(r.Message))
 	case r.StatusCode == http.StatusRequestEntityTooLarge:
 		return fmt.Sprintf("%s refuses large requests with status 413; raise the limit of the proxy in front of it, such as client_max_body_size of nginx", c.endpoint)
 	case r.StatusCode == http.StatusTooManyRequests, r.Code == "SlowDown":
