@@ -21,6 +21,7 @@ import (
 )
 
 const (
+	userAgent      = "elliptics-registry"
 	requestTimeout = 30 * time.Second
 	maxRetries     = 5 // retries per request
 )
@@ -86,7 +87,7 @@ func (a *authority) register(ctx context.Context) (*acme.Client, error) {
 		return nil, err
 	}
 	client := &acme.Client{
-		Key: key, DirectoryURL: a.options.DirectoryURL, UserAgent: "elliptics-registry",
+		Key: key, DirectoryURL: a.options.DirectoryURL, UserAgent: userAgent,
 		HTTPClient: &http.Client{Timeout: requestTimeout}, RetryBackoff: retryBackoff,
 	}
 	account := new(acme.Account)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"time"
 
@@ -13,6 +14,10 @@ import (
 // maxReason limits how many characters of the CA's error message are reported. A proxy in front of
 // the CA may respond with an entire web page.
 const maxReason = 400
+
+// unpauseLink matches the link with which a user resumes an account that Let's Encrypt has paused.
+// It ends in a signature, so it must not be shortened.
+var unpauseLink = regexp.MustCompile(`https://[!-~]{1,200}/unpause\?jwt=[\w-]{1,100}\.[\w-]{1,800}\.[\w-]{1,100}`)
 
 // Failure explains why an attempt to obtain a certificate failed. Cause and Remedy are single lines
 // that start in lower case.
@@ -35,13 +40,14 @@ func explain(err error, name string, opt Options) *Failure {
 	reason := err.Error()
 	switch problem := problemOf(err); {
 	case problem != nil:
-		reason = "the authority says: " + cmp.Or(problem.Detail, problem.ProblemType)
+		detail := unpauseLink.ReplaceAllString(problem.Detail, "(see the remedy)")
+		reason = "the authority says: " + cmp.Or(detail, problem.ProblemType)
 		f.Remedy = remedy(problem, name)
 		f.retryAfter, _ = acme.RateLimit(problem)
 	case errors.Is(err, errAlreadyDue):
 		f.Remedy = "correct the clock of this machine"
 	default:
-		f.Remedy = "check that this machine can reach the authority at " + cmp.Or(opt.DirectoryURL, acme.LetsEncryptURL)
+		f.Remedy = "check that this machine can reach the authority at " + opt.directory()
 	}
 	f.Cause = fmt.Sprintf("cannot obtain a certificate for %s: %.*s", name, maxReason, strings.Join(strings.Fields(reason), " "))
 	return f
@@ -60,6 +66,9 @@ func problemOf(err error) *acme.Error {
 }
 
 func remedy(problem *acme.Error, name string) string {
+	if link := unpauseLink.FindString(problem.Detail); link != "" {
+		return "fix the cause of the earlier failures, and then open " + link + " to resume the paused account"
+	}
 	kind := strings.TrimPrefix(problem.ProblemType, "urn:ietf:params:acme:error:")
 	// Pebble, the ACME test server, reports a DNS failure by quoting the error of Go's resolver.
 	if strings.Contains(problem.Detail, "lookup "+name) {

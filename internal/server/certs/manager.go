@@ -1,5 +1,5 @@
 // Package certs obtains TLS certificates from an ACME authority such as Let's Encrypt, renews them,
-// and explains failures. It also creates self-signed certificates.
+// and explains failures. It also creates certificates for private networks.
 //
 // The package golang.org/x/crypto/acme implements the protocol. Its subpackage autocert is not used
 // to manage certificates, because autocert discards all renewal errors and the authority's reason
@@ -8,6 +8,7 @@
 package certs
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -32,6 +33,8 @@ type Options struct {
 	Email        string // optional contact address of the account
 	DirectoryURL string // the URL of the authority's ACME directory; default: Let's Encrypt
 }
+
+func (o Options) directory() string { return cmp.Or(o.DirectoryURL, acme.LetsEncryptURL) }
 
 // Protocol is the ALPN protocol with which the authority validates a name. The TLS listener must
 // offer it.

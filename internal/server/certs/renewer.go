@@ -13,9 +13,9 @@ import (
 
 const (
 	// Failed attempts are repeated with exponential backoff, because Let's Encrypt limits failed
-	// validations to five per hour.
+	// validations to five per hour, and pauses a name that keeps failing more than once a day.
 	firstBackoff = time.Minute
-	maxBackoff   = time.Hour
+	maxBackoff   = 24 * time.Hour
 	// maxRetryAfter limits how long a renewer waits when the CA's rate limit asks for a delay.
 	maxRetryAfter = 24 * time.Hour
 	// checkInterval is the longest sleep between two checks of a valid certificate. A single long
@@ -38,6 +38,10 @@ type renewer struct {
 	wake      chan struct{} // wakes the renewal loop before its timer fires
 	attempted chan struct{} // closed after the first attempt to obtain the certificate
 
+	// Only the renewal loop uses these two fields.
+	suggested map[string]time.Time // the authority's time for the renewal, by certificateID
+	nextQuery time.Time            // when to query the authority's renewal information again
+
 	mu      sync.Mutex
 	current *tls.Certificate // the certificate to serve, which may have expired; nil if there is none yet
 	failure *Failure
@@ -46,7 +50,7 @@ type renewer struct {
 func newRenewer(a *authority, name string, rsa bool, log *slog.Logger) *renewer {
 	r := &renewer{
 		authority: a, name: name, rsa: rsa, log: log, jitter: rand.Float64(),
-		wake: make(chan struct{}, 1), attempted: make(chan struct{}),
+		wake: make(chan struct{}, 1), attempted: make(chan struct{}), suggested: make(map[string]time.Time),
 	}
 	// Ignore the error: if the cached certificate is missing or unusable, run obtains a new one.
 	r.current, _ = a.load(context.Background(), r.cacheKey())
@@ -104,37 +108,73 @@ func (r *renewer) run(ctx context.Context) {
 func (r *renewer) refresh(ctx context.Context) (*x509.Certificate, error) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
+	r.queryRenewalTime(ctx)
 	// Another machine that shares the cache may have renewed the certificate.
-	if cached, err := r.authority.load(ctx, r.cacheKey()); err == nil && r.isFresh(cached) {
+	if cached, err := r.authority.load(ctx, r.cacheKey()); err == nil && r.isFresh(ctx, cached) {
 		r.setCertificate(cached)
+		r.authority.recordOrigin(ctx, r.cacheKey(), cached.Leaf) // Earlier versions did not.
 		return cached.Leaf, nil
 	}
 	cert := r.certificate()
-	if !r.isFresh(cert) {
+	if !r.isFresh(ctx, cert) {
 		var err error
 		if cert, err = r.authority.obtain(ctx, r.name, r.rsa); err != nil {
 			return nil, err
 		}
 		r.setCertificate(cert) // Serve the new certificate even if storing it in the cache fails below.
 		r.log.Info("obtained a certificate", "name", r.name, "expires", cert.Leaf.NotAfter.Format(time.RFC3339))
+		// An authority that calls every certificate due must not cause a stream of orders.
+		r.nextQuery = time.Now().Add(checkInterval)
 	}
-	if !r.isFresh(cert) {
+	if !r.isFresh(ctx, cert) {
 		return nil, errAlreadyDue
 	}
-	return cert.Leaf, r.authority.store(ctx, r.cacheKey(), cert)
+	if err := r.authority.store(ctx, r.cacheKey(), cert); err != nil {
+		return nil, err
+	}
+	r.authority.recordOrigin(ctx, r.cacheKey(), cert.Leaf)
+	return cert.Leaf, nil
 }
 
-func (r *renewer) isFresh(cert *tls.Certificate) bool {
-	return cert != nil && cert.Leaf.VerifyHostname(r.name) == nil && r.untilRenewal(cert.Leaf) > 0
+// isFresh reports whether a certificate needs no replacement yet.
+func (r *renewer) isFresh(ctx context.Context, cert *tls.Certificate) bool {
+	if cert == nil || cert.Leaf.VerifyHostname(r.name) != nil {
+		return false
+	}
+	return r.untilRenewal(cert.Leaf) > 0 && !r.authority.isForeign(ctx, r.cacheKey(), cert.Leaf)
+}
+
+// queryRenewalTime periodically asks the authority when to renew the current certificate. If that
+// fails, the certificate is still renewed before it expires.
+func (r *renewer) queryRenewalTime(ctx context.Context) {
+	cert := r.certificate()
+	if time.Now().Before(r.nextQuery) || !r.isFresh(ctx, cert) {
+		return
+	}
+	r.nextQuery = time.Now().Add(defaultQueryInterval)
+	info, err := r.authority.renewalInfo(ctx, cert.Leaf)
+	if err != nil && ctx.Err() == nil {
+		r.log.Info("cannot ask the authority when to renew the certificate", "name", r.name, "error", err)
+	}
+	if info != nil {
+		window := info.SuggestedWindow
+		offset := time.Duration(r.jitter * float64(window.End.Sub(window.Start)))
+		r.suggested[certificateID(cert.Leaf)] = window.Start.Add(offset)
+		r.nextQuery = time.Now().Add(info.queryInterval)
+	}
 }
 
 // untilRenewal returns the time until a certificate is due for renewal. A certificate is due a
 // margin before it expires. The margin is a third of its lifetime, but at most 30 days. r.jitter
-// delays the renewal by up to 1% of that margin.
+// delays the renewal by up to 1% of that margin. The authority can ask for an earlier renewal.
 func (r *renewer) untilRenewal(leaf *x509.Certificate) time.Duration {
 	margin := min(leaf.NotAfter.Sub(leaf.NotBefore)/3, 30*24*time.Hour)
 	jitter := time.Duration(r.jitter * float64(margin/100))
-	return time.Until(leaf.NotAfter) - margin + jitter
+	left := time.Until(leaf.NotAfter) - margin + jitter
+	if suggested, ok := r.suggested[certificateID(leaf)]; ok {
+		return min(left, time.Until(suggested))
+	}
+	return left
 }
 
 // await returns the current certificate, or nil if there is no valid certificate. Before it returns
