@@ -34,6 +34,9 @@ func (s *passwordSource) get(cmd *cobra.Command) (string, error) {
 	case len(password) > htpasswd.MaxPassword || strings.ContainsFunc(password, unicode.IsControl):
 		return "", cli.Usagef("--password-stdin: expected one line of at most %d bytes", htpasswd.MaxPassword)
 	}
+	if password != strings.TrimSpace(password) {
+		cmd.PrintErrln("warning: the password begins or ends with a space, which docker login removes; set it again without that space")
+	}
 	return password, nil
 }
 

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/crypto/bcrypt"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
@@ -63,6 +64,25 @@ func TestUsers(t *testing.T) {
 	records, err := os.ReadFile(audit)
 	require.NoError(t, err)
 	require.Regexp(t, `"action":"user rm".*"for":"alice"`, string(records))
+}
+
+func TestPasswordsAsEditorsSaveThem(t *testing.T) {
+	t.Parallel()
+	for input, want := range map[string]string{
+		"\xef\xbb\xbfpw\r\n":             "pw",
+		"\xff\xfep\x00w\x00\r\x00\n\x00": "pw",
+		"\xfe\xff\x00p\x00w\x00\n":       "pw",
+		"pw \r\n":                        "pw ",
+	} {
+		file := filepath.Join(t.TempDir(), "htpasswd")
+		r := runWithInput(t, input, "user", "add", "bob", "--file", file, "--password-stdin")
+		require.Zero(t, r.status, r.errOut)
+		require.Equal(t, want != "pw", strings.Contains(r.errOut, "warning: the password"), r.errOut)
+		line, err := os.ReadFile(file)
+		require.NoError(t, err)
+		hash := bytes.TrimPrefix(bytes.TrimSpace(line), []byte("bob:"))
+		require.NoError(t, bcrypt.CompareHashAndPassword(hash, []byte(want)), "%q", input)
+	}
 }
 
 func TestUserMistakes(t *testing.T) {

@@ -9,18 +9,20 @@ import (
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 )
 
 // maxPasswordInput limits how many bytes ReadPassword reads.
 const maxPasswordInput = 4096
 
-// ReadPassword returns the command's standard input without the final line break. On a terminal, it
-// asks for the password twice, and hides the input.
+// ReadPassword returns the command's standard input in UTF-8, without a byte-order mark or the
+// final line break. On a terminal, it asks for the password twice, and hides the input.
 func ReadPassword(cmd *cobra.Command) (string, error) {
 	in, ok := cmd.InOrStdin().(*os.File)
 	if !ok || !term.IsTerminal(int(in.Fd())) {
 		text, err := interruptible(cmd.Context(), func() ([]byte, error) { return io.ReadAll(io.LimitReader(cmd.InOrStdin(), maxPasswordInput)) })
-		return strings.TrimRight(text, "\r\n"), err
+		return strings.TrimRight(string(credentials.ToUTF8([]byte(text))), "\r\n"), err
 	}
 	fd := int(in.Fd())
 	state, err := term.GetState(fd)
