@@ -81,7 +81,7 @@ their tags move.` + cli.ExitHelp,
 				if err != nil {
 					return cli.UsageError{Err: err}
 				}
-				list[i] = mirror.Pull{Image: image, Platforms: wanted}
+				list[i] = mirror.Pull{ImageRef: image, Platforms: wanted}
 			}
 			settings, err := flags.loadFor(&report)
 			if err != nil {

@@ -109,7 +109,7 @@ var awaitBlocks = mirror.AwaitBlocks
 
 // blockImage blocks an image, so that the mirror does not fetch it again, and then removes the
 // image from the cache.
-func blockImage(ctx context.Context, store *images.Store, image mirror.Image, reason string) (done blockEntry, err error) {
+func blockImage(ctx context.Context, store *images.Store, image images.ImageRef, reason string) (done blockEntry, err error) {
 	if image.Digest != "" {
 		image.Tag = ""
 	}

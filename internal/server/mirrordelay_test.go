@@ -113,7 +113,7 @@ func TestDelayedTagOnACluster(t *testing.T) {
 		require.NoError(t, err)
 		registries, err := mirror.NewRegistries(store, []mirror.Registry{{Options: mirror.Options{Name: "docker.io", URL: u.url, Delay: 72 * time.Hour}}})
 		require.NoError(t, err)
-		_, err = registries.Release(t.Context(), mirror.Image{Repository: "docker.io/library/app", Tag: "1"})
+		_, err = registries.Release(t.Context(), images.ImageRef{Repository: "docker.io/library/app", Tag: "1"})
 		registries.Close()
 		require.NoError(t, err)
 		require.Equal(t, next, u.pull(other, "1"))

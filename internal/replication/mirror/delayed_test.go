@@ -236,7 +236,7 @@ func TestDelayDoesNotProlongAHijack(t *testing.T) {
 func TestReleaseOfAWaitingImage(t *testing.T) {
 	withDelayedTag(t, func(t *testing.T, m *delayedTag, first digest.Digest) {
 		release := func(d digest.Digest) (digest.Digest, error) {
-			return m.registries.Release(t.Context(), mirror.Image{Repository: delayedName, Tag: "stable", Digest: d})
+			return m.registries.Release(t.Context(), images.ImageRef{Repository: delayedName, Tag: "stable", Digest: d})
 		}
 		var moves []digest.Digest
 		for range 3 {
@@ -368,7 +368,7 @@ func TestDamagedStateDoesNotMakeATagNew(t *testing.T) {
 		m.start(testDelay)
 		_, err = m.Tagged(t.Context(), "app", "stable")
 		require.ErrorIs(t, err, delay.ErrDamaged)
-		_, err = m.registries.Release(t.Context(), mirror.Image{Repository: delayedName, Tag: "stable"})
+		_, err = m.registries.Release(t.Context(), images.ImageRef{Repository: delayedName, Tag: "stable"})
 		require.NoError(t, err)
 		m.mustPull("amd64", second)
 	})

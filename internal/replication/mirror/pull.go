@@ -23,23 +23,14 @@ const (
 	maxNesting = 3
 )
 
-// Image is a reference to an image of another registry, such as docker.io/library/alpine:3.
-type Image struct {
-	Repository string
-	Tag        string // may be empty if Digest is set
-	Digest     digest.Digest
-}
-
-func (i Image) String() string { return images.Name(i.Repository, i.Tag, i.Digest) }
-
-// ParseImage parses REPOSITORY[:TAG][@DIGEST].
-func ParseImage(text string) (i Image, err error) {
+// ParseImage parses REPOSITORY[:TAG][@DIGEST], the name of an image of another registry.
+func ParseImage(text string) (i images.ImageRef, err error) {
 	if scheme, rest, isURL := strings.Cut(text, "://"); isURL {
 		return i, fmt.Errorf("%q: omit %s://; write %s", text, scheme, rest)
 	}
 	name, d, hasDigest := strings.Cut(text, "@")
 	name, tag, hasTag := strings.Cut(name, ":")
-	i = Image{Repository: name, Tag: tag, Digest: digest.Digest(d)}
+	i = images.ImageRef{Repository: name, Tag: tag, Digest: digest.Digest(d)}
 	err = images.CheckRepository(name)
 	if err == nil && hasTag {
 		err = images.CheckTag(tag)
@@ -90,8 +81,8 @@ var _, _ Cache = (*Mirror)(nil), (*Registries)(nil)
 
 // Pull describes an image to fetch in advance.
 type Pull struct {
-	Image                   // the image to fetch; without a tag or digest, the tag is "latest"
-	Platforms []v1.Platform // the platforms to fetch if the image is an index; empty means all
+	images.ImageRef               // the image to fetch; without a tag or digest, the tag is "latest"
+	Platforms       []v1.Platform // the platforms to fetch if the image is an index; empty means all
 	// Progress, if not nil, is called with the number of bytes of the image's blobs that are cached
 	// so far, and with their total size.
 	Progress func(cached, all int64)
@@ -155,7 +146,7 @@ func (r *Registries) Pull(ctx context.Context, p Pull) (Pulled, error) {
 
 // pull implements Pull.
 func (m *Mirror) pull(ctx context.Context, upstreamRepository string, p Pull) (done Pulled, err error) {
-	newest, err := m.newest(ctx, upstreamRepository, p.Image)
+	newest, err := m.newest(ctx, upstreamRepository, p.ImageRef)
 	if err != nil {
 		return done, err
 	}
@@ -194,7 +185,7 @@ func (m *Mirror) checkStored(ctx context.Context, repository string, list []*ima
 
 // newest resolves an image upstream. Unlike Tagged, it does not fall back to the cached tag if
 // upstream fails.
-func (m *Mirror) newest(ctx context.Context, repository string, i Image) (resolved, error) {
+func (m *Mirror) newest(ctx context.Context, repository string, i images.ImageRef) (resolved, error) {
 	if i.Digest != "" {
 		manifest, err := m.Manifest(ctx, repository, i.Digest)
 		return resolved{manifest: manifest}, err

@@ -81,7 +81,7 @@ func testPull(t *testing.T) {
 	pull := func(image string, platforms ...string) (mirror.Pulled, error) {
 		i, err := mirror.ParseImage(image)
 		require.NoError(t, err)
-		p := mirror.Pull{Image: i}
+		p := mirror.Pull{ImageRef: i}
 		p.Platforms, err = mirror.ParsePlatforms(platforms)
 		require.NoError(t, err)
 		var here, all int64
@@ -166,7 +166,7 @@ func TestPrefetch(t *testing.T) {
 		for _, name := range []string{"dead.example/app", "docker.io/app", "docker.io/library/none:1"} {
 			i, err := mirror.ParseImage(name)
 			require.NoError(t, err)
-			pulls = append(pulls, mirror.Pull{Image: i, Platforms: platforms})
+			pulls = append(pulls, mirror.Pull{ImageRef: i, Platforms: platforms})
 		}
 		require.NoError(t, r.Prefetch(pulls))
 		time.Sleep(time.Minute)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
 )
 
@@ -48,7 +49,7 @@ var ErrNotWaiting = errors.New("no such image waits; \"mirror waiting\" lists th
 // Release lets a tag serve a new image at once, instead of after Options.Delay, and moves the
 // cached tag to that image. If image.Digest is "", it releases the image that the tag points to
 // upstream. It returns the released digest, even if the download of the image then fails.
-func (r *Registries) Release(ctx context.Context, image Image) (digest.Digest, error) {
+func (r *Registries) Release(ctx context.Context, image images.ImageRef) (digest.Digest, error) {
 	if _, err := r.Mirrored(image.Repository); err != nil {
 		return "", err
 	}
@@ -121,7 +122,7 @@ func (m *Mirror) release(ctx context.Context, repository, tag string, d digest.D
 // should now be served. It waits until that image is downloaded.
 func (m *Mirror) catchUp(ctx context.Context, repository, tag string) error {
 	m.up.backoffs.Remove(repository + ":" + tag)
-	now, err := m.newest(ctx, repository, Image{Tag: tag})
+	now, err := m.newest(ctx, repository, images.ImageRef{Tag: tag})
 	if err != nil {
 		return err
 	}

@@ -72,7 +72,7 @@ func Prefetched(c *config.Config) ([]mirror.Pull, error) {
 		if err != nil {
 			return nil, fmt.Errorf("mirror.images[%d]: %w", i, err)
 		}
-		list = append(list, mirror.Pull{Image: image, Platforms: platforms})
+		list = append(list, mirror.Pull{ImageRef: image, Platforms: platforms})
 	}
 	return list, nil
 }
