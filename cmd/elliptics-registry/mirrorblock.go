@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -84,10 +83,14 @@ not stopped: block their way to it.` + cli.ExitHelp,
 					record.Tags = []string{image.Tag}
 				}
 				return withAudit(settings, false, record, func() error {
-					done, err := blockImage(cmd.Context(), store, image, reason)
+					request := mirror.BlockRequest{Image: image, Reason: reason, By: account(), Await: awaitBlocks}
+					blocked, err := mirror.BlockImage(cmd.Context(), store, request)
 					if err != nil {
 						return asProblem(err)
 					}
+					done := entryOfBlock(&blocked.Block)
+					done.Removed = blocked.Removed
+					done.Needed = blocked.NeededBy
 					if asJSON {
 						return (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), done)
 					}
@@ -106,58 +109,6 @@ not stopped: block their way to it.` + cli.ExitHelp,
 // awaitBlocks waits until running registries have noticed a newly blocked image. Tests replace this
 // function.
 var awaitBlocks = mirror.AwaitBlocks
-
-// blockImage blocks an image, so that the mirror does not fetch it again, and then removes the
-// image from the cache.
-func blockImage(ctx context.Context, store *images.Store, image images.ImageRef, reason string) (done blockEntry, err error) {
-	if image.Digest != "" {
-		image.Tag = ""
-	}
-	block := images.Block{Image: image.String(), Reason: reason, By: account()}
-	if image.Tag != "" {
-		t, err := store.Tag(ctx, image.Repository, image.Tag)
-		if err != nil && !errors.Is(err, images.ErrTagUnknown) {
-			return done, err
-		}
-		block.Digest = t.Digest
-	}
-	if err := store.Block(ctx, block); err != nil {
-		return done, err
-	}
-	done = entryOfBlock(&block)
-	// Wait until running registries know of the block. Otherwise, one of them could fetch the image
-	// again after its removal.
-	if err := awaitBlocks(ctx); err != nil {
-		return done, fmt.Errorf("%s is blocked, but was not removed: %w", block.Image, err)
-	}
-	d := image.Digest
-	if image.Tag != "" {
-		d = block.Digest
-	}
-	switch {
-	case d != "":
-		_, err = store.RemoveImage(ctx, images.RemoveImage{Repository: image.Repository, Digest: d, By: "(mirror block)"})
-		if errors.Is(err, images.ErrManifestUnknown) {
-			err = store.DeleteBlob(ctx, image.Repository, d)
-		}
-	case image.Tag == "":
-		_, err = store.RemoveRepository(ctx, images.RemoveRepository{Repository: image.Repository, By: "(mirror block)"})
-	default:
-		return done, nil // The tag is not cached, so there is nothing to remove.
-	}
-	var used *images.InUseError
-	switch {
-	case errors.As(err, &used):
-		done.Needed = used.User
-		return done, nil
-	case errors.Is(err, images.ErrBlobUnknown), errors.Is(err, images.ErrNameUnknown):
-		return done, nil
-	case err != nil:
-		return done, fmt.Errorf("%s is blocked, but cannot be removed: %w", block.Image, err)
-	}
-	done.Removed = true
-	return done, nil
-}
 
 func printBlocked(w io.Writer, b *blockEntry) {
 	fmt.Fprintf(w, "blocked %s\n", b.Image)

@@ -1,0 +1,80 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+)
+
+// BlockRequest names a repository, a tag, or a digest to block.
+type BlockRequest struct {
+	// Image has the repository's name in the storage. Its tag is ignored if it has a digest.
+	Image  images.ImageRef
+	Reason string // for clients that ask for the image
+	By     string // the operator
+	// Await waits until running registries know of the block. It is required, and is AwaitBlocks
+	// except in tests.
+	Await func(context.Context) error
+}
+
+// Blocked is the result of BlockImage.
+type Blocked struct {
+	images.Block
+	Removed  bool   // the cached content was removed
+	NeededBy string // a manifest that still refers to the blocked content, which therefore stays
+}
+
+// BlockImage blocks an image, so that no mirror fetches it again, and then removes the image from
+// the cache. Blocking a tag also blocks the cached image that the tag points to.
+func BlockImage(ctx context.Context, store *images.Store, request BlockRequest) (done Blocked, err error) {
+	image := request.Image
+	if image.Digest != "" {
+		image.Tag = ""
+	}
+	block := images.Block{Image: image.String(), Reason: request.Reason, By: request.By}
+	if image.Tag != "" {
+		t, err := store.Tag(ctx, image.Repository, image.Tag)
+		if err != nil && !errors.Is(err, images.ErrTagUnknown) {
+			return done, err
+		}
+		block.Digest = t.Digest
+	}
+	if err := store.Block(ctx, block); err != nil {
+		return done, err
+	}
+	done.Block = block
+	// Wait until running registries know of the block. Otherwise, one of them could fetch the image
+	// again after its removal.
+	if err := request.Await(ctx); err != nil {
+		return done, fmt.Errorf("%s is blocked, but was not removed: %w", block.Image, err)
+	}
+	d := image.Digest
+	if image.Tag != "" {
+		d = block.Digest
+	}
+	switch {
+	case d != "":
+		_, err = store.RemoveImage(ctx, images.RemoveImage{Repository: image.Repository, Digest: d, By: "(mirror block)"})
+		if errors.Is(err, images.ErrManifestUnknown) {
+			err = store.DeleteBlob(ctx, image.Repository, d)
+		}
+	case image.Tag == "":
+		_, err = store.RemoveRepository(ctx, images.RemoveRepository{Repository: image.Repository, By: "(mirror block)"})
+	default:
+		return done, nil // The tag is not cached, so there is nothing to remove.
+	}
+	var used *images.InUseError
+	switch {
+	case errors.As(err, &used):
+		done.NeededBy = used.User
+		return done, nil
+	case errors.Is(err, images.ErrBlobUnknown), errors.Is(err, images.ErrNameUnknown):
+		return done, nil
+	case err != nil:
+		return done, fmt.Errorf("%s is blocked, but cannot be removed: %w", block.Image, err)
+	}
+	done.Removed = true
+	return done, nil
+}
