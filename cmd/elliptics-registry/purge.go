@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -10,6 +11,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/spf13/cobra"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/purge"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
@@ -92,7 +94,7 @@ blob fail. A node may keep the bytes on disk until it compacts its files.` + cli
 			request := gc.Purge{Repository: want.Repository, Digest: want.Digest, By: images.ByPurge, DryRun: !yes}
 			return withImages(cmd, settings, func(s *backend.Storage, store *images.Store) error {
 				tool := &bucketTool{cmd, settings, s, store, &report}
-				return withAudit(settings, !yes, auditRecord(access.ActionPurge, want), func() error { return purge(tool, request, backups) })
+				return withAudit(settings, !yes, auditRecord(access.ActionPurge, want), func() error { return runPurge(tool, request, backups) })
 			})
 		}),
 	}
@@ -103,39 +105,34 @@ blob fail. A node may keep the bytes on disk until it compacts its files.` + cli
 	return cmd
 }
 
-func purge(t *bucketTool, request gc.Purge, backups bool) (err error) {
-	var backup *bucket.Backup
+func runPurge(t *bucketTool, request gc.Purge, backups bool) (err error) {
+	var report purgeReport
+	opt := purge.Options{Removed: func(done gc.Purged) {
+		report = newPurgeReport(request, done)
+		printPurged(t.text(), &report)
+	}}
 	if backups { // Find mistakes in the settings before anything is removed.
-		backup, err = t.backup()
+		opt.Backup, err = t.backup()
 		if err != nil {
 			return err
 		}
-		// Abort if another registry also writes to the bucket, because that registry may need the
-		// blobs. Other bucket errors must not delay the removal from this registry, which is often
-		// urgent, as when an image has leaked a secret.
-		if err := backup.CheckDeletion(t.cmd.Context()); errors.Is(err, bucket.ErrShared) {
-			return cli.ProblemsError{Err: fmt.Errorf("nothing was removed: %w, or omit --backups", err)}
+		opt.Sync = func(context.Context) error {
+			_, err := t.sync(defaultSyncTimeout)
+			return err
 		}
 	}
-	done, err := gc.New(t.store, gc.Options{}).Purge(t.cmd.Context(), request)
-	report := purgeReport{
-		DryRun: request.DryRun, Reference: request.Repository + "@" + string(request.Digest), Complete: err == nil,
-		Manifest: done.Manifest, Tags: append([]string{}, done.Tags...), Bytes: done.Bytes, Evicted: done.Evicted, Shared: []sharedBlob{},
-		Children: append([]digest.Digest{}, done.Children...), Blobs: append([]digest.Digest{}, done.Blobs...), Gone: append([]digest.Digest{}, done.Gone...),
+	done, err := purge.Run(t.cmd.Context(), t.store, request, opt)
+	if errors.Is(err, purge.ErrNotStarted) {
+		return cli.ProblemsError{Err: fmt.Errorf("%w, or omit --backups", err)}
 	}
-	for _, s := range done.Shared {
-		report.Shared = append(report.Shared, sharedBlob(s))
-	}
-	printPurged(t.text(), &report)
-	if isUnknown := errors.Is(err, images.ErrManifestUnknown) || errors.Is(err, images.ErrBlobUnknown); backups && (err == nil || isUnknown) {
-		purged, failed := purgeBucket(t, backup, bucket.Purge{Repository: request.Repository, Digest: request.Digest, Gone: done.Gone, DryRun: request.DryRun})
-		report.Bucket = &purged
-		if failed != nil || len(purged.Blobs) > 0 {
-			err = failed
+	report.Complete = err == nil
+	report.Bucket = done.Bucket
+	if done.Bucket == nil {
+		if s, failed := t.status(); err == nil && failed == nil {
+			fmt.Fprintf(t.text(), "%s keeps its copies until its snapshots expire; --backups deletes them now\n", s.URL)
 		}
-		report.Complete = err == nil
-	} else if s, failed := t.status(); err == nil && failed == nil {
-		fmt.Fprintf(t.text(), "%s keeps its copies until its snapshots expire; --backups deletes them now\n", s.URL)
+	} else if !errors.Is(err, purge.ErrBucketFailed) {
+		printBucketPurged(t, done.Bucket, request.DryRun)
 	}
 	if len(report.Evicted) > 0 {
 		fmt.Fprintln(t.text(), "a machine that has served a blob from the bucket removes it from its cache within a minute")
@@ -150,20 +147,22 @@ func purge(t *bucketTool, request gc.Purge, backups bool) (err error) {
 	return err
 }
 
-// purgeBucket deletes blobs from the bucket, and prints the result.
-func purgeBucket(t *bucketTool, backup *bucket.Backup, request bucket.Purge) (done bucket.Purged, err error) {
-	verb := "would delete"
-	if !request.DryRun {
-		verb = "deleted"
-		// Let the backup finish first. Otherwise, an upload in progress could put a blob back into
-		// the bucket after its deletion.
-		_, err = t.sync(defaultSyncTimeout)
+func newPurgeReport(request gc.Purge, done gc.Purged) purgeReport {
+	report := purgeReport{
+		DryRun: request.DryRun, Reference: request.Repository + "@" + string(request.Digest),
+		Manifest: done.Manifest, Tags: append([]string{}, done.Tags...), Bytes: done.Bytes, Evicted: done.Evicted, Shared: []sharedBlob{},
+		Children: append([]digest.Digest{}, done.Children...), Blobs: append([]digest.Digest{}, done.Blobs...), Gone: append([]digest.Digest{}, done.Gone...),
 	}
-	if err == nil {
-		done, err = backup.Purge(t.cmd.Context(), request)
+	for _, s := range done.Shared {
+		report.Shared = append(report.Shared, sharedBlob(s))
 	}
-	if err != nil {
-		return done, fmt.Errorf("the bucket keeps its copies until you run the same command again: %w", err)
+	return report
+}
+
+func printBucketPurged(t *bucketTool, done *bucket.Purged, dryRun bool) {
+	verb := "deleted"
+	if dryRun {
+		verb = "would delete"
 	}
 	for _, d := range done.Blobs {
 		fmt.Fprintf(t.text(), "%s blob %s from the bucket\n", verb, d)
@@ -177,7 +176,6 @@ func purgeBucket(t *bucketTool, backup *bucket.Backup, request bucket.Purge) (do
 	for _, name := range done.Snapshots {
 		fmt.Fprintf(t.text(), "snapshot %s loses the images with these blobs\n", name)
 	}
-	return done, nil
 }
 
 func printPurged(w io.Writer, r *purgeReport) {

@@ -1,0 +1,78 @@
+// Package purge removes a manifest or a blob permanently, first from the registry, and then from
+// its backup in the bucket.
+package purge
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+)
+
+// Options say whether a purge includes the bucket. With the zero value, it does not.
+type Options struct {
+	// Backup is the backup from which the blobs are deleted too.
+	Backup *bucket.Backup
+	// Sync waits until the backup is up to date. It is required with Backup.
+	Sync func(context.Context) error
+	// Removed, if not nil, is told what has left the registry, even if that step has then failed.
+	// It is called before the work on the bucket, which can take long.
+	Removed func(gc.Purged)
+}
+
+// Result describes what a purge has removed or, in a dry run, would remove.
+type Result struct {
+	Registry gc.Purged
+	Bucket   *bucket.Purged // nil unless the purge has reached the bucket
+}
+
+var (
+	// ErrNotStarted wraps the reason for which Run has refused to remove anything.
+	ErrNotStarted = errors.New("nothing was removed")
+	// ErrBucketFailed wraps the reason for which the blobs were not deleted from the bucket.
+	ErrBucketFailed = errors.New("the bucket keeps its copies until you run the same command again")
+)
+
+// Run purges content. With Options.Backup, it deletes the blobs from the bucket even if the
+// registry no longer has them, so a failed purge can be repeated. It fails with ErrNotStarted if
+// another registry writes to the same bucket.
+func Run(ctx context.Context, store *images.Store, request gc.Purge, opt Options) (done Result, err error) {
+	if opt.Backup != nil {
+		// Another registry may need the blobs. Other errors of the bucket must not delay the
+		// removal from this registry, which is often urgent, as when an image has leaked a secret.
+		if err := opt.Backup.CheckDeletion(ctx); errors.Is(err, bucket.ErrShared) {
+			return done, fmt.Errorf("%w: %w", ErrNotStarted, err)
+		}
+	}
+	done.Registry, err = gc.New(store, gc.Options{}).Purge(ctx, request)
+	if opt.Removed != nil {
+		opt.Removed(done.Registry)
+	}
+	isUnknown := errors.Is(err, images.ErrManifestUnknown) || errors.Is(err, images.ErrBlobUnknown)
+	if opt.Backup == nil || err != nil && !isUnknown {
+		return done, err
+	}
+	purged, bucketErr := fromBucket(ctx, opt, bucket.Purge{Repository: request.Repository, Digest: request.Digest, Gone: done.Registry.Gone, DryRun: request.DryRun})
+	done.Bucket = &purged
+	switch {
+	case bucketErr != nil:
+		return done, fmt.Errorf("%w: %w", ErrBucketFailed, bucketErr)
+	case len(purged.Blobs) > 0:
+		return done, nil
+	}
+	return done, err
+}
+
+func fromBucket(ctx context.Context, opt Options, request bucket.Purge) (bucket.Purged, error) {
+	if !request.DryRun {
+		// Let the backup finish first. Otherwise, an upload in progress could put a blob back into
+		// the bucket after its deletion.
+		if err := opt.Sync(ctx); err != nil {
+			return bucket.Purged{}, err
+		}
+	}
+	return opt.Backup.Purge(ctx, request)
+}
