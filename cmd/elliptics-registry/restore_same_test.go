@@ -280,10 +280,14 @@ func (h *randomHistory) moveUpstreamTag(tag string) {
 	delayed := delay.NewStore(h.store.DB().Records())
 	old, err := delayed.Read(h.t.Context(), "docker.io/library/debian", tag)
 	require.NoError(h.t, err)
-	require.NoError(h.t, delayed.Write(h.t.Context(), old, old.Next(delay.Observation{
+	next := old.Next(delay.Observation{
 		Time: h.store.DB().Options().Now(), Digest: digest.FromString(fmt.Sprint(h.serial)),
 		IsBlocked: func(digest.Digest) bool { return false }, Check: func(digest.Digest) delay.Availability { return delay.Present },
-	}, 72*time.Hour)))
+	}, delay.Rules{Delay: 72 * time.Hour})
+	if n := len(next.Waiting); n > 0 && h.serial%2 == 0 {
+		next.Waiting[n-1].Stable = true
+	}
+	require.NoError(h.t, delayed.Write(h.t.Context(), old, next))
 }
 
 func (h *randomHistory) changeTokens() {

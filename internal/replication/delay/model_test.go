@@ -12,21 +12,32 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-const testDelay = 72 * time.Hour
+const (
+	testDelay    = 72 * time.Hour
+	testLifetime = 30 * time.Hour
+)
+
+// rulesFor returns rules with a minimum lifetime for every other seed.
+func rulesFor(seed uint64) Rules {
+	return Rules{Delay: testDelay, MinLifetime: time.Duration(seed%2) * testLifetime}
+}
 
 // decision is Tag.Next, or a variant with a planted bug.
-type decision func(Tag, Observation, time.Duration) Tag
+type decision func(Tag, Observation, Rules) Tag
 
 // world simulates an upstream tag. It judges a decision only by the digest that is served, and by
 // its own log of what upstream has shown.
 type world struct {
 	rand             *rand.Rand
+	rules            Rules
+	busy             bool // upstream pushes at almost every step
 	now              time.Time
 	pushed           []digest.Digest
 	upstream         digest.Digest // empty while the tag is deleted
 	down             bool
 	deleted, blocked map[digest.Digest]bool
 	refused          map[digest.Digest]bool
+	knownDeleted     map[digest.Digest]bool // the deletions that the mirror has had to notice
 
 	log    []Candidate     // each successful comparison; the digest is empty for a deleted tag
 	served []digest.Digest // the digests that were served, and not taken back
@@ -42,7 +53,7 @@ func (w *world) push() {
 func (w *world) change() {
 	recent := w.pushed[len(w.pushed)-1-w.rand.IntN(min(len(w.pushed), 4))]
 	switch n := w.rand.IntN(40); {
-	case n < 7:
+	case n < 7, w.busy && n >= 22:
 		w.push()
 	case n < 10 && !w.deleted[recent] && !w.blocked[recent]:
 		w.upstream = recent
@@ -57,6 +68,9 @@ func (w *world) change() {
 	case n < 22:
 		w.down = n == 16
 	}
+	if w.rand.IntN(20) == 0 {
+		w.busy = !w.busy
+	}
 	w.now = w.now.Add(time.Duration(w.rand.IntN(24)+1) * time.Hour)
 }
 
@@ -65,7 +79,7 @@ func (w *world) observation() Observation {
 	if !w.down {
 		o.Digest = w.upstream
 		o.TagDeleted = w.upstream == ""
-		w.log = append(w.log, Candidate{w.upstream, w.now})
+		w.log = append(w.log, Candidate{Digest: w.upstream, Since: w.now})
 	}
 	return o
 }
@@ -97,6 +111,34 @@ func (w *world) standing() (indexes []int) {
 	return indexes
 }
 
+// isStable reports whether upstream showed the digest of a sighting again after the minimum
+// lifetime.
+func (w *world) isStable(sighting int) bool {
+	first := w.log[sighting]
+	return slices.ContainsFunc(w.log[sighting:], func(later Candidate) bool {
+		return later.Digest == first.Digest && later.Since.Sub(first.Since) >= w.rules.MinLifetime
+	})
+}
+
+// eligible returns the standing sightings that may be served once they are due.
+func (w *world) eligible() (indexes []int) {
+	var run []int // the short-lived digests since the last stable one
+	for _, i := range w.standing() {
+		switch d := w.log[i].Digest; {
+		case w.blocked[d] || w.knownDeleted[d]:
+		case w.isStable(i):
+			indexes = append(indexes, i)
+			run = nil
+		default:
+			run = append(run, i)
+		}
+	}
+	if len(run) < restlessMoves {
+		run = slices.DeleteFunc(run, func(i int) bool { return w.log[i].Digest != w.upstream })
+	}
+	return append(indexes, run...)
+}
+
 // expected returns the digest that the rules demand, and the rule.
 func (w *world) expected() (digest.Digest, string) {
 	current := Tag{Served: w.served}.Current()
@@ -108,10 +150,14 @@ func (w *world) expected() (digest.Digest, string) {
 		w.moved = len(w.log)
 		return w.upstream, "a return takes effect at once"
 	}
-	for _, i := range slices.Backward(w.standing()) {
+	for _, i := range slices.Backward(w.eligible()) {
 		c := w.log[i]
 		isDue := current == "" || w.blocked[current] || w.now.Sub(c.Since) >= testDelay
-		if isDue && !w.blocked[c.Digest] && w.check(c.Digest) == Present {
+		if !isDue {
+			continue
+		}
+		w.knownDeleted[c.Digest] = w.check(c.Digest) == Deleted
+		if w.check(c.Digest) == Present {
 			w.served = append(w.served, c.Digest)
 			w.moved = i + 1
 			return c.Digest, "the newest due candidate is served"
@@ -122,14 +168,14 @@ func (w *world) expected() (digest.Digest, string) {
 
 func simulate(seed uint64, next decision) error {
 	w := &world{
-		rand: rand.New(rand.NewPCG(seed, 0)), now: time.Unix(0, 0),
+		rand: rand.New(rand.NewPCG(seed, 0)), now: time.Unix(0, 0), rules: rulesFor(seed), knownDeleted: map[digest.Digest]bool{},
 		deleted: map[digest.Digest]bool{}, blocked: map[digest.Digest]bool{}, refused: map[digest.Digest]bool{},
 	}
 	w.push()
 	var tag Tag
 	for step := range 80 {
 		before, printed := tag, fmt.Sprint(tag)
-		tag = next(tag, w.observation(), testDelay)
+		tag = next(tag, w.observation(), w.rules)
 		if fmt.Sprint(before) != printed {
 			return errors.New("the previous state was modified")
 		}
@@ -152,14 +198,25 @@ func simulateAll(next decision) error {
 
 func TestModel(t *testing.T) { require.NoError(t, simulateAll(Tag.Next)) }
 
+func withStability(waiting []Candidate, stable bool) []Candidate {
+	waiting = slices.Clone(waiting)
+	for i := range waiting {
+		waiting[i].Stable = stable
+	}
+	return waiting
+}
+
 func TestModelFindsPlantedBugs(t *testing.T) {
 	// Each bug distorts the input of the decision.
 	for name, distort := range map[string]func(*Tag, *Observation){
-		"a deleted candidate matures": func(_ *Tag, o *Observation) { o.Check = func(digest.Digest) Availability { return Present } },
-		"a deleted tag is an outage":  func(_ *Tag, o *Observation) { o.TagDeleted = false },
-		"an outage is a deleted tag":  func(_ *Tag, o *Observation) { o.TagDeleted = o.Digest == "" },
-		"a return is a new digest":    func(t *Tag, _ *Observation) { t.Served = t.Served[max(0, len(t.Served)-1):] },
-		"only the newest one waits":   func(t *Tag, _ *Observation) { t.Waiting = t.Waiting[max(0, len(t.Waiting)-1):] },
+		"a deleted candidate matures":  func(_ *Tag, o *Observation) { o.Check = func(digest.Digest) Availability { return Present } },
+		"a deleted tag is an outage":   func(_ *Tag, o *Observation) { o.TagDeleted = false },
+		"an outage is a deleted tag":   func(_ *Tag, o *Observation) { o.TagDeleted = o.Digest == "" },
+		"a return is a new digest":     func(t *Tag, _ *Observation) { t.Served = t.Served[max(0, len(t.Served)-1):] },
+		"only the newest one waits":    func(t *Tag, _ *Observation) { t.Waiting = t.Waiting[max(0, len(t.Waiting)-1):] },
+		"stability is forgotten":       func(t *Tag, _ *Observation) { t.Waiting = withStability(t.Waiting, false) },
+		"a short-lived image matures":  func(t *Tag, _ *Observation) { t.Waiting = withStability(t.Waiting, true) },
+		"a skipped image is forgotten": func(t *Tag, _ *Observation) { t.Waiting = t.Prospects(Rules{MinLifetime: testLifetime}) },
 		"a failed check is a deletion": func(_ *Tag, o *Observation) {
 			check := o.Check
 			o.Check = func(d digest.Digest) Availability {
@@ -188,26 +245,31 @@ func TestModelFindsPlantedBugs(t *testing.T) {
 			}
 		},
 	} {
-		err := simulateAll(func(tag Tag, o Observation, delay time.Duration) Tag {
+		err := simulateAll(func(tag Tag, o Observation, rules Rules) Tag {
 			distort(&tag, &o)
-			return tag.Next(o, delay)
+			return tag.Next(o, rules)
 		})
 		require.Error(t, err, name)
 	}
 }
 
-// A tag that moves more often than it can have candidates still advances, with a bounded state.
+// A tag that always moves within its minimum lifetime, or more often than it can have candidates,
+// still advances, with a bounded state.
 func TestRestlessTagAdvances(t *testing.T) {
-	var tag Tag
-	pushed := make(map[digest.Digest]time.Time)
-	o := Observation{Time: time.Unix(0, 0), IsBlocked: func(digest.Digest) bool { return false }, Check: func(digest.Digest) Availability { return Present }}
-	for i := range 3000 {
-		o.Time = o.Time.Add(10 * time.Minute)
-		o.Digest = digest.FromString(fmt.Sprint(i))
-		pushed[o.Digest] = o.Time
-		tag = tag.Next(o, testDelay)
-		require.LessOrEqual(t, len(tag.Served), maxServed)
-		require.LessOrEqual(t, len(tag.Waiting), maxWaiting)
-		require.LessOrEqual(t, o.Time.Sub(pushed[tag.Current()]), 2*testDelay)
+	for _, rules := range []Rules{rulesFor(0), rulesFor(1)} {
+		for _, period := range []time.Duration{10 * time.Minute, 6 * time.Hour, testLifetime - time.Hour} {
+			var tag Tag
+			pushed := make(map[digest.Digest]time.Time)
+			o := Observation{Time: time.Unix(0, 0), IsBlocked: func(digest.Digest) bool { return false }, Check: func(digest.Digest) Availability { return Present }}
+			for i := range 2000 {
+				o.Time = o.Time.Add(period)
+				o.Digest = digest.FromString(fmt.Sprint(i))
+				pushed[o.Digest] = o.Time
+				tag = tag.Next(o, rules)
+				require.LessOrEqual(t, len(tag.Served), maxServed)
+				require.LessOrEqual(t, len(tag.Waiting), maxWaiting)
+				require.LessOrEqual(t, o.Time.Sub(pushed[tag.Current()]), max(2*testDelay, 2*restlessMoves*period))
+			}
+		}
 	}
 }

@@ -25,8 +25,9 @@ var ErrDamaged = errors.New(`the list of delayed tags is damaged, and may have l
 // Store keeps the states of tags in db.DelayedList, and is safe for concurrent use.
 //
 // Each digest of a tag is one list entry, named REPOSITORY:TAG@DIGEST. For a waiting digest, the
-// entry's field Size holds Candidate.Since, in nanoseconds since 1970. For a served digest, Size is
-// 0, and the timestamps of the entries give the order in which the digests were served.
+// entry's field Size holds Candidate.Since, in nanoseconds since 1970, and Value is stableMark if
+// the digest is stable. For a served digest, Size is 0, and the timestamps of the entries give the
+// order in which the digests were served.
 //
 // Registries that share the storage need no lock. Write appends only the entries that have changed,
 // and gives them the timestamp of the preceding Read. If a registry waits a long time for upstream
@@ -36,6 +37,9 @@ type Store struct {
 	records *store.Records
 	last    atomic.Pointer[store.List] // the result of the last successful read
 }
+
+// stableMark is ignored by versions without Rules.MinLifetime.
+const stableMark = "stable"
 
 // NewStore returns a Store. It does no I/O.
 func NewStore(records *store.Records) *Store { return &Store{records: records} }
@@ -100,11 +104,15 @@ func (s *Store) Write(ctx context.Context, old Stored, next Tag) error {
 		entries = append(entries, format.Add(name(next.Current()), old.read))
 	}
 	for _, c := range next.Waiting {
-		if old.Position(c.Digest) < 0 {
-			e := format.Add(name(c.Digest), old.read)
-			e.Size = uint64(max(c.Since.UnixNano(), 1))
-			entries = append(entries, e)
+		if i := old.Position(c.Digest); i >= 0 && old.Waiting[i].Stable == c.Stable {
+			continue
 		}
+		e := format.Add(name(c.Digest), old.read)
+		e.Size = uint64(max(c.Since.UnixNano(), 1))
+		if c.Stable {
+			e.Value = []byte(stableMark)
+		}
+		entries = append(entries, e)
 	}
 	kept := next.digests()
 	for _, d := range old.digests() {
@@ -158,7 +166,7 @@ func decode(list *store.List, prefix string) (tags []Stored) {
 			t.Served = append(t.Served, d)
 			t.Moved = e.Timestamp.Time()
 		} else {
-			t.Waiting = append(t.Waiting, Candidate{d, time.Unix(0, int64(e.Size))})
+			t.Waiting = append(t.Waiting, Candidate{Digest: d, Since: time.Unix(0, int64(e.Size)), Stable: string(e.Value) == stableMark})
 		}
 	}
 	return tags

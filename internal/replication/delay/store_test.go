@@ -39,10 +39,10 @@ func mustRead(t *testing.T, s *Store, tag string) Stored {
 func TestModelWithStorage(t *testing.T) {
 	stores, r := newStores(t), rand.New(rand.NewPCG(1, 0))
 	for seed := range uint64(25) { // The names of some tags begin with those of others.
-		require.NoError(t, simulate(seed, func(_ Tag, o Observation, delay time.Duration) Tag {
+		require.NoError(t, simulate(seed, func(_ Tag, o Observation, rules Rules) Tag {
 			s := stores[r.IntN(2)]
 			old := mustRead(t, s, fmt.Sprint(seed))
-			next := old.Next(o, delay)
+			next := old.Next(o, rules)
 			require.NoError(t, s.Write(t.Context(), old, next))
 			return next
 		}))
@@ -56,7 +56,7 @@ func TestSlowComparisonDoesNotUndoARelease(t *testing.T) {
 	slow := mustRead(t, stores[0], "1")
 	old := mustRead(t, stores[1], "1")
 	require.NoError(t, stores[1].Write(t.Context(), old, old.Serve(fix)))
-	require.NoError(t, stores[0].Write(t.Context(), slow, Tag{Served: slow.Served, Waiting: []Candidate{{fix, time.Now()}}}))
+	require.NoError(t, stores[0].Write(t.Context(), slow, Tag{Served: slow.Served, Waiting: []Candidate{{Digest: fix, Since: time.Now()}}}))
 	require.Equal(t, Tag{Served: []digest.Digest{first, fix}}, mustRead(t, stores[0], "1").Tag)
 }
 

@@ -1,6 +1,11 @@
 // Package delay decides which digest a mirror serves for a tag that has moved upstream. A hijacked
 // tag is usually restored within hours, so the mirror follows a move only after a delay.
 //
+// Upstream may also repair a tag with a new image, and keep the hijacker's image. With
+// Rules.MinLifetime, such a short-lived image is skipped. A digest is stable once the mirror has
+// seen the tag point to it at least MinLifetime after the first sighting. A tag is restless if it
+// keeps moving too quickly for any digest to become stable.
+//
 // The decision is a pure function (Tag.Next). Its state is stored apart from the cached images
 // (Store), so that it survives their eviction, and is part of the backup.
 package delay
@@ -19,7 +24,19 @@ const (
 	// new digest replaces the newest waiting digest, so that the older digests still reach the end
 	// of their delay.
 	maxWaiting = 100
+	// restlessMoves is how many digests in a row that are not stable make a tag restless. It
+	// exceeds the number of moves that a hijack and its repair are likely to cause.
+	restlessMoves = 5
 )
+
+// Rules say when a tag moves.
+type Rules struct {
+	// Delay is how long a digest waits.
+	Delay time.Duration
+	// MinLifetime, unless it is 0, lets only stable digests be served, except by a restless tag. It
+	// must not exceed Delay.
+	MinLifetime time.Duration
+}
 
 // Tag is the state of a delayed tag. The zero value is a tag that has never been served. Methods
 // return a new state, and do not modify the receiver's slices.
@@ -37,6 +54,7 @@ type Tag struct {
 type Candidate struct {
 	Digest digest.Digest
 	Since  time.Time // when this registry first saw the tag with this digest
+	Stable bool      // never set without Rules.MinLifetime
 }
 
 // Availability says whether upstream still has an image.
@@ -78,7 +96,7 @@ func (t Tag) Current() digest.Digest {
 //
 // The delay is skipped if the tag serves no digest yet, or if its current digest is blocked. The
 // tag never switches if the request to upstream has failed, or if upstream has deleted the tag.
-func (t Tag) Next(o Observation, delay time.Duration) Tag {
+func (t Tag) Next(o Observation, rules Rules) Tag {
 	t = t.observe(o)
 	t.Waiting = slices.DeleteFunc(slices.Clone(t.Waiting), func(c Candidate) bool { return o.IsBlocked(c.Digest) })
 	if o.Digest == "" {
@@ -86,10 +104,17 @@ func (t Tag) Next(o Observation, delay time.Duration) Tag {
 		// digests. Do not begin to serve one of them.
 		return t
 	}
+	t = t.markStable(o, rules.MinLifetime)
+	lastStable := t.lastStable()
+	isRestless := len(t.Waiting)-1-lastStable >= restlessMoves
 	hasUsableImage := t.Current() != "" && !o.IsBlocked(t.Current())
 	for i := len(t.Waiting) - 1; i >= 0; i-- {
 		c := t.Waiting[i]
-		if hasUsableImage && o.Time.Sub(c.Since) < delay {
+		if hasUsableImage && o.Time.Sub(c.Since) < rules.Delay {
+			continue
+		}
+		isShortLived := rules.MinLifetime > 0 && !c.Stable && c.Digest != o.Digest
+		if isShortLived && (!isRestless || i < lastStable) {
 			continue
 		}
 		availability := Present
@@ -125,9 +150,41 @@ func (t Tag) observe(o Observation) Tag {
 		t.Waiting = t.Waiting[:position+1]
 	default:
 		kept := t.Waiting[:min(len(t.Waiting), maxWaiting-1)]
-		t.Waiting = append(slices.Clone(kept), Candidate{o.Digest, o.Time})
+		t.Waiting = append(slices.Clone(kept), Candidate{Digest: o.Digest, Since: o.Time})
 	}
 	return t
+}
+
+// markStable marks upstream's current digest if it has become stable.
+func (t Tag) markStable(o Observation, minLifetime time.Duration) Tag {
+	i := t.Position(o.Digest)
+	if minLifetime > 0 && i >= 0 && o.Time.Sub(t.Waiting[i].Since) >= minLifetime {
+		t.Waiting = slices.Clone(t.Waiting)
+		t.Waiting[i].Stable = true
+	}
+	return t
+}
+
+// lastStable returns the index in Waiting of the newest stable digest, or -1.
+func (t Tag) lastStable() int {
+	for i, c := range slices.Backward(t.Waiting) {
+		if c.Stable {
+			return i
+		}
+	}
+	return -1
+}
+
+// Prospects returns the waiting digests, except for the short-lived ones that a stable digest has
+// followed. Those stay in Waiting only so that a return to one of them is recognized.
+func (t Tag) Prospects(rules Rules) (list []Candidate) {
+	lastStable := t.lastStable()
+	for i, c := range t.Waiting {
+		if rules.MinLifetime == 0 || c.Stable || i > lastStable {
+			list = append(list, c)
+		}
+	}
+	return list
 }
 
 // Serve returns a new state in which d is the digest that the tag serves. Of the waiting digests,

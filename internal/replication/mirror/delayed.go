@@ -22,6 +22,10 @@ const maxClockSkew = time.Minute
 // signatures or attestations are never delayed, because clients need their current content.
 func (m *Mirror) isDelayed(tag string) bool { return m.opt.Delay > 0 && images.AttachedTo(tag) == "" }
 
+func (m *Mirror) delayRules() delay.Rules {
+	return delay.Rules{Delay: m.opt.Delay, MinLifetime: m.opt.MinLifetime}
+}
+
 // delayedManifest returns the manifest to serve for a tag to which Options.Delay applies. Such a
 // tag keeps its previous image for a while after it has moved upstream. cached is the manifest of
 // the cached tag, or nil if the tag is not cached. If upstream fails, delayedManifest returns the
@@ -138,7 +142,7 @@ func (m *Mirror) advance(ctx context.Context, repository, tag string) (now advan
 			now.checkErr = err
 			return delay.Unknown
 		},
-	}, m.opt.Delay)
+	}, m.delayRules())
 	if err := m.writeDelayed(ctx, old, next); err != nil {
 		return now, err
 	}

@@ -29,7 +29,8 @@ const (
 // delayedTag is a movingTag with a delay and a running poller.
 type delayedTag struct {
 	*movingTag
-	registries *mirror.Registries
+	registries  *mirror.Registries
+	minLifetime time.Duration // applies from the next start
 }
 
 // withDelayedTag runs a test in a synctest bubble, after a client has pulled the tag's first image.
@@ -50,7 +51,8 @@ func (m *delayedTag) start(delay time.Duration) {
 	time.Sleep(time.Second)
 	var err error
 	m.registries, err = mirror.NewRegistries(m.store, []mirror.Registry{{Options: mirror.Options{
-		Name: m.name, URL: "http://upstream.example", CheckInterval: checkInterval, Delay: delay, Dial: m.network.dial, Lookup: lookupInMemory,
+		Name: m.name, URL: "http://upstream.example", CheckInterval: checkInterval, Delay: delay, MinLifetime: m.minLifetime,
+		Dial: m.network.dial, Lookup: lookupInMemory,
 	}}})
 	require.NoError(m.t, err)
 	m.Mirror = m.registries.Mirrors()[0]
@@ -230,6 +232,29 @@ func TestDelayDoesNotProlongAHijack(t *testing.T) {
 		m.block(m.move())
 		m.mustPull("amd64", fix)
 		require.Empty(t, m.waiting())
+	})
+}
+
+// Upstream repairs a hijacked tag with a new image, and keeps the hijacker's image.
+func TestShortLivedImageIsSkipped(t *testing.T) {
+	withDelayedTag(t, func(t *testing.T, m *delayedTag, first digest.Digest) {
+		m.minLifetime = 3 * time.Hour
+		m.start(testDelay)
+		hijacked := m.move()
+		m.mustPull("amd64", first)
+		time.Sleep(2 * time.Hour)
+		repaired := m.move()
+		m.mustPull("amd64", first)
+		require.Equal(t, []digest.Digest{hijacked, repaired}, m.waiting())
+
+		time.Sleep(4 * time.Hour)
+		m.move()
+		m.start(testDelay)
+		require.NotContains(t, m.waiting(), hijacked)
+		time.Sleep(5 * time.Hour)
+		m.mustPull("amd64", first)
+		time.Sleep(2 * time.Hour)
+		m.mustPull("amd64", repaired)
 	})
 }
 

@@ -56,6 +56,9 @@ type Options struct {
 	// Delay is how long a cached tag keeps its old digest after the tag has moved upstream. The
 	// default, 0, means no delay. A delay works only if Name is set.
 	Delay time.Duration
+	// MinLifetime makes a delayed tag skip an image that upstream replaces sooner (see
+	// delay.Rules). The default, 0, skips no image.
+	MinLifetime time.Duration
 	// FollowDeletions deletes a tag when upstream no longer has it. Otherwise the tag stays until
 	// it is evicted.
 	FollowDeletions bool

@@ -34,7 +34,7 @@ func (r *Registries) Waiting(ctx context.Context, repository string) ([]delay.Im
 			if !m.has(m.cache.upstreamName(t.Repository)) {
 				continue
 			}
-			for _, c := range t.Waiting {
+			for _, c := range t.Prospects(m.delayRules()) {
 				since := c.Since.UTC().Truncate(time.Second)
 				list = append(list, delay.Image{Repository: t.Repository, Tag: t.Name, Digest: c.Digest, Served: t.Current(), Since: since, Until: since.Add(m.opt.Delay)})
 			}
