@@ -255,6 +255,7 @@ health:
 #      check: 1m                    # between two checks of a tag with upstream
 #      keep: 90d                    # after the last pull; default: as long as there is space
 #      delay: 3d                    # a moved tag keeps its previous image this long; default: 0
+#      minlifetime: 12h             # a delayed tag skips an image that upstream replaces sooner; default: 0
 #      followdeletions: false
 #bucket:                  # continuous backup to S3: see docs/bucket.md
 #  url: s3://images/production

@@ -329,6 +329,9 @@ func (d *decoder) checkMirror(c *Config) {
 		if d.given(key+"keep") && r.Keep < time.Hour {
 			d.bad(key+"keep", d.places[key+"keep"].value, "a time of at least 1h, as in 90d or 720h")
 		}
+		if r.Delay > 0 && r.MinLifetime > r.Delay {
+			d.bad(key+"minlifetime", d.places[key+"minlifetime"].value, "a time that is not longer than delay, as in 12h")
+		}
 		if r.Exec != nil && r.Exec.Command == "" {
 			d.missing(key+"exec.command", "; give a credential helper, such as docker-credential-ecr-login")
 		}

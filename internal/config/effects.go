@@ -120,6 +120,7 @@ func (d *decoder) checkUpstreamEffects(c *Config) {
 		section := fmt.Sprintf("mirror.registries[%d].", i)
 		d.noEffect(r.Exec != nil, helper, section, "username", "password")
 		d.noEffect(r.Username+r.Password+r.PasswordFile == "" && r.Exec == nil, "without a login for this registry", section, "private")
+		d.noEffect(r.Delay == 0, "without a delay for this registry", section, "minlifetime")
 		d.emptyMeansAll(section+"repositories", r.Repositories)
 	}
 	for i, f := range c.Follow {

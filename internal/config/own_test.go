@@ -74,6 +74,7 @@ func TestMirroredRegistries(t *testing.T) {
 		"mirror: {space: 500GiB}":                                                                    "mirror.space",
 		"mirror: {space: 0, registries: [{name: docker.io}]}":                                        "mirror.space",
 		"mirror: {registries: [{name: docker.io, keep: 5m}]}":                                        "mirror.registries[0].keep",
+		"mirror: {registries: [{name: docker.io, delay: 1d, minlifetime: 2d}]}":                      "not longer than delay",
 		"mirror: {registries: [{name: a.org, url: '127.0.0.1:5000'}]}":                               "mirror.registries[0].url: bad value",
 		"mirror: {registries: [{name: a.org, repositories: ['a.org/b/*']}]}":                         "mirror.registries[0].repositories: bad value \"a.org/b/*\"; expected a name without a.org/, such as b/*",
 		"mirror: {registries: [{name: a.org, private: ['a.org/b/*']}]}":                              "mirror.registries[0].private: bad value",

@@ -301,6 +301,7 @@ type MirroredRegistry struct {
 	Check           *time.Duration // how often tags are revalidated; default: one minute
 	Keep            time.Duration  `is:"age"`                  // how long an image stays cached after its last pull; 0 means as long as there is space
 	Delay           time.Duration  `is:"age" json:",omitzero"` // how long the previous image is still served after a tag has moved upstream
+	MinLifetime     time.Duration  `is:"age" json:",omitzero"` // a delayed tag skips an image that upstream replaces sooner; 0 skips none
 	FollowDeletions bool
 }
 

@@ -39,7 +39,7 @@ func MirroredRegistries(c *config.Config, space *mirrorcache.Cache, log *slog.Lo
 		r := &c.Mirror.Registries[i]
 		one := mirror.Registry{Options: mirror.Options{
 			Name: r.Name, URL: r.Address(), CheckInterval: r.CheckEvery(), FollowDeletions: r.FollowDeletions, ReadOnly: ReadOnly(c), Space: space,
-			Delay: r.Delay, Private: policy.Patterns(r.Private).Match, Logger: log.With("registry", r.Name),
+			Delay: r.Delay, MinLifetime: r.MinLifetime, Private: policy.Patterns(r.Private).Match, Logger: log.With("registry", r.Name),
 		}}
 		if len(r.Repositories) > 0 {
 			one.Has = policy.Patterns(r.Repositories).Match
