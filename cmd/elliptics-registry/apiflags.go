@@ -87,12 +87,18 @@ func (f *apiFlags) readLogin(ctx context.Context, address string) (user, passwor
 // returns other errors unchanged.
 func explainAPIError(err error) error {
 	var untrusted *tls.CertificateVerificationError
+	var invalid x509.CertificateInvalidError
+	var wrongName x509.HostnameError
 	switch {
+	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
+		return fmt.Errorf("%w; renew the certificate of the registry or of its proxy, or correct this machine's clock", err)
+	case errors.As(err, &wrongName):
+		return fmt.Errorf("%w; use a name of the certificate in the URL, or install a certificate for this name", err)
 	case errors.As(err, &untrusted):
 		return fmt.Errorf("%w; if the registry has a private CA, pass the CA's certificate with --ca", err)
 	case errors.Is(err, http.ErrSchemeMismatch):
 		return fmt.Errorf("%w; if the registry has no TLS, begin the URL with http://", err)
-	case apiclient.Status(err) == http.StatusUnauthorized:
+	case apiclient.Status(err) == http.StatusUnauthorized && !apiclient.IsLoginUnchecked(err):
 		return cli.Usagef("%s; give a valid token with --token-file, or use \"docker login\"", strings.TrimSuffix(err.Error(), "."))
 	}
 	return err

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"text/tabwriter"
 
@@ -24,7 +25,7 @@ import (
 
 const statusHelp = `List the problems of the registry at URL, each with its cause and its remedy. The login needs the
 permission admin. In a cluster, the machine that answers asks all the others, so URL can be that
-of a load balancer.
+of a load balancer. Notices, such as a single failure, do not affect the exit status.
 
 Without a URL, check the registry that runs on this machine. That needs no login, but access to
 its data directory. A registry without a data directory needs a login.
@@ -55,6 +56,9 @@ func statusCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if status.Notices == nil { // Older registries have no notices.
+				status.Notices = []problem.Problem{}
+			}
 			if asJSON {
 				err = (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), status)
 			} else {
@@ -79,7 +83,11 @@ func remoteStatus(ctx context.Context, api *apiFlags, address string) (problem.S
 	}
 	defer client.Close()
 	status, err := client.Problems(ctx)
-	return completeStatus(ctx, client, status, err, `Read its log, or run "status" without a URL on its machine.`)
+	status, err = completeStatus(ctx, client, status, err, `Read its log, or run "status" without a URL on its machine.`)
+	if err != nil {
+		return status, err
+	}
+	return server.WithServedCertificate(status, client.Certificate()), nil
 }
 
 func localStatus(ctx context.Context, flags *settingsFlags, api *apiFlags) (status problem.Status, err error) {
@@ -143,7 +151,8 @@ func statusKey(settings *config.Settings) (string, error) {
 //
 // If the request failed with an HTTP error other than 403, completeStatus queries /readyz, which
 // needs no login and may explain the failure. If /readyz says that the registry is unavailable, the
-// returned status reports that as a problem, with remedy as the advice for the user.
+// returned status reports that as a problem, with remedy as the advice for the user. It does the
+// same if the registry cannot check the login, as without a quorum.
 func completeStatus(ctx context.Context, client *apiclient.Client, status problem.Status, err error, remedy string) (problem.Status, error) {
 	switch code := apiclient.Status(err); {
 	case err == nil && status.Verdict == "":
@@ -158,6 +167,8 @@ func completeStatus(ctx context.Context, client *apiclient.Client, status proble
 	switch {
 	case readyErr == nil && !ready && len(reasons) > 0:
 		p = server.Unavailable.New("The registry is unavailable: "+strings.Join(reasons, "; "), remedy)
+	case apiclient.IsLoginUnchecked(err):
+		p = server.Unavailable.New("The registry cannot check the login: "+cmp.Or(strings.Join(reasons, "; "), "its storage, password file, or issuer fails"), remedy)
 	case readyErr == nil && ready && apiclient.Status(err) == http.StatusNotFound:
 		p = problem.Incomplete.New("The registry has no status at this URL. Its health check reports: "+cmp.Or(strings.Join(reasons, "; "), "ok"),
 			"If it runs an earlier version, upgrade it. If it has an http.prefix, add that to the URL.")
@@ -170,7 +181,7 @@ func completeStatus(ctx context.Context, client *apiclient.Client, status proble
 func printStatus(out io.Writer, status problem.Status) error {
 	t := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(t, status.Summary())
-	for _, p := range status.Problems {
+	for _, p := range slices.Concat(status.Problems, status.Notices) {
 		cause := p.Cause
 		if len(p.Machines) > 0 {
 			cause = "On " + strings.Join(p.Machines, ", ") + ": " + cause

@@ -36,7 +36,7 @@ func requireHealthy(t *testing.T, args ...string) {
 		t.Skip("the disk of this machine is nearly full")
 	}
 	require.Zero(t, r.status, "%v: %s%s", args, r.out, r.errOut)
-	require.Regexp(t, `^No problems( in 3 machines)?\nVersion: \S+\n$`, r.out)
+	require.Regexp(t, `^No problems( in 3 machines)?\n(notice .*\n .*\n)*Version: \S+\n$`, r.out)
 }
 
 func TestNewRegistriesAreHealthy(t *testing.T) {
@@ -105,7 +105,7 @@ func TestStatus(t *testing.T) {
 	require.NoError(t, err)
 	problemtest.Registry{URL: m.base, User: "token", Password: strings.TrimSpace(string(secret))}.Await(t, "config-reload-failed")
 	require.NoError(t, os.Rename(m.config+".moved", m.config))
-	require.Regexp(t, `^1 problem\nwarning  config-reload-failed  The reload .*\n +Correct the error.*\nVersion: `, run(cli.StatusProblems, "status", "--config", m.config).out)
+	require.Regexp(t, `^1 problem\nwarning  config-reload-failed  The reload .*\n +Correct the error.*\n(notice .*\n .*\n)*Version: `, run(cli.StatusProblems, "status", "--config", m.config).out)
 	var status problem.Status
 	require.NoError(t, json.Unmarshal([]byte(run(cli.StatusProblems, "status", m.base, "--token-file", admin, "--json").out), &status))
 	require.Equal(t, "warning", status.Verdict)
@@ -224,6 +224,9 @@ func TestProblemsOfMaintenance(t *testing.T) {
 	if resp, err := http.Get(m.base + "/v2/app/blobs/" + digest.FromString(layer).String()); err == nil {
 		resp.Body.Close()
 	}
+	status.Await(t, "storage-content-lost")
+	m.restart(func(config string) string { return config })
+	m.await("/readyz")
 	status.Rehearse(t, "storage-content-lost", func(problem.Problem) { m.run(cli.StatusProblems, "fsck", "--repair") })
 	status.Rehearse(t, "maintenance-damage-left", func(problem.Problem) {
 		pushTestImage(t, members)

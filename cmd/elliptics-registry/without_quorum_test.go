@@ -61,6 +61,12 @@ func TestAccessWithoutQuorum(t *testing.T) {
 	require.Equal(t, http.StatusServiceUnavailable, first(m.get(byDigest, token)))
 	require.Equal(t, http.StatusOK, first(m.get("/v2/example.com/app/manifests/"+image.String(), "s3cr3t")))
 	require.Equal(t, http.StatusOK, first(m.get("/v2/example.com/app/blobs/"+digest.FromString("{}").String(), "s3cr3t")))
+
+	// "status" blames the quorum, and not the token.
+	tokenFile := filepath.Join(t.TempDir(), "token")
+	require.NoError(t, os.WriteFile(tokenFile, []byte(token), 0o600))
+	status := runProgram(t, nil, "status", m.base, "--token-file", tokenFile)
+	require.Regexp(t, `critical +registry-unavailable .*quorum`, status.out, status.errOut)
 }
 
 // If the operator has opted in to all stale reads, stored tokens and tags work without a quorum

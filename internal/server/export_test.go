@@ -1,11 +1,14 @@
 package server
 
 import (
+	"context"
 	"log/slog"
 	"net/http"
 	"testing"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/webhook"
 )
 
@@ -34,3 +37,20 @@ func (s *Server) SetDefaultAccessLog(log *slog.Logger) {
 
 // WithoutGracePeriods makes a registry report its problems at once. It must be called before Run.
 func WithoutGracePeriods(s *Server) { s.monitor.grace = gracePeriods{} }
+
+// WithFailureLimits returns a function that sets when failed requests and logged errors become
+// problems, and when they end. The function must be called before Run.
+func WithFailureLimits(limits failure.Limits) func(*Server) {
+	return func(s *Server) {
+		s.failures.requests.SetLimits(limits)
+		s.failures.logged.SetLimits(limits)
+	}
+}
+
+// WithoutDirectChecks leaves only the recent failures in the status. It must be called before Run.
+func WithoutDirectChecks(s *Server) {
+	s.monitor.close()
+	s.monitor.shared = problem.NewMonitor()
+	s.monitor.local = problem.NewMonitor(problem.Source{Name: "the recent failures", Check: s.failureProblems})
+	s.monitor.explainsFailures = func(context.Context) bool { return false }
+}

@@ -23,14 +23,18 @@ type exchange struct {
 	user       string // "" without authentication
 	refused    string // why the credentials or permissions were not sufficient, or ""
 	began      time.Time
+	// awaitsVerdict is true if a pull rule has asked the client to retry, as before the first scan.
+	awaitsVerdict bool
 
 	// The following fields are set when the request ends.
 	status  int    // the HTTP status that was sent to the client
 	digest  string // the digest of the manifest that was sent or stored, or ""
 	in, out int64
 	took    time.Duration
-	cut     bool // the request's body ended prematurely
-	aborted bool // the response was incomplete
+	cut     bool  // the request's body ended prematurely
+	aborted bool  // the response was incomplete
+	broken  bool  // the handler has aborted the response, although the client was still reading
+	err     error // why the registry API has failed the request, or nil
 }
 
 // observer is notified of all requests. It must not block. When a request begins, it may add values
@@ -78,6 +82,8 @@ func observe(next http.Handler, prefix string, proxies trustedProxies, observers
 		defer func() {
 			p := recover()
 			x.aborted = p != nil || out.failed
+			x.broken = p != nil && !out.failed
+			x.err = out.err
 			x.status = out.status
 			x.in = body.n
 			x.out = out.n
@@ -123,7 +129,11 @@ type countingResponse struct {
 	status int // 0 until it is sent
 	n      int64
 	failed bool
+	err    error
 }
+
+// RecordError implements api.ErrorRecorder.
+func (w *countingResponse) RecordError(err error) { w.err = err }
 
 func (w *countingResponse) WriteHeader(status int) {
 	if w.status == 0 && status >= 200 {

@@ -21,8 +21,18 @@ func (s *Server) problemSources() []problem.Source {
 	return []problem.Source{
 		{Name: "the storage", Check: s.storageProblems},
 		{Name: "the configuration", Check: s.reloadProblems},
+		{Name: "the configuration file", Check: s.configFileProblems, Interval: 5 * time.Second},
+		{Name: "the settings", Check: s.configNotices},
+		{Name: "the recent failures", Check: s.failureProblems},
+		{Name: "the data directory", Check: s.newDirectoryCheck()},
+		{Name: "the password file", Check: s.passwordProblems, Interval: 5 * time.Second},
+		{Name: "the administrators", Check: s.administratorProblems, Shared: true, Interval: checksInterval},
+		{Name: "the expired tokens", Check: s.expiredTokenProblems, Shared: true, Interval: checksInterval},
+		{Name: "the audit log", Check: s.auditProblems},
+		{Name: "the former backup", Check: s.droppedBackupProblems, Shared: true, Interval: checksInterval},
+		{Name: "the certificate's name", Check: s.certificateNameProblems},
 		{Name: "the background tasks", Check: s.taskProblems},
-		{Name: "lost content", Check: s.newContentCheck()},
+		{Name: "lost content", Check: s.lostContentProblems, Shared: true, Interval: 5 * time.Second},
 		{Name: "the cluster", Check: s.clusterProblems, Shared: true, Interval: 5 * time.Second},
 		{Name: "the backup", Check: s.backupProblems, Shared: true},
 		{Name: "the recovery", Check: s.recoveryProblems, Shared: true, Interval: 5 * time.Second},
@@ -54,6 +64,7 @@ type gracePeriods struct {
 	startup time.Duration // for conditions that are normal just after a start
 	task    time.Duration // for a background task that keeps failing
 	scan    time.Duration // for a scanner that sends no results although images await a scan
+	edit    time.Duration // for a changed configuration file that is not in effect
 }
 
 // monitor computes the status of the registry.
@@ -66,6 +77,13 @@ type monitor struct {
 	started       time.Time
 	grace         gracePeriods
 	members       atomic.Pointer[[]problem.Machine] // the cluster's members, as clusterProblems last saw them
+	// explainsFailures reports whether a critical problem accounts for the recent failures.
+	explainsFailures func(context.Context) bool
+	// readiness returns the response of /readyz.
+	readiness func(context.Context) Condition
+	// dismissals returns the IDs of the dismissed problems.
+	dismissals func(context.Context) ([]string, error)
+	dismissed  atomic.Pointer[[]string] // the last successful result of dismissals
 }
 
 func (s *Server) newMonitor() *monitor {
@@ -79,7 +97,8 @@ func (s *Server) newMonitor() *monitor {
 	}
 	return &monitor{
 		version: s.version, cluster: s.storage.Cluster, local: problem.NewMonitor(local...), shared: problem.NewMonitor(shared...),
-		started: time.Now(), grace: gracePeriods{startup: time.Minute, task: taskGrace, scan: time.Hour},
+		started: time.Now(), grace: gracePeriods{startup: time.Minute, task: taskGrace, scan: time.Hour, edit: time.Minute},
+		explainsFailures: s.hasOutage, readiness: s.ready.condition, dismissals: s.storage.Dismissals,
 	}
 }
 
@@ -87,7 +106,18 @@ func (m *monitor) isStarting() bool { return time.Since(m.started) < m.grace.sta
 
 // check runs all checks for problems now, and returns the resulting status.
 func (m *monitor) check(ctx context.Context) problem.Status {
-	return m.status(ctx, statusTimeout, (*problem.Monitor).Check)
+	status := m.status(ctx, statusTimeout, (*problem.Monitor).Check)
+	if status.Verdict != problem.OK || m.isStarting() {
+		return status
+	}
+	// The status must never be more optimistic than /readyz, even if no check knows the reason.
+	c := m.readiness(ctx)
+	if c.Status == statusOK {
+		return status
+	}
+	unexplained := problem.Incomplete.New("The health check reports: "+strings.Join(c.Reasons, "; "),
+		"Check the status again in a minute. If the problem remains, read the log.")
+	return problem.NewStatus(append(status.Notices, unexplained), status.Machines)
 }
 
 // recent returns the status for web pages and metrics. It is cheaper than the method check, because
@@ -108,16 +138,32 @@ func (m *monitor) status(ctx context.Context, timeout time.Duration, list func(*
 		}
 	}
 	problems := slices.Concat(local, <-shared)
+	m.dismiss(ctx, problems)
 	if members := m.members.Load(); members != nil {
 		return problem.NewStatus(problems, *members)
 	}
 	return problem.NewStatus(problems, []problem.Machine{{Version: m.version}})
 }
 
+// dismiss turns the dismissed problems into notices. If the dismissals cannot be read in time, it
+// uses the last known ones.
+func (m *monitor) dismiss(ctx context.Context, problems []problem.Problem) {
+	if !slices.ContainsFunc(problems, func(p problem.Problem) bool { return p.ID != "" }) {
+		return
+	}
+	if ids, err := m.dismissals(ctx); err == nil {
+		m.dismissed.Store(&ids)
+	}
+	if ids := m.dismissed.Load(); ids != nil {
+		problem.Dismiss(problems, *ids)
+	}
+}
+
 // report returns this machine's version and its own problems, for another cluster member that is
 // computing the status of the whole cluster.
 func (m *monitor) report(ctx context.Context) cluster.Report {
-	return cluster.Report{Version: m.version, Problems: m.local.Check(ctx)}
+	problems, notices := problem.SplitNotices(m.local.Check(ctx))
+	return cluster.Report{Version: m.version, Problems: problems, Notices: notices}
 }
 
 func (m *monitor) close() {

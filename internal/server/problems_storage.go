@@ -11,7 +11,6 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/metrics"
 )
 
 // Unavailable is the kind of problem that the status reports when the registry cannot serve pulls.
@@ -23,7 +22,6 @@ var (
 	storageReadOnly    = problem.Define("storage-read-only", problem.Critical)
 	storageFull        = problem.Define("storage-full", problem.Critical)
 	storageNearlyFull  = problem.Define("storage-nearly-full", problem.Warning)
-	contentLost        = problem.Define("storage-content-lost", problem.Critical)
 	damageLeft         = problem.Define("maintenance-damage-left", problem.Warning)
 	checkOverdue       = problem.Define("maintenance-overdue", problem.Warning)
 	taskFailing        = problem.Define("task-failing", problem.Warning)
@@ -82,31 +80,6 @@ func (s *Server) storageProblems(ctx context.Context) (list []problem.Problem, _
 		list = append(list, storageNearlyFull.New(fmt.Sprintf("Only %s of the disk is free.", humanize.IBytes(uint64(free))), freeSpace))
 	}
 	return list, nil
-}
-
-// newContentCheck returns a check for lost content, that is, content of which no replica has an
-// intact copy. The check reports a problem as soon as this process has quarantined such content. It
-// stops reporting after the next complete run of fsck. From then on, maintenanceProblems reports
-// any damage that remains.
-func (s *Server) newContentCheck() func(context.Context) ([]problem.Problem, error) {
-	var known uint64      // the number of quarantined records at the last check
-	var noticed time.Time // when newly quarantined content was last noticed; zero if never, or if fsck has completed since
-	return func(ctx context.Context) ([]problem.Problem, error) {
-		if n := s.host.records.Stats().Quarantined; n > known {
-			known = n
-			noticed = time.Now()
-		}
-		if noticed.IsZero() {
-			return nil, nil
-		}
-		runs, err := s.metrics.readChecks(ctx)
-		if slices.ContainsFunc(runs, func(r metrics.Check) bool { return r.Command == "fsck" && r.Complete && r.Ended.After(noticed) }) {
-			noticed = time.Time{}
-			return nil, nil
-		}
-		return []problem.Problem{contentLost.New("Stored content is damaged or missing in every replica.",
-			`Run "fsck --repair", and push the images that it lists again.`)}, err
-	}
 }
 
 // maintenanceProblems reports damage that the last run of fsck or scrub could not repair. It also

@@ -16,10 +16,6 @@ var (
 	recoveryIncomplete = problem.Define("recovery-incomplete", problem.Warning)
 )
 
-// incompleteFor is how long the registry's status warns that a recovery from the bucket could not
-// restore some images. The warning ends earlier if all of these images are pushed again.
-const incompleteFor = 24 * time.Hour
-
 // recoveryProblems reports what is still missing after the registry was restored from the bucket:
 // blobs that have not been copied back to the disk yet, and images that could not be restored.
 func (s *Server) recoveryProblems(ctx context.Context) (problems []problem.Problem, err error) {
@@ -33,7 +29,7 @@ func (s *Server) recoveryProblems(ctx context.Context) (problems []problem.Probl
 			`keep the bucket available, and wait; "bucket status" shows the progress`))
 	}
 	r := status.Recovery
-	if r == nil || time.Since(r.Time) > incompleteFor {
+	if r == nil {
 		return problems, nil
 	}
 	for _, p := range r.Problems {
@@ -44,7 +40,7 @@ func (s *Server) recoveryProblems(ctx context.Context) (problems []problem.Probl
 		if !replaced {
 			return append(problems, recoveryIncomplete.New(
 				fmt.Sprintf("the recovery from the bucket is incomplete, as for %s", p),
-				`push the images that "bucket status" lists again; otherwise, this warning ends a day after the recovery`)), nil
+				`push the images that "bucket status" lists again`).Dismissible(r.Time.UTC().Format(time.RFC3339))), nil
 		}
 	}
 	return problems, nil

@@ -8,6 +8,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
@@ -42,7 +43,7 @@ func (s *Server) Reload() error {
 	done := make([]string, 0, len(s.reloaders))
 	for _, r := range s.reloaders {
 		if err := r.reload(); err != nil {
-			s.log.Error("reload failed: this part is unchanged", "part", r.name, "error", err.Error())
+			failure.Uncounted(s.log).Error("reload failed: this part is unchanged", "part", r.name, "error", err.Error())
 			errs = append(errs, fmt.Errorf("reload: %s: %w", r.name, err))
 			problems = append(problems, reloadFailed.New(fmt.Sprintf("The reload of %s failed, so the previous settings still apply: %v", r.name, err),
 				"Correct the error, and reload the registry again with SIGHUP."))
@@ -80,6 +81,8 @@ func (s *Server) setRules(reloaded *config.Settings, log *slog.Logger) error {
 	if err := s.host.setRules(reloaded, log); err != nil {
 		return err
 	}
+	s.loaded.Store(reloaded)
+	s.failures.quotas.Clear() // If a quota is still full, the next refusal reports it again.
 	if c := s.storage.Cluster; c != nil {
 		c.SetLoaded(loadedSettings(s.settings, reloaded, s.host.pullRules.Trust()))
 	}

@@ -20,6 +20,7 @@ import (
 	"go.opentelemetry.io/otel"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
@@ -58,6 +59,8 @@ type Server struct {
 	ready      *readiness
 	metrics    *registryMetrics
 	monitor    *monitor
+	failures   *failures
+	losses     losses
 	pages      *web.Handler
 	search     *search.Index
 	flush      func() error // sends the last traces; nil without tracing
@@ -65,6 +68,7 @@ type Server struct {
 	reloading     sync.Mutex // serializes Reload
 	reloaders     []reloader
 	failedReloads atomic.Pointer[[]problem.Problem] // the result of the last reload
+	loaded        atomic.Pointer[config.Settings]   // the settings of the last successful reload, or of the start
 }
 
 const (
@@ -89,7 +93,10 @@ func New(ctx context.Context, s *config.Settings, log *slog.Logger) (_ *Server, 
 			"ignored", strings.Join(s.Ignored, "; "))
 	}
 	warn(s, log)
-	server := &Server{settings: s, config: s.Config, log: log, version: s.Version, failed: make(chan error, 3)}
+	failures := newFailures()
+	log = failure.Counting(log, failures.logged)
+	server := &Server{settings: s, config: s.Config, log: log, version: s.Version, failures: failures, failed: make(chan error, 3)}
+	server.loaded.Store(s)
 	defer func() {
 		if err != nil {
 			_ = server.close()
@@ -136,7 +143,10 @@ func New(ctx context.Context, s *config.Settings, log *slog.Logger) (_ *Server, 
 	}
 	if c := server.storage.Cluster; c != nil {
 		server.onReload("the secret of the cluster", c.Reload)
-		c.CompareSettings(func() map[string]string { return commonSettings(s) })
+		c.CompareSettings(func() map[string]string {
+			c.SetUsersChanged(server.passwordsChanged())
+			return commonSettings(s)
+		})
 		c.SetLoaded(loadedSettings(s, s, parts.trust))
 	}
 	if s.File != "" {
@@ -203,7 +213,7 @@ func (s *Server) listen(settings *config.Settings, checks *health.Registry) erro
 		return err
 	}
 	var err error
-	if s.tls, err = newServerTLS(settings.Config, s.log); err != nil {
+	if s.tls, err = newServerTLS(settings.Config, failure.Uncounted(s.log)); err != nil {
 		return err
 	}
 	if s.tls != nil {
@@ -257,7 +267,7 @@ func (s *Server) ShowPushes(out io.Writer) {
 
 // observers returns the observers that are notified of all requests.
 func (s *Server) observers() []observer {
-	list := []observer{&s.requests, s.metrics}
+	list := []observer{&s.requests, s.metrics, s.failures}
 	if s.requestLog != nil {
 		list = append(list, s.requestLog)
 	}
@@ -279,6 +289,7 @@ func (s *Server) Storage() *backend.Storage { return s.storage }
 func (s *Server) Run(ctx context.Context) error {
 	s.log.Info("serving", "address", s.listener.Addr().String(), "version", s.version)
 	s.handler = observe(s.handler, s.config.HTTP.Prefix, s.proxies, s.observers())
+	stopWatching := s.watchFailures(ctx)
 	close(s.starting.serves)
 	warnWithoutAuthentication(s.settings, s.listener.Addr(), s.log)
 	s.logWarning(systemd.Ready(s.status()))
@@ -292,6 +303,7 @@ func (s *Server) Run(ctx context.Context) error {
 		s.logWarning(systemd.Stopping("waiting for requests"))
 		err = s.requests.drain(s.http, s.config.HTTP.DrainTimeout, s.log)
 	}
+	stopWatching()
 	stopFollowing()
 	stopBackup()
 	return errors.Join(err, s.close())

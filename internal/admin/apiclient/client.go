@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -32,6 +33,7 @@ type Client struct {
 	base        *url.URL
 	credentials remote.Credentials
 	http        *http.Client
+	certificate atomic.Pointer[x509.Certificate] // the certificate of the last response
 }
 
 // New returns a Client for the registry whose URL is base. If rootCAs is nil, the Client trusts the
@@ -139,6 +141,9 @@ func (c *Client) send(ctx context.Context, target *url.URL, body []byte, refused
 		return err
 	}
 	defer response.Body.Close()
+	if response.TLS != nil && len(response.TLS.PeerCertificates) > 0 {
+		c.certificate.Store(response.TLS.PeerCertificates[0])
+	}
 	decoder := json.NewDecoder(io.LimitReader(response.Body, maxResponse))
 	if response.StatusCode != http.StatusOK {
 		refusal := &Error{Status: response.StatusCode}

@@ -3,10 +3,12 @@ package apiclient
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"net"
 	"net/http"
 	"net/url"
+	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
@@ -49,6 +51,17 @@ func (c *Client) Problems(ctx context.Context) (s problem.Status, err error) {
 		c.Close()
 	}
 	return s, err
+}
+
+// Certificate returns the TLS certificate with which the last response arrived, or nil. It belongs
+// to a proxy if one terminates TLS.
+func (c *Client) Certificate() *x509.Certificate { return c.certificate.Load() }
+
+// IsLoginUnchecked reports whether err means that the registry could not check the login, which may
+// well be valid. The JSON API responds with 401 in that case too, so only the message tells.
+func IsLoginUnchecked(err error) bool {
+	refusal, ok := errors.AsType[*Error](err)
+	return ok && strings.HasPrefix(refusal.Message, "the login cannot be checked now")
 }
 
 // GetRoot sends a GET request and decodes the JSON response into result. The path, such as /readyz,

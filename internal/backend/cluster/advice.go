@@ -168,8 +168,7 @@ func (s *Status) faults() []fault {
 		{func(m *State) bool { return !m.Complete }, ActionWait, "Wait for NAMES to catch up."},
 		{(*State).hasLoadedOtherSettings, ActionCopyConfig, "Give all machines the same configuration and key files. " +
 			"Then reload the registry on NAMES with SIGHUP, or restart it if more than the policy and the keys has changed."},
-		{func(m *State) bool { return len(m.Differs) > 0 }, ActionCopyConfig, "Copy the configuration and the password file from another machine to NAMES. " +
-			"Entering the same password again gives a different file."},
+		{func(m *State) bool { return len(m.Differs) > 0 }, ActionCopyConfig, s.copyAdvice()},
 	}
 }
 

@@ -91,13 +91,14 @@ type Cluster struct {
 	cancel context.CancelFunc
 	tasks  sync.WaitGroup
 
-	saving   sync.Mutex // serializes updateIdentity
-	own      atomic.Pointer[identity]
-	settings atomic.Pointer[map[string]string]
-	loaded   atomic.Pointer[map[string]string]
-	report   atomic.Pointer[func(context.Context) Report]
-	watched  atomic.Pointer[Status]
-	eviction atomic.Pointer[func() (evicts bool, bytes int64)]
+	saving       sync.Mutex // serializes updateIdentity
+	own          atomic.Pointer[identity]
+	settings     atomic.Pointer[map[string]string]
+	loaded       atomic.Pointer[map[string]string]
+	usersChanged atomic.Pointer[time.Time]
+	report       atomic.Pointer[func(context.Context) Report]
+	watched      atomic.Pointer[Status]
+	eviction     atomic.Pointer[func() (evicts bool, bytes int64)]
 
 	mu      sync.Mutex
 	members membership // the newest membership that this member knows

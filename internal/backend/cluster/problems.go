@@ -33,6 +33,8 @@ const (
 type Report struct {
 	Version  string            `json:"version"`
 	Problems []problem.Problem `json:"problems"`
+	// Notices has its own field, because older versions would take them for problems.
+	Notices []problem.Problem `json:"notices,omitempty"`
 }
 
 // ServeReport sets the function that produces this member's Report when another member asks for it.
@@ -73,7 +75,7 @@ func (c *Cluster) Check(ctx context.Context, version string, starting bool) ([]p
 	for i, report := range reports {
 		name := s.Machines[i].Name
 		machines = append(machines, problem.Machine{Name: name, Version: report.Version})
-		for _, p := range report.Problems {
+		for _, p := range slices.Concat(report.Problems, report.Notices) {
 			p.Machines = []string{name}
 			problems = append(problems, p)
 		}

@@ -29,6 +29,28 @@ func (c *Cluster) CompareSettings(read func() map[string]string) {
 	})
 }
 
+// SetUsersChanged sets the time at which this member's password file was last written.
+func (c *Cluster) SetUsersChanged(t time.Time) { c.usersChanged.Store(&t) }
+
+// copyAdvice returns the remedy for configuration files or password files that differ. It does not
+// advise copying the majority's files, which would undo a change that was made on one machine, such
+// as the removal of a user.
+func (s *Status) copyAdvice() string {
+	advice := "Compare the configuration and the password file of NAMES with those of the other machines. " +
+		"Copy the version that has all intended changes to every machine; an outdated copy would bring back removed users and rights. "
+	usersDiffer := slices.ContainsFunc(s.Machines, func(m State) bool { return slices.Contains(m.Differs, "users") })
+	if !usersDiffer {
+		return strings.TrimSpace(advice)
+	}
+	// A machine with an older version does not report the time, and may have the newest file.
+	isUnknown := func(m State) bool { return m.UsersChanged.IsZero() }
+	if !slices.ContainsFunc(s.Machines, isUnknown) {
+		newest := slices.MaxFunc(s.Machines, func(a, b State) int { return a.UsersChanged.Compare(b.UsersChanged) })
+		advice += "The password file on " + quote(newest.Name) + " is the newest. "
+	}
+	return advice + "Entering the same password again gives a different file."
+}
+
 // SetLoaded sets the digests of the settings that are in effect on this member. These digests can
 // differ between members even if their configuration files are equal: a file that the configuration
 // refers to may differ, or a member may not have reloaded its configuration.

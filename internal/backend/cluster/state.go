@@ -109,6 +109,8 @@ type State struct {
 	Settings map[string]string `json:"settings,omitempty"` // digests of the parts of the configuration; see CompareSettings
 	Loaded   map[string]string `json:"loaded,omitempty"`   // digests of the settings in effect; see SetLoaded
 	Differs  []string          `json:"differs,omitempty"`  // names of the settings that differ from the majority's
+	// UsersChanged is when the member's password file was last written. It is zero if unknown.
+	UsersChanged time.Time `json:"usersChanged,omitzero"`
 
 	raft configuration // the latest Raft configuration that the member has applied
 }
@@ -232,6 +234,9 @@ func (c *Cluster) Self() State {
 	s := State{ID: own.Member, Role: RoleLearner, Time: c.cfg.now(), Secrets: c.secrets.Len(), Replaces: own.Replaces}
 	if settings := c.settings.Load(); settings != nil {
 		s.Settings = *settings
+	}
+	if changed := c.usersChanged.Load(); changed != nil {
+		s.UsersChanged = *changed
 	}
 	if loaded := c.loaded.Load(); loaded != nil {
 		s.Loaded = *loaded

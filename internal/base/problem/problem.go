@@ -20,6 +20,9 @@ type Severity string
 const (
 	Critical Severity = "critical" // clients are failing, or data is being lost
 	Warning  Severity = "warning"  // the registry works, but needs an operator
+	// Notice is for conditions that may be deliberate or transient. It is never a verdict: a Status
+	// lists notices apart from its problems.
+	Notice Severity = "notice"
 )
 
 // Kind is a class of problems that share a code and a severity.
@@ -75,6 +78,27 @@ type Problem struct {
 	Machines []string `json:"machines,omitempty"`
 	Cause    string   `json:"cause"`
 	Remedy   string   `json:"remedy"`
+	// ID is set if an operator can dismiss the problem; see Dismissible.
+	ID string `json:"id,omitempty"`
+}
+
+// AsNotice returns the problem with the severity Notice.
+func (p Problem) AsNotice() Problem {
+	p.Severity = Notice
+	return p
+}
+
+// SplitNotices separates the notices of a list from its problems. Neither result is nil.
+func SplitNotices(list []Problem) (problems, notices []Problem) {
+	problems, notices = []Problem{}, []Problem{}
+	for _, p := range list {
+		if p.Severity == Notice {
+			notices = append(notices, p)
+		} else {
+			problems = append(problems, p)
+		}
+	}
+	return problems, notices
 }
 
 // Machine identifies one of the registry processes whose problems a Status includes.
@@ -88,29 +112,33 @@ type Status struct {
 	// Verdict is "ok", or the highest severity of the problems.
 	Verdict  string    `json:"verdict"`
 	Problems []Problem `json:"problems"`
+	// Notices do not affect the Verdict.
+	Notices  []Problem `json:"notices"`
 	Machines []Machine `json:"machines"`
 }
 
 // OK is the Status.Verdict of a registry without problems.
 const OK = "ok"
 
-// NewStatus returns a Status with the critical problems first. It merges identical problems from
-// several machines into one entry. If there is a critical problem, it omits problems of the kind
-// Incomplete, because the failed checks are then merely a symptom.
+// NewStatus returns a Status with the critical problems first, and with the notices apart. It
+// merges identical problems from several machines into one entry. If there is a critical problem,
+// it omits problems of the kind Incomplete, because the failed checks are then merely a symptom.
 func NewStatus(problems []Problem, machines []Machine) Status {
 	problems = slices.SortedStableFunc(slices.Values(problems), compare)
 	if len(problems) > 0 && problems[0].Severity == Critical {
 		problems = slices.DeleteFunc(problems, func(p Problem) bool { return p.Code == Incomplete.Code })
 	}
-	s := Status{Verdict: OK, Problems: []Problem{}, Machines: machines}
+	var merged []Problem
 	for _, p := range problems {
-		last := len(s.Problems) - 1
-		if last >= 0 && compare(s.Problems[last], p) == 0 {
-			s.Problems[last].Machines = slices.Sorted(slices.Values(slices.Concat(s.Problems[last].Machines, p.Machines)))
+		last := len(merged) - 1
+		if last >= 0 && compare(merged[last], p) == 0 {
+			merged[last].Machines = slices.Sorted(slices.Values(slices.Concat(merged[last].Machines, p.Machines)))
 		} else {
-			s.Problems = append(s.Problems, p)
+			merged = append(merged, p)
 		}
 	}
+	s := Status{Verdict: OK, Machines: machines}
+	s.Problems, s.Notices = SplitNotices(merged)
 	if len(s.Problems) > 0 {
 		s.Verdict = string(s.Problems[0].Severity)
 	}
@@ -119,7 +147,7 @@ func NewStatus(problems []Problem, machines []Machine) Status {
 
 func compare(a, b Problem) int {
 	// Comparing the severities as strings puts critical problems first, because "critical" sorts
-	// before "warning".
+	// before "notice" and "warning".
 	return cmp.Or(cmp.Compare(a.Severity, b.Severity), cmp.Compare(a.Code, b.Code), cmp.Compare(a.Cause, b.Cause), cmp.Compare(a.Remedy, b.Remedy))
 }
 

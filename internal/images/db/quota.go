@@ -28,7 +28,11 @@ func (db *DB) quotaError(ctx context.Context, r *refusal) *PolicyError {
 		detail = fmt.Sprintf("%s of %s are used, and this push needs %s more; %s",
 			formatSize(r.used.Bytes), formatSize(r.quota.Bytes), formatSize(needed), db.spaceRemedy(ctx, r))
 	}
-	return &PolicyError{Rule: r.quota.Name, Message: fmt.Sprintf("rule %q: quota exceeded for %s: %s", r.quota.Name, r.scope, detail)}
+	return &PolicyError{
+		Rule:      r.quota.Name,
+		Message:   fmt.Sprintf("rule %q: quota exceeded for %s: %s", r.quota.Name, r.scope, detail),
+		QuotaFull: r.quota.Bytes == 0 || r.wanted.Bytes-r.used.Bytes <= r.quota.Bytes,
+	}
 }
 
 // spaceRemedy returns advice for the error message on how to make room for a push that exceeds a

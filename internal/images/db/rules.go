@@ -35,6 +35,8 @@ type PolicyError struct {
 	Rule    string
 	Message string
 	Kept    bool // the rule has refused a deletion, rather than a push
+	// QuotaFull is true if a quota has refused a push that would fit if the quota were empty.
+	QuotaFull bool
 }
 
 func (e *PolicyError) Error() string { return e.Message }

@@ -51,6 +51,7 @@ type Error struct {
 	Refusal      string
 	unreachable  bool // upstream does not respond to any request
 	unchallenged bool // the status is 401, but the response does not say how to log in
+	badLogin     bool // see IsLoginRefused
 }
 
 func (e *Error) Error() string { return e.Upstream + ": " + e.Err.Error() }
@@ -137,6 +138,10 @@ func (e *Error) IsDenied() bool {
 	return e.Status == http.StatusUnauthorized || e.Status == http.StatusForbidden
 }
 
+// IsLoginRefused reports whether the registry has rejected the configured credentials themselves.
+// In contrast, IsDenied is also true for a repository that is private or does not exist.
+func (e *Error) IsLoginRefused() bool { return e.badLogin }
+
 func (e *Error) timeout() bool {
 	var timeout net.Error
 	return errors.Is(e.Err, context.DeadlineExceeded) || errors.As(e.Err, &timeout) && timeout.Timeout()
@@ -159,7 +164,9 @@ func (u *Endpoint) Failed(err error) *Error {
 			response.Errors[i].Code = u.redact(response.Errors[i].Code, nil)
 		}
 		e.Status, e.Err = response.StatusCode, fmt.Errorf("its token server responds with %s: %w", http.StatusText(response.StatusCode), response.Errors)
+		e.badLogin = u.credentials != nil && e.Status == http.StatusUnauthorized
 	case errors.Is(err, auth.ErrBasicCredentialNotFound):
+		e.badLogin = u.credentials != nil
 		e.Status, e.Err = http.StatusUnauthorized, errors.New("it requires a password: "+u.loginHint)
 		return e
 	}
@@ -207,6 +214,8 @@ func (u *Endpoint) refused(resp *http.Response) error {
 		e.Err = fmt.Errorf("%w: %w", errRedirectTarget, e.Err)
 	case e.Status == http.StatusUnauthorized:
 		e.unchallenged = resp.Header.Get("Www-Authenticate") == ""
+		_, _, sentPassword := resp.Request.BasicAuth()
+		e.badLogin = u.credentials != nil && (sentPassword || e.unchallenged)
 	case known && (e.Status == http.StatusForbidden || e.Status == http.StatusPreconditionFailed):
 		e.Refusal = cmp.Or(strings.ToValidUTF8(detail, "?"), text)
 	}

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
 )
 
 // These actions can appear in a Record, in addition to the actions defined in package policy.
@@ -28,6 +30,8 @@ const (
 	ActionUserAdd     = "user add"
 	ActionUserPasswd  = "user passwd"
 	ActionUserRemove  = "user rm"
+	ActionDismiss     = "dismiss"
+	ActionUndismiss   = "dismiss --undo"
 )
 
 // Record is a line of the audit log. It describes an action that was performed or denied. No field
@@ -54,6 +58,7 @@ type Record struct {
 	Request string `json:"request,omitempty"` // request ID in the access log
 
 	Environment string `json:"environment,omitempty"` // the environment whose list of running images is changed
+	Problem     string `json:"problem,omitempty"`     // the ID of the problem that is dismissed
 }
 
 // Audit writes the audit log. A nil *Audit writes nothing.
@@ -64,6 +69,7 @@ type Audit struct {
 
 	mu         sync.Mutex
 	lastLogged time.Time // when a write error was last logged
+	lastError  error     // the result of the last write
 }
 
 // OpenAudit returns the audit log in the file at path. If path is "stdout", the log goes to
@@ -103,15 +109,27 @@ func (a *Audit) Write(r Record) {
 	if err == nil {
 		err = a.append(append(line, '\n'))
 	}
-	if err == nil {
-		return
+	const message = "log.audit: cannot write a record"
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if err == nil && a.lastError != nil {
+		failure.Resolve(a.log, message)
+	}
+	a.lastError = err
+	if err != nil && time.Since(a.lastLogged) > time.Minute {
+		a.lastLogged = time.Now()
+		a.log.Error(message, "error", err, "action", r.Action, "user", r.User, "repository", r.Repository)
+	}
+}
+
+// LastError returns why the last record could not be written, or nil if it was written.
+func (a *Audit) LastError() error {
+	if a == nil {
+		return nil
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if now := time.Now(); now.Sub(a.lastLogged) > time.Minute {
-		a.lastLogged = now
-		a.log.Error("log.audit: cannot write a record", "error", err, "action", r.Action, "user", r.User, "repository", r.Repository)
-	}
+	return a.lastError
 }
 
 // append writes one line to the log. It reopens the file for each record, so that the file can be

@@ -17,7 +17,9 @@ var (
 func collectProblems(ch chan<- prometheus.Metric, problems []problem.Problem) {
 	counts := make(map[problem.Kind]int)
 	for _, kind := range problem.Kinds() {
-		counts[kind] = 0
+		if kind.Severity != problem.Notice {
+			counts[kind] = 0
+		}
 	}
 	// Count the problems by kind. This can add kinds that problem.Kinds does not list, because
 	// cluster members that run another version may report other problem codes.

@@ -1257,10 +1257,11 @@ components:
     Status:
       description: The problems of the registry.
       type: object
-      required: [verdict, problems, machines]
+      required: [verdict, problems, notices, machines]
       properties:
         verdict: {type: string, description: "One of ok, warning, and critical."}
         problems: {type: array, items: {$ref: "#/components/schemas/StatusProblem"}}
+        notices: {type: array, items: {$ref: "#/components/schemas/StatusProblem"}, description: Conditions that may be deliberate or transient. They do not affect the verdict.}
         machines: {type: array, items: {$ref: "#/components/schemas/StatusMachine"}}
     StatusProblem:
       description: Something that an operator should fix.
@@ -1268,10 +1269,11 @@ components:
       required: [code, severity, cause, remedy]
       properties:
         code: {type: string, description: A stable name. Later versions add codes.}
-        severity: {type: string, description: Either warning or critical.}
+        severity: {type: string, description: "Either warning or critical, or notice in the list of notices."}
         machines: {type: array, items: {type: string}, description: The machines of a cluster that have reported the problem.}
         cause: {type: string}
         remedy: {type: string}
+        id: {type: string, description: The argument for the command dismiss. It is absent if the problem cannot be dismissed.}
     StatusMachine:
       description: A machine that the status covers.
       type: object

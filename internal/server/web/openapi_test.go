@@ -257,7 +257,7 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 		o.PullRules.Configure(&policy.Rules{Pull: []policy.PullRule{{Name: "signed", Repositories: policy.Patterns{"team/app"}, Signers: []string{"release"}}}}, nil)
 		o.Status = func(context.Context) problem.Status {
 			p := problem.Problem{Code: "storage-full", Severity: problem.Critical, Machines: []string{"reg1"}}
-			return problem.NewStatus([]problem.Problem{p}, []problem.Machine{{Name: "reg1", Version: "1.0"}})
+			return problem.NewStatus([]problem.Problem{p.Dismissible(""), p.AsNotice()}, []problem.Machine{{Name: "reg1", Version: "1.0"}})
 		}
 		o.Cluster = func(context.Context) Cluster {
 			return Cluster{Status: "ok", Needed: 1, Replicas: []Replica{{1, "up"}}, Nodes: []Node{{Address: "reg1:1025", Groups: []uint32{1}}}, Collected: time.Now()}

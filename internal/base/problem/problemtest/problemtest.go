@@ -23,6 +23,7 @@ const timeout = 90 * time.Second
 type Registry struct {
 	URL            string       // the registry's base URL, including any path prefix
 	User, Password string       // an administrator's login; empty if authentication is off
+	Path           string       // default: /ui/status
 	Client         *http.Client // default: http.DefaultClient
 }
 
@@ -33,14 +34,14 @@ type Registry struct {
 func (r Registry) Rehearse(t testing.TB, code string, remedy func(problem.Problem)) {
 	t.Helper()
 	remedy(r.Await(t, code))
-	r.await(t, code+" does not disappear", func(status problem.Status) bool { return index(status, code) < 0 })
+	r.await(t, code+" does not disappear", func(status problem.Status) bool { return find(status, code) == nil })
 }
 
 // Await waits until the registry reports a problem with the code, and returns that problem.
 func (r Registry) Await(t testing.TB, code string) problem.Problem {
 	t.Helper()
-	status := r.await(t, code+" does not appear", func(status problem.Status) bool { return index(status, code) >= 0 })
-	p := status.Problems[index(status, code)]
+	status := r.await(t, code+" does not appear", func(status problem.Status) bool { return find(status, code) != nil })
+	p := *find(status, code)
 	require.NotEqual(t, ".", p.Cause, "%s has no cause", code)
 	require.NotEqual(t, ".", p.Remedy, "%s has no remedy", code)
 	t.Logf("%s %s %v: %s %s", p.Severity, p.Code, p.Machines, p.Cause, p.Remedy)
@@ -60,6 +61,14 @@ func isHealthy(status problem.Status) bool {
 	return !slices.ContainsFunc(status.Problems, func(p problem.Problem) bool { return p.Code != "storage-nearly-full" })
 }
 
+// ClaimsHealth reports whether the registry responds with a status that has no problem other than a
+// nearly full disk.
+func (r Registry) ClaimsHealth(t testing.TB) bool {
+	t.Helper()
+	status, err := r.get(t)
+	return err == nil && isHealthy(status)
+}
+
 // AwaitHealthy waits until the registry reports no problem other than a nearly full disk.
 func (r Registry) AwaitHealthy(t testing.TB) {
 	t.Helper()
@@ -74,8 +83,17 @@ func (r Registry) Status(t testing.TB) problem.Status {
 	return status
 }
 
-func index(status problem.Status, code string) int {
-	return slices.IndexFunc(status.Problems, func(p problem.Problem) bool { return p.Code == code })
+// find returns the problem with the code, or nil. It looks among the notices only if the code is
+// defined as a notice.
+func find(status problem.Status, code string) *problem.Problem {
+	list := status.Problems
+	if slices.Contains(problem.Kinds(), problem.Kind{Code: code, Severity: problem.Notice}) {
+		list = status.Notices
+	}
+	if i := slices.IndexFunc(list, func(p problem.Problem) bool { return p.Code == code }); i >= 0 {
+		return &list[i]
+	}
+	return nil
 }
 
 // await polls the status until done returns true, and fails the test after the timeout. It ignores
@@ -93,7 +111,7 @@ func (r Registry) await(t testing.TB, message string, done func(problem.Status) 
 
 func (r Registry) get(t testing.TB) (status problem.Status, err error) {
 	t.Helper()
-	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, r.URL+"/ui/status", nil)
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, r.URL+cmp.Or(r.Path, "/ui/status"), nil)
 	require.NoError(t, err)
 	request.Header.Set("Accept", "application/json")
 	if r.Password != "" {

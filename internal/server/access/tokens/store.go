@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 	"unicode"
 	"unicode/utf8"
@@ -105,6 +106,8 @@ type Store struct {
 	cache   cache
 	reading singleflight.Group // merges concurrent reads of the same token ID
 	cleanup cleanup
+	// presented holds the IDs of the tokens that clients have sent after their expiry.
+	presented sync.Map
 }
 
 // New returns a Store that keeps its tokens in the given record store.

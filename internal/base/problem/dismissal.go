@@ -1,0 +1,36 @@
+package problem
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"regexp"
+	"slices"
+)
+
+// Dismissible returns the problem with an ID, by which an operator can dismiss it if its cause is
+// deliberate. subject identifies this occurrence, so that a dismissal does not hide later ones. It
+// must be the same after a restart.
+func (p Problem) Dismissible(subject string) Problem {
+	sum := sha256.Sum256([]byte(subject))
+	p.ID = fmt.Sprintf("%s:%x", p.Code, sum[:4])
+	p.Remedy += fmt.Sprintf(` If this is deliberate, run "dismiss %s".`, p.ID)
+	return p
+}
+
+var idSyntax = regexp.MustCompile(`^([a-z-]+):[0-9a-f]{8}$`)
+
+// IsID reports whether a text has the form of a Problem.ID, and begins with a defined code.
+func IsID(text string) bool {
+	match := idSyntax.FindStringSubmatch(text)
+	return match != nil && slices.ContainsFunc(kinds, func(k Kind) bool { return k.Code == match[1] })
+}
+
+// Dismiss turns the problems that have one of the IDs into notices.
+func Dismiss(problems []Problem, ids []string) {
+	for i, p := range problems {
+		if p.ID != "" && slices.Contains(ids, p.ID) {
+			p.Remedy = fmt.Sprintf(`This was dismissed. To make it a problem again, run "dismiss --undo %s".`, p.ID)
+			problems[i] = p.AsNotice()
+		}
+	}
+}

@@ -1,0 +1,204 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/maphash"
+	"net/http"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+)
+
+// These problems need no check that knows their cause. They come from the failures themselves.
+var (
+	requestsFailing = problem.Define("requests-failing", problem.Critical)
+	quotaFull       = problem.Define("quota-full", problem.Warning)
+	errorsLogged    = problem.Define("errors-logged", problem.Warning)
+)
+
+const (
+	// quietPeriod is how long after its last occurrence a failure ends without any success.
+	quietPeriod = 5 * time.Minute
+	// sweepInterval is how often watchFailures removes the failures that have ended.
+	sweepInterval = 5 * time.Second
+)
+
+// failures holds the recent failures of this process. It is an observer of requests.
+type failures struct {
+	requests *failure.Table // valid requests that the server could not serve
+	quotas   *failure.Table // pushes that a full quota has refused
+	logged   *failure.Table // errors in the log
+	seed     maphash.Seed
+}
+
+func newFailures() *failures {
+	persisting := failure.Limits{Count: 3, Span: time.Minute, Recovery: 45 * time.Second, Quiet: quietPeriod}
+	return &failures{
+		requests: failure.NewTable(persisting),
+		// A push to another repository says nothing about a quota, so it does not speed up the end.
+		quotas: failure.NewTable(failure.Limits{Count: 1, Recovery: quietPeriod, Quiet: quietPeriod}),
+		logged: failure.NewTable(persisting),
+		seed:   maphash.MakeSeed(),
+	}
+}
+
+func (*failures) begun(*exchange) {}
+
+func (f *failures) ended(x *exchange) {
+	if x.status < http.StatusBadRequest && !x.aborted {
+		f.succeeded(x)
+		return
+	}
+	if rule, ok := errors.AsType[*images.PolicyError](x.err); ok && rule.QuotaFull {
+		f.quotas.Fail(failure.Failure{Key: failure.Key{Cause: rule.Rule}, Request: maphash.String(f.seed, x.repository)})
+		return
+	}
+	isFailure := x.status >= http.StatusInternalServerError || x.broken
+	var upstream string
+	if cause, ok := errors.AsType[*remote.Error](x.err); ok {
+		upstream = cause.Upstream
+		// The client gets a 4xx status in these cases, although it is not at fault.
+		isFailure = isFailure || cause.IsLimit() || cause.IsLoginRefused()
+	}
+	if !isFailure || x.isNormalFailure() {
+		return
+	}
+	message := "status " + strconv.Itoa(x.status)
+	if x.status < http.StatusBadRequest {
+		message = "an incomplete response"
+	}
+	f.requests.Fail(failure.Failure{Key: failure.Key{Class: classOf(x), Cause: upstream}, Message: message, Request: f.hash(x)})
+}
+
+// succeeded records a successful request. It takes no lock while there are no failures.
+func (f *failures) succeeded(x *exchange) {
+	if !f.requests.IsEmpty() {
+		f.requests.Succeed(classOf(x), f.hash(x))
+	}
+	if !f.quotas.IsEmpty() && x.route == "manifest" && x.request.Method == http.MethodPut {
+		f.quotas.Succeed("", maphash.String(f.seed, x.repository))
+	}
+}
+
+// isNormalFailure reports whether a request can fail in this way although the server works.
+func (x *exchange) isNormalFailure() bool {
+	isCanceled := x.cut || x.request.Context().Err() != nil
+	isAnonymous := x.user == "" && x.request.Header.Get("Authorization") == ""
+	// The pages refuse a crawler with 503 if it reads too much at once.
+	isCrawler := x.route == "page" && isAnonymous && x.status == http.StatusServiceUnavailable
+	return isCanceled || isCrawler || x.awaitsVerdict || isProbe(x.route)
+}
+
+// classOf describes the kind of a request. The result contains no text from the client.
+func classOf(x *exchange) string {
+	verb := "Writes to "
+	if x.request.Method == http.MethodGet || x.request.Method == http.MethodHead {
+		verb = "Reads of "
+	}
+	switch pattern, isAPI := api.Patterns[x.route]; {
+	case isAPI:
+		return verb + pattern
+	case x.route == "page":
+		return verb + "/ui/"
+	}
+	return "Logins" // The remaining routes that can fail issue or list tokens.
+}
+
+// hash returns a value that the retries of a request share.
+func (f *failures) hash(x *exchange) uint64 {
+	var login string
+	if x.repository == "" {
+		login = x.request.Header.Get("Authorization") // All logins have the same path.
+	}
+	return maphash.Comparable(f.seed, [2]string{x.request.URL.Path, login})
+}
+
+// failureProblems reports the persistent failures as problems, and the others as notices.
+func (s *Server) failureProblems(ctx context.Context) (list []problem.Problem, _ error) {
+	s.sweepFailures(ctx)
+	add := func(e failure.Entry, p problem.Problem) {
+		if !e.IsPersistent {
+			p = p.AsNotice()
+		}
+		list = append(list, p)
+	}
+	const ending = "This ends when a failed request succeeds, or five minutes after the last failure."
+	for _, e := range s.failures.requests.Entries() {
+		cause := fmt.Sprintf("%s fail with %s", e.Class, e.Message)
+		remedy := "Read the log at that time, and remove the cause. "
+		if e.Cause != "" {
+			cause += " because of the upstream registry " + e.Cause
+			remedy = "Check that registry, the network, and the mirror's login. The log has the error. "
+		}
+		add(e, requestsFailing.New(cause+describeCount(e), remedy+ending))
+	}
+	for _, e := range s.failures.quotas.Entries() {
+		add(e, quotaFull.New(fmt.Sprintf("The quota %q is full, and refuses pushes", e.Cause)+describeCount(e),
+			`Raise the quota and reload the registry, or make room on the web page Space. `+ending))
+	}
+	for _, e := range s.failures.logged.Entries() {
+		add(e, errorsLogged.New(fmt.Sprintf("The log has the error %q", e.Message)+describeCount(e),
+			"Read the details in the log, and remove the cause. This ends five minutes after the last error."))
+	}
+	return list, nil
+}
+
+func describeCount(e failure.Entry) string {
+	last := e.Last.UTC().Format(time.RFC3339)
+	if e.Count == 1 {
+		return " (once, at " + last + ")"
+	}
+	return fmt.Sprintf(" (%d times, last at %s)", e.Count, last)
+}
+
+// sweepFailures removes the failures that have ended. It removes all failures while a critical
+// problem explains them, so that a repaired registry is healthy at once.
+func (s *Server) sweepFailures(ctx context.Context) {
+	f := s.failures
+	f.quotas.Sweep()
+	f.requests.Sweep()
+	f.logged.Sweep()
+	if f.requests.IsEmpty() && f.logged.IsEmpty() {
+		return
+	}
+	if s.monitor.explainsFailures(ctx) {
+		f.requests.Clear()
+		f.logged.Clear()
+	}
+}
+
+// hasOutage reports whether the status has a critical problem that makes requests fail.
+func (s *Server) hasOutage(ctx context.Context) bool {
+	c := s.ready.condition(ctx)
+	refusesWrites := slices.ContainsFunc(c.Groups, func(g GroupState) bool { return g.State == groupFull || g.State == groupReadOnly })
+	_, _, err := s.readPasswords()
+	return c.Status == statusUnavailable || c.noQuorum || refusesWrites || err != nil
+}
+
+// watchFailures updates the failures and the losses regularly, even if nobody asks for the
+// status. It first discards the errors of the startup.
+func (s *Server) watchFailures(ctx context.Context) (stop func()) {
+	s.failures.logged.Clear()
+	ctx, cancel := context.WithCancel(ctx)
+	var loop sync.WaitGroup
+	loop.Go(func() {
+		for sleep.For(ctx, sweepInterval) == nil {
+			s.saveLosses(ctx)
+			s.sweepFailures(ctx)
+		}
+	})
+	return func() {
+		cancel()
+		loop.Wait()
+	}
+}

@@ -1,0 +1,64 @@
+package server
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/metrics"
+)
+
+var contentLost = problem.Define("storage-content-lost", problem.Critical)
+
+// lossKey names the record that says when a registry last found lost content, that is, content of
+// which no replica has an intact copy. The record keeps a restart from hiding the problem.
+const lossKey = "elliptics-registry:content-lost"
+
+// losses tracks the content that this process has quarantined.
+type losses struct {
+	mu      sync.Mutex
+	count   uint64    // the number of quarantined records
+	noticed time.Time // when count last grew
+	isSaved bool      // whether noticed is stored under lossKey
+}
+
+// saveLosses stores the time if this process has quarantined more content. It returns when that
+// last happened, or zero.
+func (s *Server) saveLosses(ctx context.Context) time.Time {
+	l := &s.losses
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if n := s.host.records.Stats().Quarantined; n > l.count {
+		l.count = n
+		l.noticed = time.Now()
+		l.isSaved = false
+	}
+	if l.count > 0 && !l.isSaved {
+		ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+		defer cancel()
+		// After an error, the next call tries again.
+		l.isSaved = s.host.records.Save(ctx, lossKey, []byte(l.noticed.Format(time.RFC3339Nano))) == nil
+	}
+	return l.noticed
+}
+
+// lostContentProblems reports lost content until the next complete run of fsck. From then on,
+// maintenanceProblems reports any damage that remains.
+func (s *Server) lostContentProblems(ctx context.Context) ([]problem.Problem, error) {
+	noticed := s.saveLosses(ctx)
+	stored, err := readInline(s.host.records)(ctx, lossKey)
+	if saved, _ := time.Parse(time.RFC3339Nano, string(stored)); saved.After(noticed) {
+		noticed = saved
+	}
+	if noticed.IsZero() {
+		return nil, err
+	}
+	runs, err := s.metrics.readChecks(ctx)
+	if slices.ContainsFunc(runs, func(r metrics.Check) bool { return r.Command == "fsck" && r.Complete && r.Ended.After(noticed) }) {
+		return nil, nil
+	}
+	return []problem.Problem{contentLost.New("Stored content is damaged or missing in every replica.",
+		`Run "fsck --repair", and push the images that it lists again.`)}, err
+}

@@ -1,0 +1,164 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/url"
+	"os"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+)
+
+// The checks in this file report a configuration that does not have the intended effect. Such a
+// failure produces no error.
+
+var (
+	restartNeeded    = problem.Define("config-restart-needed", problem.Warning)
+	reloadNeeded     = problem.Define("config-reload-needed", problem.Warning)
+	configUnusable   = problem.Define("config-file-unusable", problem.Warning)
+	configWarning    = problem.Define("config-warning", problem.Notice)
+	delayBypassed    = problem.Define("mirror-delay-bypassed", problem.Notice)
+	backupDropped    = problem.Define("backup-dropped", problem.Warning)
+	wrongCertificate = problem.Define("certificate-wrong-name", problem.Critical)
+	directoryMissing = problem.Define("storage-directory-missing", problem.Critical)
+)
+
+// configFileProblems compares the configuration file with the settings that are in effect.
+func (s *Server) configFileProblems(context.Context) (list []problem.Problem, _ error) {
+	loaded := s.loaded.Load()
+	if keys := s.settings.NeedRestart(loaded); len(keys) > 0 {
+		return []problem.Problem{needsRestart(keys)}, nil
+	}
+	if failed := s.failedReloads.Load(); s.settings.File == "" || failed != nil && len(*failed) > 0 {
+		return nil, nil
+	}
+	const remedy = `Correct the file, and test it with "check-config".`
+	info, err := os.Stat(s.settings.File)
+	if err != nil {
+		// A script may have removed a temporary file on purpose.
+		return []problem.Problem{configUnusable.New("The registry could not start again: "+err.Error(), remedy).AsNotice()}, nil
+	}
+	if !info.Mode().IsRegular() {
+		return nil, nil // A pipe cannot be read twice.
+	}
+	if written, err := config.Load(s.settings.File); err != nil {
+		list = append(list, configUnusable.New("The registry could not start again: "+err.Error(), remedy))
+	} else if keys := s.settings.NeedRestart(written); len(keys) > 0 {
+		list = append(list, needsRestart(keys))
+	} else if keys := loaded.NeedReload(written); len(keys) > 0 {
+		list = append(list, reloadNeeded.New("These changed keys are not in effect: "+examples(keys), "Reload the registry with SIGHUP."))
+	}
+	// An operator who has just saved the file is probably about to apply it.
+	if len(list) > 0 && time.Since(info.ModTime()).Abs() < s.monitor.grace.edit {
+		list[0] = list[0].AsNotice()
+	}
+	return list, nil
+}
+
+func needsRestart(keys []string) problem.Problem {
+	return restartNeeded.New("These changed keys take effect only after a restart: "+examples(keys),
+		"Restart the registry. In a cluster, restart one machine at a time.")
+}
+
+// configNotices reports the settings that are doubtful, but may be deliberate.
+func (s *Server) configNotices(context.Context) (list []problem.Problem, _ error) {
+	loaded := s.loaded.Load()
+	if warnings := slices.Concat(loaded.Tolerated, loaded.Warnings); len(warnings) > 0 {
+		list = append(list, configWarning.New("The configuration has warnings: "+examples(warnings),
+			`Correct what "check-config" lists, and reload the registry.`))
+	}
+	for _, r := range s.config.Mirror.Registries {
+		if r.Delay > 0 && s.host.authorizer != nil && !allowsAnonymousPulls(loaded.Policy.Access, r.Name) {
+			list = append(list, delayBypassed.New(
+				fmt.Sprintf("Pulls of %s need a login. Without one, containerd falls back to the upstream registry, and bypasses the delay.", r.Name),
+				fmt.Sprintf("Grant pull for %s/** to anonymous, or block the nodes' access to the upstream registry.", r.Name)))
+		}
+	}
+	return list, nil
+}
+
+// allowsAnonymousPulls reports whether anonymous clients may pull any repository of a mirrored
+// registry.
+func allowsAnonymousPulls(rules *policy.Access, registry string) bool {
+	if rules == nil {
+		return false
+	}
+	samples := []string{path.Join(registry, "library", "image")}
+	for _, rule := range rules.Rules {
+		for _, pattern := range rule.Repositories {
+			if strings.HasPrefix(pattern, registry+"/") {
+				samples = append(samples, strings.ReplaceAll(pattern, "*", "x"))
+			}
+		}
+	}
+	return slices.ContainsFunc(samples, func(repository string) bool {
+		_, allowed := rules.Allows(policy.User{}, repository, policy.Pull)
+		return allowed
+	})
+}
+
+// droppedBackupProblems reports a registry that had a backup, but now runs without a bucket.
+func (s *Server) droppedBackupProblems(ctx context.Context) ([]problem.Problem, error) {
+	if s.host.backup != nil {
+		return nil, nil
+	}
+	b, err := bucket.ReadStatus(ctx, s.host.store)
+	if err != nil || b.URL == "" || b.State != bucket.StateStopped {
+		return nil, err
+	}
+	p := backupDropped.New(fmt.Sprintf("The registry was backed up in %s, but now has no bucket, so nothing is backed up.", b.URL),
+		"Restore the configuration's bucket section, and restart the registry.")
+	return []problem.Problem{p.Dismissible(b.URL + " " + b.Snapshot)}, nil
+}
+
+// certificateNameProblems reports a certificate file that is not valid for the name in http.host.
+func (s *Server) certificateNameProblems(context.Context) ([]problem.Problem, error) {
+	public, err := url.Parse(s.config.HTTP.Host)
+	if err != nil || public.Scheme != "https" || s.tls == nil || s.tls.files == nil {
+		return nil, err
+	}
+	certificate, err := s.tls.files.get(nil)
+	if err != nil {
+		return nil, err
+	}
+	mismatch := certificate.Leaf.VerifyHostname(public.Hostname())
+	if mismatch == nil {
+		return nil, nil
+	}
+	p := wrongCertificate.New("The certificate does not match http.host: "+mismatch.Error(),
+		"Install a certificate for that name, or correct http.host and restart the registry.")
+	if len(s.config.HTTP.TrustedProxies) > 0 {
+		return []problem.Problem{p.AsNotice()}, nil // Clients probably see the proxy's certificate.
+	}
+	return []problem.Problem{p.Dismissible(mismatch.Error())}, nil
+}
+
+// newDirectoryCheck returns a check that the data directory is still the one that was opened. After
+// its removal, the registry keeps serving from open files, and loses them when it stops.
+func (s *Server) newDirectoryCheck() func(context.Context) ([]problem.Problem, error) {
+	dir := s.settings.Storage.Embedded
+	opened, _ := os.Stat(dir) // It is nil if the registry has no data directory.
+	return func(context.Context) ([]problem.Problem, error) {
+		if opened == nil {
+			return nil, nil
+		}
+		now, err := os.Stat(dir)
+		if err == nil && os.SameFile(opened, now) {
+			return nil, nil
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return nil, err
+		}
+		return []problem.Problem{directoryMissing.New(fmt.Sprintf("The data directory %s was moved, removed, or replaced while the registry runs.", dir),
+			"Put the directory back, or mount its disk again. If it is gone, copy the images to another registry before you stop this one.")}, nil
+	}
+}

@@ -1,0 +1,217 @@
+package server_test
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/atomicfile"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+)
+
+// editFile replaces the first occurrence of old in a file. If old is empty, it inserts at the top.
+func editFile(t *testing.T, file, old, replacement string) {
+	t.Helper()
+	text, err := os.ReadFile(file)
+	require.NoError(t, err)
+	require.Contains(t, string(text), old)
+	require.NoError(t, atomicfile.Write(file, []byte(strings.Replace(string(text), old, replacement, 1)), 0o600))
+}
+
+// runFile starts a registry with a configuration file.
+func runFile(t *testing.T, file string, prepare ...func(*server.Server)) *running {
+	t.Helper()
+	settings, err := config.Load(file)
+	require.NoError(t, err)
+	settings.Storage.WaitTimeout = waitTimeout
+	return run(t, settings, prepare...)
+}
+
+func bucketSection(s *s3test.Server) string {
+	o := s.Options
+	return fmt.Sprintf("bucket: {url: %s, endpoint: %s, region: %s, credentials: %s}\n", o.URL, o.Endpoint, o.Region, o.Credentials)
+}
+
+func TestUnappliedConfigurationIsAProblem(t *testing.T) {
+	t.Parallel()
+	file := configFile{http: "addr: " + porttest.Address(t), elliptics: "embedded: " + t.TempDir()}.write(t)
+	r := runFile(t, file)
+	status := r.status()
+	editFile(t, file, "", "policy: {immutable: [{name: a, repositories: [a], tags: ['v*']}]}\n")
+	require.True(t, hasCode(status.Status(t).Notices, "config-reload-needed"))
+	status.RequireHealthy(t)
+	age := func() { require.NoError(t, os.Chtimes(file, time.Time{}, time.Now().Add(-time.Hour))) }
+	age()
+	status.Rehearse(t, "config-reload-needed", func(problem.Problem) { require.NoError(t, r.Reload()) })
+
+	editFile(t, file, "", "{{{")
+	age()
+	status.Rehearse(t, "config-file-unusable", func(problem.Problem) { editFile(t, file, "{{{", "") })
+
+	editFile(t, file, "", "tags: {maxtags: 5}\n")
+	require.NoError(t, r.Reload())
+	status.Rehearse(t, "config-restart-needed", func(p problem.Problem) {
+		require.Contains(t, p.Cause, "tags")
+		r.end(t)()
+		r = runFile(t, file)
+	})
+	status.RequireHealthy(t)
+}
+
+func TestDoubtfulConfigurationIsANotice(t *testing.T) {
+	t.Parallel()
+	upstream := newFlakyServer(t, http.NotFoundHandler())
+	const ineffective = "validation: {enabled: false}\n"
+	more := fmt.Sprintf(monitoredRules, passwords(t, "alice")) + ineffective +
+		fmt.Sprintf("mirror: {registries: [{name: hub.test, url: %q, delay: 1h}]}", upstream.url)
+	file := configFile{elliptics: "embedded: " + t.TempDir(), more: more}.write(t)
+	r := runFile(t, file)
+	status := r.statusForRobot(t)
+	status.RequireHealthy(t)
+	status.Rehearse(t, "mirror-delay-bypassed", func(problem.Problem) {
+		editFile(t, file, "  access:\n", "  access:\n    - {name: hub, repositories: ['hub.test/team/*'], pull: [anonymous]}\n")
+		require.NoError(t, r.Reload())
+	})
+	status.Rehearse(t, "config-warning", func(problem.Problem) {
+		editFile(t, file, ineffective, "")
+		require.NoError(t, r.Reload())
+	})
+}
+
+func TestDroppedBackupIsAProblem(t *testing.T) {
+	t.Parallel()
+	section := bucketSection(s3test.NewServer(t))
+	file := configFile{http: "addr: " + porttest.Address(t), elliptics: "embedded: " + t.TempDir(), more: section}.write(t)
+	r := runFile(t, file)
+	status := r.status()
+	restart := func(old, replacement string) {
+		r.end(t)()
+		editFile(t, file, old, replacement)
+		r = runFile(t, file)
+	}
+	pushImage(t, r.url, "", "app", "1")
+	restart(section, "")
+	var id string
+	status.Rehearse(t, "backup-dropped", func(p problem.Problem) {
+		id = p.ID
+		require.Contains(t, p.Remedy, `"dismiss `+id+`"`)
+		_, err := r.Storage().SetDismissed(t.Context(), id, true)
+		require.NoError(t, err)
+	})
+	restart("", "")
+	status.RequireHealthy(t)
+	require.True(t, hasCode(status.Status(t).Notices, "backup-dropped"))
+
+	restart("", section)
+	require.False(t, hasCode(status.Status(t).Notices, "backup-dropped"))
+	pushImage(t, r.url, "", "app", "2")
+	restart(section, "")
+	require.NotEqual(t, id, status.Await(t, "backup-dropped").ID, "a dismissal covers only one occurrence")
+}
+
+func TestCertificateForAnotherNameIsAProblem(t *testing.T) {
+	t.Parallel()
+	pair := filepath.Join(t.TempDir(), "tls.pem")
+	writeKeyPair(t, pair, 80)
+	lines := fmt.Sprintf("addr: %s\nhost: https://other.example.test\ntls: {certificate: %q, key: %[2]q}", porttest.Address(t), pair)
+	file := configFile{http: lines, elliptics: "embedded: " + t.TempDir()}.write(t)
+	r := runFile(t, file)
+	statusOverTLS(r).Rehearse(t, "certificate-wrong-name", func(problem.Problem) {
+		r.end(t)()
+		editFile(t, file, "other.example", "registry.example")
+		runFile(t, file)
+	})
+}
+
+func TestMovedDataDirectoryIsAProblem(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "data")
+	r := run(t, configFile{elliptics: "embedded: " + dir}.load(t))
+	r.status().RequireHealthy(t)
+	require.NoError(t, os.Rename(dir, dir+".moved"))
+	r.status().Rehearse(t, "storage-directory-missing", func(problem.Problem) { require.NoError(t, os.Rename(dir+".moved", dir)) })
+}
+
+func TestProblemsOfThePasswordFile(t *testing.T) {
+	t.Parallel()
+	file := passwords(t, "alice")
+	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: fmt.Sprintf(monitoredRules, file)}.load(t), afterFailures(1))
+	status := r.statusForRobot(t)
+	status.RequireHealthy(t)
+
+	editFile(t, file, "", "bob:plain-text\n")
+	status.Rehearse(t, "auth-password-ignored", func(p problem.Problem) {
+		require.NotContains(t, p.Cause, "plain-text")
+		editFile(t, file, "bob:plain-text\n", "")
+	})
+
+	require.NoError(t, os.Rename(file, file+".moved"))
+	resp, _ := as(t, "alice", "GET", r.url+"/v2/token", nil)
+	require.Equal(t, http.StatusServiceUnavailable, resp.StatusCode)
+	require.False(t, hasCode(status.Status(t).Problems, "requests-failing"), "the specific problem explains the failure")
+	status.Rehearse(t, "auth-passwords-unreadable", func(problem.Problem) { require.NoError(t, os.WriteFile(file, nil, 0o600)) })
+	status.Rehearse(t, "auth-no-users", func(problem.Problem) { require.NoError(t, os.Rename(file+".moved", file)) })
+	status.RequireHealthy(t)
+}
+
+func TestMissingAdministratorIsAProblem(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	file := configFile{elliptics: "embedded: " + dir, more: fmt.Sprintf(monitoredRules, passwords(t, "alice"))}.write(t)
+	r := runFile(t, file)
+	key, err := server.ReadStatusKey(dir)
+	require.NoError(t, err)
+	status := problemtest.Registry{URL: r.url, Path: server.LocalStatusPath, Password: key}
+	r.createToken(t, tokens.Token{For: policy.User{Name: "robot:monitor"}, Creator: tokens.Manager}, 0)
+	status.Rehearse(t, "auth-no-administrator", func(problem.Problem) {
+		editFile(t, file, `"robot:monitor"`, "alice")
+		require.NoError(t, r.Reload())
+	})
+}
+
+func TestExpiredTokenIsAProblem(t *testing.T) {
+	t.Parallel()
+	const day = 24 * time.Hour
+	r := runWithScanner(t, "")
+	status := r.statusFor("root")
+	expired := func(owner string, lifetime time.Duration) (tokens.Token, string) {
+		return r.createToken(t, tokens.Token{For: policy.User{Name: owner}, Expires: time.Now().Add(-day)}, day+lifetime)
+	}
+	useBeforeExpiry := func(token tokens.Token, secret string) {
+		store := tokens.New(r.Storage().Store(), tokens.Options{Now: func() time.Time { return token.Expires.Add(-time.Minute) }})
+		_, err := store.Login(t.Context(), "", secret)
+		require.NoError(t, err)
+	}
+	expired("robot:unused", 90*day)
+	job, secret := expired("robot:job", time.Hour)
+	useBeforeExpiry(job, secret)
+	status.RequireHealthy(t)
+
+	useBeforeExpiry(expired("robot:ci", 90*day))
+	status.Rehearse(t, "token-expired", func(p problem.Problem) {
+		require.Contains(t, p.Cause, "robot:ci")
+		require.NotContains(t, p.Cause, "robot:job")
+		r.createToken(t, tokens.Token{For: policy.User{Name: "robot:ci"}}, 0)
+	})
+
+	resp, _ := request(t, "GET", r.url+"/v2/token", nil, loginWith(secret)...)
+	require.Equal(t, http.StatusUnauthorized, resp.StatusCode)
+	status.Rehearse(t, "token-expired", func(p problem.Problem) {
+		require.Contains(t, p.Cause, job.ID)
+		resp, b := as(t, "root", "POST", r.url+"/ui/tokens/revoke", fmt.Appendf(nil, `{"id": %q}`, job.ID), "Content-Type", "application/json")
+		require.Equal(t, http.StatusOK, resp.StatusCode, "%s", b)
+	})
+}

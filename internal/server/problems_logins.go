@@ -1,0 +1,172 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+)
+
+var (
+	passwordsUnreadable = problem.Define("auth-passwords-unreadable", problem.Critical)
+	passwordIgnored     = problem.Define("auth-password-ignored", problem.Warning)
+	noUsers             = problem.Define("auth-no-users", problem.Warning)
+	noAdministrator     = problem.Define("auth-no-administrator", problem.Warning)
+	tokenExpired        = problem.Define("token-expired", problem.Warning)
+	auditFailing        = problem.Define("audit-failing", problem.Warning)
+)
+
+// readPasswords reads the password file, if there is one. ignored describes its unusable lines.
+func (s *Server) readPasswords() (users credentials.Passwords, ignored []string, err error) {
+	if s.config.Auth.HTPasswd == nil {
+		return nil, nil, nil
+	}
+	return credentials.ReadPasswords(s.config.Auth.HTPasswd.Path)
+}
+
+// passwordProblems reports a password file that does not let its users log in.
+func (s *Server) passwordProblems(context.Context) (list []problem.Problem, _ error) {
+	if s.config.Auth.HTPasswd == nil {
+		return nil, nil
+	}
+	users, ignored, err := s.readPasswords()
+	if err != nil {
+		return []problem.Problem{passwordsUnreadable.New("The password file cannot be read, so password logins fail: "+err.Error(),
+			"Make the file readable for the registry's user. If you restore an old copy, first delete the users that were removed since.")}, nil
+	}
+	if len(ignored) > 0 {
+		list = append(list, passwordIgnored.New("The password file has unusable lines: "+examples(ignored), "Correct or delete these lines."))
+	}
+	if len(users) == 0 {
+		p := noUsers.New("The password file has no users, so nobody can log in with a password.", `Check auth.htpasswd.path, or run "user add NAME".`)
+		if namesLocalUsers(s.loaded.Load().Policy.Access) {
+			list = append(list, p.Dismissible(s.config.Auth.HTPasswd.Path))
+		} else {
+			list = append(list, p.AsNotice()) // The registry may be meant for robots only.
+		}
+	}
+	return list, nil
+}
+
+// passwordsChanged returns when the password file was last written, or zero if that is unknown.
+func (s *Server) passwordsChanged() time.Time {
+	if s.config.Auth.HTPasswd == nil {
+		return time.Time{}
+	}
+	info, err := os.Stat(s.config.Auth.HTPasswd.Path)
+	if err != nil {
+		return time.Time{}
+	}
+	return info.ModTime().UTC()
+}
+
+// namesLocalUsers reports whether a rule names a user of the password file.
+func namesLocalUsers(rules *policy.Access) bool {
+	return slices.ContainsFunc(clientsOf(rules, (*policy.AccessRule).Clients), func(client string) bool {
+		return client != "anonymous" && client != "users" && !strings.Contains(client, ":")
+	})
+}
+
+// clientsOf returns the clients that list selects from the rules. It replaces each local group with
+// its members.
+func clientsOf(rules *policy.Access, list func(*policy.AccessRule) []string) (clients []string) {
+	if rules == nil {
+		return nil
+	}
+	for i := range rules.Rules {
+		for _, client := range list(&rules.Rules[i]) {
+			if group, ok := policy.LocalGroup(client); ok {
+				clients = append(clients, rules.Groups[group]...)
+			} else {
+				clients = append(clients, client)
+			}
+		}
+	}
+	return clients
+}
+
+// administratorProblems reports access rules under which nobody can log in as an administrator.
+func (s *Server) administratorProblems(ctx context.Context) ([]problem.Problem, error) {
+	rules := s.loaded.Load().Policy.Access
+	if rules == nil {
+		return nil, nil
+	}
+	admins := clientsOf(rules, func(r *policy.AccessRule) []string { return r.Admin })
+	if len(admins) == 0 {
+		return []problem.Problem{noAdministrator.New("No access rule grants the permission admin.",
+			"To use the status and the tokens from another machine, grant it in policy.access, and reload the registry.").AsNotice()}, nil
+	}
+	exists, err := s.hasAdministrator(ctx, admins)
+	if exists || err != nil {
+		return nil, err
+	}
+	// Do not advise adding the missing users, because they may have been removed on purpose.
+	p := noAdministrator.New("None of the administrators has a password or a valid token: "+examples(admins),
+		"Grant the permission admin to a current user in policy.access, and reload the registry.")
+	return []problem.Problem{p.Dismissible(strings.Join(admins, " "))}, nil
+}
+
+// hasAdministrator reports whether any of the clients in admins can log in. It assumes that the
+// users of an issuer or of an external token server can, because only that server knows them.
+func (s *Server) hasAdministrator(ctx context.Context, admins []string) (bool, error) {
+	isOfIssuer := func(client string) bool {
+		return client == "users" || strings.Contains(client, ":") && !strings.HasPrefix(client, "robot:")
+	}
+	if s.config.Auth.Token != nil || len(s.config.Auth.OIDC) > 0 && slices.ContainsFunc(admins, isOfIssuer) {
+		return true, nil
+	}
+	isAdmin := func(id access.Identity) bool {
+		_, ok := s.host.authorizer.May(id, "", policy.Admin)
+		return ok
+	}
+	users, _, err := s.readPasswords()
+	if err != nil {
+		return false, err
+	}
+	for name := range users {
+		if isAdmin(access.Identity{User: policy.User{Name: name}}) {
+			return true, nil
+		}
+	}
+	list, err := s.host.tokens.List(ctx)
+	return slices.ContainsFunc(list, func(t tokens.Token) bool {
+		owner := t.For
+		owner.Delegated = t.Creator == tokens.Manager
+		return !t.Ended && isAdmin(access.Identity{User: owner, Limits: t.Limits})
+	}), err
+}
+
+// expiredTokenProblems reports the tokens that have expired while they were in use.
+func (s *Server) expiredTokenProblems(ctx context.Context) (list []problem.Problem, err error) {
+	if s.host.authorizer == nil {
+		return nil, nil
+	}
+	expired, err := s.host.tokens.ExpiredInUse(ctx)
+	var names []string
+	for _, t := range expired {
+		names = append(names, fmt.Sprintf("%s of %s", t.ID, t.For.Name))
+	}
+	if len(names) == 0 {
+		return nil, err
+	}
+	return []problem.Problem{tokenExpired.New("Tokens have expired while they were in use: "+examples(names),
+		`Give each client that should keep its access a new token, and then run "token revoke ID" for the old one.`)}, err
+}
+
+// auditProblems reports an audit log whose last record could not be written.
+func (s *Server) auditProblems(context.Context) ([]problem.Problem, error) {
+	err := s.host.audit.LastError()
+	if err == nil {
+		return nil, nil
+	}
+	return []problem.Problem{auditFailing.New("Records of the audit log are being lost: "+err.Error(),
+		"Make the file of log.audit writable. This ends with the next record, which a reload with SIGHUP writes.")}, nil
+}
