@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
@@ -57,13 +58,15 @@ mirror: {registries: [{name: docker.io, url: "%s", check: 0s, delay: 3d}]}
 
 // delayedUpstream is an upstream registry whose repository library/app is mirrored with a delay.
 type delayedUpstream struct {
-	t      *testing.T
-	url    string
-	pushes int
+	t        *testing.T
+	registry *running
+	url      string
+	pushes   int
 }
 
 func newDelayedUpstream(t *testing.T) *delayedUpstream {
-	return &delayedUpstream{t: t, url: run(t, configFile{elliptics: "embedded: " + t.TempDir()}.load(t)).url}
+	r := run(t, configFile{elliptics: "embedded: " + t.TempDir()}.load(t))
+	return &delayedUpstream{t: t, registry: r, url: r.url}
 }
 
 // config returns the mirror section of a registry that mirrors u.
@@ -95,6 +98,45 @@ func (u *delayedUpstream) waiting(r *running) string {
 	return string(b)
 }
 
+// release does what "mirror release" does.
+func (u *delayedUpstream) release(r *running, tag string) {
+	store, err := images.New(r.Storage().Store(), images.Options{})
+	require.NoError(u.t, err)
+	registries, err := mirror.NewRegistries(store, []mirror.Registry{{Options: mirror.Options{Name: "docker.io", URL: u.url, Delay: 72 * time.Hour}}})
+	require.NoError(u.t, err)
+	defer registries.Close()
+	_, err = registries.Release(u.t.Context(), images.ImageRef{Repository: "docker.io/library/app", Tag: tag})
+	require.NoError(u.t, err)
+}
+
+func TestVanishedPlatformIsAProblem(t *testing.T) {
+	t.Parallel()
+	u := newDelayedUpstream(t)
+	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: u.config("3d")}.load(t))
+	const indexType = "application/vnd.oci.image.index.v1+json"
+	child := u.push("child")
+	_, content := request(t, "GET", u.url+"/v2/library/app/manifests/"+child, nil)
+	old := fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":%q,"manifests":[{"mediaType":%[1]q,"digest":%q,"size":%d}]}`, indexType, child, len(content))
+	resp, b := request(t, "PUT", u.url+"/v2/library/app/manifests/1", old, "Content-Type", indexType)
+	require.Equal(t, http.StatusCreated, resp.StatusCode, string(b))
+	require.Equal(t, digestOf(old), u.pull(r, "1"))
+
+	current := u.push("1")
+	upstream, err := images.New(u.registry.Storage().Store(), images.Options{})
+	require.NoError(t, err)
+	for _, d := range []string{digestOf(old), child} {
+		require.NoError(t, upstream.DeleteManifest(t.Context(), "library/app", digest.Digest(d), ""))
+	}
+	require.Equal(t, digestOf(old), u.pull(r, "1"))
+	resp, b = request(t, "GET", r.url+"/v2/docker.io/library/app/manifests/"+child, nil)
+	require.Equal(t, http.StatusForbidden, resp.StatusCode, string(b))
+	r.status().Rehearse(t, "mirror-delay-image-missing", func(p problem.Problem) {
+		require.Contains(t, p.Remedy, `"mirror release docker.io/library/app:1"`)
+		u.release(r, "1")
+	})
+	require.Equal(t, current, u.pull(r, "1"))
+}
+
 // The members of a cluster agree on a delayed tag, whichever member sees its move or releases it.
 func TestDelayedTagOnACluster(t *testing.T) {
 	t.Parallel()
@@ -109,13 +151,7 @@ func TestDelayedTagOnACluster(t *testing.T) {
 		require.Contains(t, u.waiting(m), next)
 		require.Equal(t, served, u.pull(m, "1"))
 
-		store, err := images.New(m.Storage().Store(), images.Options{})
-		require.NoError(t, err)
-		registries, err := mirror.NewRegistries(store, []mirror.Registry{{Options: mirror.Options{Name: "docker.io", URL: u.url, Delay: 72 * time.Hour}}})
-		require.NoError(t, err)
-		_, err = registries.Release(t.Context(), images.ImageRef{Repository: "docker.io/library/app", Tag: "1"})
-		registries.Close()
-		require.NoError(t, err)
+		u.release(m, "1")
 		require.Equal(t, next, u.pull(other, "1"))
 		require.NotContains(t, u.waiting(other), next)
 	}

@@ -54,6 +54,18 @@ func (n *Map[T]) Get(key string) (value T, ok bool) {
 	return e.value, true
 }
 
+// IsEmpty reports whether all entries have expired.
+func (n *Map[T]) IsEmpty() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, e := range n.entries {
+		if !time.Now().After(e.until) {
+			return false
+		}
+	}
+	return true
+}
+
 // Remove removes a key.
 func (n *Map[T]) Remove(key string) {
 	n.mu.Lock()

@@ -76,7 +76,7 @@ func (c *attachments) fetch(ctx context.Context, repository string, d digest.Dig
 		return err
 	}
 	for _, r := range referrers {
-		m, err := c.m.Manifest(ctx, repository, r.Digest)
+		m, err := c.m.manifest(ctx, repository, r.Digest)
 		if err != nil {
 			return err
 		}

@@ -193,7 +193,7 @@ func (m *Mirror) manifestsFor(ctx context.Context, repository string, image *ima
 					continue
 				}
 				visited[e.digest] = true
-				child, err := m.Manifest(ctx, repository, e.digest)
+				child, err := m.manifest(ctx, repository, e.digest)
 				if errors.Is(err, images.ErrDenied) {
 					continue // Skip a blocked platform, and still fetch the other platforms.
 				}

@@ -48,7 +48,7 @@ func (m *Mirror) delayedManifest(ctx context.Context, repository, tag string, ca
 	if cached != nil && cached.Digest == served {
 		return m.countCached(cached, false), nil
 	}
-	manifest, err := m.Manifest(ctx, repository, served)
+	manifest, err := m.manifest(ctx, repository, served)
 	switch {
 	case err == nil:
 		m.attachments.add(repository, served)
@@ -56,13 +56,7 @@ func (m *Mirror) delayedManifest(ctx context.Context, repository, tag string, ca
 	case cached != nil:
 		err = &remote.Error{Upstream: m.up.URL.Host, Status: http.StatusNotFound, Err: fmt.Errorf("it no longer has %s", served)}
 	default:
-		// The image that the tag must serve during the delay is not cached, and upstream has
-		// deleted it. Refuse the pull instead of serving the tag's new image. Otherwise, an
-		// attacker could end the delay by deleting the previous image.
-		err = &images.PolicyError{Rule: "mirror delay", Message: fmt.Sprintf(
-			"%s is delayed, and the upstream registry has deleted its previous image (to allow its current image: mirror release %[1]s)", m.cache.name(repository)+":"+tag)}
-		// Log the reason too, because containerd does not show the body of the response.
-		m.opt.Logger.Warn("cannot serve a delayed tag", "error", err)
+		err = m.refuseVanished(m.cache.name(repository), tag, served, served)
 	}
 	return manifest, err
 }

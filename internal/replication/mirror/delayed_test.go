@@ -13,6 +13,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
@@ -297,8 +298,10 @@ func TestDeletingThePreviousImageDoesNotEndTheDelay(t *testing.T) {
 		m.mustPull("amd64", first)
 		m.evict()
 		require.Contains(t, string(m.refused("app/manifests/stable", http.StatusForbidden, "DENIED").body), "mirror release upstream.example/app:stable")
+		require.Len(t, m.pullProblems(), 1)
 		time.Sleep(testDelay)
 		m.mustPull("amd64", second)
+		require.Empty(t, m.pullProblems())
 	})
 }
 
@@ -417,5 +420,86 @@ func TestWrongClockDoesNotShortenTheDelay(t *testing.T) {
 		m.mustPull("amd64", first)
 		time.Sleep(2 * testDelay)
 		m.mustPull("amd64", second)
+	})
+}
+
+// publishIndex points the upstream tag to a new index, and returns the digests of that index, its
+// amd64 image, and its arm64 image.
+func (m *delayedTag) publishIndex() (index, amd64, arm64 digest.Digest) {
+	m.version++
+	index = m.pushIndex("amd64", "arm64")
+	time.Sleep(2 * checkInterval)
+	return index, m.pushImage("amd64").Digest, m.pushImage("arm64").Digest
+}
+
+// hideUpstream makes upstream answer "not found" for manifests and blobs.
+func (m *delayedTag) hideUpstream(hidden ...digest.Digest) {
+	m.upstream.setFault(func(w http.ResponseWriter, r *http.Request) bool {
+		for _, d := range hidden {
+			r.URL.Path = strings.Replace(r.URL.Path, string(d), string(digest.FromString("unknown")), 1)
+		}
+		return false
+	})
+}
+
+func (m *delayedTag) release() {
+	_, err := m.registries.Release(m.t.Context(), images.ImageRef{Repository: delayedName, Tag: "stable"})
+	require.NoError(m.t, err)
+}
+
+func (m *delayedTag) pullProblems() []problem.Problem {
+	problems, err := m.registries.PullProblems(m.t.Context())
+	require.NoError(m.t, err)
+	return problems
+}
+
+// Quay hides an index and its children once their last tag moves (_lookup_manifest in its
+// data/model/oci/manifest.py), and later deletes their layers.
+func TestVanishedPlatformIsRefused(t *testing.T) {
+	t.Parallel()
+	for _, part := range []string{"manifest", "layer"} {
+		t.Run(part, func(t *testing.T) {
+			withDelayedTag(t, func(t *testing.T, m *delayedTag, _ digest.Digest) {
+				old, amd64, arm64 := m.publishIndex()
+				m.release()
+				hidden := []digest.Digest{old, amd64, arm64}
+				if part == "layer" {
+					require.Equal(t, http.StatusOK, m.do("GET", "app/manifests/"+string(arm64)).StatusCode)
+					hidden = append(hidden, digest.FromString(fmt.Sprintf("layer %d for arm64", m.version)))
+				}
+				requireRefused := func() {
+					_, err := m.pull("arm64")
+					require.ErrorContains(t, err, "status 403")
+					require.ErrorContains(t, err, "mirror release upstream.example/app:stable")
+					require.Len(t, m.pullProblems(), 1)
+				}
+				current, _, _ := m.publishIndex()
+				m.hideUpstream(hidden...)
+				m.mustPull("amd64", old)
+				require.Empty(t, m.pullProblems())
+				requireRefused()
+				m.mustPull("amd64", old)
+				m.refused("app/manifests/"+string(digest.FromString("other")), http.StatusNotFound, "MANIFEST_UNKNOWN")
+
+				m.release()
+				require.Empty(t, m.pullProblems())
+				m.mustPull("arm64", current)
+			})
+		})
+	}
+}
+
+// A tag does not move to an image that has lost a platform which clients pull.
+func TestCachedPlatformOutlivesItsVanishedSuccessor(t *testing.T) {
+	withDelayedTag(t, func(t *testing.T, m *delayedTag, first digest.Digest) {
+		_, amd64, _ := m.publishIndex()
+		m.mustPull("amd64", first)
+		time.Sleep(testDelay / 2)
+		last, _, _ := m.publishIndex()
+		m.hideUpstream(amd64)
+		time.Sleep(testDelay/2 + time.Hour)
+		m.mustPull("amd64", first)
+		time.Sleep(testDelay)
+		m.mustPull("amd64", last)
 	})
 }

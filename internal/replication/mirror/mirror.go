@@ -108,6 +108,7 @@ type Mirror struct {
 	loggedDeletions expiring.Map[struct{}]      // tags whose deletion upstream was logged
 	public          expiring.Map[struct{}]      // repositories that upstream serves anonymously
 	guarded         expiring.Map[struct{}]      // repositories in which upstream has refused a manifest; see noteRefusal
+	vanished        expiring.Map[digest.Digest] // missing parts of the images that delayed tags serve; see refuseVanished
 	attachments     attachments
 	blocks          *blocks
 	// These fields default to the constants with the same names. Tests override them.
@@ -197,6 +198,16 @@ func (m *Mirror) Pulled(repository string, d digest.Digest) {
 
 // Manifest returns a manifest from the cache or from upstream.
 func (m *Mirror) Manifest(ctx context.Context, repository string, d digest.Digest) (*images.Manifest, error) {
+	found, err := m.manifest(ctx, repository, d)
+	if errors.Is(err, images.ErrManifestUnknown) {
+		err = m.explainMissing(ctx, m.up.Name(repository), d, err)
+	}
+	return found, err
+}
+
+// manifest is Manifest for the mirror's own use. It reports a missing part of a delayed tag's image
+// as unknown, because its callers would skip a refused platform as if it were blocked.
+func (m *Mirror) manifest(ctx context.Context, repository string, d digest.Digest) (*images.Manifest, error) {
 	repository = m.up.Name(repository)
 	if err := m.blocked(ctx, repository, "", d); err != nil {
 		return nil, err
@@ -331,6 +342,15 @@ func (m *Mirror) coalesce(ctx context.Context, limit time.Duration, key string, 
 // Blob returns a blob from the cache. If the blob is not cached, the returned blob is fetched from
 // upstream while it is read.
 func (m *Mirror) Blob(ctx context.Context, repository string, d digest.Digest) (*images.Blob, error) {
+	found, err := m.blob(ctx, repository, d)
+	if errors.Is(err, images.ErrBlobUnknown) {
+		err = m.explainMissing(ctx, m.up.Name(repository), d, err)
+	}
+	return found, err
+}
+
+// blob is Blob for the mirror's own use, like manifest.
+func (m *Mirror) blob(ctx context.Context, repository string, d digest.Digest) (*images.Blob, error) {
 	repository = m.up.Name(repository)
 	if err := m.blocked(ctx, repository, "", d); err != nil {
 		return nil, err

@@ -187,7 +187,7 @@ func (m *Mirror) checkStored(ctx context.Context, repository string, list []*ima
 // upstream fails.
 func (m *Mirror) newest(ctx context.Context, repository string, i images.ImageRef) (resolved, error) {
 	if i.Digest != "" {
-		manifest, err := m.Manifest(ctx, repository, i.Digest)
+		manifest, err := m.manifest(ctx, repository, i.Digest)
 		return resolved{manifest: manifest}, err
 	}
 	tag := i.Tag
@@ -240,7 +240,7 @@ func (m *Mirror) withChildren(ctx context.Context, repository string, top *image
 		return nil, err
 	}
 	for _, d := range children {
-		child, err := m.Manifest(ctx, repository, d.Digest)
+		child, err := m.manifest(ctx, repository, d.Digest)
 		if errors.Is(err, images.ErrDenied) {
 			continue // Skip a blocked platform, and still fetch the other platforms.
 		}
