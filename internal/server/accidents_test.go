@@ -66,6 +66,12 @@ var serverAccidents = map[string]http.HandlerFunc{
 	"is an empty proxy": http.NotFound,
 }
 
+// unreported says why the status may stay silent about some accidents.
+var unreported = map[string]string{
+	"mirror.registries[].url is an empty proxy": "it looks like a client that asks for a missing image",
+	"follow[].url limits the rate":              "a follower waits five minutes for a rate limit to end, and only then fails",
+}
+
 func replaceFile(key string, create func(s *site, file string)) func(*site) func() {
 	return func(s *site) func() {
 		file := s.files[key]
@@ -90,8 +96,8 @@ func accidents(storage string) (list []accident) {
 	}
 	for _, key := range serverKeys {
 		for _, name := range slices.Sorted(maps.Keys(serverAccidents)) {
-			if key == "mirror.registries[].url" && name == "is an empty proxy" {
-				continue // The mirror cannot tell this from a client that asks for a missing image.
+			if unreported[key+" "+name] != "" {
+				continue
 			}
 			add(key, name, func(s *site) func() { return s.servers[key].failWith(serverAccidents[name]) })
 		}

@@ -25,7 +25,7 @@ func (s *Server) problemSources() []problem.Source {
 		{Name: "the settings", Check: s.configNotices},
 		{Name: "the recent failures", Check: s.failureProblems},
 		{Name: "the data directory", Check: s.newDirectoryCheck()},
-		{Name: "the password file", Check: s.passwordProblems, Interval: 5 * time.Second},
+		{Name: "the password file", Check: s.newPasswordCheck(), Interval: 5 * time.Second},
 		{Name: "the administrators", Check: s.administratorProblems, Shared: true, Interval: checksInterval},
 		{Name: "the expired tokens", Check: s.expiredTokenProblems, Shared: true, Interval: checksInterval},
 		{Name: "the audit log", Check: s.auditProblems},

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
 
 // The checks in this file report a configuration that does not have the intended effect. Such a
@@ -26,6 +28,7 @@ var (
 	reloadNeeded     = problem.Define("config-reload-needed", problem.Warning)
 	configUnusable   = problem.Define("config-file-unusable", problem.Warning)
 	configWarning    = problem.Define("config-warning", problem.Notice)
+	configReadOnly   = problem.Define("config-read-only", problem.Notice)
 	delayBypassed    = problem.Define("mirror-delay-bypassed", problem.Notice)
 	backupDropped    = problem.Define("backup-dropped", problem.Warning)
 	wrongCertificate = problem.Define("certificate-wrong-name", problem.Critical)
@@ -33,38 +36,63 @@ var (
 )
 
 // configFileProblems compares the configuration file with the settings that are in effect.
-func (s *Server) configFileProblems(context.Context) (list []problem.Problem, _ error) {
+func (s *Server) configFileProblems(context.Context) ([]problem.Problem, error) {
 	loaded := s.loaded.Load()
 	if keys := s.settings.NeedRestart(loaded); len(keys) > 0 {
-		return []problem.Problem{needsRestart(keys)}, nil
+		return []problem.Problem{pendingRestart(keys)}, nil
 	}
 	if failed := s.failedReloads.Load(); s.settings.File == "" || failed != nil && len(*failed) > 0 {
 		return nil, nil
 	}
-	const remedy = `Correct the file, and test it with "check-config".`
 	info, err := os.Stat(s.settings.File)
 	if err != nil {
 		// A script may have removed a temporary file on purpose.
-		return []problem.Problem{configUnusable.New("The registry could not start again: "+err.Error(), remedy).AsNotice()}, nil
+		return []problem.Problem{unusableConfig(err).AsNotice()}, nil
 	}
 	if !info.Mode().IsRegular() {
 		return nil, nil // A pipe cannot be read twice.
 	}
-	if written, err := config.Load(s.settings.File); err != nil {
-		list = append(list, configUnusable.New("The registry could not start again: "+err.Error(), remedy))
-	} else if keys := s.settings.NeedRestart(written); len(keys) > 0 {
-		list = append(list, needsRestart(keys))
-	} else if keys := loaded.NeedReload(written); len(keys) > 0 {
-		list = append(list, reloadNeeded.New("These changed keys are not in effect: "+examples(keys), "Reload the registry with SIGHUP."))
+	p, differs := s.compareConfigFile(loaded)
+	if !differs {
+		return nil, nil
 	}
-	// An operator who has just saved the file is probably about to apply it.
-	if len(list) > 0 && time.Since(info.ModTime()).Abs() < s.monitor.grace.edit {
-		list[0] = list[0].AsNotice()
+	// An operator who has just saved a file is probably about to apply it.
+	isFresh := func(file string) bool {
+		info, err := os.Stat(file)
+		return err == nil && time.Since(info.ModTime()).Abs() < s.monitor.grace.edit
 	}
-	return list, nil
+	if isFresh(s.settings.File) || slices.ContainsFunc(loaded.Config.Signatures, func(a config.Authority) bool { return isFresh(a.File) }) {
+		p = p.AsNotice()
+	}
+	return []problem.Problem{p}, nil
 }
 
-func needsRestart(keys []string) problem.Problem {
+// compareConfigFile returns a problem if the configuration file, or the keys and CAs that it names,
+// differ from the loaded settings.
+func (s *Server) compareConfigFile(loaded *config.Settings) (_ problem.Problem, differs bool) {
+	written, err := config.Load(s.settings.File)
+	if err != nil {
+		return unusableConfig(err), true
+	}
+	trust, _, err := options.TrustStore(written.Config)
+	if err := cmp.Or(err, options.CheckCAs(written.Config)); err != nil {
+		return unusableConfig(err), true
+	}
+	if keys := s.settings.NeedRestart(written); len(keys) > 0 {
+		return pendingRestart(keys), true
+	}
+	keys := loaded.NeedReload(written)
+	if len(keys) == 0 && trust.Digest() != s.host.pullRules.Trust().Digest() {
+		keys = []string{"the files of signatures"}
+	}
+	return reloadNeeded.New("These changes are not in effect: "+examples(keys), "Reload the registry with SIGHUP."), len(keys) > 0
+}
+
+func unusableConfig(err error) problem.Problem {
+	return configUnusable.New("The registry could not start again: "+err.Error(), `Correct the file, and test it with "check-config".`)
+}
+
+func pendingRestart(keys []string) problem.Problem {
 	return restartNeeded.New("These changed keys take effect only after a restart: "+examples(keys),
 		"Restart the registry. In a cluster, restart one machine at a time.")
 }
@@ -75,6 +103,10 @@ func (s *Server) configNotices(context.Context) (list []problem.Problem, _ error
 	if warnings := slices.Concat(loaded.Tolerated, loaded.Warnings); len(warnings) > 0 {
 		list = append(list, configWarning.New("The configuration has warnings: "+examples(warnings),
 			`Correct what "check-config" lists, and reload the registry.`))
+	}
+	if options.ReadOnly(s.config) {
+		list = append(list, configReadOnly.New("The registry is read-only, and refuses pushes.",
+			"To accept pushes, turn off storage.maintenance.readonly, and restart the registry."))
 	}
 	for _, r := range s.config.Mirror.Registries {
 		if r.Delay > 0 && s.host.authorizer != nil && !allowsAnonymousPulls(loaded.Policy.Access, r.Name) {

@@ -17,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
@@ -213,5 +214,31 @@ func TestExpiredTokenIsAProblem(t *testing.T) {
 		require.Contains(t, p.Cause, job.ID)
 		resp, b := as(t, "root", "POST", r.url+"/ui/tokens/revoke", fmt.Appendf(nil, `{"id": %q}`, job.ID), "Content-Type", "application/json")
 		require.Equal(t, http.StatusOK, resp.StatusCode, "%s", b)
+	})
+}
+
+// A key that was replaced on the disk is still trusted until a reload.
+func TestReplacedSigningKeyIsAProblem(t *testing.T) {
+	t.Parallel()
+	key := signaturetest.NewSigner(t).KeyFile
+	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: "signatures: [{file: " + key + "}]"}.load(t), server.WithoutGracePeriods)
+	r.status().AwaitHealthy(t)
+	require.NoError(t, os.Remove(key))
+	r.status().Rehearse(t, "config-file-unusable", func(problem.Problem) { require.NoError(t, os.Rename(signaturetest.NewSigner(t).KeyFile, key)) })
+	r.status().Rehearse(t, "config-reload-needed", func(problem.Problem) { require.NoError(t, r.Reload()) })
+}
+
+func TestReadOnlyModeIsANotice(t *testing.T) {
+	t.Parallel()
+	file := configFile{http: "addr: " + porttest.Address(t), elliptics: "embedded: " + t.TempDir()}.write(t)
+	runFile(t, file).end(t)()
+	const readOnly = "readonly: {enabled: true}, "
+	editFile(t, file, "uploadpurging:", readOnly+"uploadpurging:")
+	r := runFile(t, file)
+	r.status().RequireHealthy(t)
+	r.status().Rehearse(t, "config-read-only", func(problem.Problem) {
+		r.end(t)()
+		editFile(t, file, readOnly, "")
+		runFile(t, file)
 	})
 }

@@ -32,28 +32,35 @@ func (s *Server) readPasswords() (users credentials.Passwords, ignored []string,
 	return credentials.ReadPasswords(s.config.Auth.HTPasswd.Path)
 }
 
-// passwordProblems reports a password file that does not let its users log in.
-func (s *Server) passwordProblems(context.Context) (list []problem.Problem, _ error) {
+// newPasswordCheck returns a check for a password file that does not let its users log in.
+func (s *Server) newPasswordCheck() func(context.Context) ([]problem.Problem, error) {
+	users, _, _ := s.readPasswords() // The check reports an error.
+	hadUsers := len(users) > 0
+	return func(context.Context) ([]problem.Problem, error) { return s.passwordProblems(hadUsers), nil }
+}
+
+// passwordProblems checks the password file. hadUsers says whether it had users at the start.
+func (s *Server) passwordProblems(hadUsers bool) (list []problem.Problem) {
 	if s.config.Auth.HTPasswd == nil {
-		return nil, nil
+		return nil
 	}
 	users, ignored, err := s.readPasswords()
 	if err != nil {
 		return []problem.Problem{passwordsUnreadable.New("The password file cannot be read, so password logins fail: "+err.Error(),
-			"Make the file readable for the registry's user. If you restore an old copy, first delete the users that were removed since.")}, nil
+			"Make the file readable for the registry's user. If you restore an old copy, first delete the users that were removed since.")}
 	}
 	if len(ignored) > 0 {
 		list = append(list, passwordIgnored.New("The password file has unusable lines: "+examples(ignored), "Correct or delete these lines."))
 	}
 	if len(users) == 0 {
 		p := noUsers.New("The password file has no users, so nobody can log in with a password.", `Check auth.htpasswd.path, or run "user add NAME".`)
-		if namesLocalUsers(s.loaded.Load().Policy.Access) {
+		if hadUsers || namesLocalUsers(s.loaded.Load().Policy.Access) {
 			list = append(list, p.Dismissible(s.config.Auth.HTPasswd.Path))
 		} else {
 			list = append(list, p.AsNotice()) // The registry may be meant for robots only.
 		}
 	}
-	return list, nil
+	return list
 }
 
 // passwordsChanged returns when the password file was last written, or zero if that is unknown.
