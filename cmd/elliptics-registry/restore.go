@@ -159,8 +159,8 @@ func (f *restoreFlags) restore(t *bucketTool, b *layout.Bucket) error {
 		return err
 	}
 	f.printNextStep(t.text(), b, report)
-	if incomplete := groups.Incomplete(); len(incomplete) > 0 {
-		fmt.Fprintf(t.cmd.ErrOrStderr(), "warning: groups %v have missed some writes; run \"scrub\" once all nodes answer\n", incomplete)
+	if err := groups.CheckComplete(); err != nil {
+		fmt.Fprintf(t.cmd.ErrOrStderr(), "warning: %v; run \"scrub\" once all nodes answer\n", err)
 	}
 	if n := report.ProblemCount; n > 0 {
 		return cli.ProblemsError{Err: fmt.Errorf("the registry can be served, but %s could not be restored for the reasons above", cli.Plural(n, "item"))}

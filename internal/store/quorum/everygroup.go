@@ -2,6 +2,7 @@ package quorum
 
 import (
 	"errors"
+	"fmt"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -12,19 +13,19 @@ import (
 // costs only one timeout.
 func (gs *Groups) AwaitEveryGroup() { gs.awaitsAll.Store(true) }
 
-// Incomplete returns the groups that have failed a write since the call of AwaitEveryGroup.
-func (gs *Groups) Incomplete() (groups []uint32) {
+// CheckComplete returns an error if a group has failed a write since the call of AwaitEveryGroup.
+func (gs *Groups) CheckComplete() error {
 	for i, g := range gs.IDs {
-		if gs.health.groups[i].incomplete.Load() {
-			groups = append(groups, g)
+		if cause := gs.health.groups[i].firstFailure.Load(); cause != nil {
+			return fmt.Errorf("group %d has missed some writes: %w", g, *cause)
 		}
 	}
-	return groups
+	return nil
 }
 
 // isAwaited reports whether writes must wait for group i, however slow it is.
 func (gs *Groups) isAwaited(i int) bool {
-	return gs.awaitsAll.Load() && !gs.health.groups[i].incomplete.Load()
+	return gs.awaitsAll.Load() && gs.health.groups[i].firstFailure.Load() == nil
 }
 
 // awaitsPending reports whether a write must wait for one of the groups that have not answered.
@@ -41,6 +42,6 @@ func (gs *Groups) awaitsPending(errs []error) bool {
 func (gs *Groups) writeFailed(i int, err error) {
 	gs.Failed(gs.IDs[i], err)
 	if gs.awaitsAll.Load() && !kv.IsConflict(err) {
-		gs.health.groups[i].incomplete.Store(true)
+		gs.health.groups[i].firstFailure.CompareAndSwap(nil, &err)
 	}
 }

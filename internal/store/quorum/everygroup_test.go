@@ -18,12 +18,12 @@ import (
 func TestAwaitEveryGroup(t *testing.T) {
 	const jobs, writesPerJob = 64, 5
 	for name, tc := range map[string]struct {
-		delay      time.Duration // of group 3
-		received   int32
-		incomplete []uint32
+		delay    time.Duration // of group 3
+		received int32
+		failure  error
 	}{
 		"slow":         {time.Second, jobs * writesPerJob, nil},
-		"unresponsive": {time.Hour, 0, []uint32{3}},
+		"unresponsive": {time.Hour, 0, context.DeadlineExceeded},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -55,7 +55,7 @@ func TestAwaitEveryGroup(t *testing.T) {
 				}
 				all.Wait()
 				require.Equal(t, tc.received, received.Load())
-				require.Equal(t, tc.incomplete, gs.Incomplete())
+				require.ErrorIs(t, gs.CheckComplete(), tc.failure)
 				require.Less(t, time.Since(began), 2*time.Minute, "only one timeout passes on the simulated clock")
 			})
 		})

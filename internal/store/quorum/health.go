@@ -48,8 +48,8 @@ type groupHealth struct {
 	// answers in time again. Operations that have a majority do not wait for a lagging group.
 	lagging atomic.Bool
 	since   atomic.Int64 // when the group began to lag, in Unix nanoseconds
-	// incomplete is set when the group fails a write after Groups.AwaitEveryGroup.
-	incomplete atomic.Bool
+	// firstFailure is the error of the group's first failed write after Groups.AwaitEveryGroup.
+	firstFailure atomic.Pointer[error]
 	// slow is the time, in Unix nanoseconds, until which the group stays at the end of the read
 	// order for chunks.
 	slow atomic.Int64
