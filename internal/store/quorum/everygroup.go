@@ -41,7 +41,9 @@ func (gs *Groups) awaitsPending(errs []error) bool {
 // writeFailed logs and records that group i has failed a write.
 func (gs *Groups) writeFailed(i int, err error) {
 	gs.Failed(gs.IDs[i], err)
-	if gs.awaitsAll.Load() && !kv.IsConflict(err) {
+	// A group that has a newer version, or that has not voted on a ballot, lacks no data.
+	missed := !kv.IsConflict(err) && !errors.Is(err, errNoVote)
+	if missed && gs.awaitsAll.Load() {
 		gs.health.groups[i].firstFailure.CompareAndSwap(nil, &err)
 	}
 }

@@ -11,9 +11,33 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
+
+// A ballot needs only a majority, so a slow group often takes no part in it.
+func TestSlowVoterIsComplete(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		gs, err := quorum.New(slowReads{kvtest.NewMem(1, 2, 3)}, quorum.Options{})
+		require.NoError(t, err)
+		defer gs.Tasks.Close()
+		gs.AwaitEveryGroup()
+		_, err = gs.Decide(t.Context(), "ballot:x", []byte("value"))
+		require.NoError(t, err)
+		require.NoError(t, gs.CheckComplete())
+	})
+}
+
+// slowReads is a store whose group 3 takes a second for each read.
+type slowReads struct{ *kvtest.Mem }
+
+func (s slowReads) Read(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error) {
+	if group == 3 {
+		time.Sleep(time.Second)
+	}
+	return s.Mem.Read(ctx, group, key, offset, size)
+}
 
 func TestAwaitEveryGroup(t *testing.T) {
 	const jobs, writesPerJob = 64, 5
