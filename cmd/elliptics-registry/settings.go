@@ -23,6 +23,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // settingsFlags are the flags that select the storage of a command.
@@ -197,7 +198,7 @@ func explainPermission(err error) error {
 // records is small. Space is freed only later, by garbage collection.
 func explainFull(err error) error {
 	if errors.Is(err, elliptics.ErrNoSpace) {
-		return fmt.Errorf("the disk is full: make room with \"garbage-collect --now\", and run the same command again: %w", err)
+		return fmt.Errorf("the disk is full: make room with \"garbage-collect --now\", and run the same command again; on Elliptics groups, %s: %w", kv.RemedyFullServer, err)
 	}
 	return err
 }

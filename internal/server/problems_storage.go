@@ -11,6 +11,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // Unavailable is the kind of problem that the status reports when the registry cannot serve pulls.
@@ -39,7 +40,10 @@ const (
 // but adds remedies and the addresses of unreachable nodes. /readyz omits these, because it is
 // public.
 func (s *Server) storageProblems(ctx context.Context) (list []problem.Problem, _ error) {
-	const freeSpace = `Enlarge the disk, or delete images and run "garbage-collect --now".`
+	freeSpace := `Enlarge the disk, or delete images and run "garbage-collect --now".`
+	if s.storage.Node == nil {
+		freeSpace = strings.TrimSuffix(freeSpace, ".") + "; " + kv.RemedyFullServer + "."
+	}
 	c := s.ready.condition(ctx)
 	// If a cluster is unavailable because it has no quorum, add no problem here, because
 	// clusterProblems reports that case.
@@ -52,6 +56,11 @@ func (s *Server) storageProblems(ctx context.Context) (list []problem.Problem, _
 		if n.Connections == 0 {
 			unreachable = append(unreachable, fmt.Sprintf("node %s is not connected", n.Address))
 		}
+	}
+	reconnect := `Restart the nodes, or check the network. Afterwards, run "scrub" to copy the writes that they have missed.`
+	if len(unreachable) == 0 {
+		reconnect = `Check the logs and the disks of the nodes, and run "scrub" once they answer. If a node has run with another disk, ` +
+			`mount the right one; if its group still does not answer, run "merge --gone" while all nodes are up.`
 	}
 	for _, g := range c.Groups {
 		switch g.State {
@@ -69,17 +78,26 @@ func (s *Server) storageProblems(ctx context.Context) (list []problem.Problem, _
 				continue
 			}
 			list = append(list, storageBackfilling.New(fmt.Sprintf("Group %d has a new or wiped disk, and is not part of the quorum until it is backfilled.", g.Group),
-				cmp.Or(c.backfillObstacle, "Keep all nodes running until the backfill has finished.")))
+				cmp.Or(c.backfillObstacle, s.backfillAdvice())))
 		}
 	}
 	if len(unreachable) > 0 && s.storage.Cluster == nil {
-		list = append(list, storageUnreachable.New(examples(unreachable),
-			`Restart the nodes, or check the network. If they were down for days, run "scrub" afterwards.`))
+		list = append(list, storageUnreachable.New(examples(unreachable), reconnect))
 	}
 	if free, low := s.storage.LowSpace(); low && !slices.ContainsFunc(c.Groups, func(g GroupState) bool { return g.State == groupFull }) {
 		list = append(list, storageNearlyFull.New(fmt.Sprintf("Only %s of the disk is free.", humanize.IBytes(uint64(free))), freeSpace))
 	}
 	return list, nil
+}
+
+// backfillAdvice returns the remedy for a backfill that has all the nodes that it needs.
+func (s *Server) backfillAdvice() string {
+	for _, t := range s.host.records.Tasks().Statuses() {
+		if t.Name == "backfill" && t.Error != "" {
+			return "Keep all nodes running. The last attempt has failed: " + t.Error
+		}
+	}
+	return "Keep all nodes running until the backfill has finished."
 }
 
 // maintenanceProblems reports damage that the last run of fsck or scrub could not repair. It also

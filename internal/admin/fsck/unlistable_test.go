@@ -13,9 +13,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// always is a number of failures that no test reaches.
-const always = 1 << 30
-
 func TestUnlistableGroup(t *testing.T) {
 	t.Parallel()
 	servers := ellipticstest.Start(t, 1, 2, 3)
@@ -27,7 +24,7 @@ func TestUnlistableGroup(t *testing.T) {
 	chunks := s.chunksOf(t, blob)
 	require.NoError(t, groups.Store.Remove(t.Context(), 2, chunks[0]))
 	require.NoError(t, groups.Store.Remove(t.Context(), 3, chunks[1]))
-	servers.Fail(1, wire.CmdIterator, always, node.Fault{Status: kv.ErrTorn})
+	servers.Fail(1, wire.CmdIterator, -1, node.Fault{Status: kv.ErrTorn})
 
 	r, err := s.scrub(t.Context(), Options{})
 	require.NoError(t, err)
@@ -43,7 +40,7 @@ func TestUnlistableGroup(t *testing.T) {
 	_, err = RewriteFuture(t.Context(), s.storage, Options{})
 	require.ErrorIs(t, err, kv.ErrTorn)
 
-	servers.Fail(2, wire.CmdIterator, always, node.Fault{Status: kv.ErrTorn})
+	servers.Fail(2, wire.CmdIterator, -1, node.Fault{Status: kv.ErrTorn})
 	_, err = s.scrub(t.Context(), Options{})
 	require.ErrorContains(t, err, "cannot list its records")
 }
@@ -58,7 +55,7 @@ func TestFsckContinuesAfterAnUnreadableList(t *testing.T) {
 	require.NoError(t, stored.Remove(t.Context(), 1, s.chunksOf(t, blob)[0]))
 	for _, list := range []string{"tags:shop/app", "manifests:shop/app", "catalog:", "users:shop/app@" + string(blob)} {
 		id := stored.ID(list)
-		failure := servers.FailIf(0, always, node.Fault{Status: wire.ErrIO}, func(h wire.Header) bool { return h.ID == id })
+		failure := servers.FailIf(0, -1, node.Fault{Status: wire.ErrIO}, func(h wire.Header) bool { return h.ID == id })
 		r, err := s.fsck(t.Context(), Options{DryRun: true})
 		require.NoError(t, err, list)
 		require.Contains(t, r.Problems, "rejected record", list)

@@ -84,8 +84,12 @@ func (c *Checker) checkSources(states quorum.SyncStates, failed unlistable) erro
 		return nil
 	}
 	listed := maps.Clone(states)
+	failedSources := make(unlistable)
 	hasSource := false
 	for g, state := range listed {
+		if state.InSync && failed.has(g) {
+			failedSources[g] = failed[g]
+		}
 		state.InSync = state.InSync && !failed.has(g)
 		listed[g] = state
 		hasSource = hasSource || state.InSync
@@ -93,9 +97,9 @@ func (c *Checker) checkSources(states quorum.SyncStates, failed unlistable) erro
 	switch {
 	case !hasSource || states.GroupCount() == 0:
 		return fmt.Errorf("%w, and no other group is in sync; keep its data, and repair that server's files, or restore a backup into empty groups", failed.err())
-	case listed.MajorityLost() && !c.opt.skipDamaged:
+	case len(failedSources) > 0 && listed.MajorityLost() && !c.opt.skipDamaged:
 		return fmt.Errorf(`%w, and may have the only copy of recent changes; keep its data, and run "elliptics-registry scrub --accept-loss" `+
-			"to finish the backfill without those changes", failed.err())
+			"to finish the backfill without those changes", failedSources.err())
 	}
 	return nil
 }

@@ -1,0 +1,29 @@
+package server_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// Group 2 may have the only copy of a write, so the backfill of group 1 cannot finish while group 2
+// cannot list its records. The status must say so, instead of only advising patience.
+func TestStatusExplainsAFailingBackfill(t *testing.T) {
+	t.Parallel()
+	c := ellipticstest.Start(t, 1, 2, 3)
+	settings := configFile{elliptics: onCluster(c, 1, 2, 3)}.load(t)
+	markInSync(t, c, settings, 2, 3)
+	// Without a listing, group 1 does not count as freshly wiped, so its backfill starts at once.
+	c.Fail(0, wire.CmdIterator, -1, node.Fault{Status: kv.ErrTorn})
+	c.Fail(1, wire.CmdIterator, -1, node.Fault{Status: kv.ErrTorn})
+	status := run(t, settings, server.WithoutGracePeriods).status()
+	requireSoon(t, func() bool {
+		remedy := status.Await(t, "storage-backfilling").Remedy
+		return strings.Contains(remedy, "group 2 cannot list its records") && strings.Contains(remedy, "scrub --accept-loss")
+	}, "the remedy names the cause")
+}
