@@ -15,6 +15,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/jsonescape"
 )
 
 // These actions can appear in a Record, in addition to the actions defined in package policy.
@@ -107,7 +108,7 @@ func (a *Audit) Write(r Record) {
 	r.Time = r.Time.UTC()
 	line, err := json.Marshal(r)
 	if err == nil {
-		err = a.append(append(line, '\n'))
+		err = a.append(append(jsonescape.Controls(line), '\n'))
 	}
 	const message = "log.audit: cannot write a record"
 	a.mu.Lock()
