@@ -67,6 +67,9 @@ func (f *scanFlags) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return cli.Usagef("--with: %v", err)
 	}
+	if warning := tool.Warning(); warning != "" {
+		cmd.PrintErrln("warning:", warning)
+	}
 	api, opt, err := f.api.connect(cmd.Context(), args[0])
 	if err != nil {
 		return err

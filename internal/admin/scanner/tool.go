@@ -22,6 +22,10 @@ type Tool struct {
 	path string
 	// scan runs the tool on the OCI layout in run.image, and converts its output.
 	scan func(ctx context.Context, r *run) (*scan.Report, error)
+	// settings lists the files that the tool would read from its working directory, unless the
+	// environment variable settingsVariable names another file.
+	settings         []string
+	settingsVariable string
 }
 
 // FindTool returns the tool with the given program name or path. The file name must begin with
@@ -31,8 +35,12 @@ func FindTool(name string) (*Tool, error) {
 	switch base := filepath.Base(name); {
 	case strings.HasPrefix(base, "grype"):
 		t.scan = scanWithGrype
+		t.settings = []string{".grype.yaml", ".grype.yml", ".grype/config.yaml"}
+		t.settingsVariable = "GRYPE_CONFIG"
 	case strings.HasPrefix(base, "trivy"):
 		t.scan = scanWithTrivy
+		t.settings = []string{"trivy.yaml"}
+		t.settingsVariable = "TRIVY_CONFIG"
 	default:
 		return nil, fmt.Errorf("%q is not a supported scanner; expected grype, trivy, or the path of either program", name)
 	}
@@ -42,6 +50,24 @@ func FindTool(name string) (*Tool, error) {
 	}
 	t.path, err = filepath.Abs(t.path) // The tool runs in another directory.
 	return t, err
+}
+
+// Warning describes a file of settings in this process's working directory that the tool will not
+// read, because the tool runs elsewhere. It returns "" if there is no such file.
+func (t *Tool) Warning() string {
+	if os.Getenv(t.settingsVariable) != "" {
+		return ""
+	}
+	home, _ := os.UserHomeDir() // Without a home directory, no file is in it.
+	for _, name := range t.settings {
+		path, _ := filepath.Abs(name) // If this fails, so does os.Stat.
+		// Grype also reads the hidden files in the home directory.
+		isRead := strings.HasPrefix(name, ".grype.") && path == filepath.Join(home, name)
+		if _, err := os.Stat(path); err == nil && !isRead {
+			return fmt.Sprintf("the scanner runs in an empty directory, so it ignores %s; to use that file, set %s=%[1]s", name, t.settingsVariable)
+		}
+	}
+	return ""
 }
 
 // run is the scan of one image. Its directories are below one temporary directory.

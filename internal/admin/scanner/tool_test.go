@@ -1,0 +1,26 @@
+package scanner
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestIgnoredSettingsCauseAWarning(t *testing.T) {
+	for _, c := range []struct{ tool, file, variable string }{{"grype", ".grype.yaml", "GRYPE_CONFIG"}, {"trivy", "trivy.yaml", "TRIVY_CONFIG"}} {
+		dir := t.TempDir()
+		t.Chdir(dir)
+		t.Setenv(c.variable, "")
+		require.NoError(t, os.WriteFile(c.tool, nil, 0o700))
+		tool, err := FindTool(filepath.Join(dir, c.tool))
+		require.NoError(t, err)
+		require.Empty(t, tool.Warning())
+
+		require.NoError(t, os.WriteFile(c.file, nil, 0o600))
+		require.Contains(t, tool.Warning(), "set "+c.variable+"="+c.file)
+		t.Setenv(c.variable, c.file)
+		require.Empty(t, tool.Warning())
+	}
+}
