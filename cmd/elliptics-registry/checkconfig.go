@@ -150,7 +150,7 @@ func configNotes(s *config.Settings) (notes []string) {
 	if len(s.Unsupported) > 0 {
 		notes = append(notes, "ignored: "+strings.Join(s.Unsupported, ", ")+": only Distribution uses these keys")
 	}
-	for _, w := range server.Warnings(s) {
+	for _, w := range slices.Concat(server.Warnings(s), s.AccessRisks()) {
 		notes = append(notes, "warning: "+w)
 	}
 	if len(s.Storage.Nodes) > 0 && len(s.Storage.Groups) == 1 {

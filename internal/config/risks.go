@@ -1,0 +1,69 @@
+package config
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+)
+
+// AccessRisks describes the ways in which the access rules probably grant too much or too little.
+// Each of them can be intended, so they are not part of Warnings, for which a strict check fails.
+func (s *Settings) AccessRisks() (risks []string) {
+	for _, issuer := range s.Config.Auth.OIDC {
+		// An issuer without sign-in is for machines, and accepts all of them unless it has claims.
+		if issuer.SignIn || len(issuer.Claims) > 0 {
+			continue
+		}
+		if why := whyEveryAccountCanPush(s.Policy.Access, issuer.Name); why != "" {
+			const text = "every account of the issuer %s can push, which in Kubernetes means every pod, because %s; grant push only to the accounts that need it"
+			risks = append(risks, fmt.Sprintf(text, issuer.Name, why))
+		}
+	}
+	if s.Policy.Access != nil && !s.hasAdministrator() {
+		risks = append(risks, "no rule in policy.access gives admin to anyone who can log in, so nobody can see the status or manage all tokens remotely; add a rule such as {name: operators, admin: [alice]}")
+	}
+	return risks
+}
+
+// whyEveryAccountCanPush returns "" unless an arbitrary service account of the issuer may push.
+func whyEveryAccountCanPush(access *policy.Access, issuer string) string {
+	if access == nil {
+		return "there is no policy.access"
+	}
+	account := policy.User{Name: issuer + ":system:serviceaccount:any-namespace:any-account"}
+	isAccount := func(entry string) bool { return policy.Named(entry, account) }
+	for _, rule := range access.Rules {
+		if slices.ContainsFunc(expandGroups(access, rule.Push), isAccount) {
+			return fmt.Sprintf("of the rule %q", rule.Name)
+		}
+	}
+	return ""
+}
+
+func (s *Settings) hasAdministrator() bool {
+	clients := newClients(s.Config)
+	canLogIn := func(entry string) bool {
+		if entry != "users" && !strings.Contains(entry, ":") && s.Config.Auth.Type() == "" {
+			return false
+		}
+		why, _ := clients.whyUnmatched(entry)
+		return why == ""
+	}
+	return slices.ContainsFunc(s.Policy.Access.Rules, func(rule policy.AccessRule) bool {
+		return slices.ContainsFunc(expandGroups(s.Policy.Access, rule.Admin), canLogIn)
+	})
+}
+
+// expandGroups replaces each local group in a rule's list with its members.
+func expandGroups(access *policy.Access, entries []string) (expanded []string) {
+	for _, entry := range entries {
+		if group, ok := policy.LocalGroup(entry); ok {
+			expanded = append(expanded, access.Groups[group]...)
+		} else {
+			expanded = append(expanded, entry)
+		}
+	}
+	return expanded
+}
