@@ -1,0 +1,86 @@
+package main
+
+import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"regexp"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+)
+
+func TestDismiss(t *testing.T) {
+	t.Parallel()
+	m := startSite(t, "embedded", "policy: {access: [{name: a, admin: ['robot:nobody']}]}")[0]
+	id := regexp.MustCompile(`[a-z-]+:[0-9a-f]{8}`).FindString(m.run(cli.StatusProblems, "status").out)
+	require.Contains(t, id, "auth-no-administrator:")
+	m.run(cli.StatusUsage, "dismiss", "auth-no-administrator")
+	m.run(cli.StatusProblems, "dismiss", "--undo", id)
+	m.run(0, "dismiss", id)
+	requireHealthy(t, "--config", m.config)
+	require.Regexp(t, `\nnotice +auth-no-administrator .*\n +This was dismissed`, m.run(0, "status").out)
+	m.run(0, "dismiss", "--undo", id)
+	m.run(cli.StatusProblems, "status")
+}
+
+// startTLSProxy returns the URL of a server that reports no problems, and a file with its
+// certificate. The certificate is for the address ip, and has daysLeft of its 90 days left.
+func startTLSProxy(t *testing.T, ip string, daysLeft int) (url, ca string) {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	require.NoError(t, err)
+	expiry := time.Now().AddDate(0, 0, daysLeft)
+	template := &x509.Certificate{IPAddresses: []net.IP{net.ParseIP(ip)}, NotBefore: expiry.AddDate(0, 0, -90), NotAfter: expiry}
+	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
+	require.NoError(t, err)
+	ca = filepath.Join(t.TempDir(), "ca.pem")
+	require.NoError(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), 0o600))
+	proxy := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, `{"verdict": "ok", "problems": [], "machines": [{}]}`)
+	}))
+	proxy.Config.ErrorLog = log.New(io.Discard, "", 0)
+	proxy.TLS = &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}}
+	proxy.StartTLS()
+	t.Cleanup(proxy.Close)
+	return proxy.URL, ca
+}
+
+func TestStatusExplainsCertificates(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		ip        string
+		daysLeft  int
+		isTrusted bool
+		status    int
+		want      string
+	}{
+		{"127.0.0.1", 60, true, 0, "No problems"},
+		{"127.0.0.1", 3, true, cli.StatusProblems, "certificate-expiring .* at this URL"},
+		{"127.0.0.1", -1, true, cli.StatusIncomplete, "renew the certificate"},
+		{"127.0.0.2", 60, true, cli.StatusIncomplete, "use a name of the certificate"},
+		{"127.0.0.1", 60, false, cli.StatusIncomplete, "with --ca"},
+	} {
+		url, ca := startTLSProxy(t, c.ip, c.daysLeft)
+		args := []string{"status", url}
+		if c.isTrusted {
+			args = append(args, "--ca", ca)
+		}
+		r := runProgram(t, nil, args...)
+		require.Regexp(t, c.want, r.out+r.errOut)
+		require.Equal(t, c.status, r.status, c.want)
+	}
+}
