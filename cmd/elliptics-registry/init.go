@@ -191,7 +191,7 @@ func (s *setup) setCertificate() error {
 		return nil
 	case tlsLetsEncrypt:
 		if _, err := certs.HostName(s.Host); err != nil || s.Port != "443" {
-			return fmt.Errorf("a certificate from Let's Encrypt needs a public domain name and port 443; for %s, use --tls self-signed", s.Address)
+			return fmt.Errorf("the registry can use Let's Encrypt only with a public domain name and port 443; for %s, use --tls self-signed", s.Address)
 		}
 		return nil
 	}
@@ -232,11 +232,11 @@ func (s *setup) write(configText []byte, password string) error {
 	}
 	files := []newFile{{s.Users, admin, true}}
 	if s.TLS == tlsSelfSigned {
-		cert, key, err := certs.SelfSigned(s.Host)
+		tlsFiles, err := s.selfSignedFiles()
 		if err != nil {
 			return err
 		}
-		files = append(files, newFile{s.Certificate, cert, false}, newFile{s.Key, key, true})
+		files = append(files, tlsFiles...)
 	}
 	if err := os.MkdirAll(filepath.Dir(s.Config), 0o755); err != nil {
 		return err
@@ -245,6 +245,24 @@ func (s *setup) write(configText []byte, password string) error {
 		return createAll(files, func() error { return atomicfile.Replace(s.Config, configText) })
 	}
 	return createAll(append(files, newFile{s.Config, configText, true}), func() error { return nil })
+}
+
+// selfSignedFiles returns a key, its certificate from a new private CA, and the CA's key.
+func (s *setup) selfSignedFiles() ([]newFile, error) {
+	names := certs.NamesOf(s.Host)
+	ca, caKey, err := certs.NewPrivateCA(names)
+	if err != nil {
+		return nil, err
+	}
+	public, private, err := certs.NewServerKey()
+	if err != nil {
+		return nil, err
+	}
+	chain, err := ca.Issue(names, public)
+	if err != nil {
+		return nil, err
+	}
+	return []newFile{{s.Certificate, chain, false}, {s.Key, private, true}, {s.Certificate + caKeySuffix, caKey, true}}, nil
 }
 
 // createAll creates the files, and then calls commit. After a failure, it removes the files that it

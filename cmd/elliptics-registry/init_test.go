@@ -45,6 +45,11 @@ type live struct {
 // goLive starts a registry whose administrator is alice.
 func goLive(t *testing.T) live {
 	settings, password := initialize(t, "127.0.0.1:5443", "--tls", "self-signed", "--admin", "alice")
+	return serveInitialized(t, settings, password)
+}
+
+// serveInitialized starts a registry with a self-signed certificate for 127.0.0.1.
+func serveInitialized(t *testing.T, settings *config.Settings, password string) live {
 	settings.Config.HTTP.Addr = "127.0.0.1:0"
 	registry, err := server.New(t.Context(), settings, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
@@ -64,7 +69,13 @@ func goLive(t *testing.T) live {
 // get returns the status of a request.
 func (l live) get(t *testing.T, path, user, password string) int {
 	t.Helper()
-	request, err := http.NewRequest(http.MethodGet, l.url+path, nil)
+	return l.send(t, http.MethodGet, path, user, password)
+}
+
+// send returns the status of a request without a body.
+func (l live) send(t *testing.T, method, path, user, password string) int {
+	t.Helper()
+	request, err := http.NewRequest(method, l.url+path, nil)
 	require.NoError(t, err)
 	request.SetBasicAuth(user, password)
 	response, err := l.client.Do(request)
@@ -105,7 +116,7 @@ func TestInitWithEachSourceOfCertificates(t *testing.T) {
 	settings, _ = initialize(t, "[2001:db8::1]:5000", "--tls", "self-signed")
 	c = settings.Config.HTTP
 	require.Equal(t, []string{"https://[2001:db8::1]:5000", ":5000", ""}, []string{c.Host, c.Addr, c.TLS.Redirect})
-	for _, secret := range []string{c.TLS.Key, settings.Config.Auth.HTPasswd.Path, settings.File} {
+	for _, secret := range []string{c.TLS.Key, c.TLS.Certificate + caKeySuffix, settings.Config.Auth.HTPasswd.Path, settings.File} {
 		info, err := os.Stat(secret)
 		require.NoError(t, err)
 		require.EqualValues(t, 0o600, info.Mode().Perm(), secret)

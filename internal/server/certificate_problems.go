@@ -47,7 +47,7 @@ func (c *certificate) problems() (problems []problem.Problem) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.refresh()
-	const remedy = "Replace the files of http.tls.certificate and http.tls.key. The registry loads them within seconds."
+	const remedy = `Replace the files of http.tls.certificate and http.tls.key, or run "elliptics-registry renew-certificate" if they are self-signed. The registry loads them within seconds.`
 	if c.failure != nil {
 		problems = append(problems, renewalFailing.New("The changed certificate cannot be loaded, so the old one is still in use: "+c.failure.Error(), remedy))
 	}

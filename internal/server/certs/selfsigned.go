@@ -21,21 +21,41 @@ func SelfSigned(host string) (certPEM, keyPEM []byte, err error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	now := time.Now()
-	template := &x509.Certificate{
-		NotBefore: now.Add(-time.Hour), NotAfter: now.Add(selfSignedLifetime), BasicConstraintsValid: true,
-		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
-	}
-	template.Subject.CommonName = host[:min(len(host), maxCommonName)]
-	if ip := net.ParseIP(host); ip != nil {
-		template.IPAddresses = []net.IP{ip}
-	} else {
-		template.DNSNames = []string{host}
-	}
+	template := serverTemplate(NamesOf(host))
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
 		return nil, nil, err
 	}
 	keyPEM, err = encode(key, nil)
 	return encodeCertificate(der), keyPEM, err
+}
+
+// Names are the names and addresses for which a certificate is valid.
+type Names struct {
+	DNS []string
+	IPs []net.IP
+}
+
+// NamesOf returns the Names for one domain name or IP address.
+func NamesOf(host string) Names {
+	if ip := net.ParseIP(host); ip != nil {
+		return Names{IPs: []net.IP{ip}}
+	}
+	return Names{DNS: []string{host}}
+}
+
+func serverTemplate(names Names) *x509.Certificate {
+	now := time.Now()
+	template := &x509.Certificate{
+		NotBefore: now.Add(-time.Hour), NotAfter: now.Add(selfSignedLifetime), BasicConstraintsValid: true,
+		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+		DNSNames: names.DNS, IPAddresses: names.IPs,
+	}
+	// An address must not be the common name, which OpenSSL would compare with the CA's constraints
+	// for domain names.
+	template.Subject.CommonName = "elliptics-registry"
+	if len(names.DNS) > 0 && len(names.DNS[0]) <= maxCommonName {
+		template.Subject.CommonName = names.DNS[0]
+	}
+	return template
 }
