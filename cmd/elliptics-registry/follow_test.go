@@ -198,7 +198,7 @@ func TestMoveFromHarbor(t *testing.T) {
 		if i == len(steps)-1 {
 			robot.do("PUT", "/v2/shop/app/manifests/1.1", ociIndex, emptyIndex("1.1"), http.StatusCreated)
 		}
-		r := runCommand(t, strings.Fields(strings.Replace(step[1], "config.yml", site.config, 1))...)
+		r := runCommand(t, strings.Fields(strings.NewReplacer("config.yml", site.config, "'", "").Replace(step[1]))...)
 		require.Zero(t, r.status, r.out+r.errOut)
 		if strings.HasPrefix(step[1], "token create") {
 			robot = &client{t: t, base: strings.Replace(site.base, "//", "//robot:"+strings.TrimSpace(r.out)+"@", 1)}

@@ -164,8 +164,8 @@ func tokenCreateCommand() *cobra.Command {
 		Long: `Create a token, and print its secret, which cannot be shown again. Use it as the password
 of docker login or any other client, with any user name:
 
-  elliptics-registry token create --for robot:shop-ci --expires 90d |
-    docker login -u robot --password-stdin registry.example.com
+  elliptics-registry token create --for robot:shop-ci --repositories 'shop/**' --actions push \
+    --expires 90d | docker login -u robot --password-stdin registry.example.com
 
 policy.access determines what robot:shop-ci may do; --repositories and --actions restrict
 that further. The token of a user in auth.htpasswd becomes invalid when the user is removed

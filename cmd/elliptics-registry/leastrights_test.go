@@ -1,0 +1,102 @@
+package main
+
+import (
+	"encoding/json"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+)
+
+// tokenRecipe matches a command that creates a robot's token, up to the end of its flags.
+var tokenRecipe = regexp.MustCompile(`token create((?: --[a-z]+ [^\s"` + "`" + `)]+)+)`)
+
+// Every token that the manual creates may do only its job, even if the rules permit everything.
+func TestTokensOfTheManualHaveTheLeastRights(t *testing.T) {
+	t.Parallel()
+	settings, password := initialize(t, "127.0.0.1:5443", "--tls", "self-signed")
+	users := []string{"users"}
+	settings.Policy.Access.Rules = []policy.AccessRule{
+		{Name: "all", Repositories: policy.Patterns{"**"}, Push: users, Delete: users, Scan: users, Report: users, Admin: users},
+	}
+	registry := serveInitialized(t, settings, password)
+	recipes := 0
+	check := func(path, text string) {
+		for _, m := range tokenRecipe.FindAllStringSubmatch(text, -1) {
+			if strings.HasSuffix(m[0], "robot:NAME") {
+				continue // This is the command's synopsis.
+			}
+			recipes++
+			where := path + ": " + m[0]
+			flags := strings.Fields(strings.ReplaceAll(m[1], "'", ""))
+			r := runCommand(t, slices.Concat([]string{"token", "create"}, flags, []string{"--config", registry.config, "--json"})...)
+			require.Zero(t, r.status, "%s: %s", where, r.errOut)
+			var token newToken
+			require.NoError(t, json.Unmarshal([]byte(r.out), &token))
+			may := func(method, path string) bool {
+				status := registry.send(t, method, path, "robot", token.Secret)
+				return status != http.StatusUnauthorized && status != http.StatusForbidden
+			}
+
+			// Only the CI robot of a team, such as robot:shop-ci, pushes, and only for that team.
+			team, isCI := strings.CutSuffix(strings.TrimPrefix(token.For, "robot:"), "-ci")
+			assert.True(t, may(http.MethodGet, "/v2/"+team+"/app/tags/list"), where)
+			assert.Equal(t, isCI, may(http.MethodPost, "/v2/"+team+"/app/blobs/uploads/"), where)
+			assert.False(t, may(http.MethodPost, "/v2/other/app/blobs/uploads/"), where)
+			assert.False(t, may(http.MethodDelete, "/v2/"+team+"/app/manifests/1"), where)
+			assert.False(t, may(http.MethodGet, "/ui/status"), where)
+			assert.Equal(t, team == "scanner", slices.Contains(token.Actions, policy.Scan), where)
+		}
+	}
+	documents(t, check)
+	check("help", tokenCreateCommand().Long)
+	require.Greater(t, recipes, 6)
+}
+
+func TestCheckConfigWarnsAboutAccessRisks(t *testing.T) {
+	t.Parallel()
+	const (
+		issuer     = `{name: k8s, issuer: "https://kubernetes.default.svc", audience: registry`
+		kubernetes = "auth: {oidc: [" + issuer + "}]}\n"
+		restricted = "auth: {oidc: [" + issuer + ", claims: {sub: builder}}]}\n"
+		passwords  = "auth: {htpasswd: {realm: test, path: USERS}}\n"
+		everyPod   = "warning: every account of the issuer k8s can push"
+		nobody     = "warning: no rule in policy.access gives admin"
+	)
+	rules := func(push, admin string) string {
+		return "policy: {groups: {ops: [" + admin + "], ci: [" + push + "]}, access: [{name: a, repositories: [a], push: ['group:ci']}, {name: b, admin: ['group:ops']}]}"
+	}
+	dir := t.TempDir()
+	file, users := filepath.Join(dir, "config.yml"), filepath.Join(dir, "users")
+	require.Zero(t, runCommand(t, "user", "add", "alice", "--file", users).status)
+	for text, want := range map[string]string{
+		kubernetes: everyPod,
+		kubernetes + rules("users", "'robot:ops'"): everyPod,
+		kubernetes + rules("'k8s:*'", "'k8s:a'"):   everyPod,
+		restricted + rules("users", "'robot:ops'"): "",
+
+		kubernetes + rules("'k8s:system:serviceaccount:shop:*'", "'robot:ops'"): "",
+
+		passwords + rules("users", "alice"): "",
+		passwords + rules("users", "bob"):   nobody,
+		rules("users", "alice"):             nobody,
+
+		passwords + "policy: {access: [{name: a, repositories: [a], push: [alice]}]}": nobody,
+	} {
+		const base = "version: 0.1\nhttp: {addr: '127.0.0.1:0'}\nstorage: {elliptics: {embedded: data}}\n"
+		require.NoError(t, os.WriteFile(file, []byte(base+strings.Replace(text, "USERS", users, 1)), 0o600))
+		r := runCommand(t, "check-config", file)
+		require.Zero(t, r.status, r.errOut)
+		for _, warning := range []string{everyPod, nobody} {
+			assert.Equal(t, warning == want, strings.Contains(r.out, warning), "%s\n%s", text, r.out)
+		}
+	}
+}
