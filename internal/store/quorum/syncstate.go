@@ -138,6 +138,9 @@ func (gs *Groups) MarkInSync(ctx context.Context, groups SyncStates, groupCount 
 	if !gs.tracksSync() {
 		return nil
 	}
+	if gs.isEmptied(groups) {
+		return errEmptied
+	}
 	counts := []int{groupCount}
 	if groups.GroupCount() == 0 {
 		counts = []int{0, groupCount}
@@ -153,6 +156,19 @@ func (gs *Groups) MarkInSync(ctx context.Context, groups SyncStates, groupCount 
 		}
 	}
 	return nil
+}
+
+var errEmptied = errors.New("all groups have new or wiped disks: mount the old disks, or restart the registry to use the new ones")
+
+// isEmptied reports whether every group has lost its records since this process saw a store in the
+// groups. They then look like a new store, which a process that knows better must not serve.
+func (gs *Groups) isEmptied(groups SyncStates) bool {
+	for _, state := range groups {
+		if state.LostAt == 0 {
+			return false
+		}
+	}
+	return len(groups) == len(gs.IDs) && trustOf(groups.list()...) == trust{} && gs.trust().groupCount > 0
 }
 
 // checkInSync returns an error that wraps ErrDegraded while any group is not in sync.
