@@ -13,6 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 )
 
 // maxPullsAge is the age of a snapshot beyond which its pull times are too old to show which images
@@ -32,7 +33,7 @@ func (s *Source) newest() layout.Name {
 func (l *loader) checkNewest(ctx context.Context) error {
 	snapshot, err := l.facts.readSnapshot(ctx, l.facts.newest)
 	if err == nil && snapshot == nil {
-		l.problem(images.Problem{Reason: fmt.Sprintf("the newest snapshot %s is unreadable, so the purges, blocks, and tokens may be outdated", l.facts.newest)})
+		l.problem(images.Problem{Reason: fmt.Sprintf("the newest snapshot %s is unreadable, so the purges, blocks, findings, and tokens may be outdated", l.facts.newest)})
 	}
 	return err
 }
@@ -102,6 +103,11 @@ func (l *loader) loadFacts(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		if k == kinds.Findings {
+			if err := l.loadEarlierFindings(ctx, h); err != nil {
+				return err
+			}
+		}
 		// KeepTokens revokes every token that was not loaded, so call it only if the tokens came
 		// intact from the newest snapshot. Otherwise, it could revoke a valid token, and that
 		// revocation would spread to follower registries.
@@ -132,6 +138,29 @@ func (l *loader) loadFacts(ctx context.Context) error {
 	}
 	until, err := gc.PauseRetention(ctx, l.records.Store())
 	l.note("this is not the newest snapshot, so retention rules delete nothing until %s", until.UTC().Format(time.RFC3339))
+	return err
+}
+
+// loadEarlierFindings loads the findings of the restored snapshot for the images that have no scan
+// in the snapshot newest, usually because they were deleted in between.
+func (l *loader) loadEarlierFindings(ctx context.Context, newest *holder) error {
+	restored, err := l.facts.readSnapshot(ctx, l.source.Snapshot)
+	if err != nil || restored == nil || restored.Kinds == nil || newest.Name == l.source.Snapshot {
+		return err
+	}
+	if err := l.records.Flush(ctx); err != nil {
+		return err
+	}
+	results := scans.New(l.records.Store())
+	_, err = l.facts.each(ctx, &holder{l.source.Snapshot, restored}, kinds.Findings, func(ctx context.Context, line *layout.Line) error {
+		if line.Scan != nil {
+			result, err := results.Result(ctx, line.Scan.Repository, line.Scan.Digest)
+			if images.IsUnavailable(err) || result.Summary != nil {
+				return err
+			}
+		}
+		return l.loadFact(ctx, kinds.Findings, line)
+	})
 	return err
 }
 

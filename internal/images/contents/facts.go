@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 )
 
@@ -38,9 +39,14 @@ func (c *Table) scanFacts(ctx context.Context, repositories []string) error {
 		_ = c.store.StorePulls(ctx)
 		_ = c.store.ListEarlierPurges(ctx)
 	}
+	scanned, err := scans.New(c.store).LastChange(ctx)
+	if err != nil {
+		return err
+	}
 	source := kinds.Source{Store: c.store, Repositories: repositories, Tokens: c.opt.Tokens}
 	for _, k := range kinds.Facts() {
-		if k.Hourly && !c.hourlyDue {
+		isUrgent := k.OfScans && scanned != c.scanned
+		if k.Hourly && !c.hourlyDue && !isUrgent {
 			continue
 		}
 		var facts []*fact
@@ -60,6 +66,7 @@ func (c *Table) scanFacts(ctx context.Context, repositories []string) error {
 		c.facts[k] = c.divideFacts(k, facts)
 	}
 	c.hourlyDue = false
+	c.scanned = scanned
 	return nil
 }
 

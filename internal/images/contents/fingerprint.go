@@ -3,16 +3,18 @@ package contents
 import (
 	"context"
 	"crypto/sha256"
+	"encoding/binary"
 	"math"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Fingerprint returns a value that changes with each push, each deletion, and each change of a
-// token, in any process. It costs much less than a scan. tokens lists the stored tokens, and may be
-// nil.
+// Fingerprint returns a value that changes with each push, each deletion, each change of a token,
+// and each change of an image's findings, in any process. It costs much less than a scan. tokens
+// lists the stored tokens, and may be nil.
 //
 // A push changes the value shortly before it writes its tag. A scan that starts as soon as the
 // value changes may therefore still miss that tag.
@@ -26,7 +28,12 @@ func Fingerprint(ctx context.Context, store *images.Store, tokens func(context.C
 	if err != nil {
 		return "", err
 	}
+	scanned, err := scans.New(store).LastChange(ctx)
+	if err != nil {
+		return "", err
+	}
 	hash := sha256.New()
+	hash.Write(binary.AppendUvarint(nil, uint64(scanned)))
 	for _, r := range repositories {
 		hash.Write([]byte(r.Fingerprint))
 	}

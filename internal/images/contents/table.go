@@ -22,6 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
@@ -56,7 +57,8 @@ type Table struct {
 
 	repositories []*repository // ordered by name
 	facts        map[*kinds.Kind][]Part
-	hourlyDue    bool // the next Scan also reads pull times and vulnerability findings
+	hourlyDue    bool             // the next Scan also reads pull times and vulnerability findings
+	scanned      format.Timestamp // the result of scans.Store.LastChange when the findings were last read
 	problems     []images.Problem
 }
 

@@ -50,6 +50,9 @@ type Kind struct {
 	// Hourly is set for facts that change frequently. They are saved once an hour instead of with
 	// every snapshot.
 	Hourly bool
+	// OfScans is set for hourly facts that are also saved after each scan that may change the
+	// verdict of a pull rule.
+	OfScans bool
 	// FromNewest makes a restore take these facts from the newest snapshot, even if it restores an
 	// older snapshot. Restoring older images must not undo a security decision, such as the
 	// revocation of a token.

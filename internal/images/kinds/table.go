@@ -17,7 +17,12 @@ var (
 		Keys: []string{"token:", "tokens:"}, Treatment: AsFacts, Name: "tokens", Codec: tokenCodec, FromNewest: true,
 		InMixedParts: func(l *statefile.Line) bool { return l.Token != nil },
 	}
+	Findings = &Kind{Keys: []string{"scan:", "scans:"}, Treatment: AsFacts, Name: "findings", Codec: findingCodec, Hourly: true, OfScans: true, FromNewest: true}
 )
+
+const revocationsList = "token-revocations:"
+
+var revocations = &Kind{Keys: []string{revocationsList}, Treatment: AsFacts, Name: "token-revocations", Codec: copyLists(once), FromNewest: true}
 
 // table classifies every record and list that a registry stores, by the prefix of its name.
 var table = []*Kind{
@@ -26,7 +31,7 @@ var table = []*Kind{
 	Purges,
 	Blocks,
 	{Keys: []string{db.DelayedList}, Treatment: AsFacts, Name: "delayed-tags", Codec: copyLists(once), FromNewest: true},
-	{Keys: []string{"token-revocations:"}, Treatment: AsFacts, Name: "token-revocations", Codec: copyLists(once), FromNewest: true},
+	revocations,
 	Tokens,
 	{Keys: []string{"token-uses:"}, Treatment: AsFacts, Name: "token-uses", Codec: copyLists(once), Hourly: true},
 	{
@@ -41,9 +46,9 @@ var table = []*Kind{
 	// The date of the first vulnerability scan must be restored. A pull rule that limits the
 	// severity of vulnerabilities accepts an unscanned image only if the image predates the first
 	// scan. Without the date, the rule would accept every unscanned image.
-	{Keys: []string{db.ScanningKey}, Treatment: AsFacts, Name: "first-scan", Codec: copyRecords(once)},
-	{Keys: []string{db.FixesList}, Treatment: AsFacts, Name: "fix-dates", Codec: copyLists(once), Hourly: true},
-	{Keys: []string{"scan:", "scans:"}, Treatment: AsFacts, Name: "findings", Codec: findingCodec, Hourly: true},
+	{Keys: []string{db.ScanningKey}, Treatment: AsFacts, Name: "first-scan", Codec: copyRecords(once), FromNewest: true},
+	{Keys: []string{db.FixesList}, Treatment: AsFacts, Name: "fix-dates", Codec: copyLists(once), Hourly: true, OfScans: true, FromNewest: true},
+	Findings,
 
 	// The lists that index the records, the ledgers of quotas, and the schedule of garbage
 	// collection.

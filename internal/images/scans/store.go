@@ -55,6 +55,7 @@ func (s *Store) Put(ctx context.Context, repository string, d digest.Digest, rep
 	if err := report.Normalize(); err != nil {
 		return nil, err
 	}
+	differs := false
 	err = s.attempt(ctx, repository, d, "", func(ctx context.Context) error {
 		old, err := s.records.Read(ctx, db.ScanKey(repository, d))
 		if err != nil {
@@ -67,10 +68,17 @@ func (s *Store) Put(ctx context.Context, repository string, d digest.Digest, rep
 		if err != nil {
 			return err
 		}
-		return s.write(ctx, db.ScanKey(repository, d), &Report{Report: *report, FixSeen: fixSeen}, old)
+		stored := &Report{Report: *report, FixSeen: fixSeen}
+		summary := stored.summarize(time.Time{})
+		differs = summary.Differs(resultOf(old).Summary)
+		return s.write(ctx, db.ScanKey(repository, d), stored, old)
 	})
 	if err != nil {
 		return nil, err
+	}
+	if differs {
+		// Ignore a failure, because the result is stored, and the hourly backup saves it anyway.
+		_ = s.images.SaveToolState(ctx, changesName, nil)
 	}
 	return newCritical, nil
 }
