@@ -211,6 +211,9 @@ func printBucketStatus(w io.Writer, s bucket.Status) {
 	}
 	if r := s.Recovery; r != nil {
 		row("recovered", "at %s, from the snapshot of %s", r.Time.Local().Format(time.RFC3339), r.Taken.Local().Format(time.RFC3339))
+		if r.Unclean {
+			row("", "the previous registry did not stop cleanly, so its changes after that snapshot are lost")
+		}
 		for _, p := range r.Problems {
 			row("", "%s", p)
 		}
@@ -267,14 +270,18 @@ credentials.`,
 }
 
 func bucketClaimCommand() *cobra.Command {
-	var takeOver bool
+	var takeOver, apply bool
 	cmd := bucketToolCommand(&cobra.Command{
 		Use:   "claim",
 		Short: "Make this registry the only one that writes to the bucket",
 		Long: `Continue the backup on a new branch that supersedes all others, and then sync. This ends a
 conflict after a data directory was copied or rolled back, and makes a superseded registry
 or a drill writable. Every other registry on the bucket becomes read-only. The last
-snapshots that those registries wrote stay until "bucket drop" deletes them.`,
+snapshots that those registries wrote stay until "bucket drop" deletes them.
+
+The command lists the tags, revocations, purges, blocks, and findings that only those
+snapshots have. They remain a problem until you import, apply, or drop them. If this registry
+was started on an older disk, the command applies all but the tags by itself.`,
 		Args: cobra.NoArgs,
 	}, func(t *bucketTool, _ []string) error {
 		b, err := t.backup()
@@ -282,6 +289,9 @@ snapshots that those registries wrote stay until "bucket drop" deletes them.`,
 			return err
 		}
 		err = withAudit(t.settings, false, &access.Record{Action: "bucket claim"}, func() error {
+			if err := t.adopt(b, apply); err != nil {
+				return err
+			}
 			_, err := b.Claim(t.cmd.Context(), takeOver)
 			return err
 		})
@@ -293,7 +303,35 @@ snapshots that those registries wrote stay until "bucket drop" deletes them.`,
 		return t.finishSync(t.sync(defaultSyncTimeout))
 	})
 	cmd.Flags().BoolVar(&takeOver, "take-over", false, "also claim the bucket of an unrelated registry, or one that lacks the evicted layers, which are then lost")
+	cmd.Flags().BoolVar(&apply, "apply", false, "also apply the revocations, purges, blocks, and findings of other registries' branches; a purge cannot be undone")
 	return cmd
+}
+
+// adopt applies the decisions about security that the registry lacks, and prints them. See
+// bucket.Backup.Adopt for foreign.
+func (t *bucketTool) adopt(b *bucket.Backup, foreign bool) error {
+	ctx := t.cmd.Context()
+	s, err := t.status()
+	if err == nil && (!s.Running || t.isAlone()) {
+		err = b.CheckBehind(ctx, time.Minute) // No server has made this check at its start.
+	}
+	if err != nil {
+		return err
+	}
+	tokenStore := tokens.New(t.storage.Store(), tokens.Options{})
+	done, err := b.Adopt(ctx, foreign, func(ctx context.Context, id string) error {
+		if _, err := tokenStore.Revoke(ctx, id); !errors.Is(err, tokens.ErrTokenUnknown) {
+			return err
+		}
+		return nil
+	})
+	for _, decision := range done.Applied {
+		fmt.Fprintln(t.text(), "applied", decision)
+	}
+	for _, reason := range done.Refused {
+		fmt.Fprintln(t.text(), "cannot apply", reason)
+	}
+	return err
 }
 
 // dropReport is the JSON output of "bucket drop".

@@ -22,6 +22,9 @@ func clusterRecoverCommand() *cobra.Command {
 quorum. Stop the registry on all surviving machines first. This cannot be undone, and
 changes that only the lost machines had are missing afterwards.
 
+If the cluster has a bucket, which is usually newer than any survivor, recover from it
+instead: move all data directories aside, and start all machines with --restore.
+
 Run it with --dry-run on each survivor, and recover the one with the newest change. Then
 start its registry as before, and run fsck --digests. Keep the data of the other survivors
 until that check finds nothing.

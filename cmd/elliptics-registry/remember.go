@@ -42,7 +42,7 @@ func (m markerFile) check(dir string) error {
 	if absolute(dir) != strings.TrimSpace(string(known)) {
 		return nil
 	}
-	return fmt.Errorf("%s held a store before, but is now empty: mount its disk or restore it; for a new, empty store, remove %s", dir, m)
+	return fmt.Errorf("%s held a store before, but is now empty: mount its disk or restore it; for a new, empty store, or to recover from a bucket, remove %s", dir, m)
 }
 
 // write records the path of the data directory in the marker file. Call it only after a store

@@ -268,6 +268,7 @@ health:
 #  stoptimeout: 10s                   # how long a stopping server waits for the backup of its last changes
 #  local: 200GiB                      # keep about this much on each disk, and the other layers only in the bucket; default: everything
 #  restore: true                      # an empty registry recovers from the bucket when it starts; default: it refuses a used bucket
+#  askowner: true                     # that recovery is refused if the previous registry still runs; default: it takes over
 #follow:                  # keep copies of other registries' repositories: see docs/follow.md
 #  - name: hq
 #    url: https://hq.example.com

@@ -50,6 +50,9 @@ type Options struct {
 	// Member means that this process is a member of a cluster. When several members stop together,
 	// each keeps running until all have made their final backup, because a backup needs a quorum.
 	Member bool
+	// Server means that this process serves the registry. It then checks at its start whether the
+	// registry is Behind, answers roll calls, and marks its orderly stop.
+	Server bool
 	// Tasks receives the outcome of each round and sweep, and Logger receives other messages. Both
 	// may be nil.
 	Tasks  *task.Runner
@@ -69,6 +72,10 @@ type Backup struct {
 	lease    *lease.Lease
 	stopping chan struct{} // closed by Finish
 	status   atomic.Pointer[Status]
+
+	created      time.Time
+	startChecked atomic.Bool // CheckStart has succeeded
+	wasBackedUp  atomic.Bool // Refresh has seen a complete snapshot
 
 	// These sizes are fields so that tests can lower them. partSize is the number of bytes in each
 	// request of a multipart upload. maxResident is the size in bytes up to which a blob is never
@@ -96,7 +103,10 @@ func New(store *images.Store, bucket *layout.Bucket, opt Options) *Backup {
 	}
 	b := &Backup{store: store, bucket: bucket, opt: opt, stopping: make(chan struct{}), partSize: defaultPartSize, maxResident: evict.MaxResident}
 	b.lease = lease.New(lease.Options{Duration: leaseDuration, Exclusive: opt.Exclusive, Holder: bucket.NewID(), Now: opt.Now})
-	b.status.Store(&Status{URL: bucket.String(), State: StateStopped})
+	if opt.Server {
+		b.created = opt.Now()
+	}
+	b.status.Store(&Status{URL: bucket.String(), State: StateStopped, Standing: Current})
 	return b
 }
 
@@ -108,7 +118,10 @@ func (b *Backup) Refresh(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, renewInterval)
 	defer cancel()
 	s, err := readStatus(ctx, b.store, b.opt.Now())
-	if err != nil { // Keep the last figures, but report the failure.
+	if err == nil {
+		err = b.noteEmptied(ctx, &s)
+	}
+	if err != nil && s.Standing != Unfinished { // Keep the last figures, but report the failure.
 		s = b.Status()
 		s.Error, s.State = "cannot read the state of the backup: "+err.Error(), StateFailing
 	}

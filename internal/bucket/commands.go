@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
@@ -63,20 +64,31 @@ func (s Status) answers(p progress, request uint64) (done bool, err error) {
 // Claim makes this registry the owner of the bucket. It starts a new branch of snapshots that
 // supersedes all other branches, and returns the branches that were open until then. The claim
 // takes effect when the next snapshot is written, which Sync can force. Other registries that use
-// the bucket then become read-only. Unless takeOver is set, Claim fails with ErrForeign if the
-// bucket holds the backup of an unrelated registry.
+// the bucket then become read-only, and Status.Differences lists what only their branches have.
+// Unless takeOver is set, Claim fails with ErrForeign if the bucket holds the backup of an
+// unrelated registry.
 func (b *Backup) Claim(ctx context.Context, takeOver bool) (superseded []string, err error) {
-	_, err = state.Update(ctx, b.store, func(s *state.State) (err error) {
+	_, err = state.Update(ctx, b.store, func(s *state.State) error {
 		if s.Restore != nil {
 			return unfinishedRestore(s)
 		}
-		superseded, err = b.claim(ctx, s, takeOver)
-		return err
+		h, err := b.claim(ctx, s, takeOver)
+		if err != nil {
+			return err
+		}
+		superseded = h.Open()
+		rivals := s.Rivals(h)
+		s.LeftBehind = nil
+		for _, rival := range rivals {
+			s.LeftBehind = append(s.LeftBehind, rival.Branch)
+		}
+		return nil
 	})
 	return superseded, err
 }
 
-func (b *Backup) claim(ctx context.Context, s *state.State, takeOver bool) (superseded []string, err error) {
+// claim starts a branch that supersedes all others, and returns the listing that it has used.
+func (b *Backup) claim(ctx context.Context, s *state.State, takeOver bool) (*layout.History, error) {
 	id, written, err := identify(ctx, b.bucket, s)
 	if takeOver && (errors.Is(err, ErrForeign) || errors.Is(err, ErrEvictedMissing)) {
 		if err = nil; !written {
@@ -96,6 +108,9 @@ func (b *Backup) claim(ctx context.Context, s *state.State, takeOver bool) (supe
 	s.URL = b.bucket.String()
 	s.ID = id
 	s.Drill = false
+	if !s.Origin.IsZero() {
+		s.LeftBehind = h.LeftBehind(s.Origin.Branch)
+	}
 	s.StartBranch(newBranch(b.bucket), h)
-	return h.Open(), nil
+	return h, nil
 }

@@ -59,6 +59,18 @@
 // protects its evicted blobs with one last snapshot (superseded.go). Expiry treats the chain of the
 // open branch as a single history.
 //
+// # Outdated copies
+//
+// A rival is the newest snapshot that another copy has written to a branch that still matters
+// (state.State.Rivals). The leader compares the registry with each rival, and the status says what
+// the registry lacks (compare.go). A server that finds such changes when it starts is Behind: it
+// writes nothing, and is not ready (standing.go). A claim applies the decisions about security of
+// the registry's own later history, and keeps reporting whatever else it leaves behind.
+//
+// A recovery can first ask whether the owner of the bucket still runs. This roll call is an object
+// that the owner deletes when it next lists the snapshots. A server marks its orderly stop in the
+// bucket, so that its successor need not wait (presence.go).
+//
 // # Eviction
 //
 // Package evict removes blobs from the disk, and keeps them only in the bucket. It also uses the

@@ -6,13 +6,11 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // Drop selects snapshots of a superseded branch for deletion.
@@ -133,20 +131,13 @@ func (b *Backup) ownHistory(ctx context.Context) (*state.State, *layout.History,
 	if err != nil {
 		return nil, nil, err
 	}
-	h, err := b.bucket.History(ctx)
+	saved, h, err := b.listAndLoad(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
-	// Load the state again. IsShared assumes that a snapshot is another registry's if the state
-	// does not name it, and this registry's backup may have written one since the first load. The
-	// new state names that snapshot, because the backup saves each name before it writes the
-	// snapshot.
-	saved, err = state.Load(kv.AsOf(ctx, time.Now()), b.store)
 	s := &saved.Value
 	isOther := func(branch string) bool { return branch != s.Branch }
 	switch {
-	case err != nil:
-		return nil, nil, err
 	case s.Successor(h) != "":
 		return nil, nil, errSuperseded
 	case s.IsShared(h), slices.ContainsFunc(h.Open(), isOther):

@@ -114,3 +114,9 @@ func (p *Process) Evict(ctx context.Context) error { return p.scheduler.evictor.
 
 // WantsRound reports whether the evictor has asked for a round since the last call.
 func (p *Process) WantsRound() bool { return p.scheduler.evictor.WantsRound() }
+
+// Stop does what Finish and Run do when a server stops after a successful round.
+func (p *Process) Stop(ctx context.Context) {
+	close(p.stopping)
+	p.markStop(ctx)
+}

@@ -126,6 +126,7 @@ func (l *leader) run(ctx context.Context) {
 	l.renewLoop(ctx)
 	cancel()
 	wg.Wait()
+	l.markStop(context.WithoutCancel(ctx))
 	release, stop := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer stop()
 	_ = l.releaseLease(release) // If this fails, the lease expires by itself.

@@ -48,6 +48,9 @@ type publisher struct {
 	history    *layout.History // the last listing of the snapshots
 	sweepDue   bool
 	cleanupErr error // the error of the last attempt to delete expired snapshots
+
+	comparisons map[string]*comparison // by the branch of the rival
+	differences []Difference
 }
 
 // pending is the checkpoint of a snapshot that has been written, but whose blobs may still be
@@ -117,11 +120,17 @@ func (p *publisher) rescan() {
 // normally only checks which uploads have finished. However, it also scans the registry if p.head
 // is zero, because there is then no snapshot to confirm.
 func (p *publisher) run(ctx context.Context, requested requests, kind roundKind) (contacted bool, err error) {
+	if err := p.CheckStart(ctx, startupPeriod); err != nil {
+		return true, err
+	}
 	for range 4 {
 		contacted, err = p.round(ctx, requested, kind)
 		if _, outdated := errors.AsType[outdatedError](err); !outdated {
 			break
 		}
+	}
+	if contacted {
+		p.compareRivals(ctx)
 	}
 	return contacted || err != nil, err
 }
@@ -193,6 +202,7 @@ func (p *publisher) begin(ctx context.Context, requested requests) error {
 		p.serving.sync = requested.sync
 		p.forget()
 		p.uploads.forgetCorrupt()
+		p.comparisons = nil
 	}
 	return checkWriter(&current.Value)
 }
@@ -312,12 +322,18 @@ func (p *publisher) observe(ctx context.Context) error {
 	case by != "":
 		p.forget()
 		return cmp.Or(p.protectEvicted(ctx), errSuperseded)
+	case s.Behind && s.IsShared(h):
+		p.forget()
+		return errBehind
+	case s.Behind: // The registry has moved to another prefix, or the newer snapshots are gone.
+		s.Behind = false
 	case s.IsShared(h):
 		p.opt.Logger.Warn("another copy of this registry has written to the bucket; continuing on a new branch", "branch", s.Branch)
 		s.StartBranch(newBranch(p.bucket), h)
 	case emptied, !s.Synced.Snapshot.IsZero() && !h.Has(s.Synced.Snapshot):
 		s.Synced = state.Checkpoint{}
 	default:
+		p.answerRollCalls(ctx)
 		return nil
 	}
 	p.forget()
@@ -378,6 +394,8 @@ func (p *publisher) publish(ctx context.Context, parts []contents.Part) (err err
 	s := &p.state.Value
 	snapshot := &layout.Snapshot{Time: p.opt.Now().UTC(), Complete: s.Complete, Kinds: p.contents.Kinds(), Problems: len(p.contents.Problems())}
 	snapshot.Manifests, snapshot.Tags = p.contents.Count()
+	snapshot.Attended = p.opt.Server
+	noteRecovery(snapshot, s.Recovery)
 	if snapshot.Parts, err = p.writeParts(ctx, parts); errors.Is(err, contents.ErrChanged) {
 		p.contents = nil
 		return errContentChanged

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
@@ -52,7 +53,12 @@ func (b *Backup) FinishRecovery(ctx context.Context, loaded Loaded) (superseded 
 		return nil, err
 	}
 	s.Origin = origin
-	if superseded, err = b.claim(ctx, s, true); err != nil {
+	recovery, err := b.describeRecovery(ctx, origin, snapshot, loaded.Problems)
+	if err != nil {
+		return nil, err
+	}
+	before, err := b.claim(ctx, s, true)
+	if err != nil {
 		return nil, err
 	}
 	h, err := b.bucket.History(ctx)
@@ -71,6 +77,8 @@ func (b *Backup) FinishRecovery(ctx context.Context, loaded Loaded) (superseded 
 		return nil, err
 	}
 	snapshot.Lineage = s.Lineage
+	snapshot.Attended = true
+	noteRecovery(snapshot, recovery)
 	if len(loaded.Problems) == 0 {
 		snapshot.Complete = origin
 	}
@@ -81,11 +89,58 @@ func (b *Backup) FinishRecovery(ctx context.Context, loaded Loaded) (superseded 
 		return nil, err
 	}
 	s.Restore = nil
-	s.Recovery = &state.Recovery{
-		Time: b.opt.Now(), Snapshot: origin, Taken: snapshot.Time,
-		Problems: loaded.Problems[:min(len(loaded.Problems), maxProblems)], ProblemCount: len(loaded.Problems),
+	s.Recovery = recovery
+	return before.Open(), saved.Save(ctx)
+}
+
+// describeRecovery returns the record of a recovery from a snapshot. To the problems of the load,
+// it adds those of the previous recovery that no push has resolved.
+func (b *Backup) describeRecovery(ctx context.Context, name layout.Name, snapshot *layout.Snapshot, problems []images.Problem) (*state.Recovery, error) {
+	unclean, err := b.lacksStop(ctx, name, snapshot)
+	if err != nil {
+		return nil, err
 	}
-	return superseded, saved.Save(ctx)
+	earlier, err := filter(snapshot.Unrecovered, func(p images.Problem) (bool, error) {
+		isRepeated := slices.ContainsFunc(problems, func(q images.Problem) bool { return p.Compare(q) == 0 })
+		if isRepeated || p.Repository == "" {
+			return false, nil
+		}
+		pushed, err := IsPushedAgain(ctx, b.store, p, snapshot.Recovered)
+		return !pushed, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	problems = slices.Concat(problems, earlier)
+	return &state.Recovery{
+		Time: b.store.Now(), Snapshot: name, Taken: snapshot.Time, Unclean: unclean,
+		Problems: problems[:min(len(problems), maxProblems)], ProblemCount: len(problems),
+	}, nil
+}
+
+// noteRecovery copies the problems of the recovery r, which may be nil, into a new snapshot.
+func noteRecovery(snapshot *layout.Snapshot, r *state.Recovery) {
+	snapshot.Unrecovered = nil
+	snapshot.Recovered = time.Time{}
+	if r != nil && len(r.Problems) > 0 {
+		snapshot.Unrecovered = r.Problems
+		snapshot.Recovered = r.Time
+	}
+}
+
+// IsPushedAgain reports whether a client has pushed the tag or image that p names since a recovery
+// at the given time failed to restore it.
+func IsPushedAgain(ctx context.Context, store *images.Store, p images.Problem, recovered time.Time) (bool, error) {
+	switch {
+	case images.CheckRepository(p.Repository) != nil:
+	case images.CheckTag(p.Tag) == nil:
+		tag, err := store.Tag(ctx, p.Repository, p.Tag)
+		return err == nil && tag.Set.After(recovered), ignore(err, images.ErrTagUnknown)
+	case images.CheckDigest(p.Digest) == nil:
+		_, err := store.Manifest(ctx, p.Repository, p.Digest)
+		return err == nil, ignore(err, images.ErrManifestUnknown)
+	}
+	return false, nil
 }
 
 // saveFirstSurvey records that every evicted blob has an object in the bucket, which the recovery

@@ -13,14 +13,14 @@ import (
 )
 
 // ErrUnfinished means that a restore into the store was interrupted, so that images are missing.
-var ErrUnfinished = errors.New("the restore into this data directory has not finished")
+var ErrUnfinished = errors.New("the restore into this storage has not finished")
 
 func unfinishedRestore(s *state.State) error {
-	return fmt.Errorf(`%w; run "restore %s" again to continue it, or add --restore (bucket.restore) to load the newest snapshot`, ErrUnfinished, s.URL)
+	return fmt.Errorf(`%w; run "restore %s" again to continue it`, ErrUnfinished, s.URL)
 }
 
 // ErrNotEmpty means that a restore was refused because its target already holds a registry.
-var ErrNotEmpty = errors.New(`the data directory already holds a registry; restore into an empty directory, or add images to this registry with "import"`)
+var ErrNotEmpty = errors.New(`the storage already holds a registry; restore into an empty data directory or empty groups, or add images to this registry with "import"`)
 
 // IsNew reports whether a store has no repositories, and has never been connected to a backup.
 func IsNew(ctx context.Context, store *images.Store) (bool, error) {
@@ -34,10 +34,13 @@ func IsNew(ctx context.Context, store *images.Store) (bool, error) {
 // ErrUsed means that a registry is empty, but that its bucket holds a backup.
 var ErrUsed = errors.New("this registry is empty, but its bucket holds a backup")
 
+// ErrUnchecked means that a registry is empty, and cannot tell whether its bucket holds a backup.
+var ErrUnchecked = errors.New("cannot check whether the bucket holds a backup")
+
 // CheckUnused returns an error if a store must not be served. It fails with ErrUnfinished if a
 // restore into the store was interrupted, and with ErrUsed or ErrForeign if the store is empty but
-// the bucket holds a backup. It fails with s3.ErrUnavailable if the store is empty and the bucket
-// does not answer. The bucket may be nil.
+// the bucket holds a backup. If the store is empty and the bucket cannot be listed, it fails with
+// s3.ErrUnavailable if a retry may help, and with ErrUnchecked otherwise. The bucket may be nil.
 func CheckUnused(ctx context.Context, store *images.Store, b *layout.Bucket) error {
 	saved, err := state.Load(ctx, store)
 	if err == nil && saved.Value.Restore != nil {
@@ -52,7 +55,11 @@ func CheckUnused(ctx context.Context, store *images.Store, b *layout.Bucket) err
 	if isNew, err := IsNew(ctx, store); err != nil || !isNew {
 		return err
 	}
-	if entries, err := b.Entries(ctx); err != nil || len(entries) == 0 {
+	entries, err := b.Entries(ctx)
+	if err != nil && !errors.Is(err, s3.ErrUnavailable) {
+		return fmt.Errorf("this registry is empty, and %w: %w", ErrUnchecked, err)
+	}
+	if err != nil || len(entries) == 0 {
 		return err
 	}
 	// Check the store again, because the snapshots may be this registry's own: another member of
@@ -138,8 +145,14 @@ func (b *Backup) FinishRestore(ctx context.Context, claim bool) (superseded []st
 		}
 		s.Restore, s.Drill = nil, true
 		if claim {
-			superseded, err = b.claim(ctx, s, true)
-		} else if s.ID, err = b.bucket.ID(ctx); errors.Is(err, layout.ErrDamaged) {
+			h, err := b.claim(ctx, s, true)
+			if err == nil {
+				superseded = h.Open()
+			}
+			return err
+		}
+		s.ID, err = b.bucket.ID(ctx)
+		if errors.Is(err, layout.ErrDamaged) {
 			// registry.json is damaged, so continue without the backup's ID. An error would tell
 			// the operator to delete that object, but a drill may have only read access to the
 			// bucket.

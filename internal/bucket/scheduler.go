@@ -152,6 +152,7 @@ func (s *scheduler) report() report {
 	if p.history == nil {
 		return r
 	}
+	r.Differences = p.differences
 	own := p.state.Value.Branch
 	r.Open = slices.DeleteFunc(p.history.Open(), func(branch string) bool { return branch == own })
 	for _, e := range p.history.Abandoned(own) {

@@ -29,7 +29,7 @@ type simSnapshot struct {
 
 // store creates an object.
 func (s *sim) store(writer *simRegistry, key string, o simObject) {
-	if old, ok := s.bucket.ever[key]; ok && key != "registry.json" && !bytes.Equal(old, o.content) {
+	if old, ok := s.bucket.ever[key]; ok && key != "registry.json" && key != "stopped.json" && !bytes.Equal(old, o.content) {
 		s.failf("%s is written twice", key)
 	}
 	if d := layout.BlobDigest(key); d != "" && d != digest.FromBytes(o.content) {

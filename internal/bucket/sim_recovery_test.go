@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
@@ -31,6 +32,9 @@ type simRecovery struct {
 	// crashAt is the number of the write to the disk at which the next attempt is killed, or 0.
 	crashAt int64
 	room    func() int64 // see restore.Options.Room
+
+	askOwner   time.Duration // see restore.Options.AskOwner
+	withTokens bool
 }
 
 func (s *sim) newRecovery(local int64) *simRecovery {
@@ -119,7 +123,12 @@ func (rec *simRecovery) newRestore(choice restore.Choice) (context.Context, *res
 	if rec.local > 0 {
 		opt.CopyUpTo = simMaxResident
 	}
-	return ctx, restore.New(rec.openStore(disk), b, opt)
+	opened := rec.openStore(disk)
+	opt.AskOwner = rec.askOwner
+	if rec.withTokens {
+		opt.Tokens = scenario{sim: rec.sim}.tokensOf(opened).Restore
+	}
+	return ctx, restore.New(opened, b, opt)
 }
 
 // attempt starts the process once. It checks that the disk can be served only after a claim.

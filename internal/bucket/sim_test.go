@@ -100,6 +100,12 @@ func TestSimulation(t *testing.T) {
 			s.faulty, s.interleave = false, false
 			s.heal()
 		})
+		t.Run(fmt.Sprint("copies", seed), func(t *testing.T) {
+			defer reportViolation(t)
+			c := newScenario(t)
+			c.rand = rand.New(rand.NewPCG(uint64(seed), 80))
+			simulateCopies(c)
+		})
 		if seed%3 == 0 {
 			t.Run(fmt.Sprint("groups", seed), func(t *testing.T) {
 				defer reportViolation(t)
@@ -296,8 +302,12 @@ func (s *sim) operate(r *simRegistry) {
 	case 2, 3, 4:
 		if len(s.copies) > 0 {
 			s.logf("a copy of a disk is started")
-			if s.start(pick(s, s.copies).clone()); s.chance(50) {
+			started := s.start(pick(s, s.copies).clone())
+			if s.chance(50) {
 				s.stop(r)
+			}
+			if p := started.processes[0]; s.chance(50) { // Otherwise, the bucket is unreachable at the start.
+				s.logf("%s checks whether it is behind: %v", started, p.backup.CheckBehind(s.begin("start", p), time.Hour))
 			}
 		}
 	case 5:

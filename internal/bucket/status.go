@@ -28,8 +28,9 @@ const (
 	StateFailing   State = "failing"
 	// StateStopped means that no process is backing up the registry.
 	StateStopped State = "stopped"
-	// StateSuperseded means that another registry has claimed the bucket. StateDrill means that
-	// this registry is a trial restore. The registry is read-only in both states.
+	// StateSuperseded means that another registry has claimed the bucket, or that this registry is
+	// Behind. StateDrill means that this registry is a trial restore. The registry is read-only in
+	// both states.
 	StateSuperseded State = "superseded"
 	StateDrill      State = "drill"
 )
@@ -45,6 +46,10 @@ type Status struct {
 	URL    string `json:"url"` // empty if the registry has never had a bucket
 	State  State  `json:"state"`
 	Branch string `json:"branch,omitempty"`
+	// Standing says whether another copy of the registry is ahead of this one.
+	Standing Standing `json:"standing"`
+	// Differences says what the snapshots of other copies have that this registry lacks.
+	Differences []Difference `json:"differences,omitempty"`
 	// Running reports whether a process is running the backup. If it is false, the counts of blobs
 	// and bytes are outdated.
 	Running bool `json:"running"`
@@ -127,6 +132,8 @@ type report struct {
 	PendingBytes  int64    `json:"pending_bytes"`
 	Open          []string `json:"open,omitempty"`
 	Superseded    []string `json:"superseded,omitempty"`
+
+	Differences []Difference `json:"differences,omitempty"`
 }
 
 // isLeased reports whether a process has renewed the lease recently, and so is presumably running
@@ -179,6 +186,8 @@ func readStatus(ctx context.Context, store *images.Store, now time.Time) (Status
 		Counted: r.Counted, Blobs: r.Blobs, Bytes: r.Bytes, PendingBlobs: r.PendingBlobs, PendingBytes: r.PendingBytes,
 		Error: r.Error, CleanupError: r.CleanupError, OpenBranches: r.Open, SupersededBranches: r.Superseded,
 	}
+	s.Standing = standingOf(st, r)
+	s.Differences = r.Differences
 	s.Recovery = st.Recovery
 	s.Evicts = st.Evicts
 	s.EvictionError = r.EvictionError
@@ -196,14 +205,21 @@ func readStatus(ctx context.Context, store *images.Store, now time.Time) (Status
 	}
 	switch {
 	case st.Restore != nil:
-		return s, unfinishedRestore(st)
+		err := unfinishedRestore(st)
+		s.State = StateFailing
+		s.Error = err.Error()
+		s.ReadOnly = ErrUnfinished.Error()
+		return s, err
 	case st.Drill:
 		s.State = StateDrill
 		s.ReadOnly = errDrill.Error()
 		s.Error = ""
-	case st.SupersededBy != "":
+	case st.SupersededBy != "", st.Behind:
 		s.State = StateSuperseded
 		s.ReadOnly = errSuperseded.Error()
+		if st.Behind {
+			s.ReadOnly = errBehind.Error()
+		}
 		s.Error = ""
 		s.OpenBranches = nil
 	case !s.Running:
@@ -223,8 +239,14 @@ func readStatus(ctx context.Context, store *images.Store, now time.Time) (Status
 // Advice returns one line for each problem of the backup. Some lines also say how to fix the
 // problem.
 func (s Status) Advice() (lines []string) {
+	for _, d := range s.Differences {
+		lines = append(lines, d.String())
+		if d.LeftBehind && s.ReadOnly == "" {
+			lines = append(lines, d.Remedy(s.URL))
+		}
+	}
 	if s.ReadOnly != "" {
-		return []string{s.ReadOnly}
+		return append(lines, s.ReadOnly)
 	}
 	if s.State == StateStopped {
 		lines = append(lines, "no process is backing up this registry; start it with its bucket")

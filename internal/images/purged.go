@@ -120,6 +120,17 @@ func (s *Store) HasContentOf(ctx context.Context, m PurgeMarker) (bool, error) {
 	return rec.Exists(), err
 }
 
+// LacksPurge reports whether the repository has neither the purge that a marker of another copy of
+// the registry names, nor a later push of that content.
+func (s *Store) LacksPurge(ctx context.Context, m PurgeMarker) (bool, error) {
+	rec, err := s.records.Read(ctx, m.key())
+	if err != nil {
+		return false, err
+	}
+	_, purged := purgeMarkerOf(rec)
+	return !purged && (rec == nil || rec.Mtime.Time().Before(m.Erased)), nil
+}
+
 // AddPurge restores the tombstone of a purged manifest or blob, unless the repository has that
 // content. AddPurge reads the store to check this, so the caller must have added all images and
 // called Flush first.

@@ -20,9 +20,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
-// firstStatusTimeout limits how long a starting registry spends reading the status of the backup
-// from its storage.
-const firstStatusTimeout = 3 * time.Second
+const (
+	// firstStatusTimeout limits how long a starting registry spends reading the status of the
+	// backup from its storage, and how long it waits for a listing of the snapshots.
+	firstStatusTimeout = 3 * time.Second
+	// firstCompareTimeout limits how long a starting registry compares itself with the snapshots
+	// that another copy has written.
+	firstCompareTimeout = 45 * time.Second
+)
 
 // attachBucket sets up reads of evicted blobs, which exist only in the bucket b, and a local disk
 // cache for these blobs. It does nothing if b is nil, or if the registry has no data directory.
@@ -65,44 +70,56 @@ func unavailable(err error) string {
 
 // newBackup sets up the backup to the bucket b, but does not start the backup.
 //
-// b is nil if no bucket is configured. That is an error on a single server that has already evicted
-// layers, because it could not serve them without the bucket.
+// b is nil if no bucket is configured.
 func (s *Server) newBackup(ctx context.Context, b *layout.Bucket) error {
 	h, standalone := s.host, s.storage.Cluster == nil && s.storage.Node != nil
-	if standalone && b == nil {
-		// If the storage cannot be read, the status is empty, and neither check below applies. That
-		// is harmless, because requests that need the storage then fail anyway.
-		status, _ := bucket.ReadStatus(ctx, h.store)
-		if status.Evicts {
-			return fmt.Errorf(`some layers are only in the bucket; restore the configuration's bucket section, with the url %s and with bucket.local`, status.URL)
-		}
-		if status.State == bucket.StateDrill {
-			h.drill = status.ReadOnly
-		}
-	}
 	if b == nil {
-		return nil
+		return s.checkWithoutBucket(ctx, standalone)
 	}
 	resident, _ := options.BucketLocal(s.config)
 	h.backup = bucket.New(h.store, b, bucket.Options{
 		Local: resident, Shortage: s.storage.Shortage, Free: s.storage.Free, MayEvict: s.storage.CheckEvictedRecords,
 		History: options.BucketHistory(s.config), Tokens: h.tokens.Save, Exclusive: standalone, Member: s.storage.Cluster != nil, KeepInPlace: s.storage.Node == nil,
-		Tasks: h.records.Tasks(), Logger: s.log,
+		Server: !options.ReadOnly(s.config), Tasks: h.records.Tasks(), Logger: s.log,
 	})
 	if c := s.storage.Cluster; c != nil {
 		c.ReportEviction(func() (bool, int64) { return resident > 0, h.backup.Status().EvictedBytes })
 	}
-	ctx, cancel := context.WithTimeout(ctx, firstStatusTimeout)
-	defer cancel()
-	_ = h.backup.Refresh(ctx) // An error is not lost: it appears in the backup's status.
+	refresh := func() error {
+		ctx, cancel := context.WithTimeout(ctx, firstStatusTimeout)
+		defer cancel()
+		return h.backup.Refresh(ctx)
+	}
+	// If another process runs the backup, the registry as a whole is not starting. No error is lost
+	// here: the backup repeats both steps, and shows a failure in its status.
+	if refresh() == nil && (standalone || !h.backup.Status().Running) {
+		checking, cancel := context.WithTimeout(ctx, firstCompareTimeout)
+		defer cancel()
+		_ = h.backup.CheckStart(checking, firstStatusTimeout)
+		_ = refresh()
+	}
 	return nil
 }
 
-// suspended returns the reason why the backup currently forbids writes to the registry, or "" if it
-// allows them. For example, a registry that was restored as a drill is read-only.
-func (h *host) suspended() string {
-	if h.backup == nil {
-		return h.drill
+// checkWithoutBucket fails if a registry without a bucket cannot serve its storage: a restore into
+// the storage has not finished, or a single server has evicted layers.
+func (s *Server) checkWithoutBucket(ctx context.Context, standalone bool) error {
+	h := s.host
+	read := func(ctx context.Context) error { return h.marks.read(ctx, h.store) }
+	if s.storage.Node == nil {
+		h.marks.retry = newCompatibilityCheck(read)
+		read = h.marks.retry.check
+	} else if !standalone {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(tolerateStale(ctx, &s.settings.Storage), firstStatusTimeout)
+		defer cancel()
 	}
-	return h.backup.Status().ReadOnly
+	// Any other error is harmless, because requests that need the storage then fail anyway.
+	if err := read(ctx); errors.Is(err, bucket.ErrUnfinished) {
+		return err
+	}
+	if status := h.marks.status.Load(); standalone && status != nil && status.Evicts {
+		return fmt.Errorf(`some layers are only in the bucket; restore the configuration's bucket section, with the url %s and with bucket.local`, status.URL)
+	}
+	return nil
 }

@@ -57,13 +57,10 @@ type host struct {
 	notifier  *webhook.Notifier // sends webhook events; nil if no endpoint is configured
 	followers []*follow.Follower
 	backup    *bucket.Backup // backs up the registry to its bucket; nil without a bucket
-	// drill is a message that says that the registry is read-only because its data comes from a
-	// trial restore (a drill). It is used only if no bucket is configured. With a bucket, the
-	// backup's status provides that message.
-	drill   string
-	audit   *access.Audit
-	event   func(method string, e api.Event) // called for each pull and change; set before requests arrive
-	closers []func()
+	marks     restoreMarks   // used only without a bucket
+	audit     *access.Audit
+	event     func(method string, e api.Event) // called for each pull and change; set before requests arrive
+	closers   []func()
 
 	recordProtections func(*policy.Rules)
 }

@@ -27,8 +27,9 @@ var (
 const maxCopyLag = 15 * time.Minute
 
 func (s *Server) backupProblems(context.Context) (list []problem.Problem, _ error) {
+	list = s.standingProblems()
 	if s.host.backup == nil {
-		return nil, nil
+		return list, nil
 	}
 	b := s.host.backup.Status()
 	subject := "The backup in " + b.URL
@@ -37,8 +38,9 @@ func (s *Server) backupProblems(context.Context) (list []problem.Problem, _ erro
 		lagsSince = s.monitor.started
 	}
 	switch {
+	case outdatedReasons[b.Standing] != "": // standingProblems has reported the cause.
 	case b.State == bucket.StateSuperseded:
-		list = append(list, backupSuperseded.New(subject+" belongs to another registry, so pushes fail.", b.ReadOnly))
+		list = append(list, backupSuperseded.New(subject+" belongs to another registry, so pushes fail"+describeDifferences(b), b.ReadOnly))
 	case b.State == bucket.StateAttention:
 		list = append(list, backupAttention.New(subject+" needs attention: "+examples(b.Advice()),
 			`Fix these items. "bucket status" lists all of them, and "bucket sync" checks them again.`))

@@ -27,6 +27,7 @@ const (
 	statusOK          = "ok"
 	statusDegraded    = "degraded"    // requests are served, but some component has a problem
 	statusCopying     = "copying"     // a new cluster member serves requests, but is still catching up
+	statusOutdated    = "outdated"    // the backup has data that the storage lacks
 	statusUnavailable = "unavailable" // requests result in 503
 )
 
@@ -70,7 +71,7 @@ type Condition struct {
 
 // ready reports whether /readyz should succeed. A member that is catching up is not ready, so that
 // a rolling restart does not stop the next member before this member has all the data.
-func (c *Condition) ready() bool { return c.Status != statusUnavailable && c.Status != statusCopying }
+func (c *Condition) ready() bool { return c.Status == statusOK || c.Status == statusDegraded }
 
 const (
 	// probeInterval limits how often the groups are probed.
@@ -96,6 +97,9 @@ type readiness struct {
 	cluster  *cluster.Cluster // nil unless this is a cluster member
 	tasks    *task.Runner
 	stopping atomic.Bool
+
+	outdated  func() string // returns why this copy of the registry is outdated, or ""
+	hasBucket bool
 
 	servesStale bool // whether this cluster member may serve pulls without a quorum
 	readOnly    bool // whether the registry is in read-only mode
@@ -189,6 +193,9 @@ func (r *readiness) condition(ctx context.Context) Condition {
 		c.Groups = append(c.Groups, g)
 	}
 	c.backfillObstacle = backfillObstacle(probes, slices.Concat(full, readOnly), r.readOnly)
+	if r.hasBucket && c.backfillObstacle == majorityLost {
+		c.backfillObstacle = majorityLostWithBucket
+	}
 	if c.backfillObstacle != "" {
 		c.Reasons = append(c.Reasons, c.backfillObstacle)
 	}
@@ -226,6 +233,10 @@ func (r *readiness) condition(ctx context.Context) Condition {
 			c.Status = statusCopying
 			c.Reasons = append(c.Reasons, "this machine is not in sync with the cluster")
 		}
+	}
+	if reason := r.outdated(); reason != "" {
+		c.Status = statusOutdated
+		c.Reasons = append(c.Reasons, reason)
 	}
 	if !canRead {
 		c.Status = statusUnavailable
@@ -269,7 +280,7 @@ func failingTasks(statuses []task.Status) (names []string) {
 // numbers returns the state that /readyz currently reports, in the form that the metrics use.
 func (r *readiness) numbers() metrics.Health {
 	c := r.condition(context.Background())
-	h := metrics.Health{Ready: c.Status != statusUnavailable && !c.noQuorum, Degraded: c.Status == statusDegraded}
+	h := metrics.Health{Ready: c.Status != statusUnavailable && c.Status != statusOutdated && !c.noQuorum, Degraded: c.Status == statusDegraded}
 	for _, g := range c.Groups {
 		h.Groups = append(h.Groups, metrics.GroupHealth{
 			Group: g.Group, Up: g.State != groupUnreachable, Full: g.State == groupFull, ReadOnly: g.State == groupReadOnly, Backfilling: g.backfilling,

@@ -7,6 +7,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
+const (
+	noBackfill   = "no backfill can run, because too many groups have new or wiped disks; mount the old disks or, if they are gone permanently, "
+	majorityLost = noBackfill + "run 'elliptics-registry scrub --accept-loss'"
+	// The bucket usually has newer data than a group that survives alone.
+	majorityLostWithBucket = noBackfill + "stop all registries, move the data of the remaining groups aside, " +
+		"and run 'elliptics-registry restore' to recover from the bucket"
+)
+
 // backfillObstacle explains why the backfill of a new or wiped group cannot proceed. It returns ""
 // if no group needs a backfill, or if no obstacle is known. refusingGroups are the groups that
 // refuse writes.
@@ -26,8 +34,7 @@ func backfillObstacle(probes []quorum.Probe, refusingGroups []uint32, readOnlyRe
 	// message below recommends "scrub --accept-loss", which works only if every node is running, so
 	// the operator must learn of an unreachable node first.
 	if quorum.MajorityLost(probes) {
-		return "no backfill can run, because too many groups have new or wiped disks; " +
-			"mount the old disks or, if they are gone permanently, run 'elliptics-registry scrub --accept-loss'"
+		return majorityLost
 	}
 	if readOnlyRegistry {
 		return "this registry is read-only and does not backfill; run at least one registry that is not read-only"

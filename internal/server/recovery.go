@@ -78,7 +78,7 @@ func (s *Server) checkOpened(ctx context.Context, b *layout.Bucket) error {
 			return errNoQuorum
 		case errors.Is(err, bucket.ErrUsed):
 			return usedBucketError(b, remedy)
-		case isRefused, errors.Is(err, s3.ErrUnavailable), errors.Is(err, bucket.ErrUnfinished), ctx.Err() != nil:
+		case isRefused, errors.Is(err, s3.ErrUnavailable), errors.Is(err, bucket.ErrUnchecked), errors.Is(err, bucket.ErrUnfinished), ctx.Err() != nil:
 			return err
 		case images.IsUnavailable(err) && s.storage.Cluster == nil:
 			return fmt.Errorf("%w: %w", errNoGroups, err)
@@ -118,6 +118,9 @@ func (s *Server) prepare(ctx context.Context, storage *backend.Storage, b *layou
 		}
 		if errors.Is(err, bucket.ErrUsed) {
 			return usedBucketError(b, fmt.Sprintf(`add --restore (bucket.restore), or run "restore %s --claim --tokens" on this data directory`, b))
+		}
+		if errors.Is(err, bucket.ErrUnfinished) && b != nil {
+			return fmt.Errorf("%w, or add --restore (bucket.restore) to load the newest snapshot", err)
 		}
 		if images.IsLost(err) {
 			// A damaged store is not empty. Let the registry start, because fsck may need a running
@@ -207,6 +210,9 @@ func (s *Server) recoverFrom(ctx context.Context, b *layout.Bucket, storage *bac
 	if s.config.Bucket.Local > 0 {
 		opt.CopyUpTo = evict.MaxResident
 	}
+	if s.config.Bucket.AskOwner {
+		opt.AskOwner = bucket.RollCallTimeout
+	}
 	r := restore.New(store, b, opt)
 	s.log.Info("the registry is empty, and recovers from its bucket", "bucket", b.String())
 	began := time.Now()
@@ -219,6 +225,12 @@ func (s *Server) recoverFrom(ctx context.Context, b *layout.Bucket, storage *bac
 	s.starting.say("the registry is starting")
 	for _, p := range report.Problems {
 		s.log.Warn("not recovered: " + p.String())
+	}
+	for _, note := range report.Notes {
+		s.log.Warn(note)
+	}
+	if report.Unclean {
+		s.log.Warn("the previous registry did not stop cleanly, so its last changes may be lost", "after", report.Time.Format(time.RFC3339))
 	}
 	s.log.Info("recovered from the bucket", "snapshot", report.Snapshot.String(), "taken", report.Time.Format(time.RFC3339),
 		"repositories", len(report.Repositories), "manifests", report.Total.Manifests, "tags", report.Total.Tags, "problems", report.ProblemCount,
@@ -248,6 +260,9 @@ func (s *Server) reportRecovery(ctx context.Context, r *restore.Restore) (stop f
 
 func recoveryStatus(r *restore.Restore) string {
 	const prefix = "the registry is recovering from its bucket: "
+	if r.IsAsking() {
+		return prefix + "asking whether the previous registry still runs"
+	}
 	p, _ := r.Progress()
 	if p.Repositories == 0 {
 		return prefix + "reading the snapshot"

@@ -2,13 +2,10 @@ package server
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
-	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
-	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 )
 
 var (
@@ -33,35 +30,15 @@ func (s *Server) recoveryProblems(ctx context.Context) (problems []problem.Probl
 		return problems, nil
 	}
 	for _, p := range r.Problems {
-		replaced, err := s.isPushedAgain(ctx, r, p)
+		replaced, err := bucket.IsPushedAgain(ctx, s.host.store, p, r.Time)
 		if err != nil {
 			return problems, err
 		}
 		if !replaced {
 			return append(problems, recoveryIncomplete.New(
 				fmt.Sprintf("the recovery from the bucket is incomplete, as for %s", p),
-				`push the images that "bucket status" lists again`).Dismissible(r.Time.UTC().Format(time.RFC3339))), nil
+				`push the images that "bucket status" lists again`).Dismissible(p.String())), nil
 		}
 	}
 	return problems, nil
-}
-
-// isPushedAgain reports whether a client has pushed the tag or image that p names since the
-// recovery r. p is one of the items that the recovery failed to restore.
-func (s *Server) isPushedAgain(ctx context.Context, r *state.Recovery, p images.Problem) (bool, error) {
-	switch {
-	case p.Tag != "":
-		tag, err := s.host.store.Tag(ctx, p.Repository, p.Tag)
-		if errors.Is(err, images.ErrTagUnknown) {
-			return false, nil
-		}
-		return err == nil && tag.Set.After(r.Time), err
-	case p.Digest != "":
-		_, err := s.host.store.Manifest(ctx, p.Repository, p.Digest)
-		if errors.Is(err, images.ErrManifestUnknown) {
-			return false, nil
-		}
-		return err == nil, err
-	}
-	return false, nil
 }

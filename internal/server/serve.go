@@ -167,6 +167,7 @@ func New(ctx context.Context, s *config.Settings, log *slog.Logger) (_ *Server, 
 	server.ready = &readiness{
 		probe: server.host.records.Probe, storage: server.storage, nodes: server.storage.Nodes, checks: checks,
 		cluster: server.storage.Cluster, servesStale: servesStale(&s.Storage),
+		outdated: server.whyOutdated, hasBucket: parts.bucket != nil,
 	}
 	server.ready.tasks, server.ready.readOnly = server.host.records.Tasks(), options.ReadOnly(s.Config)
 	server.monitor = server.newMonitor()

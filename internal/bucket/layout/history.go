@@ -11,8 +11,9 @@ import (
 
 // History is a listing of the snapshots, together with the relations of their branches.
 type History struct {
-	Entries []Entry // ordered by sequence number
-	heads   map[string]*head
+	Entries   []Entry  // ordered by sequence number
+	RollCalls []string // the keys of the roll calls that await an answer
+	heads     map[string]*head
 }
 
 // head summarizes the newest readable snapshot of a branch.
@@ -26,11 +27,11 @@ type head struct {
 // snapshot of each branch. It skips that read if the snapshot is cached, or if a later branch
 // already provides the information (see inheritedHead).
 func (b *Bucket) History(ctx context.Context) (*History, error) {
-	entries, err := b.Entries(ctx)
+	entries, rollCalls, err := b.listSnapshots(ctx)
 	if err != nil {
 		return nil, err
 	}
-	h := &History{Entries: entries, heads: make(map[string]*head)}
+	h := &History{Entries: entries, RollCalls: rollCalls, heads: make(map[string]*head)}
 	var read []*head
 	for _, e := range slices.Backward(entries) {
 		if known := h.heads[e.Branch]; known != nil && !known.name.IsZero() {
@@ -146,18 +147,26 @@ func (h *History) Ancestors(branch string) []Name {
 	return nil
 }
 
+// LeftBehind returns Lineage.LeftBehind of a branch.
+func (h *History) LeftBehind(branch string) []string {
+	if head := h.heads[branch]; head != nil {
+		return slices.Clone(head.LeftBehind)
+	}
+	return nil
+}
+
 // Chain returns the history of a snapshot, oldest first: the snapshots of each ancestor branch up
 // to the fork, the earlier snapshots of its own branch, and the snapshot itself.
 func (h *History) Chain(name Name) []Entry {
 	chain := Lineage{Ancestors: append(h.Ancestors(name.Branch), name)}
-	return slices.DeleteFunc(slices.Clone(h.Entries), func(e Entry) bool { return !chain.inherits(e.Name) })
+	return slices.DeleteFunc(slices.Clone(h.Entries), func(e Entry) bool { return !chain.Inherits(e.Name) })
 }
 
 // Abandoned returns the snapshots that belong neither to the given branch nor to the history from
 // which that branch continues, oldest first.
 func (h *History) Abandoned(branch string) []Entry {
 	chain := Lineage{Ancestors: h.Ancestors(branch)}
-	return slices.DeleteFunc(slices.Clone(h.Entries), func(e Entry) bool { return e.Branch == branch || chain.inherits(e.Name) })
+	return slices.DeleteFunc(slices.Clone(h.Entries), func(e Entry) bool { return e.Branch == branch || chain.Inherits(e.Name) })
 }
 
 // maxVanished limits how many vanished branches a new branch lists as superseded. A branch has

@@ -6,13 +6,16 @@
 //	indexes/RANDOM-ID.jsonl.zst           a part of the catalog: manifests, tags, tokens
 //	snapshots/BRANCH/SEQUENCE-RANDOM-ID   the parts that make up the registry at one time
 //	sweeps/SEQUENCE-RANDOM-ID.jsonl.zst   the keys of objects that may be deleted at any moment
+//	snapshots/roll-call-RANDOM-ID         the question whether the owner of the bucket still runs
+//	stopped.json                          the last snapshot before the latest orderly stop
 //
 // The catalog describes the registry's contents other than blobs, with one line of JSON for each
 // manifest, tag, or token. It is split into objects called parts, which snapshots share. A sweep is
 // a cleanup of the bucket. Package bucket explains the protocol, and its other terms.
 //
-// No key is used for a second object, so a delayed DELETE cannot remove newer content. Readers
-// ignore unknown keys, fields, and lines. Data that must not be ignored needs a new Version.
+// No key that is ever deleted is used for a second object, so a delayed DELETE cannot remove newer
+// content. Readers ignore unknown keys, fields, and lines. Data that must not be ignored needs a
+// new Version.
 package layout
 
 import (

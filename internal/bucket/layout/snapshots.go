@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 )
 
@@ -84,11 +85,14 @@ type Lineage struct {
 	// Opened is when the first snapshot of the branch was written, according to the writer's clock.
 	// It is zero in branches that were written by older versions of the program.
 	Opened time.Time `json:"opened,omitzero"`
+	// LeftBehind lists the branches that "bucket claim" has superseded although they had snapshots
+	// outside this branch's history.
+	LeftBehind []string `json:"left_behind,omitempty"`
 }
 
-// inherits reports whether a snapshot of another branch is part of this branch's history. That
+// Inherits reports whether a snapshot of another branch is part of this branch's history. That
 // history includes each fork in Ancestors, and the snapshots before the fork on the same branch.
-func (l Lineage) inherits(name Name) bool {
+func (l Lineage) Inherits(name Name) bool {
 	return slices.ContainsFunc(l.Ancestors, func(fork Name) bool { return name.leadsTo(fork) })
 }
 
@@ -110,7 +114,14 @@ type Snapshot struct {
 	// type is listed even if it has no entries. Package kinds defines the names. Kinds is nil in
 	// snapshots that were written by older versions of the program.
 	Kinds []string `json:"kinds,omitempty"`
-	Parts []Part   `json:"parts"`
+	// Attended means that the writer is a server that answers roll calls and marks its orderly
+	// stop. Commands and older versions of the program do neither.
+	Attended bool `json:"attended,omitempty"`
+	// Unrecovered lists what the writer's recovery at the time Recovered could not restore, so that
+	// the next recovery can repeat the warning.
+	Unrecovered []images.Problem `json:"unrecovered,omitempty"`
+	Recovered   time.Time        `json:"recovered,omitzero"`
+	Parts       []Part           `json:"parts"`
 }
 
 // WriteSnapshot stores a snapshot, and sets its version.
@@ -143,14 +154,21 @@ type Entry struct {
 }
 
 // Entries lists the snapshots of all branches, ordered by sequence number.
-func (b *Bucket) Entries(ctx context.Context) (entries []Entry, err error) {
+func (b *Bucket) Entries(ctx context.Context) ([]Entry, error) {
+	entries, _, err := b.listSnapshots(ctx)
+	return entries, err
+}
+
+func (b *Bucket) listSnapshots(ctx context.Context) (entries []Entry, rollCalls []string, err error) {
 	err = b.List(ctx, snapshotsPrefix, func(o s3.Object) error {
 		var name Name
-		if name.UnmarshalText([]byte(o.Key[len(snapshotsPrefix):])) == nil {
+		if strings.HasPrefix(o.Key, rollCallPrefix) {
+			rollCalls = append(rollCalls, o.Key)
+		} else if name.UnmarshalText([]byte(o.Key[len(snapshotsPrefix):])) == nil {
 			entries = append(entries, Entry{name, o.Modified})
 		}
 		return nil
 	})
 	slices.SortStableFunc(entries, func(a, b Entry) int { return cmp.Compare(a.Sequence, b.Sequence) })
-	return entries, err
+	return entries, rollCalls, err
 }

@@ -35,6 +35,13 @@ func (r *Restore) Recover(ctx context.Context) (_ *Report, err error) {
 	if err != nil {
 		return nil, err
 	}
+	if r.opt.Claim && r.opt.AskOwner > 0 {
+		err := r.backup.AskOwner(ctx, r.opt.AskOwner, func() { r.asking.Store(true) })
+		r.asking.Store(false)
+		if err != nil {
+			return nil, err
+		}
+	}
 	// Read the condemned keys before Open lists the objects. A sweep first deletes an object, and
 	// then removes its key from the condemned keys. If the listing came first, a sweep could do
 	// both between the two reads. The deleted object would then appear to exist and not to be

@@ -42,6 +42,9 @@ type Options struct {
 	// bucket become read-only. If Claim is false, the restored registry is read-only, and nothing
 	// is written to the bucket.
 	Claim bool
+	// AskOwner, if it is not 0, makes Recover wait this long for an answer from the owner of the
+	// bucket before it loads anything; see bucket.Backup.AskOwner. It applies only with Claim.
+	AskOwner time.Duration
 	// CopyUpTo is the size in bytes above which a blob stays in the bucket, as if it had been
 	// evicted. If it is 0, all blobs are copied.
 	CopyUpTo int64
@@ -79,6 +82,8 @@ type Report struct {
 	EvictedBytes int64 `json:"evicted_bytes,omitempty"`
 	// Superseded lists the branches that were open until this restore claimed the bucket.
 	Superseded []string `json:"superseded,omitempty"`
+	// Unclean is state.Recovery.Unclean. Only Recover sets it.
+	Unclean bool `json:"-"`
 }
 
 // Restore fills an empty store from a bucket.
@@ -89,6 +94,7 @@ type Restore struct {
 	opt    Options
 	loader atomic.Pointer[loader]
 	bytes  atomic.Int64
+	asking atomic.Bool
 }
 
 // New returns a Restore. The store must have been opened without policies, because a policy could
@@ -106,6 +112,9 @@ func (r *Restore) Progress() (_ transfer.Progress, bytes int64) {
 	}
 	return transfer.Progress{}, 0
 }
+
+// IsAsking reports whether Recover is waiting for an answer from the owner of the bucket.
+func (r *Restore) IsAsking() bool { return r.asking.Load() }
 
 // Run restores the chosen snapshot, or continues an interrupted restore. The store cannot be served
 // until Run has succeeded. The report is nil if Run fails before it begins to copy. Run can fail
@@ -144,7 +153,7 @@ func (r *Restore) Run(ctx context.Context) (_ *Report, err error) {
 }
 
 // startOver is the remedy for an interrupted restore that cannot continue.
-const startOver = "empty the data directory, and restore again"
+const startOver = "empty the data directory or the groups, and restore again"
 
 // checkNoPurgedContent fails if an interrupted restore has loaded content that was purged since. A
 // load never removes anything, so continuing it would serve that content.
@@ -210,6 +219,7 @@ func (r *Restore) complete(ctx context.Context, report *Report, err error) (*Rep
 		var s bucket.Status
 		s, err = bucket.ReadStatus(ctx, r.store)
 		report.EvictedBlobs, report.EvictedBytes = s.EvictedBlobs, s.EvictedBytes
+		report.Unclean = s.Recovery != nil && s.Recovery.Unclean
 	}
 	report.Complete = err == nil
 	return report, err

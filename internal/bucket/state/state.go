@@ -44,6 +44,10 @@ type State struct {
 	Origin layout.Name `json:"origin,omitzero"`
 	// SupersededBy is the branch of another registry that has claimed the bucket.
 	SupersededBy string `json:"superseded_by,omitempty"`
+	// Behind means that the registry found changes in the bucket that it lacked when it started. It
+	// writes no snapshots until it claims the bucket, so that an empty registry can still recover
+	// from the newer ones.
+	Behind bool `json:"behind,omitempty"`
 	// EvictedProtected records that this registry has written its final snapshot. A superseded
 	// registry writes that snapshot to keep its evicted blobs in the bucket. If an operator later
 	// drops the snapshot, the flag keeps the registry from writing it again.
@@ -70,6 +74,8 @@ type State struct {
 
 	// Drill marks a restored copy that must never write to the bucket.
 	Drill bool `json:"drill,omitempty"`
+	// AnsweredFrom is the URL of a bucket whose owner has answered this registry's roll call.
+	AnsweredFrom string `json:"answered_from,omitempty"`
 	// Restore is set while a restore into this store is running or has been interrupted.
 	Restore *Restore `json:"restore,omitempty"`
 	// Recovery is set if an automatic recovery has filled this store.
@@ -94,6 +100,9 @@ type Recovery struct {
 	// earlier images as a result. ProblemCount is the total number of such problems.
 	Problems     []images.Problem `json:"problems,omitempty"`
 	ProblemCount int              `json:"problem_count"`
+	// Unclean means that the previous registry had not stopped in order, so that changes after
+	// Taken may have existed. It is false if that is unknown.
+	Unclean bool `json:"unclean,omitempty"`
 }
 
 // Checkpoint states that Snapshot contains every change that was acknowledged before Time.
@@ -129,6 +138,7 @@ func (s *State) StartBranch(branch string, h *layout.History) {
 	}
 	s.Branch = branch
 	s.SupersededBy = ""
+	s.Behind = false
 	s.EvictedProtected = false
 	s.Sequence = max(s.Sequence, h.LastSequence())
 	s.Reserved = nil
@@ -171,7 +181,25 @@ func (s *State) Successor(h *layout.History) string {
 }
 
 // MayWrite reports whether the registry may change the bucket.
-func (s *State) MayWrite() bool { return s.Restore == nil && !s.Drill && s.SupersededBy == "" }
+func (s *State) MayWrite() bool {
+	return s.Restore == nil && !s.Drill && s.SupersededBy == "" && !s.Behind
+}
+
+// Rivals returns the snapshots that may have changes that this registry lacks: the newest one that
+// another copy has written to each open branch, and to each branch in LeftBehind.
+func (s *State) Rivals(h *layout.History) (rivals []layout.Name) {
+	branches := slices.Concat(h.Open(), s.LeftBehind, []string{s.Branch})
+	slices.Sort(branches)
+	for _, branch := range slices.Compact(branches) {
+		theirs := slices.DeleteFunc(h.Of(branch), func(e layout.Entry) bool {
+			return s.Inherits(e.Name) || branch == s.Branch && !s.isForeign(e)
+		})
+		if len(theirs) > 0 {
+			rivals = append(rivals, theirs[len(theirs)-1].Name)
+		}
+	}
+	return rivals
+}
 
 // IsHourOver reports whether an hour has passed since HourBegan. Reserve uses it to decide when to
 // start a new range of sequence numbers.

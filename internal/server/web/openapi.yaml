@@ -1319,6 +1319,8 @@ components:
         url: {type: string}
         state: {type: string, description: "One of in sync, catching up, needs attention, failing, stopped, superseded, and drill."}
         branch: {type: string}
+        standing: {type: string, description: "Whether another copy of the registry is ahead. One of current, diverged, superseded, behind, empty, and unfinished."}
+        differences: {type: array, items: {$ref: "#/components/schemas/BucketDifference"}}
         running: {type: boolean, description: "Whether a process is backing up the registry. Otherwise, the counts are outdated."}
         synced: {type: string, format: date-time, description: The time up to which all changes can be restored.}
         snapshot: {type: string, description: The snapshot that contains those changes.}
@@ -1340,6 +1342,7 @@ components:
             snapshot: {type: string}
             taken: {type: string, format: date-time, description: The time of the snapshot.}
             problems: {type: array, items: {$ref: "#/components/schemas/BucketProblem"}, description: The first images that were left out.}
+            unclean: {type: boolean, description: Whether the previous registry is known not to have stopped in order.}
             problem_count: {type: integer}
         eviction_error: {type: string, description: "Why blobs do not leave the disk, or do not return to it."}
         error: {type: string, description: Why the backup makes no progress.}
@@ -1349,6 +1352,26 @@ components:
         open_branches: {type: array, items: {type: string}, description: The branches of other copies of the registry.}
         superseded_branches: {type: array, items: {type: string}}
         read_only: {type: string, description: Why the registry refuses changes.}
+    BucketDifference:
+      description: >-
+        The tags and the decisions (revocations, purges, blocks, and findings) that another copy of the registry has backed up,
+        and that this registry lacks. own_tags are the tags that this registry can no longer back up.
+      type: object
+      required: [branch, tags, decisions, own_tags]
+      properties:
+        branch: {type: string}
+        left_behind: {type: boolean, description: Whether this registry has superseded the branch with a claim.}
+        tags: {$ref: "#/components/schemas/BucketSample"}
+        decisions: {$ref: "#/components/schemas/BucketSample"}
+        own_tags: {$ref: "#/components/schemas/BucketSample"}
+        error: {type: string, description: Why the branch cannot be compared.}
+    BucketSample:
+      description: The size of a set, with its first few names.
+      type: object
+      required: [count]
+      properties:
+        count: {type: integer}
+        names: {type: array, items: {type: string}}
     BucketProblem:
       description: An item that cannot be backed up.
       type: object

@@ -1,0 +1,128 @@
+package main
+
+import (
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
+)
+
+func (s *bucketSite) requireStatus(path string, want int) {
+	s.t.Helper()
+	status, body := s.request("GET", path)
+	require.Equal(s.t, want, status, "%s: %s", path, body)
+}
+
+func TestOlderDiskIsNotReady(t *testing.T) {
+	t.Parallel()
+	fake := s3test.NewServer(t)
+	live, older := newBucketSite(t, fake), newBucketSite(t, fake)
+	p := live.serve()
+	first := p.image("shop/app", "1.0", "anna", "the first app", nil)
+	leak := p.image("shop/app", "leak", "anna", "a password", nil)
+	token := strings.TrimSpace(runIn(t, live.dir, "token", "create", "--for", "robot:leaked").out)
+	live.run(0, "bucket sync")
+	live.stop()
+	require.NoError(t, os.CopyFS(filepath.Join(older.dir, "data"), os.DirFS(filepath.Join(live.dir, "data"))))
+	second := live.serve().image("shop/app", "2.0", "anna", "the second app", nil)
+	live.run(0, "token revoke "+token)
+	live.run(0, "purge --yes shop/app@"+string(leak.Digest))
+	live.run(0, "bucket sync")
+	live.stop()
+
+	older.serve()
+	older.requireStatus("/readyz", http.StatusServiceUnavailable)
+	older.requireImage("shop/app:1.0", first, "the first app")
+	older.awaitPushStatus(http.StatusMethodNotAllowed)
+	status := problemtest.Registry{URL: older.base}
+	status.Rehearse(t, "registry-outdated", func(found problem.Problem) {
+		require.Contains(t, found.Remedy, "--restore")
+		require.Contains(t, older.run(0, "bucket claim"), "lacks: the tags shop/app:2.0\n")
+	})
+	older.requireStatus("/readyz", http.StatusOK)
+	older.requireStatus("/v2/shop/app/manifests/leak", http.StatusNotFound)
+	require.NotContains(t, older.run(0, "token list"), "robot:leaked")
+	status.Rehearse(t, "backup-left-behind", func(found problem.Problem) {
+		older.run(0, regexp.MustCompile(`"(import [^"]+)"`).FindStringSubmatch(found.Remedy)[1])
+	})
+	older.requireImage("shop/app:2.0", second, "the second app")
+	older.requireStatus("/v2/shop/app/manifests/leak", http.StatusNotFound)
+}
+
+func TestStagingCopyDoesNotTakeOver(t *testing.T) {
+	t.Parallel()
+	fake := s3test.NewServer(t)
+	newSite := func() *bucketSite {
+		site := newRecoveringSite(t, fake)
+		site.configure("bucket: {", "bucket: {askowner: true, ")
+		return site
+	}
+	production, staging := newSite(), newSite()
+	app := production.serve().image("shop/app", "1.0", "anna", "the app", nil)
+	production.run(0, "bucket sync")
+
+	_, started := staging.startInBackground()
+	require.Eventually(t, func() bool {
+		h, err := layout.New(fake.Client(t)).History(t.Context())
+		return len(started) > 0 || err == nil && len(h.RollCalls) > 0
+	}, waitTimeout, 20*time.Millisecond)
+	production.run(0, "bucket sync") // This saves the wait for the next round.
+	require.ErrorIs(t, <-started, bucket.ErrOwnerRuns)
+	production.awaitPushStatus(http.StatusAccepted)
+	production.stop()
+	require.ErrorIs(t, staging.start(), bucket.ErrOwnerRuns)
+
+	fake.Intercept(func(_ http.ResponseWriter, r *http.Request) bool {
+		if strings.Contains(r.URL.Path, "roll-call") {
+			t.Error("a recovery asks for an owner that has stopped in order")
+		}
+		return false
+	})
+	successor := newSite()
+	successor.serve()
+	successor.requireImage("shop/app:1.0", app, "the app")
+	require.NotContains(t, successor.run(0, "bucket sync"), "did not stop cleanly")
+}
+
+func TestGroupsWithoutBucketHonorARestore(t *testing.T) {
+	t.Parallel()
+	fake := s3test.NewServer(t)
+	original := newBucketSite(t, fake)
+	app := original.serve().image("shop/app", "1.0", "anna", "the app", nil)
+	original.run(0, "bucket sync")
+	original.stop()
+
+	groups := ellipticstest.Start(t, 1, 2, 3)
+	tool, site := newGroupsSite(t, fake, groups, ""), newGroupsSite(t, fake, groups, "")
+	site.configure("bucket: {", "#bucket: {")
+	var blobWasRead atomic.Bool
+	fake.Intercept(func(w http.ResponseWriter, r *http.Request) bool {
+		blobWasRead.CompareAndSwap(false, isBlobRequest(r, http.MethodGet))
+		fails := blobWasRead.Load() && strings.HasSuffix(r.URL.Path, "registry.json")
+		if fails {
+			w.WriteHeader(http.StatusForbidden)
+		}
+		return fails
+	})
+	tool.run(cli.StatusIncomplete, "restore s3://images/production --drill")
+	fake.Intercept(nil)
+	require.ErrorIs(t, site.start(), bucket.ErrUnfinished)
+	tool.run(0, "restore s3://images/production --drill")
+	site.serve()
+	site.requireImage("shop/app:1.0", app, "the app")
+	require.Contains(t, site.awaitPushStatus(http.StatusMethodNotAllowed), "--drill")
+}

@@ -1,0 +1,284 @@
+package bucket
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
+)
+
+const (
+	// maxSample limits the names in a Sample. The status must fit into one small record, so only
+	// its first maxDetailed differences have more than one name in each Sample.
+	maxSample   = 10
+	maxDetailed = 3
+	// rereadAfter is the minimum time between two comparisons with a branch that is still growing,
+	// because each comparison downloads its catalog.
+	rereadAfter = 10 * time.Minute
+)
+
+// Difference says what a registry lacks of a snapshot that another copy of it has written.
+type Difference struct {
+	Branch string `json:"branch"`
+	// LeftBehind means that this registry has superseded the branch with "bucket claim".
+	LeftBehind bool `json:"left_behind,omitempty"`
+	// Tags are the tags that this registry lacks, or that point to an outdated image here.
+	Tags Sample `json:"tags"`
+	// Decisions are the revocations, purges, blocks, and findings that this registry lacks.
+	Decisions Sample `json:"decisions"`
+	// OwnTags are the tags that this registry has set since it was last backed up. They are listed
+	// only if the registry can no longer back them up.
+	OwnTags Sample `json:"own_tags"`
+	// Error is the reason why the branch cannot be compared.
+	Error string `json:"error,omitempty"`
+}
+
+// Sample is the size of a set, with its first few names.
+type Sample struct {
+	Count int      `json:"count"`
+	Names []string `json:"names,omitempty"`
+}
+
+func sampleOf(names []string, limit int) Sample {
+	slices.Sort(names)
+	return Sample{Count: len(names), Names: slices.Clone(names[:min(len(names), limit)])}
+}
+
+func (s Sample) String() string {
+	text := strings.Join(s.Names, ", ")
+	if more := s.Count - len(s.Names); more > 0 {
+		text += fmt.Sprintf(", and %d more", more)
+	}
+	return text
+}
+
+// String says what each copy has that the other lacks.
+func (d Difference) String() string {
+	if d.Error != "" {
+		return fmt.Sprintf("the branch %s may have changes that this registry lacks, but cannot be read: %s", d.Branch, d.Error)
+	}
+	var lacking []string
+	if d.Tags.Count > 0 {
+		lacking = append(lacking, "the tags "+d.Tags.String())
+	}
+	if d.Decisions.Count > 0 {
+		lacking = append(lacking, d.Decisions.String())
+	}
+	text := fmt.Sprintf("the branch %s has changes that this registry lacks: %s", d.Branch, strings.Join(lacking, "; "))
+	if d.OwnTags.Count > 0 {
+		text += "; only this registry has the tags " + d.OwnTags.String()
+	}
+	return text
+}
+
+// Remedy says how to resolve a difference that a claim has left behind in the bucket at url.
+func (d Difference) Remedy(url string) string {
+	var steps []string
+	if d.Decisions.Count > 0 {
+		steps = append(steps, `to apply its revocations, purges, blocks, and findings, run "bucket claim --apply"`)
+	}
+	if d.Tags.Count > 0 {
+		steps = append(steps, fmt.Sprintf(`to get its tags, run "import %s --snapshot %s --overwrite"`, url, d.Branch))
+	}
+	steps = append(steps, fmt.Sprintf(`to dismiss the branch, run "bucket drop --after-fork %s"`, d.Branch))
+	return strings.Join(steps, "; ")
+}
+
+// comparison holds what a registry lacks of one rival.
+type comparison struct {
+	rival     layout.Name
+	read      time.Time
+	tags      []*statefile.Tag
+	decisions []kinds.Decision
+	ownTags   []string
+	err       error
+}
+
+func (c *comparison) isEmpty() bool { return c.err == nil && len(c.tags)+len(c.decisions) == 0 }
+
+// compare finds what the registry, whose state is s, lacks of a rival.
+func (b *Backup) compare(ctx context.Context, s *state.State, rival layout.Name) *comparison {
+	c := &comparison{rival: rival, read: b.opt.Now()}
+	c.err = b.readRival(ctx, c)
+	if c.err == nil && !s.MayWrite() {
+		c.ownTags, c.err = b.tagsSince(ctx, s.Synced.Time, c.tags)
+	}
+	if c.err == nil {
+		c.err = b.keepLacking(ctx, c)
+	}
+	return c
+}
+
+// readRival fills c with all tags and decisions of its rival.
+func (b *Backup) readRival(ctx context.Context, c *comparison) error {
+	snapshot, err := b.bucket.ReadSnapshot(ctx, c.rival)
+	if err != nil {
+		return err
+	}
+	parts := slices.DeleteFunc(snapshot.Parts, func(p layout.Part) bool { return p.Kind != "" && !kinds.HoldsDecisions(p.Kind) })
+	var mu sync.Mutex
+	return b.bucket.Each(ctx, len(parts), func(ctx context.Context, i int) error {
+		return b.bucket.ReadPart(ctx, parts[i].Key, func(l *layout.Line) error {
+			if d := kinds.DecisionOf(l); d != nil {
+				// Check a decision at once, because all findings together may not fit in memory.
+				lacking, err := d.IsLacking(ctx, b.store)
+				if lacking {
+					mu.Lock()
+					defer mu.Unlock()
+					c.decisions = append(c.decisions, d)
+				}
+				return err
+			}
+			if t := l.Tag; t != nil && len(t.States) > 0 && images.CheckRepository(t.Repository) == nil && images.CheckTag(t.Name) == nil {
+				mu.Lock()
+				defer mu.Unlock()
+				c.tags = append(c.tags, t)
+			}
+			return nil
+		})
+	})
+}
+
+// keepLacking removes from c what the registry has by now.
+func (b *Backup) keepLacking(ctx context.Context, c *comparison) (err error) {
+	c.tags, err = filter(c.tags, func(t *statefile.Tag) (bool, error) { return b.lacksTag(ctx, t) })
+	if err != nil {
+		return err
+	}
+	c.decisions, err = filter(c.decisions, func(d kinds.Decision) (bool, error) { return d.IsLacking(ctx, b.store) })
+	return err
+}
+
+// filter returns the items for which keep returns true.
+func filter[T any](items []T, keep func(T) (bool, error)) (kept []T, err error) {
+	for _, item := range items {
+		ok, err := keep(item)
+		if err != nil {
+			return nil, err
+		}
+		if ok {
+			kept = append(kept, item)
+		}
+	}
+	return kept, nil
+}
+
+// lacksTag reports whether the registry lacks a tag of a rival. A later change of the tag here
+// replaces the rival's tag only if this registry has had the rival's image. Otherwise, nothing
+// would reveal that only the rival has that image.
+func (b *Backup) lacksTag(ctx context.Context, t *statefile.Tag) (bool, error) {
+	theirs := t.States[0]
+	if images.CheckDigest(theirs.Digest) != nil {
+		return false, nil
+	}
+	if err := b.store.CheckNotPurged(ctx, t.Repository, theirs.Digest); err != nil {
+		return false, ignore(err, images.ErrPurged)
+	}
+	own, err := b.store.History(ctx, t.Repository, t.Name)
+	if err != nil {
+		return errors.Is(err, images.ErrTagUnknown), ignore(err, images.ErrTagUnknown)
+	}
+	switch {
+	case own[0].Digest == theirs.Digest:
+		return false, nil
+	case own[0].Set.Before(theirs.Set):
+		return true, nil
+	case slices.ContainsFunc(own, func(v images.TagVersion) bool { return v.Digest == theirs.Digest }):
+		return false, nil
+	}
+	_, err = b.store.Manifest(ctx, t.Repository, theirs.Digest)
+	return errors.Is(err, images.ErrManifestUnknown), ignore(err, images.ErrManifestUnknown)
+}
+
+func ignore(err, expected error) error {
+	if errors.Is(err, expected) {
+		return nil
+	}
+	return err
+}
+
+// tagsSince returns the tags that the registry has set since the given time, unless the rival's
+// tags show the same change.
+func (b *Backup) tagsSince(ctx context.Context, since time.Time, rival []*statefile.Tag) (names []string, err error) {
+	known := make(map[string]bool)
+	for _, t := range rival {
+		for _, change := range t.States {
+			known[images.Name(t.Repository, t.Name, change.Digest)] = true
+		}
+	}
+	repositories, _, err := b.store.Repositories(ctx, "", math.MaxInt)
+	if err != nil {
+		return nil, err
+	}
+	for _, repository := range repositories {
+		tags, _, err := b.store.Tags(ctx, repository, "", math.MaxInt)
+		if ignore(err, images.ErrNameUnknown) != nil {
+			return nil, err
+		}
+		for _, name := range tags {
+			tag, err := b.store.Tag(ctx, repository, name)
+			if ignore(err, images.ErrTagUnknown) != nil {
+				return nil, err
+			}
+			if err == nil && !tag.Set.Before(since) && !known[images.Name(repository, name, tag.Digest)] {
+				names = append(names, images.Name(repository, name, ""))
+			}
+		}
+	}
+	return names, nil
+}
+
+func (c *comparison) difference(s *state.State, limit int) Difference {
+	d := Difference{Branch: c.rival.Branch, LeftBehind: slices.Contains(s.LeftBehind, c.rival.Branch), Error: errorText(c.err)}
+	if c.err != nil {
+		return d
+	}
+	var tags, decisions []string
+	for _, t := range c.tags {
+		tags = append(tags, images.Name(t.Repository, t.Name, ""))
+	}
+	for _, decision := range c.decisions {
+		decisions = append(decisions, decision.String())
+	}
+	d.Tags = sampleOf(tags, limit)
+	d.Decisions = sampleOf(decisions, limit)
+	d.OwnTags = sampleOf(c.ownTags, limit)
+	return d
+}
+
+// compareRivals brings p.differences up to date after a round. A failure does not fail the round,
+// because the backup of this registry does not depend on its rivals.
+func (p *publisher) compareRivals(ctx context.Context) {
+	if p.history == nil {
+		return
+	}
+	s, earlier := &p.state.Value, p.comparisons
+	p.comparisons = make(map[string]*comparison)
+	p.differences = nil
+	for _, rival := range s.Rivals(p.history) {
+		c := earlier[rival.Branch]
+		if c == nil || c.err != nil || c.rival != rival && p.opt.Now().Sub(c.read).Abs() >= rereadAfter {
+			c = p.compare(ctx, s, rival)
+		} else {
+			c.err = p.keepLacking(ctx, c)
+		}
+		p.comparisons[rival.Branch] = c
+		limit := maxSample
+		if len(p.differences) >= maxDetailed {
+			limit = 1
+		}
+		if !c.isEmpty() {
+			p.differences = append(p.differences, c.difference(s, limit))
+		}
+	}
+}

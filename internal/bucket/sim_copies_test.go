@@ -1,0 +1,422 @@
+package bucket_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/restore"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+)
+
+// This file adds older disks, returning servers, emptied stores, and staging copies to the
+// simulation.
+
+func init() {
+	add := func(name string, run func(scenario)) {
+		races = append(races, struct {
+			name string
+			run  func(scenario)
+		}{name, run})
+	}
+	add("an older disk claims", scenario.olderDiskClaims)
+	add("an older disk lacks nothing", scenario.olderDiskLacksNothing)
+	add("a staging copy takes over", scenario.stagingTakesOver)
+	add("a staging copy asks", scenario.stagingAsks)
+	add("recoveries after a crash and a stop", scenario.crashAndStop)
+	add("a store is emptied", scenario.emptiedStore)
+	add("findings move forward", scenario.findingsMoveForward)
+	add("a warning outlives a recovery", scenario.warningOutlivesRecovery)
+
+	plantedBugs = append(plantedBugs, []struct{ name, file, old, new string }{
+		{"an older disk is current", "standing.go", `s.Successor(h) == "" && !s.IsShared(h)`, `s.Successor(h) == "" && (BUG || !s.IsShared(h))`},
+		{"a returning server is current", "standing.go", "s.Behind = true", `s.Behind = !BUG || s.Successor(h) == ""`},
+		{"a copy that lacks nothing is behind", "standing.go", "if !c.isEmpty() {", "if BUG || !c.isEmpty() {"},
+		{"a restart makes a superseded server unready", "standing.go", "!saved.Value.MayWrite()", "!BUG && OLD"},
+		{"an older disk opens a second branch", "publisher.go", "case s.Behind && s.IsShared(h):", "case !BUG && s.Behind && s.IsShared(h):"},
+		{"a claim undoes the decisions of its own history", "standing.go", "isOwn := s.Behind", "isOwn := !BUG && s.Behind"},
+		{"a claim applies the decisions of a staging copy", "standing.go", "!isOwn && !foreign", "!BUG && OLD"},
+		{"a claim hides what it leaves behind", "commands.go", "rivals := s.Rivals(h)", "OLD; if BUG { rivals = nil }"},
+		{"a recovery forgets what a claim has left behind", "commands.go", "if !s.Origin.IsZero() {", "if !BUG && !s.Origin.IsZero() {"},
+		{"an outdated tag counts as current", "compare.go", "case own[0].Set.Before(theirs.Set):", "case own[0].Set.Before(theirs.Set): if BUG { return false, nil };"},
+		{"the advice ignores the last pushes", "compare.go", "c.err == nil && !s.MayWrite()", "!BUG && OLD"},
+		{"an emptied store is served", "standing.go", "if isNew {", "if isNew && !BUG {"},
+		{"the owner ignores a roll call", "presence.go", "!p.opt.Server ||", "BUG || OLD"},
+		{"an answer is forgotten", "presence.go", "saved.Value.AnsweredFrom != b.bucket.String()", "BUG || OLD"},
+		{"an orderly stop leaves no mark", "presence.go", "!l.isStopping() ||", "BUG || OLD"},
+		{"the mark of an earlier stop counts", "presence.go", "return last != name, err", "if BUG { return last.IsZero(), err }; OLD"},
+		{"a finding waits for the hour", "../images/contents/facts.go", "k.OfScans &&", "!BUG && OLD"},
+		{"going back undoes a finding", "../images/kinds/table.go", "findingCodec, Hourly: true, OfScans: true, FromNewest: true", "findingCodec, Hourly: true, OfScans: true, FromNewest: !BUG"},
+		{"going back loses the findings of a deleted image", "restore/load_facts.go", "k == kinds.Findings", "!BUG && OLD"},
+		{"a recovery forgets an earlier warning", "recovery.go", "if isRepeated ||", "if BUG || isRepeated ||"},
+	}...)
+}
+
+// simServer is a registry with the process of a server, which also backs up tokens.
+type simServer struct {
+	scenario
+	tokens *tokens.Store
+}
+
+// serve starts a server on the storage of r.
+func (c scenario) serve(r *simRegistry) simServer {
+	store := c.tokensOf(r.clients)
+	p := &simProcess{registry: r, ctx: c.t.Context(), kill: func() {}}
+	p.backup = bucket.New(r.clients, c.layout(r), bucket.Options{Server: true, Tokens: store.Save, Now: c.clock})
+	p.Process = bucket.NewProcess(p.backup)
+	r.processes[0] = p
+	require.NoError(c.t, p.backup.CheckStart(c.begin("round", p), time.Hour))
+	return simServer{scenario{c.sim, r, p}, store}
+}
+
+// backUp runs rounds and uploads until the server has nothing left to do.
+func (s simServer) backUp() bucket.Status {
+	s.advance(time.Minute)
+	ctx := s.begin("round", s.p)
+	_, err := bucket.RequestSync(ctx, s.r.clients)
+	require.NoError(s.t, err)
+	return s.rounds(ctx)
+}
+
+func (s simServer) rounds(ctx context.Context) (status bucket.Status) {
+	for range 2 {
+		for s.p.Upload(ctx, false) || s.p.Upload(ctx, true) {
+		}
+		var err error
+		status, err = s.p.Round(ctx, true)
+		require.NoError(s.t, err)
+	}
+	return status
+}
+
+func (s simServer) createToken() string {
+	token, _, err := s.tokens.Create(s.t.Context(), tokens.Token{For: policy.User{Name: "anna"}})
+	require.NoError(s.t, err)
+	return token.ID
+}
+
+func (s simServer) revoke(ctx context.Context, id string) error {
+	if _, err := s.tokens.Revoke(ctx, id); !errors.Is(err, tokens.ErrTokenUnknown) {
+		return err
+	}
+	return nil
+}
+
+func (s simServer) hasToken(id string) bool {
+	list, err := s.r.clients.DB().Records().List(s.t.Context(), "tokens:")
+	require.NoError(s.t, err)
+	return list.Has(id)
+}
+
+// claimAgain does what "bucket claim" does.
+func (s simServer) claimAgain(apply bool) bucket.Status {
+	done, err := s.p.backup.Adopt(s.begin("claim", s.p), apply, s.revoke)
+	require.NoError(s.t, err)
+	require.Empty(s.t, done.Refused)
+	s.claim(s.r, false)
+	return s.backUp()
+}
+
+// decide revokes a token, purges an image, and blocks another one.
+func (s simServer) decide(token string, secret *simImage) {
+	s.advance(time.Minute)
+	require.NoError(s.t, s.revoke(s.t.Context(), token))
+	s.purgeImage(secret)
+	require.NoError(s.t, s.r.clients.Block(s.t.Context(), fixtureBlock))
+}
+
+// decisions counts how many of the three decisions of decide are in force.
+func (s simServer) decisions(token string, secret *simImage) (n int) {
+	blocks, err := s.r.clients.Blocks(s.t.Context())
+	require.NoError(s.t, err)
+	for _, holds := range []bool{!s.hasToken(token), !s.has(s.r.clients, secret.Digest) && s.isPurged(s.r.clients, secret.Digest), len(blocks) > 0} {
+		if holds {
+			n++
+		}
+	}
+	return n
+}
+
+// recoverServer starts a server with --restore on a new disk.
+func (c scenario) recoverServer() simServer {
+	rec := c.newRecovery(0)
+	rec.withTokens = true
+	rec.before = func(string) error { c.advance(time.Millisecond); return nil } // A load takes time.
+	r, err := rec.run()
+	if err != nil {
+		c.failf("the recovery fails: %v", err)
+	}
+	return c.serve(r)
+}
+
+func lackingTags(status bucket.Status) (names []string) {
+	for _, d := range status.Differences {
+		names = append(names, d.Tags.Names...)
+	}
+	return names
+}
+
+// simulateCopies lets an older disk, or a server that was replaced, return after a random history.
+// The operator then takes one of the two remedies of the advice.
+func simulateCopies(c scenario) {
+	live, secret := c.serve(c.r), c.images[4]
+	changes := func(s simServer, most int) {
+		for range c.rand.IntN(most + 1) {
+			c.advance(time.Second)
+			c.push(s.r, pick(c.sim, simRepositories), pick(c.sim, c.images[:4]), pick(c.sim, simTags))
+			if c.chance(25) {
+				c.deleteImage(s.r, pick(c.sim, simRepositories), pick(c.sim, c.images[:4]).Digest)
+			}
+		}
+	}
+	changes(live, 4)
+	c.push(live.r, "app", secret)
+	token := live.createToken()
+	live.backUp()
+	disk, wasReplaced := live.r.clone(), c.chance(50)
+	if wasReplaced {
+		changes(live, 2) // The server crashes before it has backed up these changes.
+		disk = live.r.clone()
+		c.stop(live.r)
+		live = c.recoverServer()
+	}
+	changes(live, 4)
+	live.decide(token, secret)
+	live.backUp()
+	backedUp := c.read(live.r.clients)
+	c.stop(live.r)
+
+	old := c.serve(c.start(disk))
+	c.check(old.backUp().Standing == bucket.Behind, "an outdated copy presents itself as current")
+	if c.chance(50) {
+		c.stop(old.r)
+		recovered := c.recoverServer()
+		c.check(maps.Equal(c.read(recovered.r.clients), backedUp), "the advised recovery loses images")
+		c.check(recovered.decisions(token, secret) == 3, "the advised recovery undoes a decision")
+		return
+	}
+	status := old.claimAgain(false)
+	if strings.Contains(strings.Join(status.Advice(), " "), `"bucket claim --apply"`) {
+		status = old.claimAgain(true)
+	}
+	c.check(old.decisions(token, secret) == 3, "a decision is undone although the advice was followed")
+	served := c.read(old.r.clients)
+	for name, d := range backedUp {
+		repository, _, isTag := strings.Cut(name, ":")
+		isTag = isTag && !strings.Contains(name, "@")
+		if !isTag || served[name] == d || slices.Contains(lackingTags(status), name) {
+			continue
+		}
+		// Only a later change by the replaced server may win, and only if it knew the image.
+		isKnown := slices.ContainsFunc(disk.log, func(past contents) bool { return past[repository+"@"+string(d)] != "" })
+		c.check(wasReplaced && isKnown, "the backed-up tag "+name+" is hidden silently")
+	}
+}
+
+func (c scenario) olderDiskClaims() {
+	live, secret := c.serve(c.r), c.images[4]
+	c.push(c.r, "app", c.images[0], "stable")
+	c.push(c.r, "app", secret, "leak")
+	token := live.createToken()
+	live.backUp()
+	c.advance(time.Minute)
+	disk := c.start(c.r.clone())
+	c.push(disk, "team/web", c.images[1], "latest")
+	c.push(c.r, "app", c.images[2], "stable")
+	live.decide(token, secret)
+	live.backUp()
+	c.stop(c.r)
+
+	old := c.serve(disk)
+	status := old.backUp()
+	c.check(status.Standing == bucket.Behind && status.ReadOnly != "", "an older disk presents itself as current")
+	c.check(len(c.history().Open()) == 1, "an older disk keeps an empty registry from recovering")
+	c.check(slices.Equal(lackingTags(status), []string{"app:stable"}), "the advice omits an outdated tag")
+	c.check(slices.Equal(status.Differences[0].OwnTags.Names, []string{"team/web:latest"}), "the advice omits a tag that only the disk has")
+
+	status = old.claimAgain(false)
+	c.check(status.Standing == bucket.Current && old.decisions(token, secret) == 3, "a claim on an older disk undoes a decision")
+	c.check(slices.Equal(lackingTags(status), []string{"app:stable"}), "a claim hides a tag")
+	require.Zero(c.t, status.Differences[0].Decisions.Count, status.Advice())
+	c.stop(old.r)
+
+	next := c.recoverServer()
+	c.check(next.decisions(token, secret) == 3, "a recovery after a claim undoes a decision")
+	c.check(len(lackingTags(next.backUp())) == 1, "a recovery hides a tag that a claim has left behind")
+	c.push(next.r, "app", c.images[2], "stable")
+	require.Empty(c.t, next.backUp().Differences)
+}
+
+func (c scenario) olderDiskLacksNothing() {
+	live := c.serve(c.r)
+	c.push(c.r, "app", c.images[0], "stable")
+	live.backUp()
+	disk := c.r.clone()
+	live.backUp()
+	c.stop(c.r)
+	c.check(c.serve(c.start(disk)).backUp().ReadOnly == "", "a copy that lacks nothing is read-only")
+}
+
+func (c scenario) stagingTakesOver() {
+	production, secret := c.serve(c.r), c.images[4]
+	c.push(c.r, "app", secret, "stable")
+	token := production.createToken()
+	production.backUp()
+	staging := c.recoverServer()
+	staging.decide(token, secret)
+	staging.backUp()
+
+	c.check(production.backUp().Standing == bucket.Superseded, "a running server does not stay ready")
+	production = c.serve(c.r)
+	c.check(production.backUp().Standing == bucket.Superseded, "a superseded server does not stay ready across a restart")
+	status := production.claimAgain(false)
+	c.check(production.decisions(token, secret) == 0, "the decisions of a staging copy are applied silently")
+	c.check(len(status.Differences) == 1 && status.Differences[0].LeftBehind, "the decisions of another branch are hidden")
+	status = production.claimAgain(true)
+	require.Equal(c.t, 3, production.decisions(token, secret))
+	require.Empty(c.t, status.Differences)
+}
+
+// askingRecovery returns a recovery with bucket.askowner, which calls whileAsking when it waits.
+func (c scenario) askingRecovery(whileAsking func()) *simRecovery {
+	rec := c.newRecovery(0)
+	rec.askOwner = time.Millisecond
+	rec.before = once("GET snapshots/roll-call-", func() error { whileAsking(); return nil })
+	return rec
+}
+
+func (c scenario) stagingAsks() {
+	production := c.serve(c.r)
+	c.push(c.r, "app", c.images[0], "stable")
+	production.backUp()
+	staging := c.askingRecovery(func() { production.rounds(c.begin("round", production.p)) })
+	_, err := staging.attempt()
+	c.check(errors.Is(err, bucket.ErrOwnerRuns), "a staging copy takes over from a running registry")
+	_, err = staging.attempt() // The owner no longer answers.
+	c.check(errors.Is(err, bucket.ErrOwnerRuns), "a staging copy takes over when the owner has stopped")
+	require.Equal(c.t, bucket.StateInSync, production.backUp().State)
+
+	ctx, process := staging.newRestore(restore.Choice{})
+	_, err = process.Run(ctx)
+	require.NoError(c.t, err, "restore --claim never asks")
+}
+
+func (c scenario) crashAndStop() {
+	server := c.serve(c.r)
+	c.push(c.r, "app", c.images[0], "stable")
+	for _, crashes := range []bool{false, true} {
+		server.backUp()
+		if !crashes {
+			server.p.Stop(c.begin("round", server.p))
+		}
+		c.stop(server.r)
+		asked := false
+		r, err := c.askingRecovery(func() { asked = true }).run()
+		require.NoError(c.t, err)
+		server = c.serve(r)
+		c.check(asked == crashes, "a recovery waits after an orderly stop, or does not wait after a crash")
+		c.check(server.backUp().Recovery.Unclean == crashes, "a recovery misjudges how its predecessor has stopped")
+		require.Empty(c.t, c.history().RollCalls)
+	}
+}
+
+func (c scenario) emptiedStore() {
+	server := c.serve(c.r)
+	c.push(c.r, "app", c.images[0], "stable")
+	server.backUp()
+	standing := func() bucket.Standing {
+		require.NoError(c.t, server.p.backup.Refresh(c.t.Context()))
+		return server.p.backup.Status().Standing
+	}
+	require.Equal(c.t, bucket.Current, standing())
+	disk := c.r.clone()
+	mount := func(from simDisk) {
+		c.r.Mu.Lock()
+		defer c.r.Mu.Unlock()
+		c.r.Records[1] = from.Records[1]
+	}
+	mount(c.newDisk())
+	c.check(standing() == bucket.Empty, "an emptied store is served")
+	mount(disk)
+	require.Equal(c.t, bucket.Current, standing())
+}
+
+func (c scenario) findingsMoveForward() {
+	server, ctx := c.serve(c.r), c.begin("round", c.p)
+	kept, deleted := c.images[0], c.images[2]
+	report := func(im *simImage, findings ...scan.Finding) {
+		c.advance(time.Second)
+		_, err := scans.New(c.r.clients).Put(ctx, "app", im.Digest, &scan.Report{Scanner: "test 1", Findings: findings})
+		require.NoError(c.t, err)
+	}
+	critical := scan.Finding{ID: "CVE-2019-10744", Severity: scan.Critical, Package: "lodash", Version: "4.17.4"}
+	c.push(c.r, "app", kept, "stable")
+	c.push(c.r, "app", deleted, "latest")
+	report(kept)
+	report(deleted, critical)
+	earlier := server.backUp().Snapshot
+	disk := c.r.clone()
+	c.deleteImage(c.r, "app", deleted.Digest)
+	c.advance(4 * time.Hour)
+	c.collect(c.r)
+	server.backUp()
+	report(kept, critical)
+	server.rounds(ctx)
+
+	isCritical := func(s *scans.Store, im *simImage) bool {
+		result, err := s.Result(ctx, "app", im.Digest)
+		require.NoError(c.t, err)
+		return result.Summary != nil && result.Summary.Findings.Critical == 1
+	}
+	c.check(isCritical(scans.New(c.drill("")), kept), "a finding waits for the hourly backup")
+	restored := scans.New(c.drill(earlier))
+	c.check(isCritical(restored, kept), "going back undoes a finding")
+	c.check(isCritical(restored, deleted), "going back loses the finding of an image that was deleted later")
+	old := c.serve(c.start(disk))
+	old.claimAgain(false)
+	c.check(isCritical(scans.New(old.r.clients), kept), "an older disk undoes a finding")
+}
+
+func (c scenario) warningOutlivesRecovery() {
+	c.syncImage()
+	c.push(c.r, simRepositories[0], c.images[2], simTags[0])
+	c.round(c.r, c.p, true) // The registry crashes before its uploads.
+	c.stop(c.r)
+	var server simServer
+	for range 2 {
+		server = c.recoverServer()
+		c.check(server.backUp().Recovery.ProblemCount == 1, "a recovery is silent about a tag that has gone back")
+		c.stop(server.r)
+	}
+	server = c.recoverServer()
+	c.advance(time.Minute)
+	c.push(server.r, simRepositories[0], c.images[2], simTags[0])
+	server.backUp()
+	require.Zero(c.t, c.recoverServer().backUp().Recovery.ProblemCount)
+}
+
+func TestDifferenceCountsWhatItOmits(t *testing.T) {
+	c := newScenario(t)
+	live := c.serve(c.r)
+	live.backUp()
+	disk := c.r.clone()
+	for n := range 12 {
+		c.push(c.r, "app", c.images[0], fmt.Sprint("build", n))
+	}
+	live.backUp()
+	status := c.serve(c.start(disk)).backUp()
+	require.Len(t, status.Differences, 1)
+	require.Equal(t, 12, status.Differences[0].Tags.Count)
+	require.Contains(t, status.Differences[0].String(), "app:build7, and 2 more")
+}

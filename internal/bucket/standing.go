@@ -1,0 +1,192 @@
+package bucket
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// Standing says how a registry's storage relates to the other copies that the registry knows of.
+type Standing string
+
+// These are the standings of a registry's storage.
+const (
+	// Current means that no other copy is known to be ahead.
+	Current Standing = "current"
+	// Diverged means that another copy writes to the bucket on an open branch of its own.
+	Diverged Standing = "diverged"
+	// Superseded means that another copy has claimed the bucket. The registry is read-only, but
+	// stays ready, because that claim may be the mistake.
+	Superseded Standing = "superseded"
+	// Behind means that the registry found changes in the bucket that it lacked when it started. It
+	// is read-only and not ready.
+	Behind Standing = "behind"
+	// Empty means that the storage was emptied under a process that had seen it backed up.
+	// Unfinished means that a restore has begun to fill the storage. The registry serves nothing in
+	// either case.
+	Empty      Standing = "empty"
+	Unfinished Standing = "unfinished"
+)
+
+// standingOf returns the standing that a registry's records show. Only a running process can know
+// that the standing is Empty; see Backup.Refresh.
+func standingOf(s *state.State, r *report) Standing {
+	switch {
+	case s.Restore != nil:
+		return Unfinished
+	case s.Behind:
+		return Behind
+	case s.SupersededBy != "":
+		return Superseded
+	case len(r.Open) > 0:
+		return Diverged
+	}
+	return Current
+}
+
+var (
+	errBehind = errors.New(`this registry is read-only, because its bucket has changes that it lacks; ` +
+		`recover from the bucket as "status" advises, or run "bucket claim" to keep this copy`)
+	errEmptied = errors.New("the storage of this registry was emptied, but its bucket holds a backup")
+)
+
+// noteEmptied changes a status that was just read if the storage has been emptied since this
+// process saw it backed up.
+func (b *Backup) noteEmptied(ctx context.Context, s *Status) error {
+	if s.Snapshot != "" {
+		b.wasBackedUp.Store(true)
+	}
+	if s.Branch != "" || !b.wasBackedUp.Load() {
+		return nil
+	}
+	isNew, err := IsNew(ctx, b.store)
+	if isNew {
+		s.Standing = Empty
+		s.ReadOnly = errEmptied.Error()
+	}
+	return err
+}
+
+// startupPeriod is how long after the start of a server a newer bucket still makes the registry
+// Behind. A registry that has served for longer may have pushes that only it knows.
+const startupPeriod = time.Minute
+
+// CheckStart calls CheckBehind for a starting server, unless an earlier call has succeeded. Run
+// repeats a failed check during the first minute.
+func (b *Backup) CheckStart(ctx context.Context, timeout time.Duration) error {
+	if !b.opt.Server || b.startChecked.Load() || b.opt.Now().Sub(b.created).Abs() > startupPeriod {
+		return nil
+	}
+	err := b.CheckBehind(ctx, timeout)
+	b.startChecked.Store(err == nil)
+	return err
+}
+
+// CheckBehind makes the registry Behind if, since it last ran, another copy has written changes to
+// the bucket that it lacks. The timeout limits the listing of the snapshots, but not the comparison
+// that follows in the rare case that another copy has written one.
+func (b *Backup) CheckBehind(ctx context.Context, timeout time.Duration) error {
+	listing, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	saved, err := state.Load(listing, b.store)
+	if err != nil || saved.Value.Branch == "" || !saved.Value.MayWrite() {
+		return err
+	}
+	saved, h, err := b.listAndLoad(listing)
+	if err != nil {
+		return err
+	}
+	s := &saved.Value
+	if s.Successor(h) == "" && !s.IsShared(h) {
+		return nil
+	}
+	for _, rival := range s.Rivals(h) {
+		c := b.compare(ctx, s, rival)
+		if ignore(c.err, layout.ErrDamaged) != nil {
+			return c.err
+		}
+		if !c.isEmpty() {
+			s.Behind = true
+			s.SupersededBy = s.Successor(h)
+			b.opt.Logger.Error(errBehind.Error(), "difference", c.difference(s, maxSample).String())
+			return saved.Save(ctx)
+		}
+	}
+	return nil
+}
+
+// listAndLoad lists the snapshots, and then loads the state. In this order, the state names every
+// listed snapshot that this registry has written, even if another of its processes runs the backup.
+func (b *Backup) listAndLoad(ctx context.Context) (*state.Record[state.State], *layout.History, error) {
+	h, err := b.bucket.History(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	saved, err := state.Load(kv.AsOf(ctx, time.Now()), b.store)
+	return saved, h, err
+}
+
+// Adopted describes the decisions that Adopt has applied, and those that it could not apply.
+type Adopted struct{ Applied, Refused []string }
+
+// Adopt applies the revocations, purges, blocks, and findings that the registry lacks of its own
+// later history, as after a start on an older disk. Call it before Claim. If foreign is set, it
+// also applies those of all other rivals, which may come from a staging copy.
+func (b *Backup) Adopt(ctx context.Context, foreign bool, revoke kinds.Revoke) (done Adopted, err error) {
+	saved, h, err := b.listAndLoad(ctx)
+	if err != nil || saved.Value.Restore != nil {
+		return done, err
+	}
+	s := &saved.Value
+	for _, rival := range s.Rivals(h) {
+		isOwn := s.Behind && rival.Branch == s.Branch
+		if !isOwn && !foreign {
+			continue
+		}
+		if _, _, err := identify(ctx, b.bucket, s); err != nil {
+			return done, err
+		}
+		c := b.compare(ctx, s, rival)
+		if errors.Is(c.err, layout.ErrDamaged) {
+			done.Refused = append(done.Refused, c.difference(s, maxSample).String())
+			continue
+		}
+		if c.err != nil {
+			return done, c.err
+		}
+		if err := b.apply(ctx, c.decisions, revoke, &done); err != nil {
+			return done, err
+		}
+	}
+	return done, nil
+}
+
+// apply applies decisions. It repeats the refused ones as long as it makes progress, because a
+// purge fails until the manifests that refer to its target have been purged.
+func (b *Backup) apply(ctx context.Context, decisions []kinds.Decision, revoke kinds.Revoke, done *Adopted) error {
+	var reasons []string
+	refused, err := filter(decisions, func(d kinds.Decision) (bool, error) {
+		err := d.Apply(ctx, b.store, revoke)
+		switch {
+		case err == nil:
+			done.Applied = append(done.Applied, d.String())
+		case images.IsUnavailable(err), ctx.Err() != nil:
+			return false, err
+		default:
+			reasons = append(reasons, fmt.Sprintf("%s: %v", d, err))
+		}
+		return err != nil, nil
+	})
+	if err == nil && len(refused) > 0 && len(refused) < len(decisions) {
+		return b.apply(ctx, refused, revoke, done)
+	}
+	done.Refused = append(done.Refused, reasons...)
+	return err
+}

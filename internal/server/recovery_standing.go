@@ -1,0 +1,138 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"sync/atomic"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
+)
+
+// The functions in this file keep an outdated or empty copy from presenting itself as the registry.
+// Requests, readiness, and the status all follow from one bucket.Standing.
+
+var (
+	registryOutdated = problem.Define("registry-outdated", problem.Critical)
+	backupLeftBehind = problem.Define("backup-left-behind", problem.Warning)
+)
+
+// restoreMarks holds what a restore has left in the records of a registry without a bucket: the
+// mark of a drill, or of an unfinished restore.
+type restoreMarks struct {
+	status atomic.Pointer[bucket.Status] // nil until the records have been read
+	// retry reads the records until that succeeds. It is nil unless the storage consists of
+	// Elliptics groups, which a registry need not reach in order to start.
+	retry *compatibilityCheck
+}
+
+func (m *restoreMarks) read(ctx context.Context, store *images.Store) error {
+	status, err := bucket.ReadStatus(ctx, store)
+	if err == nil || status.Standing == bucket.Unfinished {
+		m.status.Store(&status)
+	}
+	return err
+}
+
+// backupStatus returns the last known status of the backup. Without a bucket, only the marks of a
+// restore count, because no other copy can then concern this registry.
+func (h *host) backupStatus() bucket.Status {
+	if h.backup != nil {
+		return h.backup.Status()
+	}
+	if s := h.marks.status.Load(); s != nil && (s.State == bucket.StateDrill || s.Standing == bucket.Unfinished) {
+		return *s
+	}
+	return bucket.Status{Standing: bucket.Current}
+}
+
+// suspended returns the reason why the backup currently forbids writes to the registry, or "" if it
+// allows them. For example, a registry that was restored as a drill is read-only.
+func (h *host) suspended() string { return h.backupStatus().ReadOnly }
+
+// outdatedReasons holds the standings that make a registry unready. The reasons are public, so they
+// name neither the bucket nor any image.
+var outdatedReasons = map[bucket.Standing]string{
+	bucket.Behind:     "the backup has changes that this registry lacks",
+	bucket.Empty:      "the storage was emptied, and must be restored from the backup",
+	bucket.Unfinished: "the restore into the storage has not finished",
+}
+
+// isComplete refuses all requests while the storage is emptied or partly restored, because they
+// would get 404 for images of the backup.
+func (h *host) isComplete(r *http.Request) *api.Problem {
+	if h.marks.retry != nil {
+		_ = h.marks.retry.check(r.Context()) // The API handler reports an unavailable storage.
+	}
+	if standing := h.backupStatus().Standing; standing == bucket.Empty || standing == bucket.Unfinished {
+		return api.Unavailable(outdatedReasons[standing], nil)
+	}
+	return nil
+}
+
+// whyOutdated returns the reason why this copy must not be ready, or "".
+func (s *Server) whyOutdated() string {
+	standing := s.host.backupStatus().Standing
+	if standing == bucket.Behind && options.ReadOnly(s.config) {
+		return "" // An operator may serve an old copy on purpose.
+	}
+	return outdatedReasons[standing]
+}
+
+// recoveryAdvice says how to replace the registry's data with the backup at url.
+func (s *Server) recoveryAdvice(url string) string {
+	const omissions = " The backup omits mirrored and deleted images, and sessions."
+	switch {
+	case s.storage.Cluster != nil:
+		return "To recover from the bucket, stop all machines, move their data directories aside, and start them with --restore (bucket.restore)." + omissions
+	case s.storage.Node != nil:
+		return "To recover from the bucket, stop the registry, move its data directory aside, and start it with --restore (bucket.restore)." + omissions
+	}
+	return fmt.Sprintf(`To recover from the bucket, stop all registries, move the data directories of all nodes aside, and run "restore %s --claim --tokens".`, url) +
+		omissions + " It also omits the images of docker-registry 0.9."
+}
+
+// standingProblems reports that this copy is outdated or incomplete, and what a claim has left
+// behind in the bucket.
+func (s *Server) standingProblems() (list []problem.Problem) {
+	b := s.host.backupStatus()
+	switch b.Standing {
+	case bucket.Unfinished:
+		return []problem.Problem{registryOutdated.New("A restore has not finished, so all requests fail.",
+			fmt.Sprintf(`Wait for the command, or run "restore %s" again to continue it.`, b.URL))}
+	case bucket.Empty:
+		return []problem.Problem{registryOutdated.New("The storage was emptied while the registry was running, so all requests fail.",
+			"Mount the old disks if they still exist. "+s.recoveryAdvice(b.URL))}
+	case bucket.Behind:
+		cause := "The backup in " + b.URL + " is newer than this registry, so pushes fail" + describeDifferences(b)
+		remedy := s.recoveryAdvice(b.URL) + ` To keep this copy instead, run "bucket claim".`
+		if slices.ContainsFunc(b.Differences, func(d bucket.Difference) bool { return d.OwnTags.Count > 0 }) {
+			remedy = `First save the images that only this registry has with "export", and import them after the recovery. ` + remedy
+		}
+		return []problem.Problem{registryOutdated.New(cause, remedy)}
+	}
+	for _, d := range b.Differences {
+		if d.LeftBehind && b.ReadOnly == "" {
+			list = append(list, backupLeftBehind.New("A claim has left changes behind, because "+d.String(), "Decide about them: "+d.Remedy(b.URL)))
+		}
+	}
+	return list
+}
+
+// describeDifferences returns the end of a sentence that says what each copy has that the other
+// lacks.
+func describeDifferences(b bucket.Status) string {
+	var differences []string
+	for _, d := range b.Differences {
+		differences = append(differences, d.String())
+	}
+	if len(differences) == 0 {
+		return "."
+	}
+	return ": " + examples(differences)
+}
