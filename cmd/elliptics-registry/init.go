@@ -46,6 +46,7 @@ const (
 // absolute.
 type setup struct {
 	Address, Host, Port string // Address is Host:Port, or only Host if the port is 443
+	ImageHost           string // the first part of image names; Address, unless clients need the port
 	TLS                 string
 	Certificate, Key    string // paths of the TLS files; empty with Let's Encrypt or a TLS proxy
 	Admin, Bucket       string
@@ -155,6 +156,11 @@ func (s *setup) setAddress(address string) error {
 		return invalid
 	}
 	s.Address = strings.TrimSuffix(net.JoinHostPort(s.Host, s.Port), ":443")
+	s.ImageHost = s.Address
+	// Clients read "registry/app" as a name on Docker Hub, but "registry:443/app" as a name here.
+	if !strings.ContainsAny(s.Address, ".:") && s.Address != "localhost" {
+		s.ImageHost += ":443"
+	}
 	return nil
 }
 

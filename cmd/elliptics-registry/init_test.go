@@ -129,6 +129,15 @@ func TestInitWithEachSourceOfCertificates(t *testing.T) {
 	require.Contains(t, r.message(t), "other.example.test")
 }
 
+// Clients would read "registry/app" as a name on Docker Hub.
+func TestInitKeepsThePortOfANameWithoutADot(t *testing.T) {
+	for host, want := range map[string]string{"registry": "registry:443", "registry:5000": "registry:5000", "registry.lan:443": "registry.lan"} {
+		r := runCommand(t, "init", host, "--tls", "self-signed", "--config", filepath.Join(t.TempDir(), "config.yml"))
+		require.Contains(t, r.out, "docker login -u admin "+want+"\n")
+		require.Contains(t, r.out, "/certs.d/"+want+"/ca.crt")
+	}
+}
+
 func TestInitRefusesMistakes(t *testing.T) {
 	dir := t.TempDir()
 	for args, want := range map[string]string{
