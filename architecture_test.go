@@ -326,7 +326,7 @@ func TestOnlyImagesUseTheDatabase(t *testing.T) {
 			if s, ok := call.Fun.(*ast.SelectorExpr); !ok || s.Sel.Name != "DB" {
 				continue
 			}
-			if strings.HasPrefix(dir+"/", "internal/images/") || strings.HasPrefix(dir, "internal/replication/") || strings.HasPrefix(dir, "internal/supplychain/") {
+			if strings.HasPrefix(dir+"/", "internal/images/") {
 				allowed++
 			} else {
 				t.Errorf("%s: only packages below internal/images may call Store.DB; give images.Store a method for this", set.Position(n.Pos()))
