@@ -118,6 +118,7 @@ storage:
     writememory: 128MiB   # buffer limit of all pushes
     readmemory: 128MiB    # read-ahead limit of all pulls
     keepdeleted: 24h      # how long deleted images can be restored
+    #hosts: [registry.internal]  # further names of this registry
     #reviewwindow: 22:00-06:00   # hours for garbage collection; default: any
     #reviewrate: 100      # objects that garbage collection checks per second
     trashgrace: 1h        # how long deleted content is kept in the trash
