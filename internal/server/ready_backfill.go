@@ -8,11 +8,12 @@ import (
 )
 
 const (
-	noBackfill   = "no backfill can run, because too many groups have new or wiped disks; mount the old disks or, if they are gone permanently, "
-	majorityLost = noBackfill + "run 'elliptics-registry scrub --accept-loss'"
+	noBackfill   = "no backfill can run, because too many groups have new or wiped disks; mount the old disks or, "
+	majorityLost = noBackfill + "if they are gone permanently or mounted again already, run 'elliptics-registry scrub --accept-loss'"
 	// The bucket usually has newer data than a group that survives alone.
-	majorityLostWithBucket = noBackfill + "stop all registries, move the data of the remaining groups aside, " +
-		"and run 'elliptics-registry restore' to recover from the bucket"
+	majorityLostWithBucket = noBackfill + "if they are gone permanently, stop all registries, move the data of the remaining groups aside, " +
+		"and run 'elliptics-registry restore' to recover from the bucket; " +
+		"if the old disks are mounted again already, run 'elliptics-registry scrub --accept-loss'"
 )
 
 // backfillObstacle explains why the backfill of a new or wiped group cannot proceed. It returns ""
