@@ -1,6 +1,8 @@
 package workload
 
 import (
+	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -70,7 +72,10 @@ func (p *parser) item() error {
 	for container, resolved := range p.resolved {
 		if r := p.specified[container]; r.Path != "" && !r.hasDigest() && resolved.hasDigest() {
 			r.Version = resolved.Version
-			p.references[r] = true
+			if !p.references[r] {
+				p.references[r] = true
+				p.inferred[r] = true
+			}
 		}
 	}
 	clear(p.specified)
@@ -85,22 +90,70 @@ func (p *parser) member(name string) error {
 		return p.array(func() error { return p.container("image", p.specified) })
 	case "containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses":
 		return p.array(func() error { return p.container("imageID", p.resolved) })
-	case "image": // a Kubernetes volume that mounts an image
-		return p.container("reference", nil)
-	case "metadata", "conditions", "tolerations", "projected": // These members are large, and never name an image.
+	case "container", "script": // the steps of Argo Workflows
+		return p.search(p.stepMember)
+	case "image":
+		if p.decoder.PeekKind() == '"' {
+			return p.ignore()
+		}
+		return p.container("reference", nil) // a Kubernetes volume that mounts an image
+	case "metadata":
+		return p.metadata()
+	case "conditions", "tolerations", "projected": // These members are large, and never name an image.
 		return p.skip()
 	}
+	return p.search(p.member)
+}
+
+// search reads an object or nested arrays of objects, and calls member for each of their members.
+func (p *parser) search(member func(name string) error) error {
 	if p.decoder.PeekKind() == '[' {
-		return p.array(func() error { return p.member("") })
+		return p.array(func() error { return p.search(member) })
 	}
-	return p.object(p.member)
+	return p.object(member)
+}
+
+// stepMember is like member, but for an object that is itself a container.
+func (p *parser) stepMember(name string) error {
+	if name != "image" || p.decoder.PeekKind() != '"' {
+		return p.member(name)
+	}
+	image, err := p.text()
+	if err != nil {
+		return err
+	}
+	p.add(strings.TrimSpace(image))
+	return p.count()
+}
+
+// ignore reads a string that may name an image, but belongs to no container.
+func (p *parser) ignore() error {
+	text, err := p.text()
+	if err != nil || len(p.ignored) >= maxIgnored {
+		return err
+	}
+	if r, invalid := ParseReference(text); invalid == nil {
+		p.ignored[r] = true
+	}
+	return nil
+}
+
+// metadata reads the metadata of an object. That of a list says whether more pages follow.
+func (p *parser) metadata() error {
+	isTopLevel := p.decoder.StackDepth() == 1
+	value, err := p.decoder.ReadValue()
+	if err == nil && isTopLevel {
+		var list struct{ Continue string }
+		p.partial = json.Unmarshal(value, &list) == nil && list.Continue != ""
+	}
+	return err
 }
 
 // container reads a JSON object that describes a container, and collects the container's image. key
 // names the JSON member that holds the image, such as "image" or "imageID". If byName is not nil,
 // the image is also stored in that map, under the container's name.
 func (p *parser) container(key string, byName map[string]Reference) error {
-	var container, image string
+	var container, image, pinned string
 	err := p.object(func(name string) (err error) {
 		switch {
 		case p.decoder.PeekKind() != '"':
@@ -109,6 +162,8 @@ func (p *parser) container(key string, byName map[string]Reference) error {
 			container, err = p.text()
 		case name == key:
 			image, err = p.text()
+		case name == "imageDigest":
+			pinned, err = p.text()
 		default:
 			err = p.skip()
 		}
@@ -121,7 +176,13 @@ func (p *parser) container(key string, byName map[string]Reference) error {
 	if _, rest, hasScheme := strings.Cut(image, "://"); hasScheme && key == "imageID" {
 		image = rest
 	}
-	if r := p.add(strings.TrimSpace(image)); byName != nil {
+	r := p.add(strings.TrimSpace(image))
+	if r.Path != "" && strings.HasPrefix(pinned, "sha256:") {
+		// In imageDigest, Amazon ECS gives only the digest, and Knative a complete reference.
+		pinned = r.Host + "/" + r.Path + "@" + pinned
+	}
+	r = cmp.Or(r, p.add(pinned))
+	if byName != nil {
 		byName[container] = r
 	}
 	return p.count()

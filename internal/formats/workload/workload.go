@@ -28,7 +28,12 @@ const (
 	maxText = 1024
 	// maxInput is the maximum size of the whole input, in bytes.
 	maxInput = 4 << 30
+	// maxIgnored limits the length of List.Ignored.
+	maxIgnored = 1000
 )
+
+// acceptedForms is the remedy for input in an unknown format.
+const acceptedForms = `give the output of "kubectl get -o json", or one reference on each line, as "docker inspect --format '{{.Config.Image}}'" prints`
 
 // Reference is a normalized reference to an image.
 type Reference struct {
@@ -77,6 +82,14 @@ type List struct {
 	// fail, because one user's typo must not stop a whole cluster from reporting its running
 	// images.
 	Invalid []string
+	// Ignored lists the images that JSON members named "image" mention outside of any container,
+	// unless they are also in References.
+	Ignored []string
+	// Inferred lists the References that combine a container's repository with a digest that its
+	// node knows under another name. Such a digest may not exist in that repository.
+	Inferred []string
+	// Partial is true if the input ends with a page of the Kubernetes API that is not the last.
+	Partial bool
 }
 
 // Read returns the images that the input names. The input is either Kubernetes objects in JSON, or
@@ -91,7 +104,10 @@ func Read(r io.Reader) (*List, error) {
 	if first, _ := in.Peek(1); len(first) > 0 && first[0] >= 0xef {
 		in = bufio.NewReaderSize(transform.NewReader(in, unicode.BOMOverride(transform.Nop)), 64<<10)
 	}
-	c := &collector{parsed: make(map[string]Reference), references: make(map[Reference]bool), ids: make(map[string]bool), invalid: make(map[string]bool)}
+	c := &collector{
+		parsed: make(map[string]Reference), references: make(map[Reference]bool), inferred: make(map[Reference]bool),
+		ignored: make(map[Reference]bool), ids: make(map[string]bool), invalid: make(map[string]bool),
+	}
 	read := c.readLines
 	start, _ := in.Peek(maxText)
 	if start = bytes.TrimSpace(start); len(start) > 0 && (start[0] == '{' || start[0] == '[') {
@@ -103,24 +119,32 @@ func Read(r io.Reader) (*List, error) {
 	case err != nil:
 		return nil, err
 	case len(c.references) == 0:
-		return nil, errors.New("the input names no image; check the command that produces it")
+		return nil, errors.New("the input names no image; " + acceptedForms)
 	}
-	list := &List{IDs: slices.Sorted(maps.Keys(c.ids)), Invalid: slices.Sorted(maps.Keys(c.invalid))}
-	for r := range c.references {
-		list.References = append(list.References, r.String())
+	maps.DeleteFunc(c.ignored, func(r Reference, _ bool) bool { return c.references[r] })
+	return &List{
+		References: sorted(c.references), Ignored: sorted(c.ignored), Inferred: sorted(c.inferred),
+		IDs: slices.Sorted(maps.Keys(c.ids)), Invalid: slices.Sorted(maps.Keys(c.invalid)), Partial: c.partial,
+	}, nil
+}
+
+func sorted(set map[Reference]bool) (names []string) {
+	for r := range set {
+		names = append(names, r.String())
 	}
-	slices.Sort(list.References)
-	return list, nil
+	slices.Sort(names)
+	return names
 }
 
 // collector accumulates the images that Read finds while it parses the input.
 type collector struct {
 	// parsed caches the result of parsing each image name. The value is the zero Reference if the
 	// name is a local image ID or is invalid.
-	parsed       map[string]Reference
-	references   map[Reference]bool
-	ids, invalid map[string]bool
-	occurrences  int
+	parsed                        map[string]Reference
+	references, inferred, ignored map[Reference]bool
+	ids, invalid                  map[string]bool
+	partial                       bool
+	occurrences                   int
 }
 
 // imageID matches a local image ID. "docker ps" abbreviates it to 12 digits.
@@ -134,6 +158,7 @@ func (c *collector) add(text string) Reference {
 	if known || text == "" {
 		return r
 	}
+	text = strings.Clone(text) // A substring would keep the whole of a long value in memory.
 	var err error
 	if imageID.MatchString(text) {
 		c.ids[text] = true
@@ -141,6 +166,7 @@ func (c *collector) add(text string) Reference {
 		c.invalid[text] = true
 	} else {
 		c.references[r] = true
+		delete(c.inferred, r)
 	}
 	c.parsed[text] = r
 	return r
@@ -171,11 +197,11 @@ func (c *collector) readLines(in io.Reader) error {
 			return err
 		}
 		if c.invalid[line] {
-			return fmt.Errorf(`line %d: %.80q is not an image reference; give one reference on each line, or the output of "kubectl get -o json"`, c.occurrences, line)
+			return fmt.Errorf("line %d: %.80q is not an image reference; %s", c.occurrences, line, acceptedForms)
 		}
 	}
 	if errors.Is(lines.Err(), bufio.ErrTooLong) {
-		return fmt.Errorf("line %d is longer than %d bytes; give one reference on each line", c.occurrences+1, maxText)
+		return fmt.Errorf("line %d is longer than %d bytes; %s", c.occurrences+1, maxText, acceptedForms)
 	}
 	return lines.Err()
 }

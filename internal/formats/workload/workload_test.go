@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"runtime"
 	"strings"
 	"testing"
 	"testing/iotest"
@@ -26,18 +27,25 @@ func TestRead(t *testing.T) {
 		input string
 		want  List
 	}{
-		"containerd and CRI-O": {pod(tag, "r.test/app@sha256:HASH"), List{References: []string{tag, pinned}}},
-		"Docker":               {pod(tag, "docker-pullable://r.test/app@sha256:HASH"), List{References: []string{tag, pinned}}},
-		"ID of Docker":         {pod(tag, "docker://sha256:HASH"), List{References: []string{tag}, IDs: []string{"sha256:" + hash}}},
-		"ID of CRI-O":          {pod(tag, "HASH"), List{References: []string{tag}, IDs: []string{hash}}},
-		"pending":              {pod("alpine", ""), List{References: []string{"docker.io/library/alpine:latest"}}},
-		"another name":         {pod(tag, "s.test/copy@sha256:HASH"), List{References: []string{tag, pinned, "s.test/copy@sha256:" + hash}}},
-		"tag and digest":       {pod(tag+"@sha256:"+hash, ""), List{References: []string{pinned}}},
-		"typo":                 {"[" + pod(tag, "") + "," + pod("r.test/App", "") + "]", List{References: []string{tag}, Invalid: []string{"r.test/App"}}},
-		"several commands":     {`{"items": []} {"items": [` + pod(tag, "") + "]}", List{References: []string{tag}}},
-		"image volume":         {`{"spec": {"volumes": [{"image": {"reference": "r.test/app:1"}}]}}`, List{References: []string{tag}}},
-		"custom resource":      {`{"spec": {"roles": [{"template": {"spec": {"initContainers": [{"image": "r.test/app:1"}]}}}]}}`, List{References: []string{tag}}},
-		"lines":                {"\n r.test/app:1 \r\n0123456789ab\nr.test/app:1", List{References: []string{tag}, IDs: []string{"0123456789ab"}}},
+		"containerd and CRI-O":     {pod(tag, "r.test/app@sha256:HASH"), List{References: []string{tag, pinned}}},
+		"Docker":                   {pod(tag, "docker-pullable://r.test/app@sha256:HASH"), List{References: []string{tag, pinned}}},
+		"ID of Docker":             {pod(tag, "docker://sha256:HASH"), List{References: []string{tag}, IDs: []string{"sha256:" + hash}}},
+		"ID of CRI-O":              {pod(tag, "HASH"), List{References: []string{tag}, IDs: []string{hash}}},
+		"pending":                  {pod("alpine", ""), List{References: []string{"docker.io/library/alpine:latest"}}},
+		"another name":             {pod(tag, "s.test/copy@sha256:HASH"), List{References: []string{tag, pinned, "s.test/copy@sha256:" + hash}, Inferred: []string{pinned}}},
+		"confirmed by another pod": {pod(tag, "s.test/copy@sha256:HASH") + pod(pinned, ""), List{References: []string{tag, pinned, "s.test/copy@sha256:" + hash}}},
+		"Amazon ECS":               {`{"tasks": [{"containers": [{"image": "r.test/app:1", "imageDigest": "sha256:` + hash + `"}]}]}`, List{References: []string{tag, pinned}}},
+		"Knative":                  {`{"spec": {"containers": [{"image": "r.test/app:1"}]}, "status": {"containerStatuses": [{"imageDigest": "` + pinned + `"}]}}`, List{References: []string{tag, pinned}}},
+		"Argo Workflows":           {`{"spec": {"templates": [{"container": {"image": "r.test/app:1"}}, {"script": {"image": "r.test/app:2"}}]}}`, List{References: []string{tag, "r.test/app:2"}}},
+		"outside of a container":   {`{"spec": {"image": "r.test/app:2", "a": {"image": "r.test/app:1"}}}` + pod(tag, ""), List{References: []string{tag}, Ignored: []string{"r.test/app:2"}}},
+		"first page":               {`{"metadata": {"continue": "x"}, "items": [{"metadata": {}}, ` + pod(tag, "") + "]}", List{References: []string{tag}, Partial: true}},
+		"all pages":                {`{"metadata": {"continue": "x"}, "items": [` + pod(tag, "") + `]} {"metadata": {}, "items": []}`, List{References: []string{tag}}},
+		"tag and digest":           {pod(tag+"@sha256:"+hash, ""), List{References: []string{pinned}}},
+		"typo":                     {"[" + pod(tag, "") + "," + pod("r.test/App", "") + "]", List{References: []string{tag}, Invalid: []string{"r.test/App"}}},
+		"several commands":         {`{"items": []} {"items": [` + pod(tag, "") + "]}", List{References: []string{tag}}},
+		"image volume":             {`{"spec": {"volumes": [{"image": {"reference": "r.test/app:1"}}]}}`, List{References: []string{tag}}},
+		"custom resource":          {`{"spec": {"roles": [{"template": {"spec": {"initContainers": [{"image": "r.test/app:1"}]}}}]}}`, List{References: []string{tag}}},
+		"lines":                    {"\n r.test/app:1 \r\n0123456789ab\nr.test/app:1", List{References: []string{tag}, IDs: []string{"0123456789ab"}}},
 	} {
 		for encoding, input := range encodings(t, c.input) {
 			got, err := Read(iotest.OneByteReader(strings.NewReader(input)))
@@ -78,6 +86,7 @@ func TestMalformedInputIsRefused(t *testing.T) {
 		"":                                     "names no image",
 		" \r\n":                                "names no image",
 		`{"items": [], "kind": "List"}`:        "names no image",
+		`[{"Config": {"Image": "alpine"}}]`:    "one reference on each line",
 		"0123456789ab":                         "names no image",
 		"alpine\nerror: forbidden\n":           "line 2",
 		"apiVersion: v1\nitems:":               "kubectl get -o json",
@@ -131,6 +140,22 @@ func TestEndlessInputIsRefused(t *testing.T) {
 		_, err := Read(io.MultiReader(strings.NewReader(c.start), &endless{next: c.next}))
 		require.ErrorContains(t, err, c.message)
 	}
+}
+
+func TestLongNamesAreNotKeptInMemory(t *testing.T) {
+	const names, size = 30, 1 << 20
+	var input []io.Reader
+	padding := strings.Repeat("a", size)
+	for i := range names {
+		input = append(input, strings.NewReader(fmt.Sprintf(`{"containers": [{"image": "%d`, i)), strings.NewReader(padding), strings.NewReader(`"}]}`))
+	}
+	list, err := Read(io.MultiReader(append(input, strings.NewReader(pod("a", "")))...))
+	require.NoError(t, err)
+	var memory runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&memory)
+	require.Less(t, memory.HeapAlloc, uint64(names*size/2))
+	require.Len(t, list.Invalid, names)
 }
 
 // The server parses the references again, and must arrive at the same images.
