@@ -104,6 +104,9 @@ func printResults(out io.Writer, results *search.Results, table *cli.DigestTable
 		var matches []string
 		for _, m := range hit.Matches {
 			text := strings.TrimSpace(m.Package + " " + m.Version)
+			if m.SourcePackage != "" {
+				text += " from " + m.SourcePackage
+			}
 			if m.Vulnerability != "" {
 				text = fmt.Sprintf("%s (%s) in %s", m.Vulnerability, m.Severity, text)
 			}

@@ -106,7 +106,7 @@ func readPackages(r *run, name string) ([]scan.Package, error) {
 	packages := []scan.Package{}
 	for _, p := range doc.Packages {
 		if p.Type != "" {
-			packages = append(packages, scan.Package{Name: p.Name, Version: p.Version, Type: p.Type})
+			packages = append(packages, scan.Package{Name: p.Name, Version: p.Version, Type: p.Type, SourcePackage: p.SourcePackage, SourceVersion: p.SourceVersion})
 		}
 	}
 	return packages, nil

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -137,7 +138,7 @@ func (s *Scanner) scanAndStore(ctx context.Context, image search.DueImage) error
 	if failure == nil {
 		outcome.Packages = len(report.Packages)
 		outcome.Findings, _ = scan.Count(report.Findings)
-		if err = s.Registry.StoreScan(ctx, image.Repository, image.Digest, scan.Upload{Report: report}); isRefusedReport(err) {
+		if err = s.storeReport(ctx, image, report); isRefusedReport(err) {
 			failure = err
 		}
 	}
@@ -158,6 +159,18 @@ func (s *Scanner) scanAndStore(ctx context.Context, image search.DueImage) error
 		s.Done(outcome)
 	}
 	return err
+}
+
+// storeReport uploads a report. It omits the source packages if the registry is too old for them.
+func (s *Scanner) storeReport(ctx context.Context, image search.DueImage, report *scan.Report) error {
+	err := s.Registry.StoreScan(ctx, image.Repository, image.Digest, scan.Upload{Report: report})
+	if apiclient.Status(err) != http.StatusBadRequest || !strings.Contains(err.Error(), `unknown field "source_`) {
+		return err
+	}
+	for i, p := range report.Packages {
+		report.Packages[i] = scan.Package{Name: p.Name, Version: p.Version, Type: p.Type}
+	}
+	return s.Registry.StoreScan(ctx, image.Repository, image.Digest, scan.Upload{Report: report})
 }
 
 // isRefusedReport reports whether err means that a scan report is invalid or too large for the

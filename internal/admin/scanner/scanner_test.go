@@ -83,6 +83,20 @@ func newScanner(t *testing.T, name, misbehave string) (*Scanner, *registry) {
 	return &Scanner{Tool: tool, Registry: r, Source: r, Done: func(Outcome) {}, MaxOutput: 1 << 20}, r
 }
 
+func TestEarlierRegistryGetsNoSourcePackages(t *testing.T) {
+	s, r := newScanner(t, "trivy", "")
+	r.refuse = func(upload scan.Upload) error {
+		if upload.Report != nil && upload.Report.Packages[2].SourcePackage != "" {
+			return &apiclient.Error{Status: http.StatusBadRequest, Message: `The request body is not a valid scan result: unknown field "source_package".`}
+		}
+		return nil
+	}
+	require.NoError(t, s.Run(t.Context(), false))
+	require.Len(t, r.uploads, 1)
+	require.Empty(t, r.uploads[0].Failure)
+	require.Len(t, r.uploads[0].Report.Packages, 3)
+}
+
 func TestBothToolsGiveTheSameReport(t *testing.T) {
 	for _, name := range []string{"grype", "trivy"} {
 		s, r := newScanner(t, name, "")
@@ -91,7 +105,7 @@ func TestBothToolsGiveTheSameReport(t *testing.T) {
 		require.Empty(t, r.uploads[0].Failure)
 		report := r.uploads[0].Report
 		require.Equal(t, []scan.Package{
-			{Name: "@shop/cart", Version: "1.0.0", Type: "npm"}, {Name: "lodash", Version: "4.17.4", Type: "npm"}, {Name: "zlib1g", Version: "1:1.2.13.dfsg-1", Type: "deb"},
+			{Name: "@shop/cart", Version: "1.0.0", Type: "npm"}, {Name: "lodash", Version: "4.17.4", Type: "npm"}, {Name: "zlib1g", Version: "1:1.2.13.dfsg-1", Type: "deb", SourcePackage: "zlib"},
 		}, report.Packages, name)
 		require.Equal(t, []scan.Finding{
 			{ID: "CVE-2019-10744", Aliases: []string{"GHSA-jf85-cpcp-j695"}, Severity: scan.Critical, Package: "lodash", Version: "4.17.4", Fix: "4.17.12"},

@@ -24,23 +24,32 @@ type trivyOutput struct {
 }
 
 type trivyPackage struct {
-	Name, Version, Release string
-	Epoch                  int
-	Identifier             struct{ PURL string }
+	Name, Version, Release          string
+	Epoch                           int
+	SrcName, SrcVersion, SrcRelease string
+	SrcEpoch                        int
+	Identifier                      struct{ PURL string }
 }
 
-// convert returns the package as a scan.Package. It joins the epoch, the version, and the release,
-// which Trivy lists separately for Debian and RPM packages.
+// convert returns the package as a scan.Package.
 func (p *trivyPackage) convert() scan.Package {
-	converted := scan.Package{Name: p.Name, Version: p.Version}
-	if p.Release != "" {
-		converted.Version += "-" + p.Release
-	}
-	if p.Epoch != 0 {
-		converted.Version = strconv.Itoa(p.Epoch) + ":" + converted.Version
+	converted := scan.Package{
+		Name: p.Name, Version: joinVersion(p.Epoch, p.Version, p.Release),
+		SourcePackage: p.SrcName, SourceVersion: joinVersion(p.SrcEpoch, p.SrcVersion, p.SrcRelease),
 	}
 	converted.Type, _, _ = strings.Cut(strings.TrimPrefix(p.Identifier.PURL, "pkg:"), "/")
 	return converted
+}
+
+// joinVersion joins the parts that Trivy lists separately for Debian and RPM packages.
+func joinVersion(epoch int, version, release string) string {
+	if release != "" {
+		version += "-" + release
+	}
+	if epoch != 0 {
+		version = strconv.Itoa(epoch) + ":" + version
+	}
+	return version
 }
 
 func scanWithTrivy(ctx context.Context, r *run) (*scan.Report, error) {

@@ -12,6 +12,10 @@ type Package struct {
 	Version string `json:"version,omitempty"`
 	Type    string `json:"type,omitempty"` // the type of its package URL, such as "deb" or "npm"
 	License string `json:"license,omitempty"`
+	// SourcePackage and SourceVersion name the source package of a distribution's binary package,
+	// such as xz-utils for liblzma5. They are "" if the SBOM does not give them.
+	SourcePackage string `json:"-"`
+	SourceVersion string `json:"-"`
 }
 
 const (
@@ -26,6 +30,8 @@ const (
 type entry struct {
 	id, group, name, version, purpose, purl string
 	declaredLicense, concludedLicense       string
+	sourceInfo, sourceName                  string
+	sourceVersion, sourceRelease            string
 }
 
 // add appends an entry to the packages, unless it describes a file or the image itself. It reports
@@ -48,6 +54,7 @@ func (b *builder) add(e *entry) bool {
 	if rest, ok := strings.CutPrefix(e.purl, "pkg:"); ok {
 		p.Type, _, _ = strings.Cut(rest, "/")
 	}
+	p.SourcePackage, p.SourceVersion = e.sourcePackage()
 	b.doc.Packages = append(b.doc.Packages, p)
 	return true
 }
@@ -103,6 +110,10 @@ func (d *decoder) onePackage() error {
 			return d.text(&e.purl)
 		case "externalRefs":
 			return d.packageURL(&e.purl, "referenceType", "purl", "referenceLocator")
+		case "sourceInfo":
+			return d.text(&e.sourceInfo)
+		case "properties":
+			return d.properties(&e)
 		case "components":
 			return d.each(d.onePackage)
 		}

@@ -77,11 +77,11 @@ func utf16Text(order binary.AppendByteOrder) func(string) string {
 }
 
 func TestEveryFormatInEveryWrapper(t *testing.T) {
-	packages := []Package{{Name: "Abc", Version: "2"}, {"zlib", "1.3", "deb", "Zlib"}}
+	packages := []Package{{Name: "Abc", Version: "2"}, {Name: "zlib", Version: "1.3", Type: "deb", License: "Zlib"}}
 	formats := map[string]Document{
 		spdx: {Format: "SPDX 2.3", Packages: packages}, tagValue: {Format: "SPDX 2.3", Packages: packages},
 		spdx3: {Format: "SPDX 3.0.1", Packages: packages}, syft: {Format: "Syft JSON", Packages: packages},
-		cycloneDX: {Format: "CycloneDX 1.6", Packages: []Package{{"@babel/core", "7.1.0", "npm", "MIT, own"}, {Name: "inner", Version: "1", License: "MIT OR Apache-2.0"}}},
+		cycloneDX: {Format: "CycloneDX 1.6", Packages: []Package{{Name: "@babel/core", Version: "7.1.0", Type: "npm", License: "MIT, own"}, {Name: "inner", Version: "1", License: "MIT OR Apache-2.0"}}},
 	}
 	asJSON := func(s string) string {
 		if s == tagValue {

@@ -70,6 +70,8 @@ func splitLines(data []byte, atEOF bool) (advance int, line []byte, err error) {
 
 func (e *entry) setTag(tag, value string) {
 	switch tag {
+	case "PackageSourceInfo":
+		e.sourceInfo = value
 	case "SPDXID":
 		e.id = value
 	case "PackageVersion":

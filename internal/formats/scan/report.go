@@ -25,6 +25,25 @@ type Package struct {
 	Name    string `json:"name"`
 	Version string `json:"version,omitempty"`
 	Type    string `json:"type,omitempty"` // the type of its package URL, such as "deb" or "npm"
+	// SourcePackage and SourceVersion name the source package of a distribution's binary package,
+	// such as xz-utils for liblzma5. Advisories of distributions name source packages.
+	SourcePackage string `json:"source_package,omitempty"`
+	SourceVersion string `json:"source_version,omitempty"`
+}
+
+// Clean returns the package with CleanText applied to each field. It omits a source package that is
+// the package itself.
+func (p Package) Clean() Package {
+	for _, field := range []*string{&p.Name, &p.Version, &p.Type, &p.SourcePackage, &p.SourceVersion} {
+		*field = CleanText(*field)
+	}
+	if p.SourceVersion == p.Version {
+		p.SourceVersion = ""
+	}
+	if p.SourcePackage == p.Name && p.SourceVersion == "" {
+		p.SourcePackage = ""
+	}
+	return p
 }
 
 // Finding is a vulnerability in one version of one package.
@@ -72,7 +91,7 @@ func (r *Report) Normalize() error {
 	}
 	for i := range r.Packages {
 		p := &r.Packages[i]
-		*p = (Package{CleanText(p.Name), CleanText(p.Version), CleanText(p.Type)})
+		*p = p.Clean()
 		if p.Name == "" {
 			return fmt.Errorf("%w: a package has no name", ErrInvalid)
 		}

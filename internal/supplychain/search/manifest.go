@@ -155,8 +155,9 @@ func (u *update) readSBOMs(ctx context.Context, repository string, doc *db.Docum
 		default:
 			complete = complete || len(parsed.Packages) > 0 && parsed.Incomplete == ""
 			for _, p := range parsed.Packages {
-				if name := scan.CleanText(p.Name); name != "" {
-					terms = append(terms, packageTerm(scan.Package{Name: name, Version: scan.CleanText(p.Version), Type: scan.CleanText(p.Type)}))
+				clean := scan.Package{Name: p.Name, Version: p.Version, Type: p.Type, SourcePackage: p.SourcePackage, SourceVersion: p.SourceVersion}.Clean()
+				if clean.Name != "" {
+					terms = append(terms, packageTerm(clean))
 				}
 			}
 		}

@@ -55,7 +55,7 @@ var (
 func ParseQuery(text string) (Query, error) {
 	words := splitWords(text)
 	if len(words) == 0 || len(text) > maxQueryBytes {
-		return Query{}, queryError("it must have 1 to %d characters", maxQueryBytes)
+		return Query{}, queryError("it must have 1 to %d bytes; split a longer list into several searches", maxQueryBytes)
 	}
 	var q Query
 	var others []string
@@ -186,7 +186,9 @@ func (q *Query) addPackageURL(kind, location string) error {
 	case !slices.Contains(namespacedTypes, kind):
 		name = name[strings.LastIndexByte(name, '/')+1:]
 	}
-	return q.addPackage(name, version)
+	err = q.addPackage(name, version)
+	q.packages[len(q.packages)-1].isPython = kind == "pypi"
+	return err
 }
 
 // addPackage adds a package with the given versions. Empty versions are ignored.

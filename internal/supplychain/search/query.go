@@ -36,6 +36,7 @@ type packageQuery struct {
 	// this name matches too, because many SBOMs omit the group.
 	artifact string
 	versions versionSet
+	isPython bool // the query is a package URL of the type pypi
 }
 
 // String describes the query in a phrase that can follow "Searched for".
@@ -103,11 +104,6 @@ func (q *Query) matchesDigest(d digest.Digest) bool {
 	return slices.ContainsFunc(q.digests, func(prefix string) bool { return strings.HasPrefix(d.Encoded(), prefix) })
 }
 
-// nameSeparators normalizes the separators in package names, so that different spellings of a name
-// are equal. A Maven package is named group:artifact by Trivy, but group/artifact when it is read
-// from a CycloneDX document. Python treats underscores as hyphens.
-var nameSeparators = strings.NewReplacer(":", "/", "_", "-")
-
 // matchingTerms returns a slice that says, for each of the given terms (packages and findings),
 // whether the term matches the query. It returns nil if no term matches.
 func (q *Query) matchingTerms(terms []term) (set []bool) {
@@ -120,7 +116,7 @@ func (q *Query) matchingTerms(terms []term) (set []bool) {
 		name, rest, _ := strings.Cut(string(t), separator)
 		second, rest, _ := strings.Cut(rest, separator)
 		third, _, _ := strings.Cut(rest, separator)
-		if name == "" && (third == q.severity || q.matchesVulnerability(second)) || name != "" && matchesPackage(packages, name, second) {
+		if name == "" && (third == q.severity || q.matchesVulnerability(second)) || name != "" && matchesPackage(packages, t.pkg()) {
 			if set == nil {
 				set = make([]bool, len(terms))
 			}
@@ -128,13 +124,6 @@ func (q *Query) matchingTerms(terms []term) (set []bool) {
 		}
 	}
 	return set
-}
-
-func matchesPackage(packages []packageQuery, name, version string) bool {
-	name = nameSeparators.Replace(strings.ToLower(name))
-	return slices.ContainsFunc(packages, func(p packageQuery) bool {
-		return (contains(name, p.name) || name == p.artifact) && p.versions.includes(version)
-	})
 }
 
 // matchesVulnerability reports whether the query asks for any of the space-separated vulnerability

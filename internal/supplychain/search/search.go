@@ -49,10 +49,15 @@ type Match struct {
 	Package       string `json:"package"`
 	Version       string `json:"version,omitempty"`
 	Type          string `json:"type,omitempty"`
+	SourcePackage string `json:"source_package,omitempty"` // set if the package was built from another
 	Vulnerability string `json:"vulnerability,omitempty"`
 	Severity      string `json:"severity,omitempty"`
 	Fix           string `json:"fix,omitempty"`
 	Source        string `json:"source"` // SourceScan or SourceSBOM
+}
+
+func (m Match) isSameAs(other Match) bool {
+	return m.Package == other.Package && m.Version == other.Version && m.Type == other.Type && m.Vulnerability == other.Vulnerability
 }
 
 // These are the values of Match.Source, which says whether a match was found in a scan result or in
@@ -195,15 +200,15 @@ func (x *Index) verify(ctx context.Context, q *Query, f found) (Hit, error) {
 // addMatches fills h.Matches with the matching packages and findings of the image m. A package that
 // is listed by both a scan and an SBOM appears only once.
 func (h *Hit) addMatches(m *manifest, terms []term, set []bool) {
-	var added []int
 	m.eachList(func(list *packageList, source string) {
 		list.terms.each(set, func(number int) bool {
+			match := terms[number].match(source)
 			switch {
-			case slices.Contains(added, number):
-			case len(added) == maxPerHit:
+			case slices.ContainsFunc(h.Matches, match.isSameAs):
+			case len(h.Matches) == maxPerHit:
 				h.MoreMatches = true
 			default:
-				added, h.Matches = append(added, number), append(h.Matches, terms[number].match(source))
+				h.Matches = append(h.Matches, match)
 			}
 			return !h.MoreMatches
 		})

@@ -13,7 +13,7 @@ import (
 // A term is a package or a finding (a vulnerability in a package), encoded as fields that are
 // separated by NUL characters. An empty first field marks a finding:
 //
-//	package:  name, version, type
+//	package:  name, version, type, source package, source version
 //	finding:  "", space-separated IDs of the vulnerability, severity, package, version, fix
 //
 // No field contains a NUL character, because all text has passed through scan.CleanText.
@@ -22,7 +22,17 @@ type term string
 const separator = "\x00"
 
 func packageTerm(p scan.Package) term {
-	return term(p.Name + separator + p.Version + separator + p.Type)
+	return term(strings.Join([]string{p.Name, p.Version, p.Type, p.SourcePackage, p.SourceVersion}, separator))
+}
+
+// pkg decodes the term of a package. It allocates nothing, because a search decodes every term.
+func (t term) pkg() (p scan.Package) {
+	rest := string(t)
+	p.Name, rest, _ = strings.Cut(rest, separator)
+	p.Version, rest, _ = strings.Cut(rest, separator)
+	p.Type, rest, _ = strings.Cut(rest, separator)
+	p.SourcePackage, p.SourceVersion, _ = strings.Cut(rest, separator)
+	return p
 }
 
 func findingTerm(f *scan.Finding) term {
@@ -34,7 +44,7 @@ func findingTerm(f *scan.Finding) term {
 func (t term) match(source string) Match {
 	fields := strings.Split(string(t), separator)
 	if fields[0] != "" {
-		return Match{Package: fields[0], Version: fields[1], Type: fields[2], Source: source}
+		return Match{Package: fields[0], Version: fields[1], Type: fields[2], SourcePackage: fields[3], Source: source}
 	}
 	id, _, _ := strings.Cut(fields[1], " ")
 	return Match{Vulnerability: id, Severity: fields[2], Package: fields[3], Version: fields[4], Fix: fields[5], Source: source}

@@ -57,6 +57,11 @@ type Fix struct {
 	Fix     string `json:"fix,omitempty"` // "" if there is none
 }
 
+// HasMoreExamples reports whether Examples may omit running images.
+func (v Vulnerability) HasMoreExamples() bool {
+	return len(v.Examples) == maxPerHit && v.Running > maxPerHit
+}
+
 // Example names a running image that a vulnerability affects.
 type Example struct {
 	Repository string        `json:"repository"`
