@@ -78,6 +78,7 @@ not stopped: block their way to it.` + cli.ExitHelp,
 				if image.Repository, err = cache.Mirrored(image.Repository); err != nil {
 					return cli.UsageError{Err: err}
 				}
+				warnBeforeRemoval(cmd, store, image)
 				record := &access.Record{Action: access.ActionBlock, Repository: image.Repository, Digest: image.Digest}
 				if image.Tag != "" {
 					record.Tags = []string{image.Tag}

@@ -93,6 +93,7 @@ blob fail. A node may keep the bytes on disk until it compacts its files.` + cli
 			want.Repository, _ = options.FullName(settings, want.Repository)
 			request := gc.Purge{Repository: want.Repository, Digest: want.Digest, By: images.ByPurge, DryRun: !yes}
 			return withImages(cmd, settings, func(s *backend.Storage, store *images.Store) error {
+				warnBeforeRemoval(cmd, store, want)
 				tool := &bucketTool{cmd, settings, s, store, &report}
 				return withAudit(settings, !yes, auditRecord(access.ActionPurge, want), func() error { return runPurge(tool, request, backups) })
 			})

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -17,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/workload"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 )
 
@@ -77,8 +79,8 @@ Only the references are sent to the registry. The login needs the report permiss
 
 Exit status: 0 the list was stored, even if images are missing, 2 wrong usage, or the
 input or the login was refused, 3 the registry was unreachable or failed.`,
-		Example: `  kubectl get pods,deployments,statefulsets,daemonsets,cronjobs -A -o json |
-    elliptics-registry running report https://registry.example.com production`,
+		Example: `  kubectl get pods,deployments,replicasets,statefulsets,daemonsets,jobs,cronjobs -A -o json > list.json &&
+    elliptics-registry running report https://registry.example.com production --file list.json`,
 		Args: cobra.ExactArgs(2),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			if err := running.CheckName(args[1]); err != nil {
@@ -91,7 +93,13 @@ input or the login was refused, 3 the registry was unreachable or failed.`,
 				}
 				warnOfIgnored(cmd.ErrOrStderr(), "local image IDs, which name no repository", list.IDs)
 				warnOfIgnored(cmd.ErrOrStderr(), "invalid image references", list.Invalid)
-				return client.ReportRunning(cmd.Context(), args[1], list.References, hosts)
+				warnOfIgnored(cmd.ErrOrStderr(), "images outside of containers", list.Ignored)
+				if list.Partial {
+					fmt.Fprintln(cmd.ErrOrStderr(), `warning: the input is only one page of a longer list (see metadata.continue); use "kubectl get -o json", which reads all pages`)
+				}
+				receipt, err := client.ReportRunning(cmd.Context(), args[1], list.References, hosts)
+				receipt.Missing = slices.DeleteFunc(receipt.Missing, func(m running.Missing) bool { return isWrongGuess(m, list) })
+				return receipt, err
 			}, printReceipt)
 		}),
 	}
@@ -99,6 +107,12 @@ input or the login was refused, 3 the registry was unreachable or failed.`,
 	cmd.Flags().StringVar(&file, "file", "", "read this `file` instead of the standard input")
 	cmd.Flags().StringSliceVar(&hosts, "host", nil, "another host `name` under which the images name this registry; can be repeated")
 	return cmd
+}
+
+// isWrongGuess reports whether an image is missing only because it was inferred from the digest
+// that a node knows for the same image in another registry.
+func isWrongGuess(m running.Missing, list *workload.List) bool {
+	return m.Deleted.IsZero() && slices.ContainsFunc(list.Inferred, func(name string) bool { return strings.HasSuffix(name, "/"+m.Image) })
 }
 
 func readWorkloads(cmd *cobra.Command, file string) (*workload.List, error) {
@@ -198,8 +212,8 @@ func runningConfirmCommand() *cobra.Command {
 		Use:   "confirm URL ENVIRONMENT",
 		Short: "Confirm that an environment's list has shrunk",
 		Long: `Confirm that the images that an environment's reports omit no longer run. The registry
-asks for this when a list has shrunk by half, or its reporter has lost a permission. The
-images are kept for seven more days. The login needs the admin permission.` + cli.ExitHelp,
+asks for this when a list has shrunk by half or lost all digests, or its reporter has lost
+a permission. The images are kept for seven more days. The login needs the admin permission.` + cli.ExitHelp,
 	}
 	return withRelease(cmd, (*apiclient.Client).ConfirmEnvironment, "%s: keeping %s for seven more days\n")
 }
@@ -234,4 +248,24 @@ func withRelease(cmd *cobra.Command, release func(*apiclient.Client, context.Con
 		})
 	})
 	return cmd
+}
+
+// warnBeforeRemoval prints a warning if any environment runs an image or, if the reference has
+// neither a tag nor a digest, any image of a repository. It serves commands that leave no record
+// from which the running images could be resolved afterwards.
+func warnBeforeRemoval(cmd *cobra.Command, store *images.Store, image images.ImageRef) {
+	ctx := cmd.Context()
+	list, err := running.Read(ctx, store)
+	var environments []string
+	switch {
+	case err != nil:
+	case image.Digest != "":
+		environments, err = list.Affected(ctx, image.Repository, nil, image.Digest)
+	case image.Tag != "":
+		t, _ := store.Tag(ctx, image.Repository, image.Tag) // A tag that is not cached may still run.
+		environments, err = list.Affected(ctx, image.Repository, []string{image.Tag}, t.Digest)
+	default:
+		environments = list.WhereAny(image.Repository)
+	}
+	warnOfEnvironments(cmd, image.String(), environments, err)
 }

@@ -30,7 +30,7 @@ log: {level: error, accesslog: {disabled: true}, audit: DIR/audit.log}
 storage: {delete: {enabled: true}, elliptics: {embedded: DIR/data, sync: none, hosts: [registry.test]}}
 auth: {htpasswd: {realm: test, path: DIR/users}}
 signatures: [{name: release, file: KEY}]
-mirror: {registries: [{name: docker.io, url: "http://UPSTREAM", repositories: ["library/*"]}]}
+mirror: {registries: [{name: docker.io, url: "UPSTREAM", followdeletions: true, check: 1s, repositories: ["library/*"]}]}
 policy:
   access:
     - {name: all, repositories: ["**"], push: [ci], delete: [ci], pull: [root]}
@@ -45,9 +45,9 @@ type runningSite struct {
 	config string
 }
 
-func newRunningSite(t *testing.T) *runningSite {
+func newRunningSite(t *testing.T, upstream string) *runningSite {
 	s := &runningSite{worldSite: &worldSite{bucketSite: bucketSite{t: t, dir: t.TempDir()}, address: porttest.Address(t), client: new(http.Client)}}
-	s.config = strings.NewReplacer("ADDRESS", s.address, "DIR", s.dir, "KEY", signaturetest.NewSigner(t).KeyFile, "UPSTREAM", porttest.Address(t)).Replace(runningConfig)
+	s.config = strings.NewReplacer("ADDRESS", s.address, "DIR", s.dir, "KEY", signaturetest.NewSigner(t).KeyFile, "UPSTREAM", upstream).Replace(runningConfig)
 	s.write("registry.yml", s.config)
 	hash, err := bcrypt.GenerateFromPassword([]byte(worldPassword), bcrypt.MinCost)
 	require.NoError(t, err)
@@ -92,7 +92,7 @@ func (s *runningSite) push(tag string) digest.Digest {
 
 func TestRunningImages(t *testing.T) {
 	t.Parallel()
-	s := newRunningSite(t)
+	s := newRunningSite(t, "http://"+porttest.Address(t))
 	status := problemtest.Registry{URL: s.base, User: "root", Password: worldPassword}
 	status.Rehearse(t, "running-list-stale", func(p problem.Problem) {
 		require.Contains(t, p.Cause, `"abandoned" for 3 days`)
@@ -114,6 +114,13 @@ denied: the login lacks the report permission for secret/app:1
 missing: prod/app:typo is not in this registry
 warning: ignored local image IDs, which name no repository: 0123456789ab
 `, s.report(0, "k8s", all, "--host", "alias.test"))
+
+	status.Rehearse(t, "running-image-unknown", func(p problem.Problem) {
+		require.Contains(t, p.Cause, "prod/app:typo")
+		status.RequireHealthy(t)
+		s.report(0, "k8s", strings.Replace(all, ":typo", ":4", 1), "--host", "alias.test")
+	})
+	s.report(0, "k8s", all, "--host", "alias.test")
 
 	before := s.running(0, "k8s", "list", "--json")
 	require.Contains(t, s.report(cli.StatusUsage, "k8s", ""), "names no image")

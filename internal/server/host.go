@@ -240,6 +240,7 @@ func (h *host) apiOptions(s *config.Settings, parts hostParts, log *slog.Logger)
 		Host:              parts.url,
 		Unavailable:       unavailable,
 		Logger:            log,
+		Running:           h.countEnvironments,
 		DeletedTags:       h.audit != nil,
 		Event:             h.onEvent,
 		Refused:           func(r *http.Request, e api.Event, reason string) { auditRefusal(h.audit, r, e, reason) },

@@ -14,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
 )
@@ -23,6 +24,9 @@ var (
 	runningStale       = problem.Define("running-list-stale", problem.Warning)
 	runningUnconfirmed = problem.Define("running-list-unconfirmed", problem.Warning)
 	runningDeleted     = problem.Define("running-image-deleted", problem.Critical)
+	runningLost        = problem.Define("running-image-lost", problem.Critical)
+	runningUnavailable = problem.Define("running-image-unavailable", problem.Critical)
+	runningUnknown     = problem.Define("running-image-unknown", problem.Notice)
 	runningRefused     = problem.Define("running-image-refused", problem.Warning)
 )
 
@@ -70,8 +74,7 @@ func (h *host) mirroredRepository(ctx context.Context, upstream, path string) st
 
 // runningProblems checks the lists of running images. Clients send one such list for each
 // environment, such as a Kubernetes cluster. runningProblems reports the lists that are out of date
-// or have shrunk suspiciously. It also reports the running images whose next pull would fail,
-// because they were deleted or a pull rule refuses them.
+// or have shrunk suspiciously. It also reports the running images whose next pull would fail.
 func (s *Server) runningProblems(ctx context.Context) (list []problem.Problem, err error) {
 	l, err := running.Read(ctx, s.host.store)
 	switch {
@@ -98,22 +101,32 @@ func (s *Server) runningProblems(ctx context.Context) (list []problem.Problem, e
 	}
 	if len(unconfirmed) > 0 {
 		list = append(list, runningUnconfirmed.New(
-			"Tags and digests are still kept, because their list has shrunk by half, or its reporter has lost a permission: "+examples(unconfirmed),
+			"Tags and digests are still kept, because their list has shrunk by half or lost all digests, or its reporter has lost a permission: "+examples(unconfirmed),
 			`Check the input and the permissions of "running report". If the images no longer run, run "running confirm URL ENVIRONMENT".`))
 	}
 
-	// Now look for running images that were deleted, or that a pull rule refuses. Leave out
-	// mirrored images, because neither problem can affect them: the next pull fetches a deleted
-	// image from upstream again, and pull rules do not refuse mirrored images.
-	pushed := slices.DeleteFunc(l.All(), func(i running.Image) bool { return s.host.mirroredRepository(ctx, "", i.Repository) != "" })
-	deleted, err := s.deletedRunningImages(ctx, pushed)
+	var pushed, mirrored []running.Image
+	for _, image := range l.All() {
+		if s.host.mirroredRepository(ctx, "", image.Repository) == "" {
+			pushed = append(pushed, image)
+		} else {
+			mirrored = append(mirrored, image)
+		}
+	}
+	missing, err := l.FindMissing(ctx, pushed)
 	if err != nil {
 		return nil, err
 	}
-	if len(deleted) > 0 {
-		list = append(list, runningDeleted.New("Running images were deleted, so their containers cannot start on another node: "+examples(deleted),
-			`Run "undelete IMAGE" for each image before its restore period ends, or deploy another image and report again.`))
+	list = append(list, describeMissing(missing)...)
+	unavailable, err := s.host.unavailableMirroredImages(ctx, l, mirrored)
+	if err != nil {
+		return nil, err
 	}
+	if len(unavailable) > 0 {
+		list = append(list, runningUnavailable.New("The cache cannot serve running images, so their containers cannot start on another node: "+examples(unavailable),
+			`Deploy another image and report again. Alternatively, run "mirror unblock IMAGE" if a block is a mistake, or make the upstream registry serve the image again.`))
+	}
+	// Pull rules do not refuse mirrored images.
 	refused, err := s.refusedRunningImages(ctx, pushed)
 	if len(refused) > 0 {
 		list = append(list, runningRefused.New("Pull rules refuse running images, so their containers cannot start on another node: "+examples(refused),
@@ -122,16 +135,77 @@ func (s *Server) runningProblems(ctx context.Context) (list []problem.Problem, e
 	return list, err
 }
 
-// deletedRunningImages returns a description of each image in list that was deleted from the
-// registry but can still be restored. list holds images that clients have reported as running.
-func (s *Server) deletedRunningImages(ctx context.Context, list []running.Image) (deleted []string, err error) {
-	missing, err := running.FindMissing(ctx, s.host.store, list)
+// describeMissing returns the problems for running images that a client has to push.
+func describeMissing(missing []running.Missing) (list []problem.Problem) {
+	var restorable, lost, unknown []string
 	for _, m := range missing {
-		if !m.Until.IsZero() {
-			deleted = append(deleted, fmt.Sprintf("%s (restorable until %s)", m.Image, m.Until.Format(time.RFC3339)))
+		switch {
+		case !m.Until.IsZero():
+			restorable = append(restorable, fmt.Sprintf("%s (restorable until %s)", m.Image, m.Until.Format(time.RFC3339)))
+		case m.Existed:
+			lost = append(lost, m.Image)
+		default:
+			unknown = append(unknown, m.Image)
 		}
 	}
-	return deleted, err
+	if len(restorable) > 0 {
+		list = append(list, runningDeleted.New("Running images were deleted, so their containers cannot start on another node: "+examples(restorable),
+			`Run "undelete IMAGE" for each image before its restore period ends, or deploy another image and report again.`))
+	}
+	if len(lost) > 0 {
+		list = append(list, runningLost.New("Running images are no longer in this registry, so their containers cannot start on another node: "+examples(lost),
+			"Push each image again, for example from a node that has it. Alternatively, update or delete the workloads that name it, including old ReplicaSets and Jobs, and report again."))
+	}
+	if len(unknown) > 0 {
+		list = append(list, runningUnknown.New("Environments report images that this registry has no record of: "+examples(unknown),
+			"Push each image, or correct its name in the workload and report again."))
+	}
+	return list
+}
+
+// probeBudget limits how long one check starts requests to upstream registries. Successes are
+// cached, so the next check continues with the remaining images.
+const probeBudget = 5 * time.Second
+
+// unavailableMirroredImages describes the images in list that the cache would fail to serve. It
+// asks upstream only about images that have left the cache, because the nodes may pull any others
+// from upstream directly.
+func (h *host) unavailableMirroredImages(ctx context.Context, l *running.List, list []running.Image) (unavailable []string, err error) {
+	var cache mirror.Prober = h.registries
+	if h.proxy != nil {
+		cache = h.proxy
+	}
+	missing, err := l.FindMissing(ctx, list)
+	if err != nil {
+		return nil, err
+	}
+	hasLeft := make(map[string]bool)
+	for _, m := range missing {
+		hasLeft[m.Image] = m.Existed
+	}
+	started := time.Now()
+	for _, image := range list {
+		tag, d := image.Split()
+		wanted := images.ImageRef{Repository: image.Repository, Tag: tag, Digest: d}
+		failure := cache.CheckBlocked(ctx, wanted)
+		if failure == nil && hasLeft[image.String()] && time.Since(started) < probeBudget {
+			failure = cache.CheckUpstream(ctx, wanted)
+		}
+		if failure != nil {
+			unavailable = append(unavailable, fmt.Sprintf("%s (%.150s)", image, failure))
+		}
+	}
+	return unavailable, ctx.Err()
+}
+
+// countEnvironments returns the number of environments that run a tag or a manifest.
+func (h *host) countEnvironments(ctx context.Context, repository, tag string, d digest.Digest) (int, error) {
+	l, err := running.Read(ctx, h.store)
+	if err != nil {
+		return 0, err
+	}
+	environments, err := l.Affected(ctx, repository, []string{tag}, d)
+	return len(environments), err
 }
 
 // refusedRunningImages returns a description of each image in list that a pull rule would refuse to

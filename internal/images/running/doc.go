@@ -8,12 +8,16 @@
 //	" ENVIRONMENT"                       the header: the time and the user of the last report
 //	"REPOSITORY REFERENCE ENVIRONMENT"   a tag or digest; the field Size holds its state
 //
+// An entry also records whether a report has ever found its image in the registry. That tells a
+// lost image from a mistyped name, even after a recovery, which restores no trace of deletions.
+//
 // An image is protected for as long as it has an entry, in any state. An entry never expires by
 // itself: only a later report or Remove deletes it. The protection therefore continues if the
 // reporter stops.
 //
-// A report that is much shorter than the previous report is suspicious, so an operator must confirm
-// that the omitted images have stopped running. An entry goes through these states:
+// A report is suspicious if it is much shorter than the previous report, or has lost all digests.
+// An operator must then confirm that the omitted images have stopped running. An entry goes through
+// these states:
 //
 //	          a report omits it               a report omits it seven days later
 //	listed ----------------------> departed -------------------------------------> removed

@@ -43,7 +43,13 @@ type entry struct {
 	repository, reference, environment string
 	state                              state
 	since                              format.Timestamp
+	existed                            bool // a report has found the image in the registry
 }
+
+// existedMark is the stored Value of an entry whose image has existed.
+const existedMark = "e"
+
+func (e entry) image() Image { return Image{e.repository, e.reference} }
 
 func (e entry) name() string {
 	return e.repository + separator + e.reference + separator + e.environment
@@ -54,6 +60,9 @@ func (e entry) name() string {
 func (e entry) in(s state, ts format.Timestamp) format.ListEntry {
 	added := format.Add(e.name(), ts)
 	added.Size = uint64(s)
+	if e.existed {
+		added.Value = []byte(existedMark)
+	}
 	return added
 }
 
@@ -116,7 +125,7 @@ func (l *List) entries(prefix string) iter.Seq[entry] {
 		for e := range l.withPrefix(prefix) {
 			repository, rest, _ := strings.Cut(e.Name, separator)
 			reference, environment, _ := strings.Cut(rest, separator)
-			if repository != "" && !yield(entry{repository, reference, environment, state(e.Size), e.Timestamp}) {
+			if repository != "" && !yield(entry{repository, reference, environment, state(e.Size), e.Timestamp, string(e.Value) == existedMark}) {
 				return
 			}
 		}
@@ -179,9 +188,8 @@ type Environment struct {
 	// Images is the number of references in the last report.
 	Images int `json:"images"`
 	// Unconfirmed is the number of references that a report has omitted, but that may still run. An
-	// omission is in doubt if the report was much shorter than the previous report, or if the
-	// reporter had lost the permission for the repository. These references count as running until
-	// Confirm is called.
+	// omission is in doubt if the report was suspicious, or if the reporter had lost the permission
+	// for the repository. These references count as running until Confirm is called.
 	Unconfirmed int `json:"unconfirmed"`
 	// Departed is the number of references that no longer run, but stay protected for
 	// RollbackPeriod in case the deployment is rolled back.

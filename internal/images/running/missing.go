@@ -7,15 +7,19 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
 // All returns each running tag and digest once, sorted by repository. It does no I/O.
-func (l *List) All() (all []Image) {
-	for e := range l.entries("") {
+func (l *List) All() []Image { return l.running("") }
+
+// In returns each running tag and digest of one repository once. It does no I/O.
+func (l *List) In(repository string) []Image { return l.running(repository + separator) }
+
+func (l *List) running(prefix string) (all []Image) {
+	for e := range l.entries(prefix) {
 		if e.runs() {
-			all = append(all, Image{e.repository, e.reference})
+			all = append(all, e.image())
 		}
 	}
 	return slices.Compact(all)
@@ -28,15 +32,17 @@ type Missing struct {
 	Deleted time.Time `json:"deleted,omitzero"`
 	// Until is the time until which "undelete" works, or zero if the image cannot be restored.
 	Until time.Time `json:"until,omitzero"`
+	// Existed is true if the registry is known to have had the image.
+	Existed bool `json:"-"`
 }
 
 // FindMissing returns the images in list that this registry lacks, in the same order. If list has
 // both a deleted tag and the digest to which that tag last pointed, FindMissing returns only the
 // tag, because restoring the tag also restores the manifest.
-func FindMissing(ctx context.Context, s *images.Store, list []Image) (missing []Missing, err error) {
+func (l *List) FindMissing(ctx context.Context, list []Image) (missing []Missing, err error) {
 	results, manifests := make([]*Missing, len(list)), make([]digest.Digest, len(list))
 	err = concurrently(ctx, len(list), func(ctx context.Context, i int) (err error) {
-		results[i], manifests[i], err = checkImage(ctx, s.DB(), list[i])
+		results[i], manifests[i], err = l.checkImage(ctx, list[i])
 		return err
 	})
 	if err != nil {
@@ -58,8 +64,10 @@ func FindMissing(ctx context.Context, s *images.Store, list []Image) (missing []
 // checkImage returns nil if the image exists in the registry. For a missing image, it returns a
 // description and the digest of the image's manifest. The digest of a missing tag is the one to
 // which the tag last pointed, or "" if none is known.
-func checkImage(ctx context.Context, d *db.DB, image Image) (*Missing, digest.Digest, error) {
-	m, manifest := &Missing{Image: image.String()}, digest.Digest(image.Reference)
+func (l *List) checkImage(ctx context.Context, image Image) (*Missing, digest.Digest, error) {
+	d := l.images.DB()
+	m := &Missing{Image: image.String(), Existed: l.hasExisted(image)}
+	manifest := digest.Digest(image.Reference)
 	if !isDigest(image.Reference) {
 		t, err := d.ReadTag(ctx, image.Repository, image.Reference)
 		if err != nil || t.Digest != "" {
@@ -70,6 +78,7 @@ func checkImage(ctx context.Context, d *db.DB, image Image) (*Missing, digest.Di
 			return m, "", nil
 		}
 		m.Deleted = t.Set
+		m.Existed = true
 	}
 	rec, err := d.Records().Read(ctx, db.ManifestKey(image.Repository, manifest))
 	switch {
@@ -80,11 +89,24 @@ func checkImage(ctx context.Context, d *db.DB, image Image) (*Missing, digest.Di
 	case db.Visible(rec): // Only the tag was deleted.
 		m.Until = m.Deleted.Add(d.Options().Grace)
 	}
+	if rec != nil && rec.Attrs[db.AttrRefused] == nil {
+		m.Existed = true
+	}
 	if m.Until.Before(d.Options().Now()) {
 		m.Until = time.Time{}
 	}
 	m.Deleted, m.Until = m.Deleted.UTC().Truncate(time.Second), m.Until.UTC().Truncate(time.Second)
 	return m, manifest, nil
+}
+
+// hasExisted reports whether a report of any environment has found the image in the registry.
+func (l *List) hasExisted(image Image) bool {
+	for e := range l.entries(image.Repository + separator + image.Reference + separator) {
+		if e.existed {
+			return true
+		}
+	}
+	return false
 }
 
 // Affected returns the sorted environments that would lose a running image if the given tags and

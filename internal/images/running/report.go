@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"unicode/utf8"
@@ -44,7 +45,7 @@ var (
 // status into commands.
 //
 // The length is checked separately, because a pattern such as \pL{1,100} takes megabytes of memory.
-var namePattern = regexp.MustCompile(`^[\pL\pN][\pL\pN._:@/-]*$`)
+var namePattern = regexp.MustCompile(`^[\pL\pN][\pL\pM\pN._:@/-]*$`)
 
 // CheckName returns an error unless name is a valid name of an environment.
 func CheckName(name string) error {
@@ -65,6 +66,14 @@ func (i Image) String() string {
 		return i.Repository + "@" + i.Reference
 	}
 	return i.Repository + ":" + i.Reference
+}
+
+// Split returns the tag and the digest of the image. Exactly one of them is "".
+func (i Image) Split() (tag string, d digest.Digest) {
+	if isDigest(i.Reference) {
+		return "", digest.Digest(i.Reference)
+	}
+	return i.Reference, ""
 }
 
 func (i Image) check() error {
@@ -89,8 +98,8 @@ type Report struct {
 // it costs one write. If Replace is interrupted, the next report completes the update.
 //
 // Images that the report omits stay protected for RollbackPeriod. That period normally begins at
-// once. It begins only with a call of Confirm if the report is much shorter than the previous
-// report, or if the reporter has lost the permission for the image's repository.
+// once. It begins only with a call of Confirm if the report is suspicious, or if the reporter has
+// lost the permission for the image's repository.
 func Replace(ctx context.Context, s *images.Store, r Report) error {
 	if err := CheckName(r.Environment); err != nil {
 		return fmt.Errorf("%w: %w", ErrInvalid, err)
@@ -112,30 +121,20 @@ func Replace(ctx context.Context, s *images.Store, r Report) error {
 	now := s.DB().Records().Now()
 	header := format.Add(separator+r.Environment, now)
 	header.Value = []byte(r.Reporter[:min(len(r.Reporter), format.MaxEntryValue)])
-	var changes []format.ListEntry
+	var claim, changes []format.ListEntry
 	if previous, _ := l.list.Get(header.Name); !l.list.Has(header.Name) {
-		changes = append(changes, header) // Claim the environment's name before writing any image.
+		claim = append(claim, header) // Claim the environment's name before writing any image.
 	} else if string(previous.Value) != string(header.Value) {
 		return ErrOtherReporter
 	}
 
-	growth := 0
-	for image := range reported {
-		e := entry{repository: image.Repository, reference: image.Reference, environment: r.Environment}
-		previous, _ := l.list.Get(e.name())
-		isNew := !l.list.Has(e.name())
-		if isNew {
-			growth++
-		}
-		if isNew || state(previous.Size) != listed {
-			changes = append(changes, e.in(listed, now))
-		}
-	}
+	growth := len(reported)
 	old := l.entriesOf(r.Environment)
-	suspicious := hasShrunk(old, reported)
+	suspicious := hasShrunk(old, reported) || hasLostDigests(old, r.Images)
 	for _, e := range old {
 		switch {
-		case reported[Image{e.repository, e.reference}]:
+		case reported[e.image()]:
+			growth--
 		case e.state == listed && (suspicious || r.Covers != nil && !r.Covers(e.repository)):
 			changes = append(changes, e.in(unconfirmed, now))
 		case e.state == listed:
@@ -148,10 +147,37 @@ func Replace(ctx context.Context, s *images.Store, r Report) error {
 	if err := l.checkRoom(string(header.Value), growth); err != nil {
 		return err
 	}
+	additions, err := l.additions(ctx, r.Environment, slices.Collect(maps.Keys(reported)), now)
+	if err != nil {
+		return err
+	}
 	// Write the header entry last, because it holds the time of the environment's last report. A
 	// report that fails halfway then leaves that time unchanged, so an environment whose reports
 	// keep failing shows up as stale.
-	return l.write(ctx, append(changes, header))
+	return l.write(ctx, slices.Concat(claim, additions, changes, []format.ListEntry{header}))
+}
+
+// additions returns the entries that must be written so that an environment lists the given images.
+func (l *List) additions(ctx context.Context, environment string, reported []Image, now format.Timestamp) ([]format.ListEntry, error) {
+	entries := make([]format.ListEntry, len(reported))
+	err := concurrently(ctx, len(reported), func(ctx context.Context, i int) error {
+		image := reported[i]
+		e := entry{repository: image.Repository, reference: image.Reference, environment: environment}
+		previous, _ := l.list.Get(e.name())
+		isListed := l.list.Has(e.name()) && state(previous.Size) == listed
+		wasMarked := string(previous.Value) == existedMark
+		e.existed = wasMarked
+		if !wasMarked {
+			// An unreadable image must not fail the report. The next report looks it up again.
+			missing, _, err := l.checkImage(ctx, image)
+			e.existed = err == nil && (missing == nil || missing.Existed)
+		}
+		if !isListed || e.existed != wasMarked {
+			entries[i] = e.in(listed, now)
+		}
+		return nil
+	})
+	return slices.DeleteFunc(entries, func(e format.ListEntry) bool { return e.Name == "" }), err
 }
 
 // checkRoom fails with ErrFull unless a reporter may add the given number of entries. Without
@@ -192,6 +218,13 @@ func hasShrunk(old []entry, reported map[Image]bool) bool {
 		after[image.Repository] = true
 	}
 	return 2*len(after) <= len(before) || 2*len(reported) < references
+}
+
+// hasLostDigests reports whether a report has no digests although the previous report had some.
+// kubectl prints such a list if it may read the workloads, but not their pods.
+func hasLostDigests(old []entry, reported []Image) bool {
+	hadDigests := slices.ContainsFunc(old, func(e entry) bool { return e.state == listed && isDigest(e.reference) })
+	return hadDigests && !slices.ContainsFunc(reported, func(i Image) bool { return isDigest(i.Reference) })
 }
 
 // Confirm records that an environment's unconfirmed images (see Environment.Unconfirmed) no longer

@@ -110,6 +110,7 @@ func TestSuspiciousReportsNeedConfirmation(t *testing.T) {
 	}{
 		"half of the repositories": {[]string{"a:1", "a:2", "b:1"}, reportOf("production", "a:1", "a:2"), 1},
 		"most references":          {[]string{"a:1", "a:2", "a:3"}, reportOf("production", "a:1"), 2},
+		"all digests":              {[]string{"a:1", "a:" + digest.FromString("a").String()}, reportOf("production", "a:1"), 1},
 		"lost permission":          {[]string{"a:1", "b:1", "c:1"}, partial, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -153,6 +154,34 @@ func TestRefusedReportsChangeNothing(t *testing.T) {
 	_, err = running.Remove(t.Context(), r.Store, "production")
 	require.ErrorIs(t, err, running.ErrUnknown)
 	require.NoError(t, running.Replace(t.Context(), r.Store, other))
+}
+
+func TestNamesMayHaveCombiningMarks(t *testing.T) {
+	require.NoError(t, running.CheckName("उत्पादन"))
+	require.Error(t, running.CheckName("\u094da"))
+	require.Error(t, running.CheckName("a\u202eb"))
+}
+
+// A recovery restores the list, but no trace of the deleted images.
+func TestListRemembersThatAnImageHasExisted(t *testing.T) {
+	r := newRegistry(t)
+	r.report("production", "app:1", "app:typo")
+	imagestest.PutImage(t, r.Store, "app", 1, "1")
+	r.report("production", "app:1", "app:typo")
+
+	recovered := registry{imagestest.NewRegistry(t, imagestest.NewMemStore(1))}
+	saved, err := r.DB().Records().List(t.Context(), db.RunningList)
+	require.NoError(t, err)
+	for e := range saved.All() {
+		require.NoError(t, recovered.DB().Records().Append(t.Context(), db.RunningList, e))
+	}
+	recovered.Advance(time.Hour)
+	recovered.report("staging", "app:1")
+	_, err = running.Remove(t.Context(), recovered.Store, "production")
+	require.NoError(t, err)
+	missing, err := recovered.list().FindMissing(t.Context(), reportOf("", "app:1", "app:typo").Images)
+	require.NoError(t, err)
+	require.Equal(t, []running.Missing{{Image: "app:1", Existed: true}, {Image: "app:typo"}}, missing)
 }
 
 func TestUnchangedReportTakesOneWrite(t *testing.T) {

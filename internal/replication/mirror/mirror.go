@@ -105,6 +105,7 @@ type Mirror struct {
 	resumable       expiring.Map[string]        // upload IDs of interrupted downloads
 	proxyOnly       expiring.Map[struct{}]      // blobs that recently could not be stored
 	blockedTags     expiring.Map[digest.Digest] // tags that point to blocked digests upstream
+	probed          expiring.Map[digest.Digest] // images that CheckUpstream has found
 	loggedDeletions expiring.Map[struct{}]      // tags whose deletion upstream was logged
 	public          expiring.Map[struct{}]      // repositories that upstream serves anonymously
 	guarded         expiring.Map[struct{}]      // repositories in which upstream has refused a manifest; see noteRefusal

@@ -148,12 +148,14 @@ func (c *call) deleteManifest() error {
 			return err
 		}
 		c.event(Event{Action: ActionDelete, Tags: []string{c.tag}})
+		c.warnIfRunning(c.tag, "")
 		return c.empty(http.StatusAccepted)
 	}
 	if err := c.h.store.DeleteManifest(c.r.Context(), c.route.name, c.digest, c.grant.author()); err != nil {
 		return err
 	}
 	c.event(Event{Action: ActionDelete, Digest: c.digest})
+	c.warnIfRunning("", c.digest)
 	if !c.h.opt.DeletedTags {
 		return c.empty(http.StatusAccepted)
 	}
@@ -166,4 +168,19 @@ func (c *call) deleteManifest() error {
 		c.event(Event{Action: ActionDelete, Tags: tags})
 	}
 	return c.empty(http.StatusAccepted)
+}
+
+// warnIfRunning adds a warning to the response if a deleted tag or manifest is running. It names no
+// environment, because the client may be anonymous.
+func (c *call) warnIfRunning(tag string, d digest.Digest) {
+	if c.h.opt.Running == nil {
+		return
+	}
+	environments, err := c.h.opt.Running(c.change(), c.route.name, tag, d)
+	if err != nil {
+		c.log().Warn("cannot check whether a deleted image runs", "error", err)
+	}
+	if environments > 0 {
+		c.w.Header().Add("Warning", `299 - "the deleted image is running; its containers cannot start on another node"`)
+	}
 }

@@ -84,6 +84,9 @@ type Options struct {
 	// Refused is called with the reason for each request that Authorize allowed but a policy
 	// forbids.
 	Refused func(r *http.Request, e Event, reason string)
+	// Running returns the number of environments that run a deleted tag or manifest. Only one of
+	// tag and d is set. If the result is not 0, the response has a warning. Running may be nil.
+	Running func(ctx context.Context, repository, tag string, d digest.Digest) (int, error)
 	// DeletedTags makes the deletion of a manifest emit a second event that lists the tags deleted
 	// with it. This costs an extra read.
 	DeletedTags bool

@@ -131,7 +131,7 @@ func (h *Handler) report(r *request) (any, error) {
 	}
 	// Tell the client which of the reported images do not exist in this registry. Skip mirrored
 	// images, because the next pull would fetch a missing one from upstream again.
-	missing, err := running.FindMissing(r.Context(), opt.Store, pushed)
+	missing, err := list.FindMissing(r.Context(), pushed)
 	if err != nil {
 		return nil, err
 	}
