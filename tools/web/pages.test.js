@@ -87,7 +87,7 @@ async function accessible(page) {
 
 const pages = [
   "/ui/", "/ui/?in=shop/", "/ui/?q=nothing", "/ui/repository/shop/checkout", "/ui/image/shop/checkout:1.0", "/ui/image/shop/checkout:latest",
-  "/ui/packages/shop/checkout:1.0", "/ui/compare?from=shop/checkout:1.0&to=shop/checkout:1.1", "/ui/packages/shop/checkout:1.1", "/ui/deleted", "/ui/space", "/ui/cluster", "/ui/login", "/ui/delete?repository=shop/checkout&tag=1.0", "/ui/nothing",
+  "/ui/packages/shop/checkout:1.0", "/ui/compare?from=shop/checkout:1.0&to=shop/checkout:1.1", "/ui/packages/shop/checkout:1.1", "/ui/deleted", "/ui/space", "/ui/cluster", "/ui/running", "/ui/login", "/ui/delete?repository=shop/checkout&tag=1.0", "/ui/nothing",
   "/ui/findings/shop/checkout:1.0", "/ui/vulnerabilities", "/ui/vulnerabilities?severity=low", "/ui/search", "/ui/search?q=e", "/ui/search?q=script", "/ui/search?q=GHSA-jfh8-c2jp-5v3q", "/ui/search?q=nothing",
 ];
 for (const [name, options] of Object.entries({

@@ -54,6 +54,8 @@ type DeleteResult struct {
 	// existed. Left is the number of selected tags and images that remain after an early stop.
 	Error string `json:"error,omitempty"`
 	Left  int    `json:"left,omitempty"`
+	// Running lists the environments in which the deleted tags and images are running.
+	Running []string `json:"running,omitempty"`
 }
 
 // RestoreResult is the response to an undelete.
@@ -191,8 +193,24 @@ func (h *Handler) previewDeletion(r *request, scratch *images.Store, list []remo
 		if entry.Running, err = environments.Affected(r.Context(), v.Repository, entry.Tags, deleted); err != nil {
 			return err
 		}
+		entry.Running = r.viewer.mask(entry.Running)
 	}
 	return nil
+}
+
+// affected returns the environments that run what a deletion has just removed.
+func (h *Handler) affected(r *request, one removal, done images.RemovedImage) (environments []string) {
+	if one.keepImage || done.User != "" {
+		done.Digest = ""
+	}
+	list, err := h.opt.ReadRunning(r.Context())
+	if err == nil {
+		environments, err = list.Affected(r.Context(), one.Repository, done.Tags, done.Digest)
+	}
+	if err != nil {
+		h.opt.Logger.Warn("cannot check whether a deleted image runs", "repository", one.Repository, "error", err)
+	}
+	return environments
 }
 
 // deleteImages performs a confirmed deletion.
@@ -205,7 +223,7 @@ func (h *Handler) deleteImages(r *request) (*page, error) {
 	v := &DeleteResult{Repository: repository, Tags: []string{}, Digests: []string{}}
 	status := http.StatusOK
 	for i, one := range list {
-		_, err := one.apply(r.Context(), h.opt.Images)
+		done, err := one.apply(r.Context(), h.opt.Images)
 		if errors.Is(err, images.ErrTagUnknown) || errors.Is(err, images.ErrManifestUnknown) {
 			v.Missing = append(v.Missing, cmp.Or(one.Tag, string(one.Digest)))
 			continue
@@ -224,12 +242,15 @@ func (h *Handler) deleteImages(r *request) (*page, error) {
 			return nil, err
 		}
 		h.opt.Done(r.Request, Change{Action: Delete, User: r.viewer.Name, Repository: repository, Tag: one.Tag, Digest: one.Digest})
+		v.Running = append(v.Running, h.affected(r, one, done)...)
 		if one.Tag != "" {
 			v.Tags = append(v.Tags, one.Tag)
 		} else {
 			v.Digests = append(v.Digests, string(one.Digest))
 		}
 	}
+	slices.Sort(v.Running)
+	v.Running = r.viewer.mask(slices.Compact(v.Running))
 	if len(v.Missing) == len(list) {
 		status, v.Error = http.StatusNotFound, "None of the selected tags and images exists."
 	}

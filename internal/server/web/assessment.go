@@ -59,11 +59,15 @@ type assessor struct {
 }
 
 // newAssessor returns an assessor for one page. It makes two small storage reads, to learn whether
-// any image has been scanned and which images are running.
-func (h *Handler) newAssessor(ctx context.Context) (a *assessor, err error) {
+// any image has been scanned and which images are running. For an anonymous visitor, nothing runs,
+// because environments are often named after internal hosts.
+func (h *Handler) newAssessor(ctx context.Context, viewer *Viewer) (a *assessor, err error) {
 	a = &assessor{Handler: h, environments: make(map[string]func() (map[digest.Digest][]string, error))}
 	if a.hasScans, err = h.scanningBegan(ctx); err != nil {
 		return nil, err
+	}
+	if viewer.isVisitor() {
+		return a, nil
 	}
 	if a.running, err = h.opt.ReadRunning(ctx); err != nil {
 		return nil, err
@@ -168,4 +172,16 @@ func (a *assessor) assessRow(ctx context.Context, row *imageRef) (*Assessment, e
 		return nil, err
 	}
 	return &v, nil
+}
+
+// isVisitor reports whether the viewer is anonymous although the registry has logins.
+func (v *Viewer) isVisitor() bool { return v.Users && v.Name == "" }
+
+// mask hides the names of environments from a visitor, who must still be warned before deleting a
+// running image.
+func (v *Viewer) mask(environments []string) []string {
+	if v.isVisitor() && len(environments) > 0 {
+		return []string{many(len(environments), "environment")}
+	}
+	return environments
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/sbom"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
 )
 
@@ -135,7 +136,7 @@ func (h *Handler) readSBOM(ctx context.Context, repository string, d digest.Dige
 	return doc, "", nil
 }
 
-// Packages is the page that lists the packages in an SBOM of an image.
+// Packages is the page that lists the packages in an SBOM of an image or, without one, in its scan.
 type Packages struct {
 	Repository string        `json:"repository"`
 	Tag        string        `json:"tag,omitempty"`
@@ -145,7 +146,8 @@ type Packages struct {
 	// SBOMs are all SBOMs of the image, and Selected is the one that is shown.
 	SBOMs    []Document    `json:"sboms"`
 	Selected digest.Digest `json:"selected,omitempty"`
-	Format   string        `json:"format,omitempty"` // such as "SPDX 2.3"; "" if no SBOM was read
+	Format   string        `json:"format,omitempty"`  // such as "SPDX 2.3"; "" if no SBOM was read
+	Scanner  string        `json:"scanner,omitempty"` // set if the packages come from a scan
 	Search   string        `json:"search,omitempty"`
 	// Packages are the packages that match Search, sorted by name.
 	Packages []sbom.Package `json:"packages"`
@@ -196,6 +198,11 @@ func (h *Handler) packages(r *request) (*page, error) {
 			return nil, err
 		}
 	}
+	if v.Selected == "" {
+		if doc, v.Scanner, err = h.scannedPackages(r.Context(), t); err != nil {
+			return nil, err
+		}
+	}
 	if doc != nil {
 		v.Format, v.Incomplete = doc.Format, doc.Incomplete
 		for _, p := range doc.Packages {
@@ -206,6 +213,27 @@ func (h *Handler) packages(r *request) (*page, error) {
 		}
 	}
 	return &page{Title: "Packages of " + t.reference(), Section: "repositories", template: "packages.html", view: v}, nil
+}
+
+// scannedPackages returns the packages that the last scan of an image has recognized, and the name
+// of the scanner. The document is nil if there are none.
+func (h *Handler) scannedPackages(ctx context.Context, t *target) (doc *sbom.Document, scanner string, err error) {
+	if t.shown == "" {
+		return nil, "", nil
+	}
+	result, err := h.opt.Scans.Result(ctx, t.repository, t.shown)
+	if err != nil || result.Summary == nil || result.Summary.Packages == 0 {
+		return nil, "", err
+	}
+	report, err := withReader(ctx, h.readers.documents, 1, func() (*scans.Report, error) { return h.opt.Scans.Report(ctx, result) })
+	if err != nil {
+		return nil, "", err
+	}
+	doc = new(sbom.Document)
+	for _, p := range report.Packages {
+		doc.Packages = append(doc.Packages, sbom.Package{Name: p.Name, Version: p.Version, Type: p.Type})
+	}
+	return doc, result.Summary.Scanner, nil
 }
 
 // sboms returns the SBOMs that are attached to the image t, newest first. If t is itself an SBOM

@@ -81,6 +81,18 @@ func (s *ScanStatus) Label() string {
 // Others returns the number of findings with a severity below "high".
 func (s *ScanStatus) Others() int { return s.Findings.Total() - s.Findings.AtLeast(scan.High) }
 
+// OthersLabel names the severity of the findings that Others counts.
+func (s *ScanStatus) OthersLabel() string {
+	for _, severity := range []scan.Severity{scan.Medium, scan.Low} {
+		if n := s.Findings.At(severity); n == s.Others() {
+			return severity.String()
+		} else if n > 0 {
+			return severity.String() + " or lower"
+		}
+	}
+	return "unrated"
+}
+
 // scanStatus returns the combined status of one or more images.
 func (h *Handler) scanStatus(ctx context.Context, repository string, digests []digest.Digest) (*ScanStatus, error) {
 	results, err := h.opt.Scans.Results(ctx, repository, digests...)
@@ -89,11 +101,19 @@ func (h *Handler) scanStatus(ctx context.Context, repository string, digests []d
 	}
 	all := statusOf(results[0])
 	for _, result := range results[1:] {
-		one := statusOf(result)
-		state := scanStates[max(slices.Index(scanStates, all.State), slices.Index(scanStates, one.State))]
-		all = &ScanStatus{State: state, Findings: all.Findings.Max(one.Findings)}
+		all = all.combine(statusOf(result))
 	}
 	return all, nil
+}
+
+// combine returns the worse state and the higher counts of two statuses, either of which may be
+// nil.
+func (s *ScanStatus) combine(other *ScanStatus) *ScanStatus {
+	if s == nil || other == nil {
+		return cmp.Or(s, other)
+	}
+	state := scanStates[max(slices.Index(scanStates, s.State), slices.Index(scanStates, other.State))]
+	return &ScanStatus{State: state, Findings: s.Findings.Max(other.Findings)}
 }
 
 // scanningBegan reports whether any image has been scanned. Before the first scan, the pages show

@@ -88,8 +88,11 @@ func (v *Image) Reference() string {
 // Selected returns the name of the selected platform if the page shows an index, and "" otherwise.
 func (v *Image) Selected() string { return selectedName(v.Platforms) }
 
-// HasPackages reports whether the image has an SBOM.
+// HasPackages reports whether the image has an SBOM, or a scan that recognized packages.
 func (v *Image) HasPackages() bool {
+	if v.Scan != nil && v.Scan.Packages > 0 {
+		return true
+	}
 	isSBOM := func(d Document) bool { return d.Kind == kindSBOM }
 	return v.Kind == kindSBOM || slices.ContainsFunc(v.Attached, func(a Attached) bool { return slices.ContainsFunc(a.Documents, isSBOM) })
 }
@@ -182,7 +185,7 @@ func (h *Handler) image(r *request) (*page, error) {
 	var attachmentNotices Notices
 	g, ctx := errgroup.WithContext(r.Context())
 	g.Go(func() error { return h.contents(ctx, r.viewer, v, t) })
-	g.Go(func() error { return h.addAssessment(ctx, v, t) })
+	g.Go(func() error { return h.addAssessment(ctx, r.viewer, v, t) })
 	g.Go(func() (err error) {
 		if v.Attached, attachmentNotices, err = h.attachments(ctx, t); err == nil {
 			v.Provenance = h.provenance(ctx, repository, v.Attached, &attachmentNotices)
@@ -208,8 +211,8 @@ func (h *Handler) image(r *request) (*page, error) {
 
 // addAssessment fills in v.Assessment, the pull rules with their exceptions, and the
 // vulnerabilities of the image.
-func (h *Handler) addAssessment(ctx context.Context, v *Image, t *target) error {
-	a, err := h.newAssessor(ctx)
+func (h *Handler) addAssessment(ctx context.Context, viewer *Viewer, v *Image, t *target) error {
+	a, err := h.newAssessor(ctx, viewer)
 	if err != nil || !a.isNeeded() {
 		return err
 	}

@@ -613,6 +613,13 @@ components:
         pulled: {type: string, format: date-time, description: The day of the last pull.}
         assessment: {$ref: "#/components/schemas/Assessment", description: That of the newest tag.}
         environments: {type: array, items: {type: string}, description: "The environments in which any image of the repository runs."}
+        running:
+          description: The worst results among the images that run in these environments.
+          type: object
+          properties:
+            scan: {$ref: "#/components/schemas/ScanStatus"}
+            verdict: {type: string, description: Set if an image violates a pull rule.}
+            unknown: {type: integer, description: "The number of tags and digests that are missing or unreadable, or come after the first 50."}
     RepositoryPage:
       description: A repository with a page of its tags.
       type: object
@@ -826,7 +833,7 @@ components:
         current: {type: boolean}
         restorable: {type: boolean}
     Packages:
-      description: The packages in an SBOM.
+      description: The packages in an SBOM or, without one, in the last scan.
       type: object
       required: [repository, digest, sboms, packages]
       properties:
@@ -837,6 +844,7 @@ components:
         platforms: {type: array, items: {$ref: "#/components/schemas/Platform"}}
         sboms: {type: array, items: {$ref: "#/components/schemas/Document"}}
         selected: {type: string, description: The digest of the SBOM that is listed.}
+        scanner: {type: string, description: Set if the packages come from a scan.}
         format: {type: string}
         search: {type: string}
         packages: {type: array, items: {$ref: "#/components/schemas/Package"}}
@@ -1038,6 +1046,8 @@ components:
         name: {type: string, minLength: 1}
         version: {type: [string, "null"]}
         type: {type: [string, "null"], description: "The type of its package URL, such as deb or npm."}
+        source_package: {type: [string, "null"], description: The source package from which a distribution has built it.}
+        source_version: {type: [string, "null"], description: The version of the source package.}
     ScannedFinding:
       description: A Finding as a scanner sends it.
       type: object
@@ -1109,6 +1119,7 @@ components:
         severity: {type: string}
         fix: {type: string}
         source: {type: string, enum: [scan, sbom]}
+        source_package: {type: string, description: The source package from which a distribution has built the package.}
     SearchCoverage:
       description: How much was searched. The results are incomplete unless omitted and pending_repositories are 0.
       type: object
@@ -1553,6 +1564,7 @@ components:
         missing: {type: array, items: {type: string}, description: The selected tags and digests that did not exist.}
         error: {type: string, description: "Set if the deletion stopped early, or if nothing existed."}
         left: {type: integer, description: The number of selected entries that remain because the deletion stopped.}
+        running: {type: array, items: {type: string}, description: The environments that run a deleted tag or image.}
     Move:
       description: The current image of a tag, and the earlier image that it would point to.
       type: object

@@ -50,7 +50,7 @@ func (h *Handler) refusals(r *request) (*page, error) {
 		return nil, now.Err
 	}
 	v := &Refusals{Images: []RefusedImage{}, Read: now.At, Reading: now.Old || now.At.IsZero()}
-	a, err := h.newAssessor(r.Context())
+	a, err := h.newAssessor(r.Context(), r.viewer)
 	if err != nil {
 		return nil, err
 	}

@@ -89,6 +89,8 @@ type Repository struct {
 	// images.
 	Assessment   *Assessment `json:"assessment,omitempty"`
 	Environments []string    `json:"environments,omitempty"` // where any image of the repository runs
+	// Running describes the images that run in Environments. It is nil if there are none.
+	Running *RunningSummary `json:"running,omitempty"`
 }
 
 func (h *Handler) repositories(r *request) (*page, error) {
@@ -134,17 +136,17 @@ func (h *Handler) repositories(r *request) (*page, error) {
 			v.Repositories[i].Share = 100 * *b / largest
 		}
 	}
-	if err := h.assessRepositories(r.Context(), v); err != nil {
+	if err := h.assessRepositories(r.Context(), r.viewer, v); err != nil {
 		return nil, err
 	}
 	v.Paging = pages(r.URL.Query(), from, len(names), v.Rows)
 	return &page{Title: "Repositories", Section: "repositories", template: "repositories.html", view: v}, nil
 }
 
-// assessRepositories fills in, for each repository on the page, the assessment of its newest image
-// and the environments in which its images run.
-func (h *Handler) assessRepositories(ctx context.Context, v *Repositories) error {
-	a, err := h.newAssessor(ctx)
+// assessRepositories fills in, for each repository on the page, the assessment of its newest image,
+// and the environments and the summary of its running images.
+func (h *Handler) assessRepositories(ctx context.Context, viewer *Viewer, v *Repositories) error {
+	a, err := h.newAssessor(ctx, viewer)
 	if err != nil {
 		return err
 	}
@@ -156,6 +158,7 @@ func (h *Handler) assessRepositories(ctx context.Context, v *Repositories) error
 		row := &v.Repositories[i]
 		row.Assessment = assessment
 		row.Environments = a.running.WhereAny(row.Name)
+		row.Running = a.summarizeRunning(ctx, row.Name, &v.Notices)
 	}
 	return nil
 }

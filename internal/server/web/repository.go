@@ -64,9 +64,6 @@ type TagLine struct {
 	Assessment
 }
 
-// maxAlso limits the number of tags in TagLine.Also.
-const maxAlso = 5
-
 // joinTags sets the field Also of each row to the tags of other rows that point to the same image.
 func joinTags(lines []TagLine) {
 	of := make(map[digest.Digest][]string)
@@ -75,7 +72,7 @@ func joinTags(lines []TagLine) {
 	}
 	for i := range lines {
 		for _, tag := range of[lines[i].Digest] {
-			if tag != lines[i].Tag && len(lines[i].Also) < maxAlso {
+			if tag != lines[i].Tag {
 				lines[i].Also = append(lines[i].Also, tag)
 			}
 		}
@@ -109,7 +106,7 @@ func (h *Handler) repository(r *request) (*page, error) {
 		first(tags, from+pageSize, func(a, b images.TagEntry) int { return b.Set.Compare(a.Set) })
 	}
 	shown := tags[min(from, len(tags)):min(from+pageSize, len(tags))]
-	if v.Images, err = h.tagLines(r.Context(), name, shown, signatures); err != nil {
+	if v.Images, err = h.tagLines(r.Context(), r.viewer, name, shown, signatures); err != nil {
 		return nil, err
 	}
 	joinTags(v.Images)
@@ -158,8 +155,8 @@ func signatureTags(tags []images.TagEntry) map[digest.Digest]string {
 // tagLines returns one row of the tag list for each of the given tags, and skips tags that have
 // been deleted in the meantime. signatures maps the digest of an image to its cosign signature tag,
 // if it has one.
-func (h *Handler) tagLines(ctx context.Context, repository string, tags []images.TagEntry, signatures map[digest.Digest]string) ([]TagLine, error) {
-	assessor, err := h.newAssessor(ctx)
+func (h *Handler) tagLines(ctx context.Context, viewer *Viewer, repository string, tags []images.TagEntry, signatures map[digest.Digest]string) ([]TagLine, error) {
+	assessor, err := h.newAssessor(ctx, viewer)
 	if err != nil {
 		return nil, err
 	}

@@ -15,7 +15,7 @@ import (
 )
 
 // This file has the routes through which clients report and list the images that run in each
-// environment, such as a Kubernetes cluster. The routes serve only JSON.
+// environment, such as a Kubernetes cluster. Only the list of environments has an HTML page.
 
 // RunningOptions configure the routes for running images.
 type RunningOptions struct {
@@ -48,7 +48,7 @@ var (
 )
 
 func (h *Handler) addRunningRoutes() {
-	h.page("GET /ui/running", onlyJSON(h.environments))
+	h.page("GET /ui/running", h.environments)
 	h.page(reportRoute, withBodyBudget(h.readers.reportBytes, onlyJSON(h.report)))
 	// The report route does not use h.action, which would parse the body before onlyJSON has
 	// checked the login. Its parameters must therefore be registered here.
@@ -57,6 +57,8 @@ func (h *Handler) addRunningRoutes() {
 	h.action("/ui/running/remove", environmentParameters, onlyJSON(h.release("running-remove", running.Remove)))
 }
 
+var errNoLogin = &Problem{http.StatusUnauthorized, "This route requires a login."}
+
 // onlyJSON wraps a handler so that it refuses requests for HTML. If the registry has
 // authentication, the wrapper also refuses anonymous clients.
 func onlyJSON(serve func(*request) (any, error)) func(*request) (*page, error) {
@@ -64,8 +66,8 @@ func onlyJSON(serve func(*request) (any, error)) func(*request) (*page, error) {
 		switch {
 		case !r.wantsJSON():
 			return nil, &Problem{http.StatusNotAcceptable, "This route is available only as JSON."}
-		case r.viewer.Users && r.viewer.Name == "":
-			return nil, &Problem{http.StatusUnauthorized, "This route requires a login."}
+		case r.viewer.isVisitor():
+			return nil, errNoLogin
 		}
 		view, err := serve(r)
 		return &page{template: jsonOnly, view: view}, err
@@ -74,13 +76,17 @@ func onlyJSON(serve func(*request) (any, error)) func(*request) (*page, error) {
 
 // environments lists the environments that the viewer may see. An administrator sees all of them.
 // Any other user sees only the environments whose Reporter is that user.
-func (h *Handler) environments(r *request) (any, error) {
+func (h *Handler) environments(r *request) (*page, error) {
+	if r.viewer.isVisitor() {
+		return nil, errNoLogin
+	}
 	list, err := running.Read(r.Context(), h.opt.Running.Store)
 	if err != nil {
 		return nil, err
 	}
 	isHidden := func(e running.Environment) bool { return !r.viewer.Admin && e.Reporter != r.viewer.Name }
-	return &running.EnvironmentList{Environments: slices.DeleteFunc(list.Environments(), isHidden)}, nil
+	v := &running.EnvironmentList{Environments: slices.DeleteFunc(list.Environments(), isHidden)}
+	return &page{Title: "Environments", Section: "repositories", template: "running.html", view: v}, nil
 }
 
 // report replaces the list of images that run in an environment with the list in the request.

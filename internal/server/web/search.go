@@ -49,7 +49,7 @@ func (h *Handler) search(r *request) (*page, error) {
 	}
 	v.Results, v.Paging = *results, pages(r.URL.Query(), from, results.HitCount, rows)
 	p.Unfinished = results.Coverage.PendingRepositories > 0 && !r.wantsFullResult()
-	return p, h.assessHits(r.Context(), v)
+	return p, h.assessHits(r.Context(), r.viewer, v)
 }
 
 // searchContext returns the context for a query of the search index. Unless the request wants the
@@ -63,8 +63,8 @@ func (r *request) searchContext() context.Context {
 }
 
 // assessHits fills v.Hits with the hits in v.Results.Hits, adding an assessment and a link to each.
-func (h *Handler) assessHits(ctx context.Context, v *SearchPage) error {
-	a, err := h.newAssessor(ctx)
+func (h *Handler) assessHits(ctx context.Context, viewer *Viewer, v *SearchPage) error {
+	a, err := h.newAssessor(ctx, viewer)
 	if err != nil {
 		return err
 	}

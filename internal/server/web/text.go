@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"html/template"
 	"net/url"
+	"reflect"
+	"slices"
 	"strings"
 	"time"
 
@@ -30,10 +32,39 @@ var functions = template.FuncMap{
 	"last":      func(name string) string { return name[strings.LastIndexByte(name, '/')+1:] },
 	"link":      link,
 	// Omit the prefix "linux/", because nearly all images are for Linux.
-	"platform": func(s string) string { return strings.TrimPrefix(s, "linux/") },
-	"many":     many,
-	"author":   author,
+	"platform":  func(s string) string { return strings.TrimPrefix(s, "linux/") },
+	"many":      many,
+	"author":    author,
+	"few":       few,
+	"breakable": breakable,
 }
+
+// excerpt is the part of a list that a page shows. The template "more" describes the rest.
+type excerpt struct {
+	Items any
+	More  int // the number of omitted items
+	// Cut is true if the list itself was incomplete, so that More is a lower bound.
+	Cut bool
+}
+
+// few returns the first items of a slice. If cut is true, the slice itself is incomplete.
+func few(limit int, slice any, cut ...bool) excerpt {
+	list := reflect.ValueOf(slice)
+	shown := min(limit, list.Len())
+	return excerpt{Items: list.Slice(0, shown).Interface(), More: list.Len() - shown, Cut: slices.Contains(cut, true)}
+}
+
+// breakable lets a browser wrap a name after its slashes, rather than inside its words.
+func breakable(name string) template.HTML {
+	return template.HTML(strings.ReplaceAll(template.HTMLEscapeString(name), "/", "/<wbr>"))
+}
+
+// bidiControls escapes the characters that reorder the text after them, with which a pushed name
+// could pose as another. The escapes are visible in HTML, and mean the same character in JSON.
+var bidiControls = strings.NewReplacer(
+	"\u202a", `\u202a`, "\u202b", `\u202b`, "\u202c", `\u202c`, "\u202d", `\u202d`, "\u202e", `\u202e`,
+	"\u2066", `\u2066`, "\u2067", `\u2067`, "\u2068", `\u2068`, "\u2069", `\u2069`,
+)
 
 // link returns base followed by the concatenated parts. It URL-escapes the parts, but keeps their
 // slashes.

@@ -50,7 +50,7 @@ const maxRepositoriesPerRow = 10
 
 func (h *Handler) vulnerabilities(r *request) (*page, error) {
 	v := &VulnerabilitiesPage{Severity: r.choice("severity", "", "critical", "high", "medium", "low", "unknown"), Vulnerabilities: []Vulnerability{}}
-	a, err := h.newAssessor(r.Context())
+	a, err := h.newAssessor(r.Context(), r.viewer)
 	if err != nil {
 		return nil, err
 	}

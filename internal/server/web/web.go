@@ -452,7 +452,7 @@ func (h *Handler) send(r *request, p *page) {
 		}
 	}
 	r.w.WriteHeader(status)
-	_, _ = r.w.Write(body.Bytes())
+	_, _ = bidiControls.WriteString(r.w, body.String())
 }
 
 // frame is the data that is passed to a template. It holds the page itself, and the values for the

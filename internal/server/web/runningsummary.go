@@ -1,0 +1,52 @@
+package web
+
+import (
+	"context"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
+)
+
+// maxSummarized limits how many running tags and digests of one repository a page assesses.
+const maxSummarized = 50
+
+// RunningSummary describes the worst of the running images of a repository.
+type RunningSummary struct {
+	// Scan combines the scans of the images like those of an index. It is nil if the registry has
+	// never scanned any image.
+	Scan *ScanStatus `json:"scan,omitempty"`
+	// Verdict is the status of Violation, or "" if no assessed image violates a pull rule.
+	Verdict   string               `json:"verdict,omitempty"`
+	Violation *pullrules.Violation `json:"-"`
+	// Unknown is the number of tags and digests that are missing, unreadable, or beyond
+	// maxSummarized. The other fields say nothing about them.
+	Unknown int `json:"unknown,omitempty"`
+}
+
+// summarizeRunning returns the summary of a repository's running images, or nil if it has none.
+func (a *assessor) summarizeRunning(ctx context.Context, repository string, notices *Notices) *RunningSummary {
+	all := a.running.In(repository)
+	if len(all) == 0 {
+		return nil
+	}
+	rows := make([]imageRef, min(len(all), maxSummarized))
+	for i := range rows {
+		tag, d := all[i].Split()
+		rows[i] = imageRef{repository, tag, d}
+	}
+	s := &RunningSummary{Unknown: len(all) - len(rows)}
+	for _, one := range a.assessAll(ctx, rows, notices) {
+		if one == nil {
+			s.Unknown++
+			continue
+		}
+		s.Scan = s.Scan.combine(one.Scan)
+		if len(one.Violations) > 0 && (s.Violation == nil || one.Blocked()) {
+			s.Violation = &one.Violations[0]
+			s.Verdict = one.Verdict
+		}
+	}
+	if s.Unknown > 0 && s.Scan != nil {
+		s.Scan = s.Scan.combine(&ScanStatus{State: scanMissing})
+	}
+	return s
+}
