@@ -115,7 +115,7 @@ func (b *Backup) CheckBehind(ctx context.Context, timeout time.Duration) error {
 		if !c.isEmpty() {
 			s.Behind = true
 			s.SupersededBy = s.Successor(h)
-			b.opt.Logger.Error(errBehind.Error(), "difference", c.difference(s, maxSample).String())
+			b.opt.Logger.Warn(errBehind.Error(), "difference", c.difference(s, maxSample).String())
 			return saved.Save(ctx)
 		}
 	}
