@@ -1,0 +1,53 @@
+package main
+
+import (
+	"cmp"
+	"flag"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+)
+
+var updateProblemList = flag.Bool("problems.update", false, "write the codes and severities in docs/problems.md")
+
+const problemListIntroduction = `# Problems
+
+<!-- Codes and severities come from: go test ./cmd/elliptics-registry -run TestProblemList -problems.update
+     That command keeps the last column, which is edited here. -->
+
+These are the codes that [~status~](monitoring.md#is-my-registry-healthy) can report, each with its cause and its remedy. The metric ~elliptics_registry_problems~ has the same codes, except for notices. Codes never change, but later versions add more. A problem can also appear as a notice while it may be deliberate or transient.
+
+| code | severity | meaning |
+| --- | --- | --- |
+`
+
+// docs/problems.md has a row for each code that the program defines.
+func TestProblemList(t *testing.T) {
+	const path = "../../docs/problems.md"
+	page, err := os.ReadFile(path)
+	require.NoError(t, err)
+	meanings := make(map[string]string)
+	for _, row := range regexp.MustCompile("(?m)^\\| `(.+?)` \\| \\w+ \\| (.*) \\|$").FindAllStringSubmatch(string(page), -1) {
+		meanings[row[1]] = row[2]
+	}
+	var want strings.Builder
+	want.WriteString(strings.ReplaceAll(problemListIntroduction, "~", "`"))
+	byCode := func(a, b problem.Kind) int { return cmp.Compare(a.Code, b.Code) }
+	for _, kind := range slices.SortedFunc(slices.Values(problem.Kinds()), byCode) {
+		fmt.Fprintf(&want, "| `%s` | %s | %s |\n", kind.Code, kind.Severity, meanings[kind.Code])
+		assert.NotEmpty(t, meanings[kind.Code], "write the meaning of %s into its row of docs/problems.md", kind.Code)
+	}
+	if *updateProblemList {
+		require.NoError(t, os.WriteFile(path, []byte(want.String()), 0o644))
+		return
+	}
+	require.Equal(t, want.String(), string(page), "to regenerate the page, run this test with -problems.update")
+}
