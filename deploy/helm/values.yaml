@@ -4,6 +4,7 @@ image:
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 fullnameOverride: "" # the name of the Service and the pods; changing it starts with empty volumes
+secretHooks: false # true: hooks create the generated Secrets, so that no rollback restores their old content
 
 # By default, one registry stores all images on one volume.
 cluster:

@@ -189,7 +189,7 @@ func TestChartRestartsPodsOnlyIfNecessary(t *testing.T) {
 // A rollback applies the ordinary objects of an old revision, so no Secret may be among them. Helm
 // deletes an object before it runs it as a hook, so an installed Secret must not run either.
 func TestRollbackKeepsSecrets(t *testing.T) {
-	const values, hook = "{url: 'https://registry.example.com', cluster: {replicas: 3}}", "helm.sh/hook"
+	const values, hook = "{url: 'https://registry.example.com', cluster: {replicas: 3}, secretHooks: true}", "helm.sh/hook"
 	cluster := slices.Clone(newNamespace)
 	for _, secret := range render(t, values, newNamespace...).secrets {
 		if secret.Annotations[hook] != "pre-install,pre-upgrade" {
@@ -227,6 +227,19 @@ func TestRollbackKeepsSecrets(t *testing.T) {
 	for _, secret := range render(t, values, cluster...).secrets {
 		if secret.Annotations[hook] != "pre-install" {
 			t.Errorf("%s stays in the release", secret.Name)
+		}
+	}
+}
+
+// By default, "helm install --no-hooks" creates the Secrets, and a note names the risk.
+func TestInstallNeedsNoHooks(t *testing.T) {
+	rendered, err := template(t, "{url: 'https://registry.example.com', cluster: {replicas: 3}}", newNamespace)
+	if err != nil || strings.Count(rendered[notesFile], "secretHooks=true") != 2 {
+		t.Fatalf("%v\n%s", err, rendered[notesFile])
+	}
+	for _, secret := range decode(t, rendered).secrets {
+		if secret.Annotations["helm.sh/hook"] != "" {
+			t.Errorf("%s is a hook", secret.Name)
 		}
 	}
 }

@@ -7,11 +7,12 @@ operation does not trigger, because Helm would delete the Secret before creating
 
 A Secret remains an ordinary object in these cases:
 
+  - It is new, and secretHooks is not set, because "helm install --no-hooks" must create it.
   - The chart cannot look it up. Argo CD would run the hook at every sync.
   - An earlier chart has created it without the policy "keep". Helm would delete it as it leaves the
     release, so this upgrade adds the policy, and the next one makes it a hook.
-  - An earlier chart has created it, and this Helm may be too old to roll back to that chart once
-    the Secret has left the release.
+  - An earlier revision has it as an ordinary object, and this Helm may be too old to roll back to
+    that revision once the Secret has left the release.
 */}}
 {{- define "registry.secretAnnotations" -}}
 {{- $root := index . 0 -}}
@@ -22,7 +23,7 @@ A Secret remains an ordinary object in these cases:
 {{- $canLeave := and $recentHelm (eq (get $live "helm.sh/resource-policy") "keep") -}}
 {{- if and $installed.data (or $canLeave (hasKey $live "helm.sh/hook")) -}}
 {{- $_ := set $annotations "helm.sh/hook" ($root.Release.IsUpgrade | ternary "pre-install" "pre-upgrade") -}}
-{{- else if $installed -}}
+{{- else if or $installed (not $root.Values.secretHooks) -}}
 {{- /* A new namespace may have no ConfigMap yet, but only a connected Helm gets a list. */ -}}
 {{- else if or (include "registry.connected" $root) (lookup "v1" "ConfigMap" $root.Release.Namespace "") -}}
 {{- $_ := set $annotations "helm.sh/hook" "pre-install,pre-upgrade" -}}
@@ -33,7 +34,7 @@ A Secret remains an ordinary object in these cases:
 {{- toJson $annotations -}}
 {{- end -}}
 
-{{/* One line for each generated Secret of an earlier chart that is still an ordinary object. */}}
+{{/* One line for each generated Secret that is still an ordinary object. */}}
 {{- define "registry.secretWarnings" -}}
 {{- $v := .Values -}}
 {{- $names := list -}}
@@ -47,6 +48,8 @@ A Secret remains an ordinary object in these cases:
 {{- $installed := lookup "v1" "Secret" $.Release.Namespace . -}}
 {{- if and $installed (not (include "registry.secretAnnotations" (list $ $installed) | contains "helm.sh/hook")) }}
 WARNING: A rollback to this revision would restore the present content of the Secret {{ . }}. Before you edit the Secret, upgrade once more, with Helm 3.22, 4.2, or later.
+{{- else if and (not $installed) (not $.Values.secretHooks) (include "registry.connected" $) }}
+NOTE: A rollback to this revision restores the initial content of the Secret {{ . }}. To prevent that, install with secretHooks=true.
 {{- end -}}
 {{- end -}}
 {{- end -}}
