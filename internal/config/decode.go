@@ -137,8 +137,7 @@ func (d *decoder) bad(key string, value any, want string) {
 	d.refuse(key, "bad value"+shown(key, value)+"; expected "+want)
 }
 
-// missing reports that a required key is absent. The message is the word "missing" followed
-// directly by why, so a non-empty why must begin with its own separator, such as "; ".
+// missing reports that a required key is absent. The suffix why must include its separator.
 func (d *decoder) missing(key, why string) { d.refuse(key, "missing"+why) }
 
 // has reports whether the configuration contains a key, even if the key has no value.

@@ -6,7 +6,6 @@ import (
 	"strings"
 )
 
-// mistake is an error in a configuration.
 type mistake struct {
 	line     int    // line in the file; 0 if unknown
 	variable string // environment variable that set the key, if any

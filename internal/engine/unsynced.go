@@ -8,7 +8,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
 )
 
-// systemFS returns the file system of the operating system.
+// systemFS omits syncs if a test has disabled them.
 func systemFS() vfs.FS {
 	if fsync.Skipped() {
 		return unsyncedFS{vfs.Default}

@@ -67,8 +67,7 @@ func (im *Importer) readState(ctx context.Context, presentRepositories []string)
 	return nil
 }
 
-// recordMove is called when the import moves a tag to another image. It records the tag's previous
-// state, so that noteRollbacks can later warn if the tag was moved back to an older image.
+// recordMove saves the tag's previous state for noteRollbacks.
 func (im *Importer) recordMove(repository string, old images.Tag) {
 	im.mu.Lock()
 	defer im.mu.Unlock()

@@ -280,9 +280,8 @@ func (a *Authorizer) Authorize(r *http.Request, access []api.Access) (api.Grant,
 	for _, want := range access {
 		rule, ok := a.permits(s.Identity, want)
 		if !ok {
-			// If the request needs several permissions for this repository, name the last of them
-			// in the denial. For example, a push needs the permissions pull and push, in this
-			// order. Its denial should say "push" even if the client also lacks pull.
+			// Name the last permission for this repository, so that a denied push says "push", not
+			// "pull".
 			for _, more := range access {
 				if more.Type == want.Type && more.Name == want.Name {
 					want = more
