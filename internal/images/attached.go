@@ -69,8 +69,7 @@ func (s *Store) GoesWithImage(repository, tag string, d digest.Digest) bool {
 	return tag == DigestTag(d) && s.db.CheckDeletable(repository, tag) == nil
 }
 
-// CountTags returns the number of tags in the tag list of a repository, not counting attached tags
-// such as sha256-HEX.sig.
+// CountTags returns the number of tags in the tag list of a repository, not counting attached tags.
 func CountTags(tags *store.List) (n int) {
 	for e := range tags.All() {
 		if AttachedTo(e.Name) == "" {
@@ -80,9 +79,8 @@ func CountTags(tags *store.List) (n int) {
 	return n
 }
 
-// UntagAttached deletes the attached tags, such as sha256-HEX.sig, of the deleted manifest d. rec
-// is the manifest's record, and tags is the repository's tag list. The caller must have read both
-// after the deletion.
+// UntagAttached deletes the attached tags of the deleted manifest d. rec is the manifest's record,
+// and tags is the repository's tag list. The caller must have read both after the deletion.
 func (s *Store) UntagAttached(ctx context.Context, repository string, d digest.Digest, rec *format.Record, tags *store.List, actor string) error {
 	for _, name := range AttachedTags(d) {
 		if !tags.Has(name) {

@@ -70,8 +70,8 @@ func (s *Store) Blob(ctx context.Context, repository string, d digest.Digest) (*
 	return s.found(ctx, repository, d, link, blob)
 }
 
-// found implements the method Blob for a caller that has already read the two records: the link,
-// which makes the blob readable in the repository, and the blob's own record.
+// found implements the method Blob for a caller that has already read the two records: the link and
+// the blob's own record.
 func (s *Store) found(ctx context.Context, repository string, d digest.Digest, link, blob *format.Record) (*Blob, error) {
 	there, err := s.used(link, func() (db.Uses, error) {
 		u, err := s.db.ManifestUses(ctx, repository, d)
@@ -105,10 +105,10 @@ func (s *Store) found(ctx context.Context, repository string, d digest.Digest, l
 // used reports whether rec allows a blob to be served. rec is either the blob's record or its link
 // to a repository.
 //
-// The special case is a record that is marked for deletion (condemned), which stays for at least
-// one grace period. For the first half of that period, the blob is still served. After that, it is
-// served only if find reports that something refers to it. Even then, the record stays marked,
-// because only a push that has added its back-reference may clear the mark.
+// The special case is a condemned record, which stays for at least one grace period. For the first
+// half of that period, the blob is still served. After that, it is served only if find reports that
+// something refers to it. Even then, the record stays marked, because only a push that has added
+// its back-reference may clear the mark.
 func (s *Store) used(rec *format.Record, find func() (db.Uses, error)) (bool, error) {
 	if !db.Revivable(rec) || rec.Mtime.Time().Add(s.opt.Grace/2).After(s.opt.Now()) {
 		return db.Visible(rec) || db.Revivable(rec), nil
@@ -250,8 +250,8 @@ func (s *Store) deleteBlob(ctx context.Context, repository string, d digest.Dige
 	}
 	if err := unused(); err != nil {
 		// A concurrent push has just added a back-reference to the blob, so the deletion fails. The
-		// link that puts the blob in this repository stays marked for deletion. That is harmless,
-		// because the blob is still served while a manifest refers to it.
+		// link stays marked for deletion. That is harmless, because the blob is still served while
+		// a manifest refers to it.
 		return err
 	}
 	if rec, err = s.db.SetState(ctx, rec, format.StateTombstone, db.StepRemoved); err != nil {

@@ -249,8 +249,7 @@ func (s *Store) DeletedBy(ctx context.Context, repository string, d digest.Diges
 }
 
 // FinishDeletion completes an interrupted deletion. It removes the manifest's remaining list
-// entries, and deletes the tags that are attached to the manifest, such as sha256-HEX.sig. rec is
-// the record of the deleted manifest.
+// entries, and deletes its attached tags. rec is the record of the deleted manifest.
 func (s *Store) FinishDeletion(ctx context.Context, repository string, d digest.Digest, rec *format.Record, actor string) error {
 	m, err := db.DescribeManifest(d, rec)
 	if err != nil {
@@ -289,8 +288,8 @@ func (s *Store) unlistIfListed(ctx context.Context, repository string, d digest.
 }
 
 // unlist removes a deleted manifest from the repository's list of manifests and from its subject's
-// list of referrers. It also schedules garbage collection checks (reviews) of the blobs and child
-// manifests that the manifest referred to.
+// list of referrers. It also schedules reviews of the blobs and child manifests that the manifest
+// referred to.
 func (s *Store) unlist(ctx context.Context, repository string, d digest.Digest, rec *format.Record, actor string) error {
 	lists, err := s.unlistEntries(ctx, repository, d, rec)
 	if err != nil {
@@ -321,7 +320,7 @@ func (s *Store) cleanUpAfterDeletion(ctx context.Context, repository string, d d
 
 // unlistEntries returns the list entries that complete the deletion of a manifest. They remove the
 // manifest from the list of manifests and from its subject's list of referrers, and they schedule
-// garbage collection checks (reviews) of the objects that it referred to.
+// reviews of the objects that it referred to.
 //
 // The removals have the timestamp of the deletion, which is just above the timestamp of the deleted
 // version. They therefore cannot remove the entries of a later push, which are newer.
@@ -345,9 +344,8 @@ func (s *Store) unlistEntries(ctx context.Context, repository string, d digest.D
 	return lists, nil
 }
 
-// referenceReviews returns a review (a scheduled garbage collection check) for each blob and child
-// of the manifest rec. After the manifest is deleted, the reviews remove the objects that nothing
-// else uses.
+// referenceReviews returns a review for each blob and child of the manifest rec. After the manifest
+// is deleted, the reviews remove the objects that nothing else uses.
 func (s *Store) referenceReviews(ctx context.Context, repository string, rec *format.Record, mediaType string) (reviews []db.Review, err error) {
 	content, err := s.db.Content(ctx, rec)
 	if quorum.LostEverywhere(err) {

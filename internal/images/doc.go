@@ -24,9 +24,12 @@
 // An attached tag is named after the digest of the image that it belongs to, such as cosign's
 // sha256-HEX.sig. The attachments of an image are its referrers, and the manifests of its attached
 // tags. A mirrored manifest is one that the pull-through cache has fetched from an upstream
-// registry. A followed repository is replicated from another registry. A purge removes a manifest
-// or blob immediately and permanently. The actor of a change is the user name that is recorded for
-// it. The grace period (Options.Grace) is the time for which unreferenced and deleted data is kept.
+// registry. A followed repository is replicated from another registry, its source. The follower is
+// the task that copies it or, as the source sees it, the registry that runs this task. A
+// repository's fingerprint is a hash of its lists of manifests and tags. An evicted blob is one
+// whose content has left the disk, and is only in the S3 bucket. A purge removes a manifest or blob
+// immediately and permanently. The actor of a change is the user name that is recorded for it. The
+// grace period (Options.Grace) is the time for which unreferenced and deleted data is kept.
 //
 // # Announce, then read
 //

@@ -16,8 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Bucket gives access to evicted blobs, whose content has left the disk and is only in the S3
-// bucket. Package evict implements the interface.
+// Bucket gives access to evicted blobs. Package evict implements the interface.
 type Bucket interface {
 	// Open returns a reader for a range of an evicted blob. The range must lie within the blob.
 	Open(ctx context.Context, d digest.Digest, rec *format.Record, offset, length int64) BlobReader

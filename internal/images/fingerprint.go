@@ -19,11 +19,10 @@ import (
 // Replication to followers, the search index, and the backup all detect changes in this way. A
 // Fingerprinter is safe for concurrent use.
 //
-// A fingerprint is a hash of the repository's lists of manifests and tags. A push updates these
-// lists first and writes its records afterwards, so the fingerprint changes before the push is
-// readable. A caller that finds a list entry without its record (see db.Pending) must not store the
-// fingerprint. The record's arrival does not change the fingerprint again, so the caller would miss
-// the push.
+// A push updates the lists of manifests and tags first and writes its records afterwards, so the
+// fingerprint changes before the push is readable. A caller that finds a list entry without its
+// record (see db.Pending) must not store the fingerprint. The record's arrival does not change the
+// fingerprint again, so the caller would miss the push.
 type Fingerprinter struct {
 	store *Store
 	lists []func(repository string) string // each function returns the key of one list of a repository
@@ -68,8 +67,8 @@ func (f *Fingerprinter) Fingerprints(ctx context.Context, repositories []string)
 	return summaries, nil
 }
 
-// current returns the fingerprints (hashes of the lists) of one batch of repositories, by
-// repository name. It recomputes the fingerprints whose cached value is out of date.
+// current returns the fingerprints of one batch of repositories, by repository name. It recomputes
+// the fingerprints whose cached value is out of date.
 func (f *Fingerprinter) current(ctx context.Context, repositories []string) (map[string]cachedFingerprint, error) {
 	// Read the lists' revisions before their contents. If a list changes between the two reads, the
 	// fingerprint is cached with an outdated revision, so the next call computes it again.

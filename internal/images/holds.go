@@ -172,8 +172,8 @@ func (f *holdFinder) addTag(ctx context.Context, name string, announced format.T
 		if err != nil {
 			return err
 		}
-		// If the query pretends that the image is deleted, ignore its attached tag too (such as
-		// sha256-HEX.sig), because deleting an image also deletes that tag.
+		// If the query pretends that the image is deleted, ignore its attached tag too, because
+		// deleting an image also deletes that tag.
 		holds = holds && (exists || !f.IgnoredManifests[image])
 	}
 	if holds {

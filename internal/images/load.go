@@ -246,9 +246,9 @@ func (r *RepositoryLoader) AddManifest(ctx context.Context, m *LoadedManifest) e
 		b.append(db.ManifestsList(r.name), p.manifestEntry(ts))
 		if subject := m.Document.Subject; subject != "" {
 			b.append(db.ReferrersList(r.name, subject), p.referrerEntry(ts))
-			// Schedule a garbage collection check of this referrer, which is garbage if its subject
-			// was purged. That is the only way in which a loaded manifest can be garbage, so other
-			// manifests need no check.
+			// Schedule a review of this referrer, which is garbage if its subject was purged. That
+			// is the only way in which a loaded manifest can be garbage, so other manifests need no
+			// review.
 			review := r.store.db.ReviewEntries(now, db.Review{Kind: db.ReviewManifest, Repository: r.name, Digest: m.Digest})
 			b.append(review.List, review.Entries...)
 		}
@@ -265,9 +265,8 @@ func (r *RepositoryLoader) AddManifest(ctx context.Context, m *LoadedManifest) e
 	})
 }
 
-// addEvicted adds an evicted blob, whose content is only in the bucket, to the batch b. It queues
-// the blob's record, and the link that makes the blob readable in the repository. A record that an
-// earlier call has queued is not queued again.
+// addEvicted adds an evicted blob to the batch b. It queues the blob's record and its link. A
+// record that an earlier call has queued is not queued again.
 func (r *RepositoryLoader) addEvicted(b *batch, d digest.Digest, e *format.Evicted, ts format.Timestamp, actor string) {
 	name := db.PackDigest(d)
 	if !r.blobs[name] {

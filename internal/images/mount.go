@@ -64,8 +64,8 @@ func (s *Store) mount(
 		return nil, err
 	}
 	// If no repository has the blob, fail before Announce adds a back-reference and schedules a
-	// garbage collection check. Clients try a mount before they upload a layer, so every new layer
-	// would otherwise cause a useless check.
+	// review. Clients try a mount before they upload a layer, so every new layer would otherwise
+	// cause a useless review.
 	if source == "" {
 		return nil, fmt.Errorf("%s: %w %s", d, ErrBlobUnknown, from)
 	}

@@ -12,8 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Owner describes the source of a followed repository, that is, a repository that is replicated
-// from another registry. Only the follower, the task that copies from that source, may write to the
+// Owner describes the source of a followed repository. Only the follower may write to the
 // repository. A repository that is not followed has the zero Owner, or an Owner with Promoted set.
 type Owner struct {
 	Source     string `json:"source"`     // the name of the source in the configuration
@@ -124,9 +123,8 @@ func (s *Store) CheckWriter(ctx context.Context, repository, actor string) error
 	return o.check(repository, actor)
 }
 
-// Recheck makes the follower compare a repository with its source registry the next time that it
-// checks the source for changes. It does so by adding the repository to db.FollowedList, or by
-// renewing the existing entry. It returns the timestamp of the entry.
+// Recheck queues the repository for the follower's next pass, and returns the timestamp of its new
+// or renewed entry in db.FollowedList.
 func (s *Store) Recheck(ctx context.Context, repository string) (format.Timestamp, error) {
 	ctx, cancel := s.db.DetachFreeing(ctx)
 	defer cancel()

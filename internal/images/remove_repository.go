@@ -162,9 +162,9 @@ type remover struct {
 	startedAt   format.Timestamp // content that is pushed after this time is kept
 	listed      *store.List      // the tag list as it was when the removal began
 	mu          sync.Mutex       // guards result and countedAttached, and serializes the calls of Found
-	// countedAttached holds the attached tags, such as sha256-HEX.sig, that were already counted.
-	// Such a tag is found twice: when the image that it is named after is deleted, and when the
-	// manifest that it points to is deleted.
+	// countedAttached holds the attached tags that were already counted. Such a tag is found twice:
+	// when the image that it is named after is deleted, and when the manifest that it points to is
+	// deleted.
 	countedAttached map[string]bool
 }
 
@@ -287,7 +287,7 @@ func (r *remover) removeManifest(ctx context.Context, e format.ListEntry, indexe
 }
 
 // tagsOf lists the tags that are deleted with a manifest: the tags that point to it, and its
-// attached tags, which are named after its digest, such as sha256-HEX.sig.
+// attached tags.
 func (r *remover) tagsOf(ctx context.Context, d digest.Digest) (tags []RemovedItem, err error) {
 	names, err := r.db.CurrentTags(ctx, r.Repository, d)
 	if err != nil {

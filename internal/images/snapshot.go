@@ -132,7 +132,7 @@ func (s *Snapshot) Damaged(ctx context.Context) (bool, error) {
 	return list.Damaged(), err
 }
 
-// TagSnapshot is the state of a tag in a Snapshot, which is a point-in-time view of the registry.
+// TagSnapshot is the state of a tag in a Snapshot.
 type TagSnapshot struct {
 	Name string
 	// States holds the tag's state at the time of the snapshot, followed by its earlier states,

@@ -14,9 +14,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// FollowerHeader is the HTTP header that marks the requests of a follower, that is, another
-// registry that replicates from this registry. Such requests do not count as pulls, and are never
-// answered from stale data.
+// FollowerHeader is the HTTP header that marks the requests of a follower. Such requests do not
+// count as pulls, and are never answered from stale data.
 const FollowerHeader = "Elliptics-Follower"
 
 // Summary is a page of the repositories that a registry offers to a follower.

@@ -395,8 +395,8 @@ func wasInRepository(r db.Reference, formerLink *format.Record, manifestDeletedA
 }
 
 // restoreAttached restores the attachments of the deleted manifest d: its referrers, and the
-// manifests of its attached tags, such as sha256-HEX.sig. It skips attachments that were deleted
-// before d. The argument subject is the record of d.
+// manifests of its attached tags. It skips attachments that were deleted before d. The argument
+// subject is the record of d.
 func (u *undeletion) restoreAttached(ctx context.Context, d digest.Digest, subject *format.Record) error {
 	referrers, err := u.records.List(ctx, db.ReferrersList(u.request.Repository, d))
 	if err != nil {
@@ -454,8 +454,7 @@ func (u *undeletion) tagsDeletedWith(ctx context.Context, d digest.Digest, rec *
 }
 
 // DeletedTags returns the tags that were deleted together with the manifest d and have not been set
-// again since. The result includes the manifest's attached tags, which are named after its digest,
-// such as sha256-HEX.sig.
+// again since. The result includes the manifest's attached tags.
 func (s *Store) DeletedTags(ctx context.Context, repository string, d digest.Digest) (names []string, err error) {
 	rec, err := s.records.Read(ctx, db.ManifestKey(repository, d))
 	if err != nil || !db.Restorable(rec) {

@@ -50,8 +50,7 @@ func (c *Table) Parts() []Part {
 	return parts
 }
 
-// Kinds returns the names of all kinds of facts (backed-up data other than images), such as
-// "tokens".
+// Kinds returns the names of all kinds of facts, such as "tokens".
 func (c *Table) Kinds() []string { return kinds.Names() }
 
 // divideByAge sorts the manifests and tags by the time of their last change, and cuts that sequence

@@ -11,10 +11,10 @@ import (
 // manifest to the repository's list of manifests.
 //
 // A concurrent RemoveIfEmpty cannot make the repository disappear from the catalog. RemoveIfEmpty
-// appends a fence (a timestamp marker) to the list of manifests, and then checks that the list is
-// empty. If it sees the new manifest, it stops. If it does not, it drops the catalog entry with the
-// fence's timestamp. In that case, AddToCatalog is certain to see the fence, and adds a catalog
-// entry with a newer timestamp, which wins.
+// appends a fence to the list of manifests, and then checks that the list is empty. If it sees the
+// new manifest, it stops. If it does not, it drops the catalog entry with the fence's timestamp. In
+// that case, AddToCatalog is certain to see the fence, and adds a catalog entry with a newer
+// timestamp, which wins.
 func (db *DB) AddToCatalog(ctx context.Context, repository string) error {
 	var manifests, catalog *store.List
 	err := Concurrently(

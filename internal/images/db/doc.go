@@ -11,6 +11,7 @@
 // deletion, but a push can still revive it. A ledger is the list of everything that counts towards
 // a quota, and a Claim reserves quota in a ledger. A fence is a list entry that holds only a
 // timestamp. A purge removes content immediately, without the usual grace period (Options.Grace).
+// Package images defines back-references, and package running defines environments.
 //
 // The package also parses manifests and indexes in the formats of the OCI image specification and
 // of Docker's schema 2.

@@ -192,14 +192,14 @@ const ImportedList = "imported:"
 // an entry is the key of the purged record. The entry stays even if the content is pushed again.
 //
 // Earlier releases did not write this list. images.Store.ListEarlierPurges adds their purges, and
-// then appends a fence (a timestamp marker) to mark the list as complete.
+// then appends a fence to mark the list as complete.
 const PurgedList = "purged:"
 
 // RetentionPauseKey is the key of the record whose Mtime is when retention was last paused.
 const RetentionPauseKey = "retention-pause:"
 
-// RunningList is the key of the list that records which images are running in each deployment
-// environment, such as a Kubernetes cluster. Package running defines its entries.
+// RunningList is the key of the list that records which images are running in each environment.
+// Package running defines its entries.
 const RunningList = "running:"
 
 // FollowStatusKey returns the key under which the follower of a source registry stores its lease

@@ -21,9 +21,9 @@ import (
 )
 
 // A ledger lists the items (blobs, manifests, and tags) that count towards a quota, with their
-// sizes. A request that adds an item first appends a claim, which is a reservation with a unique
-// name. It then reads the ledger, and proceeds only if the total is within the quota. Concurrent
-// requests cannot exceed the quota together, because the last one to read sees all their claims.
+// sizes. A request that adds an item first appends a claim with a unique name. It then reads the
+// ledger, and proceeds only if the total is within the quota. Concurrent requests cannot exceed the
+// quota together, because the last one to read sees all their claims.
 //
 // Once the item exists, a permanent entry replaces the claim. The entry has the same timestamp as
 // the item's record. If the item was deleted and pushed again, a delayed removal of the old entry
@@ -49,8 +49,8 @@ const (
 	ItemTag      itemKind = 't'
 )
 
-// ClaimSeparator is used in the ledger entry of a quota reservation (a Claim). It separates the
-// name of the blob, manifest, or tag from the ID of the reservation.
+// ClaimSeparator is used in the ledger entry of a Claim. It separates the name of the blob,
+// manifest, or tag from the ID of the claim.
 const ClaimSeparator = "\x00"
 
 // Entry returns the name under which a quota ledger lists this blob, manifest, or tag. For a blob
@@ -79,8 +79,8 @@ func CountKey(name string) string {
 }
 
 // ParseItem parses the name of a quota ledger entry, and returns the blob, manifest, or tag that
-// the entry counts. If the entry is only a reservation (a Claim), ParseItem also returns the
-// claim's ID. For any other entry, that ID is "".
+// the entry counts. If the entry is only a Claim, ParseItem also returns the claim's ID. For any
+// other entry, that ID is "".
 func ParseItem(name string) (i QuotaItem, claim string, ok bool) {
 	if name == "" {
 		return i, "", false
@@ -105,14 +105,14 @@ func ParseItem(name string) (i QuotaItem, claim string, ok bool) {
 	return i, "", false
 }
 
-// LedgerList returns the key of the ledger that lists everything that counts towards the quotas of
-// a scope. A scope is one repository, or all repositories below a prefix.
+// LedgerList returns the key of the ledger for the quotas of a scope. A scope is one repository, or
+// all repositories below a prefix.
 func LedgerList(s *policy.Scope) string {
 	return "ledger:" + s.String()
 }
 
-// ClaimID returns the ID of the quota reservation (Claim) in the name of a ledger entry, or "" if
-// the entry is not a reservation.
+// ClaimID returns the ID of the Claim in the name of a ledger entry, or "" if the entry is not a
+// claim.
 func ClaimID(name string) string {
 	_, id, _ := strings.Cut(name[min(len(name), len(CountKey(name))):], ClaimSeparator)
 	if itemKind(name[0]) == ItemTag {
@@ -124,8 +124,8 @@ func ClaimID(name string) string {
 // Tally is the usage of a quota: the total size in bytes, and the number of tags.
 type Tally struct{ Bytes, Tags int64 }
 
-// Count returns the totals of a ledger. An entry that is a claim (a reservation by a push in
-// progress) counts only if includeClaim returns true for it.
+// Count returns the totals of a ledger. An entry that is a claim counts only if includeClaim
+// returns true for it.
 func Count(list *store.List, includeClaim func(name, claim string) bool) (sum Tally) {
 	last, size := "", int64(0)
 	for e := range list.All() {

@@ -191,8 +191,8 @@ func (db *DB) Reconcile(ctx context.Context, scope *policy.Scope) error {
 }
 
 // LedgerCorrection checks the entry e of a quota ledger, and returns the list entries that correct
-// it. An entry needs a correction if its blob, manifest, or tag does not exist, or if it is a
-// reservation (a claim) that has expired. The result is empty if e is valid.
+// it. An entry needs a correction if its blob, manifest, or tag does not exist, or if it is a claim
+// that has expired. The result is empty if e is valid.
 func (db *DB) LedgerCorrection(ctx context.Context, e *format.ListEntry) (changes []format.ListEntry, err error) {
 	t, id, ok := ParseItem(e.Name)
 	young := e.Timestamp.Time().Add(ClaimTTL).After(db.opt.Now())

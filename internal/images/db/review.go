@@ -98,8 +98,8 @@ func (db *DB) ScheduleReviews(ctx context.Context, ts format.Timestamp, reviews 
 	return db.records.AppendAll(ctx, db.ReviewEntries(ts, reviews...))
 }
 
-// ReviewEntries returns the list entries that schedule one or more garbage collection checks
-// (reviews), so that the caller can write them together with other entries.
+// ReviewEntries returns the list entries that schedule one or more reviews, so that the caller can
+// write them together with other entries.
 func (db *DB) ReviewEntries(ts format.Timestamp, reviews ...Review) store.Entries {
 	entries := make([]format.ListEntry, 0, len(reviews))
 	for i := range reviews {

@@ -57,8 +57,8 @@ func Visible(r *format.Record) bool {
 	return r != nil && (r.State == format.StateLive || r.State == format.StateDeleting)
 }
 
-// Revivable reports whether a blob or link is condemned: it is marked for deletion but intact, so a
-// push can revive it.
+// Revivable reports whether a blob or link is condemned. It is then intact, so a push can revive
+// it.
 func Revivable(r *format.Record) bool { return r != nil && r.State == format.StateCondemned }
 
 // Unreadable reports whether a record's content is unreadable because none of the groups has a

@@ -262,7 +262,7 @@ func (db *DB) RemoveTagName(ctx context.Context, repository string, e format.Lis
 
 // DeletedWith reports whether the tag was deleted together with the manifest d. rec is the record
 // of that deleted manifest. If ok is true, before is the digest that the tag last pointed to. It
-// differs from d for an attached tag, such as a cosign signature of d.
+// differs from d for an attached tag of d.
 func (t *Tag) DeletedWith(d digest.Digest, rec *format.Record) (before digest.Digest, ok bool) {
 	version := DeletedVersion(rec)
 	if t.Digest != "" || t.With != d || len(t.History) == 0 {

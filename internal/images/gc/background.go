@@ -61,8 +61,8 @@ func (c *Collector) InitCursors(ctx context.Context) {
 func (c *Collector) initCursors(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, lastRunTimeout)
 	defer cancel()
-	// The storage is new if it has no cursor (the collector's record of its progress), no shared
-	// secret (created by the first server), and no repository (created by the first manifest).
+	// The storage is new if it has no cursor, no shared secret (created by the first server), and
+	// no repository (created by the first manifest).
 	found, err := c.records.ReadAll(ctx, db.CollectorCursorKey, db.SharedSecretKey)
 	if err != nil || slices.ContainsFunc(found, func(rec *format.Record) bool { return rec != nil }) {
 		return err

@@ -34,8 +34,8 @@ type CollectOptions struct {
 type Collected struct {
 	Result
 	Chunks int // the number of chunks removed from the trash
-	// Waiting counts the reviews (scheduled checks for garbage) that are not due yet. First and
-	// Last are the earliest and latest times at which they become due.
+	// Waiting counts the reviews that are not due yet. First and Last are the earliest and latest
+	// times at which they become due.
 	Waiting     int
 	First, Last time.Time
 	// FreeBy is the time by which the deleted but still restorable images will have released their
@@ -45,9 +45,9 @@ type Collected struct {
 	Unfinished []UnfinishedUpload
 }
 
-// Collect applies the retention rules, runs the reviews (scheduled checks for garbage) that are
-// due, and empties the trash. After an error, the result describes the steps that were completed.
-// If the error wraps store.ErrSkipped, all steps have run.
+// Collect applies the retention rules, runs the reviews that are due, and empties the trash. After
+// an error, the result describes the steps that were completed. If the error wraps
+// store.ErrSkipped, all steps have run.
 func (c *Collector) Collect(ctx context.Context, opt CollectOptions) (done Collected, err error) {
 	opt.Stage(StageRetention)
 	if err := c.awaitPulls(ctx); err != nil {

@@ -11,7 +11,7 @@ import (
 // Options configure background garbage collection. The zero value of each field selects its
 // default.
 type Options struct {
-	// Rate is the maximum number of reviews (checks of one object) per second. Default: unlimited.
+	// Rate is the maximum number of reviews per second. Default: unlimited.
 	Rate int
 	// Window restricts garbage collection to certain times. It returns the time left in the current
 	// collection window, or 0 outside of a window. An unfinished run continues in the next window.

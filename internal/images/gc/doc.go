@@ -7,10 +7,9 @@
 // schedules a review: a later check of that list (db.DB.ScheduleReviews). Each run of the collector
 // executes the reviews that are due.
 //
-// Blobs and links are removed in two phases. (A link is the record that makes a blob readable in
-// one repository.) The first review that finds the object unreferenced condemns it, that is, marks
-// it for deletion. A second review follows a grace period later. If the object is still
-// unreferenced, that review replaces it with a tombstone.
+// Blobs and links are removed in two phases. The first review that finds the object unreferenced
+// condemns it. A second review follows a grace period later. If the object is still unreferenced,
+// that review replaces it with a tombstone.
 //
 // The package also uses these terms:
 //
@@ -18,5 +17,11 @@
 //     deleted manifest can be restored.
 //   - To erase a deleted manifest is to remove its content, so that it can no longer be restored.
 //   - An immediate run (RunOptions.Now) does not wait for grace periods.
-//   - A purge removes one manifest or blob without a grace period.
+//   - An orphan is an untagged manifest that belonged to a deleted index or image, and that nothing
+//     else refers to.
+//   - A suspect is a blob that may be garbage.
+//   - The cursor is the collector's record of its progress.
+//
+// Package db defines links, condemned records, and purges. Package images defines attached tags,
+// and package running defines environments.
 package gc

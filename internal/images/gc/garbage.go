@@ -46,10 +46,9 @@ func (c *Collector) WeightedGarbage(ctx context.Context, weight Weight) (Garbage
 	return c.garbage(ctx, weight, db.MaxShortHashes, true)
 }
 
-// garbage measures unreferenced data by examining the objects that have a pending review (a
-// scheduled check for garbage). To limit memory, it splits the objects by hash into partitions of
-// about partitionReviews reviews each. If exact is false, it measures only the first partition and
-// extrapolates.
+// garbage measures unreferenced data by examining the objects that have a pending review. To limit
+// memory, it splits the objects by hash into partitions of about partitionReviews reviews each. If
+// exact is false, it measures only the first partition and extrapolates.
 func (c *Collector) garbage(ctx context.Context, weight Weight, partitionReviews int, exact bool) (Garbage, error) {
 	pending := 0
 	if err := c.EachPendingReview(ctx, nil, func(db.Review) error { pending++; return nil }); err != nil {
@@ -180,8 +179,8 @@ type suspect struct {
 	needed bool
 }
 
-// addBlobs examines the blobs that the given reviews (scheduled checks for garbage) name, and adds
-// the blobs that no image needs to the garbage total.
+// addBlobs examines the blobs that the given reviews name, and adds the blobs that no image needs
+// to the garbage total.
 func (w *garbageSum) addBlobs(ctx context.Context, reviews []db.Review) error {
 	keys := make([]string, len(reviews))
 	for i, review := range reviews {
@@ -219,9 +218,9 @@ func (w *garbageSum) addBlobs(ctx context.Context, reviews []db.Review) error {
 	return err
 }
 
-// examineNextLinks checks one more repository for each suspect (a blob that may be garbage), by
-// popping the first entry of suspect.links. It marks the blob as needed if a manifest in that
-// repository refers to the blob, or if such a manifest may be about to arrive.
+// examineNextLinks checks one more repository for each suspect, by popping the first entry of
+// suspect.links. It marks the blob as needed if a manifest in that repository refers to the blob,
+// or if such a manifest may be about to arrive.
 func (w *garbageSum) examineNextLinks(ctx context.Context, suspects []*suspect) error {
 	keys := make([]string, len(suspects))
 	for i, c := range suspects {

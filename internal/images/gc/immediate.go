@@ -81,8 +81,8 @@ func (r *collection) collectNow(ctx context.Context) error {
 	})
 }
 
-// eachReview calls f once for each pending review (a scheduled check for garbage) of the given
-// kind. It skips the reviews whose blob or manifest is certainly still in use.
+// eachReview calls f once for each pending review of the given kind. It skips the reviews whose
+// blob or manifest is certainly still in use.
 func (r *collection) eachReview(ctx context.Context, kind db.ReviewKind, f func(db.Review) error) error {
 	clear(r.seen)
 	batch := &batcher{size: reviewBatch, process: func(reviews []db.Review) error {
@@ -161,7 +161,7 @@ func (r *collection) staysRestorable(ctx context.Context, repository string, d d
 // spared reports whether a deleted manifest must stay restorable even during collectNow, which
 // ignores grace periods. There are three such cases:
 //   - The manifest was deleted after collectNow started.
-//   - A deployment, such as a Kubernetes cluster, reports the image as running.
+//   - An environment reports the image as running.
 //   - A retention rule deleted the manifest, and r.sparesExpired is set. The deletion was
 //     automatic, so users need time to notice it.
 func (r *collection) spared(ctx context.Context, repository string, d digest.Digest, rec *format.Record) (bool, error) {

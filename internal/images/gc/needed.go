@@ -11,12 +11,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// This file is the fast path for reviews, the scheduled checks of whether an object is garbage.
-// Every pushed object is reviewed once, and nearly all reviews find that the object is still in
-// use. Such a review takes only a few small reads, so this file batches the reads of many reviews.
+// This file is the fast path for reviews. Every pushed object is reviewed once, and nearly all
+// reviews find that the object is still in use. Such a review takes only a few small reads, so this
+// file batches the reads of many reviews.
 
 const (
-	// reviewBatch is the number of reviews (checks for garbage) whose records are read together.
+	// reviewBatch is the number of reviews whose records are read together.
 	reviewBatch = 128
 	// maxBackrefsRead limits how many back-references areNeeded examines to confirm that an object
 	// is still in use. It examines the newest back-references first.
@@ -37,8 +37,8 @@ type subject struct {
 	tags []string
 }
 
-// countReviews adds the number of reviews (scheduled checks for garbage) of the given hour to the
-// total that the progress report shows. It ignores errors, because runHour will report them.
+// countReviews adds the number of reviews of the given hour to the total that the progress report
+// shows. It ignores errors, because runHour will report them.
 func (r *collection) countReviews(ctx context.Context, hour int64) {
 	for shard := range db.ReviewShards {
 		if list, err := r.records.ListEverywhere(ctx, db.ReviewList(hour, shard)); err == nil {
@@ -47,7 +47,7 @@ func (r *collection) countReviews(ctx context.Context, hour int64) {
 	}
 }
 
-// reviewAll executes the given reviews (scheduled checks for garbage), which must be due.
+// reviewAll executes the given reviews, which must be due.
 func (r *collection) reviewAll(ctx context.Context, due []db.Review) error {
 	needed := r.areNeeded(ctx, due)
 	for i, review := range due {
@@ -68,9 +68,9 @@ func (r *collection) reviewAll(ctx context.Context, due []db.Review) error {
 	return nil
 }
 
-// areNeeded reports, for each review (a scheduled check for garbage), whether its blob or manifest
-// is certainly still referenced, so that the review can be skipped. It is conservative: it reports
-// true only if all groups have the same records and none of these records is marked for deletion.
+// areNeeded reports, for each review, whether its blob or manifest is certainly still referenced,
+// so that the review can be skipped. It is conservative: it reports true only if all groups have
+// the same records and none of these records is marked for deletion.
 func (r *collection) areNeeded(ctx context.Context, reviews []db.Review) []bool {
 	needed := make([]bool, len(reviews))
 	subjects := make([]*subject, len(reviews))

@@ -12,10 +12,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// EachPendingReview calls f for each review (scheduled check for garbage) that no run has executed
-// yet. If kinds is not nil, it passes only reviews of these kinds. It may pass a review more than
-// once. It holds at most one list of reviews in memory, because a list can have a hundred thousand
-// entries while a large registry is imported.
+// EachPendingReview calls f for each review that no run has executed yet. If kinds is not nil, it
+// passes only reviews of these kinds. It may pass a review more than once. It holds at most one
+// list of reviews in memory, because a list can have a hundred thousand entries while a large
+// registry is imported.
 func (c *Collector) EachPendingReview(ctx context.Context, kinds []db.ReviewKind, f func(db.Review) error) error {
 	return (&collection{Collector: c, now: c.opt.Now()}).eachPendingReview(ctx, kinds, f)
 }
@@ -52,8 +52,7 @@ func (r *collection) eachPendingReview(ctx context.Context, kinds []db.ReviewKin
 	return nil
 }
 
-// eachReviewDueIn calls f for the reviews (scheduled checks for garbage) of the given kinds that
-// are due in the given hour.
+// eachReviewDueIn calls f for the reviews of the given kinds that are due in the given hour.
 func (r *collection) eachReviewDueIn(ctx context.Context, hour int64, kinds []db.ReviewKind, f func(db.Review) error) error {
 	return r.eachEntryDueIn(ctx, hour, kinds, func(_ format.ListEntry, review db.Review) error { return f(review) })
 }
@@ -86,8 +85,7 @@ func (r *collection) eachEntryDueIn(ctx context.Context, hour int64, kinds []db.
 	return nil
 }
 
-// batcher collects reviews (scheduled checks for garbage), so that the records of many reviews are
-// read with one request.
+// batcher collects reviews, so that the records of many reviews are read with one request.
 type batcher struct {
 	size    int // the number of reviews in a full batch
 	process func([]db.Review) error
@@ -112,8 +110,8 @@ func (b *batcher) flush() error {
 	return b.process(reviews)
 }
 
-// recordReader returns a batcher for reviews (scheduled checks for garbage) of manifests or
-// uploads. The batcher reads their records in batches, and calls f with each review and its record.
+// recordReader returns a batcher for reviews of manifests or uploads. The batcher reads their
+// records in batches, and calls f with each review and its record.
 func (c *Collector) recordReader(ctx context.Context, f func(db.Review, *format.Record)) *batcher {
 	return &batcher{size: store.BulkReads, process: func(reviews []db.Review) error {
 		keys := make([]string, len(reviews))
@@ -132,9 +130,8 @@ func (c *Collector) recordReader(ctx context.Context, f func(db.Review, *format.
 	}}
 }
 
-// Pending counts the reviews (scheduled checks for garbage) that are not due yet. If found is not
-// nil, Pending also reads their objects, and calls found for each restorable manifest and
-// unfinished upload.
+// Pending counts the reviews that are not due yet. If found is not nil, Pending also reads their
+// objects, and calls found for each restorable manifest and unfinished upload.
 func (c *Collector) Pending(ctx context.Context, found func(Decision)) (reviews int, first, last time.Time, err error) {
 	r := &collection{Collector: c, report: found, seen: make(map[string]bool), now: c.opt.Now()}
 	manifests := c.recordReader(ctx, func(review db.Review, rec *format.Record) {
@@ -174,9 +171,9 @@ func (c *Collector) Pending(ctx context.Context, found func(Decision)) (reviews 
 	return reviews, first, last, cmp.Or(uploads.flush(), manifests.flush())
 }
 
-// LastReviewDue returns when the last pending review (scheduled check for garbage) becomes due, or
-// the zero time if all reviews are already due. It is cheaper than Pending, because it searches
-// backward from the latest hour, and stops at the first review that it finds.
+// LastReviewDue returns when the last pending review becomes due, or the zero time if all reviews
+// are already due. It is cheaper than Pending, because it searches backward from the latest hour,
+// and stops at the first review that it finds.
 func (c *Collector) LastReviewDue(ctx context.Context) (time.Time, error) {
 	r, found := &collection{Collector: c, now: c.opt.Now()}, errors.New("found a review")
 	for hour := c.db.NextReviewHour(); hour > db.HourOf(r.now); hour-- {

@@ -258,7 +258,7 @@ func (p *purge) eraseManifest(ctx context.Context, rec *format.Record) ([]db.Ref
 			return nil, err
 		}
 	}
-	// The manifest's attached tags, such as sha256-HEX.sig, are deleted with it.
+	// The manifest's attached tags are deleted with it.
 	for _, name := range images.AttachedTags(d) {
 		if t, err := p.db.ReadTag(ctx, repository, name); err != nil {
 			return nil, err
@@ -349,8 +349,8 @@ func (p *purge) delete(ctx context.Context) error {
 // digest is returned as user.
 func (p *purge) blob(ctx context.Context, d digest.Digest) (user string, err error) {
 	repository := p.request.Repository
-	// Schedule a review (a later check by garbage collection) of the blob in this repository, so
-	// that garbage collection completes the purge if it is interrupted.
+	// Schedule a review of the blob in this repository, so that garbage collection completes the
+	// purge if it is interrupted.
 	if err := p.db.ScheduleReviews(ctx, p.records.Now(), db.Review{Kind: db.ReviewLink, Repository: repository, Digest: d}); err != nil {
 		return "", err
 	}
@@ -385,8 +385,8 @@ func (p *purge) markPurged(ctx context.Context, key string) error {
 
 // removeBlob removes a blob from the repository, and removes the blob's content if no other
 // repository has it. If the blob is still needed, it stays, and the result user names what needs
-// it. The caller must ensure that a review (a check for garbage) of the blob is scheduled, so that
-// garbage collection finishes the removal if it is interrupted.
+// it. The caller must ensure that a review of the blob is scheduled, so that garbage collection
+// finishes the removal if it is interrupted.
 func (p *purge) removeBlob(ctx context.Context, d digest.Digest) (user string, err error) {
 	repository := p.request.Repository
 	user, err = p.condemnAndErase(ctx, db.LinkKey(repository, d), func() (db.Uses, error) {
@@ -463,9 +463,8 @@ func (p *purge) removeContent(ctx context.Context, d digest.Digest) error {
 	return nil
 }
 
-// mayReturn reports whether an undelete may still restore a removed link (the record that makes a
-// blob part of a repository). If so, the blob's content must be kept. Only evictions and FreeQuota
-// keep content for an undelete, so mayReturn is false for any other purge.
+// mayReturn reports whether an undelete can still restore the link, so that the blob's content must
+// be kept. Only evictions and FreeQuota allow that.
 func (p *purge) mayReturn(link *format.Record) bool {
 	return (p.evicts || p.only != nil) && link.Attrs[db.AttrPurged] == nil && p.db.RestorableUntil(link).After(p.now)
 }
@@ -515,8 +514,8 @@ func (p *purge) currentUses(ctx context.Context, list string, needs func(user st
 var ErrPushInProgress = errors.New("a push or undelete that needs a blob may be in progress")
 
 // condemnAndErase permanently removes a record from all groups, unless it is referenced. It calls
-// find to check for references both before and after it condemns the record (marks it for
-// deletion). If find reports a reference, the record stays, and that reference is returned as user.
+// find to check for references both before and after it condemns the record. If find reports a
+// reference, the record stays, and that reference is returned as user.
 func (p *purge) condemnAndErase(ctx context.Context, key string, find func() (db.Uses, error)) (user string, err error) {
 	unused := func() (bool, error) {
 		u, err := find()

@@ -172,8 +172,8 @@ func (r *retainer) run(ctx context.Context) (err error) {
 const maxConcurrentTags = 16
 
 // readCandidates fills r.tags with the tags that the retention rules may delete. It omits immutable
-// tags and attached tags (such as cosign signatures), so these tags do not count towards the number
-// of newest tags that a rule keeps.
+// tags and attached tags, so these tags do not count towards the number of newest tags that a rule
+// keeps.
 func (r *retainer) readCandidates(ctx context.Context) error {
 	list, err := r.records.List(ctx, db.TagsList(r.repository))
 	if err != nil {
@@ -276,7 +276,7 @@ func (r *retainer) renewed(ctx context.Context, tag string) (bool, error) {
 
 // expire deletes expired tags together with their manifest d, and reports each deleted tag. If
 // another tag, an index, or a subject keeps the manifest, expire deletes only the tags. It deletes
-// nothing if a deployment, such as a Kubernetes cluster, reports the image as running.
+// nothing if an environment reports the image as running.
 func (r *retainer) expire(ctx context.Context, d digest.Digest, tags []Expired) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)

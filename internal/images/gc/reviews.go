@@ -88,8 +88,7 @@ func (r *collection) neededByManifest(ctx context.Context, repository string) fu
 }
 
 // reviewLink removes a blob from a repository if no manifest of that repository needs it. This
-// takes two reviews. The first marks the link (the record that makes the blob part of the
-// repository) for deletion, and the second removes the link.
+// takes two reviews. The first condemns the link, and the second removes the link.
 func (r *collection) reviewLink(ctx context.Context, review db.Review) error {
 	rec, err := r.records.ReadEverywhere(ctx, db.LinkKey(review.Repository, review.Digest))
 	if err != nil {
@@ -126,8 +125,8 @@ func (r *collection) reviewLink(ctx context.Context, review db.Review) error {
 	}
 	r.Links++
 	r.reportDecision(Removed, review, 0, time.Time{})
-	// This repository may have been the last one that contained the blob, so schedule a review (a
-	// check for garbage) of the blob itself.
+	// This repository may have been the last one that contained the blob, so schedule a review of
+	// the blob itself.
 	if err := r.db.ScheduleReviews(ctx, r.records.Now(), db.Review{Kind: db.ReviewBlob, Digest: review.Digest}); err != nil {
 		return err
 	}
@@ -183,9 +182,8 @@ func (r *collection) reviewBlob(ctx context.Context, review db.Review) error {
 	return r.remove(ctx, rec)
 }
 
-// reviewManifest deletes a manifest if it is an orphan, that is, if it is untagged and its index or
-// subject was deleted. If the manifest is already deleted, reviewManifest erases its content once
-// the grace period has passed.
+// reviewManifest deletes a manifest if it is an orphan. If the manifest is already deleted,
+// reviewManifest erases its content once the grace period has passed.
 func (r *collection) reviewManifest(ctx context.Context, review db.Review) error {
 	rec, err := r.records.ReadEverywhere(ctx, db.ManifestKey(review.Repository, review.Digest))
 	if err != nil || rec == nil {
@@ -253,12 +251,11 @@ func (r *collection) reportManifest(review db.Review) {
 }
 
 // manifestNeeded reports whether a manifest must be kept. Every manifest is needed except an
-// orphan. An orphan belonged to an index or image that has been deleted, and nothing else refers to
-// it.
+// orphan.
 //
 // For an orphan, the second result (later) is true if its deletion must wait for another review.
-// This is the case if a push in progress or an undelete may make the orphan needed again, or if a
-// deployment, such as a Kubernetes cluster, reports it as running.
+// This is the case if a push in progress or an undelete may make the orphan needed again, or if an
+// environment reports it as running.
 func (r *collection) manifestNeeded(ctx context.Context, review db.Review, rec *format.Record) (needed, later bool, err error) {
 	h, err := r.images.Holds(ctx, images.HoldQuery{Repository: review.Repository, Digest: review.Digest, Record: rec, Everywhere: true})
 	if err != nil || !h.Orphaned {

@@ -40,8 +40,7 @@ type Result struct {
 	Awaited db.AwaitedBlobs
 }
 
-// RunOptions configure a run. The zero value executes all reviews (scheduled checks for garbage)
-// that are due.
+// RunOptions configure a run. The zero value executes all reviews that are due.
 type RunOptions struct {
 	// DryRun discards the changes of the run. The run reports the same results as a real run would.
 	DryRun bool
@@ -51,7 +50,7 @@ type RunOptions struct {
 	// IncludeExpired applies only if Now is true. It makes the run also remove the images that
 	// retention rules deleted. Otherwise, these images remain restorable for their grace period.
 	IncludeExpired bool
-	// Rate is the maximum number of reviews (checks of one object) per second; 0 means no limit.
+	// Rate is the maximum number of reviews per second; 0 means no limit.
 	Rate int
 	// Found, if not nil, is called for each object that is removed, condemned, or kept for now.
 	Found func(Decision)
@@ -112,11 +111,10 @@ type collection struct {
 	done, all int                 // the numbers of finished and of due reviews, for progress
 }
 
-// Run executes the reviews (scheduled checks for garbage) that are due, and removes unreferenced
-// data. Clients may push and pull meanwhile, and several registries may call Run concurrently. Run
-// removes nothing if a group does not answer, or if records are still being rebalanced between the
-// nodes of a group. Its cost depends on the number of pushes and deletions, not on the size of the
-// registry.
+// Run executes the reviews that are due, and removes unreferenced data. Clients may push and pull
+// meanwhile, and several registries may call Run concurrently. Run removes nothing if a group does
+// not answer, or if records are still being rebalanced between the nodes of a group. Its cost
+// depends on the number of pushes and deletions, not on the size of the registry.
 //
 // Reviews are stored in lists, by the hour in which they are due. Each list is executed in that
 // hour. To catch reviews that arrived late, the list is executed again after a grace period plus
@@ -193,9 +191,9 @@ func (c *Collector) run(ctx context.Context, opt RunOptions) (Result, error) {
 	return r.Result, cmp.Or(err, r.skips.Err())
 }
 
-// reviewCursor records the progress of the collector. Reviews (scheduled checks for garbage) are
-// stored by the hour in which they are due. Each hour is processed twice: when it is due, and again
-// later to catch reviews that were added late.
+// reviewCursor records the progress of the collector. Reviews are stored by the hour in which they
+// are due. Each hour is processed twice: when it is due, and again later to catch reviews that were
+// added late.
 type reviewCursor struct {
 	// due is the last hour that has been processed at least once. All hours before final have been
 	// processed twice.
@@ -256,14 +254,14 @@ func (r *collection) writeCursor(ctx context.Context, c reviewCursor) error {
 	return err
 }
 
-// reviewHours yields the hours in the given range for which reviews (checks for garbage) may be
-// scheduled. At least requiredGroups groups must answer.
+// reviewHours yields the hours in the given range for which reviews may be scheduled. At least
+// requiredGroups groups must answer.
 func (c *Collector) reviewHours(ctx context.Context, requiredGroups int, from, to int64) iter.Seq2[int64, error] {
 	return c.records.Hours(ctx, requiredGroups, max(from, format.FirstHour(db.HourOf(c.opt.Now()))), to, db.ReviewLists)
 }
 
-// runHour executes the reviews (scheduled checks for garbage) that are due in the given hour. If
-// removeLists is true, it then removes the lists that store these reviews.
+// runHour executes the reviews that are due in the given hour. If removeLists is true, it then
+// removes the lists that store these reviews.
 func (r *collection) runHour(ctx context.Context, hour int64, removeLists bool) error {
 	for shard := range db.ReviewShards {
 		name := db.ReviewList(hour, shard)
@@ -316,8 +314,8 @@ func (r *collection) wait(ctx context.Context) error {
 	return r.rate.Wait(ctx)
 }
 
-// maxSeen limits how many executed reviews (checks for garbage) a run remembers in order to skip
-// duplicates. Repeating a review does no harm.
+// maxSeen limits how many executed reviews a run remembers in order to skip duplicates. Repeating a
+// review does no harm.
 const maxSeen = 100_000
 
 func (r *collection) markSeen(key string) {
@@ -372,13 +370,12 @@ func (r *collection) postpone(ctx context.Context, review db.Review) error {
 	return r.reschedule(ctx, review)
 }
 
-// reschedule schedules the same review (a check for garbage) again, one grace period later.
+// reschedule repeats the review after one grace period.
 func (r *collection) reschedule(ctx context.Context, review db.Review) error {
 	return r.db.ScheduleReviews(ctx, r.records.Now(), review)
 }
 
-// nextReview returns the time at which a review (a check for garbage) will be due if it is
-// scheduled now.
+// nextReview returns the time at which a review will be due if it is scheduled now.
 func (r *collection) nextReview() time.Time { return format.StartOfHour(r.db.NextReviewHour()) }
 
 // reportDecision tells the run's caller, through RunOptions.Found, whether an object was removed,
@@ -406,7 +403,7 @@ func (r *collection) reportDecision(done string, review db.Review, bytes int64, 
 }
 
 // FreeBy returns the time by which the space of deleted images will have been reclaimed.
-// lastReviewDue is when the last pending review (scheduled check for garbage) is due.
+// lastReviewDue is when the last pending review is due.
 //
 // Removing a blob takes four reviews: two to remove it from its repository, and two more to remove
 // the blob itself. The first review is due by lastReviewDue. Each of the other three follows up to
@@ -431,8 +428,8 @@ func (r *collection) remove(ctx context.Context, rec *format.Record) error {
 	return r.records.Remove(ctx, db.Tombstone(rec, r.records.Now()), rec)
 }
 
-// condemn marks an unused record for deletion. The record is removed at its next review (scheduled
-// check) if it is still unused.
+// condemn marks an unused record for deletion. The record is removed at its next review if it is
+// still unused.
 func (r *collection) condemn(ctx context.Context, review db.Review, rec *format.Record) error {
 	r.Condemned++
 	r.reportDecision(Condemned, review, 0, r.nextReview())
@@ -459,8 +456,7 @@ func firstPause(sinceLastRun time.Duration) time.Duration {
 	return max(runInterval/20, nextPause()-max(sinceLastRun, 0))
 }
 
-// PendingHours yields the hours for which reviews (scheduled checks for garbage) may still have to
-// be executed.
+// PendingHours yields the hours for which reviews may still have to be executed.
 func (c *Collector) PendingHours(ctx context.Context) iter.Seq2[int64, error] {
 	return func(yield func(int64, error) bool) {
 		r := &collection{Collector: c, now: c.opt.Now()}

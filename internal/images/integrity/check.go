@@ -38,15 +38,14 @@ type Options struct {
 	// Throttle, if not nil, is called after each read with the number of bytes read, and may block
 	// to limit the rate. It must be safe for concurrent use.
 	Throttle func(ctx context.Context, n int) error
-	// Progress, if not nil, is called after the scan with the number of facts (expectations about
-	// lists) that have been checked, and their total number.
+	// Progress, if not nil, is called after the scan with the number of facts that have been
+	// checked, and their total number.
 	Progress func(done, all int)
 	// Parallel is the number of goroutines that check lists concurrently. The default is 4.
 	Parallel int
-	// Memory is the number of bytes available for holding facts, the expectations about lists that
-	// the check derives from the records. The default is 24 MiB. Further facts spill to a temporary
-	// file. If InPasses is set or the file cannot be written, the check instead scans the records
-	// several times, and gathers a different range of facts in each pass.
+	// Memory is the number of bytes available for holding facts. The default is 24 MiB. Further
+	// facts spill to a temporary file. If InPasses is set or the file cannot be written, the check
+	// instead scans the records several times, and gathers a different range of facts in each pass.
 	Memory   int
 	InPasses bool
 	// ResumeFrom and Checkpoint make a check resumable. Checkpoint, if not nil, is called between
@@ -94,8 +93,7 @@ const (
 	keyLedger    = 'g' // the ledger of a quota
 )
 
-// These are the kinds of facts. A fact is a statement about a list, derived from the scan of all
-// records. It is encoded as one of these bytes, followed by a name.
+// These are the kinds of facts. A fact is encoded as one of these bytes, followed by a name.
 const (
 	// factExists states that an object exists. One letter follows this byte, and names the object:
 	//   - 'b': the blob that this back-reference list belongs to
@@ -229,8 +227,7 @@ func (a *analysis) rewriteDamaged(ctx context.Context) {
 // gathered again without the file.
 var errTemporaryFile = errors.New("no space for a temporary file")
 
-// gatherAll scans all records, and collects the facts that they imply, such as "the tag list must
-// contain this name".
+// gatherAll scans all records, and collects the facts that they imply.
 func (a *analysis) gatherAll(ctx context.Context) error {
 	err := a.Each(ctx, func(name string, rec *format.Record) error {
 		if a.facts.writeFailed() {
@@ -247,8 +244,7 @@ func (a *analysis) gatherAll(ctx context.Context) error {
 	return err
 }
 
-// gather adds the facts that one record implies. A fact is a statement about a list, such as "the
-// tag list must contain this name".
+// gather adds the facts that one record implies.
 func (a *analysis) gather(ctx context.Context, name string, rec *format.Record) error {
 	kind, rest, _ := strings.Cut(name, ":")
 	repository, last, _ := strings.Cut(rest, "@")

@@ -10,6 +10,7 @@
 // memory. It reads them from the temporary file of the merge sort or, if there is no such file,
 // gathers them by scanning all records again.
 //
-// The check also looks for garbage that has no db.Review, which is the scheduled task that would
-// make garbage collection examine it.
+// The check also looks for garbage that has no review. A suspect is an object that may be garbage,
+// and should therefore have a review. Package db defines reviews, links, ledgers, claims, and
+// fences.
 package integrity

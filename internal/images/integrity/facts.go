@@ -47,8 +47,8 @@ const (
 	minFactSize = 40
 )
 
-// add adds a fact (a statement about the list listKey) to the set. It ignores a fact outside the
-// range that the current pass over the records gathers, because another pass gathers that fact.
+// add adds a fact about the list listKey to the set. It ignores a fact outside the range that the
+// current pass over the records gathers, because another pass gathers that fact.
 func (f *facts) add(listKey, entry string) {
 	x := fact{[]byte(listKey), []byte(entry)}
 	f.mu.Lock()

@@ -9,7 +9,7 @@ import (
 )
 
 // addToLedgers records the expectation that the blob, manifest, or tag t is in the ledger of each
-// quota that covers the repository. A ledger is the list of everything that counts towards a quota.
+// quota that covers the repository.
 func (a *analysis) addToLedgers(repository string, t db.QuotaItem) {
 	for _, scope := range a.Rules().Scopes(repository) {
 		a.facts.add(listKeyOf(keyLedger, db.LedgerList(&scope), ""), string(factListed)+t.Entry())
@@ -17,8 +17,7 @@ func (a *analysis) addToLedgers(repository string, t db.QuotaItem) {
 }
 
 // appendToLedgers adds the blob, manifest, or tag t to the ledger of each quota that covers its
-// repository. A ledger is the list of everything that counts towards a quota. The argument ts is
-// the timestamp of t's record.
+// repository. The argument ts is the timestamp of t's record.
 func (checker *Checker) appendToLedgers(ctx context.Context, t db.QuotaItem, ts format.Timestamp) error {
 	for _, scope := range checker.Rules().Scopes(t.Repository) {
 		e := format.Add(t.Entry(), ts)
@@ -30,8 +29,8 @@ func (checker *Checker) appendToLedgers(ctx context.Context, t db.QuotaItem, ts 
 	return nil
 }
 
-// checkLedger compares a quota's ledger (the list of everything that counts towards the quota) with
-// wantEntries, which names the blobs, manifests, and tags that really exist.
+// checkLedger compares a quota's ledger with wantEntries, which names the blobs, manifests, and
+// tags that really exist.
 func (a *analysis) checkLedger(ctx context.Context, listKey []byte, wantEntries [][]byte) error {
 	_, list, _ := parseListKey(listKey)
 	others, open := a.unmatched(listKey), false

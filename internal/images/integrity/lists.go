@@ -32,8 +32,8 @@ func (a *analysis) unmatched(listKey []byte) *unmatched {
 
 func (u *unmatched) add(e *format.ListEntry) {
 	if e.Type == format.ListFence || !u.facts.belongs(fact{u.listKey, []byte(string(factListed) + e.Name)}) {
-		// Skip a fence, which is a marker in the list and names no record. Also skip an entry that
-		// is outside the range of the current pass, because another pass checks it.
+		// Skip a fence, which names no record. Also skip an entry that is outside the range of the
+		// current pass, because another pass checks it.
 		return
 	}
 	m, known := u.names[e.Name]

@@ -11,11 +11,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Garbage collection finds garbage only through reviews (scheduled checks of one object, see
-// db.Review), so an object whose review was lost would never be removed. This file finds such
-// objects. A suspect is an object that may be garbage and should therefore have a review.
+// Garbage collection finds garbage only through reviews, so an object whose review was lost would
+// never be removed. This file finds such objects.
 
-// maxSuspects limits the number of suspects (objects that may be garbage) that are kept in memory.
+// maxSuspects limits the number of suspects that are kept in memory.
 const maxSuspects = 50_000
 
 // suspect notes that an object may be garbage. c identifies the object. checkSuspects later
@@ -32,8 +31,8 @@ func (a *analysis) suspect(ctx context.Context, c db.Review) error {
 }
 
 // checkSuspects examines the objects that were noted as possible garbage. It reports those that are
-// garbage now but have no scheduled review (a check by garbage collection), because nothing would
-// ever remove them. The repair schedules the review.
+// garbage now but have no scheduled review, because nothing would ever remove them. The repair
+// schedules the review.
 func (a *analysis) checkSuspects(ctx context.Context) error {
 	a.mu.Lock()
 	suspects := a.suspects
@@ -81,9 +80,9 @@ func (a *analysis) checkSuspects(ctx context.Context) error {
 	return nil
 }
 
-// eachScheduledReview calls f for every review (a check of one object) that garbage collection has
-// scheduled. It cannot miss a review that is rescheduled concurrently: it reads the schedule from
-// the earliest hour to the latest, and a review only ever moves to a later hour.
+// eachScheduledReview calls f for every review that garbage collection has scheduled. It cannot
+// miss a review that is rescheduled concurrently: it reads the schedule from the earliest hour to
+// the latest, and a review only ever moves to a later hour.
 func (a *analysis) eachScheduledReview(ctx context.Context, f func(c db.Review)) error {
 	for hour, err := range a.collector.PendingHours(ctx) {
 		if err != nil {

@@ -13,8 +13,7 @@ type Reporter struct {
 	images  *images.Store
 	records *store.Records
 	opt     *db.Options
-	// collector lists the pending reviews, which are the checks that garbage collection has
-	// scheduled for blobs and manifests. Unreferenced data can be found only through them.
+	// collector lists the pending reviews. Unreferenced data can be found only through them.
 	collector *gc.Collector
 	// sampleSize is the approximate number of unreferenced blobs that are read to estimate their
 	// total size. If it is 0, all of them are read.
