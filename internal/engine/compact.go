@@ -329,8 +329,7 @@ func (s *DB) compactSegment(ctx context.Context, g *segment, rate int64) error {
 	if err == nil {
 		// Removing the segment will leave a gap in the sequence numbers. A rebuild of the index
 		// would take that gap for a crash, and drop all later frames, unless one of them confirms
-		// that the log was durable past the gap. Append a marker, an empty void frame, as that
-		// confirmation.
+		// that the log was durable past the gap. Append a marker as that confirmation.
 		_, err = s.append(ctx, nil, &frame{kind: kindVoid, version: markVersion, reserve: reserveForStore}, nil)
 	}
 	s.copied.Add(moved)

@@ -54,7 +54,8 @@
 // Compaction moves a record's bytes by writing copy frames. If it moves only a part of the record,
 // it also writes a map frame, which lists the locations of all parts. Without the map, the record
 // could not be reconstructed once the compacted segment is gone. A void frame replaces a frame that
-// could not be written, or that recovery has dropped.
+// could not be written, or that recovery has dropped. A marker is an empty void frame that
+// compaction appends to confirm the earlier frames as durable.
 //
 // Each segment has a salt, a random number in its file name that seeds the header checksums. After
 // damage, recovery searches for the next valid header. Without the salt, that search could find

@@ -54,13 +54,11 @@ type frame struct {
 	cold     bool    // see Change.Cold; not stored
 }
 
-// markVersion is the frame.version of a marker. A marker is an empty void frame that compaction
-// appends to confirm the earlier frames as durable. The version tells it apart from an ordinary
-// void frame, which keeps the version of the failed or dropped frame that it overwrites.
+// markVersion is the frame.version of a marker. The version tells it apart from an ordinary void
+// frame, which keeps the version of the failed or dropped frame that it overwrites.
 const markVersion = 1
 
-// isMark reports whether the frame is a marker: a void frame that compaction has appended only to
-// confirm that the earlier frames are durable (see markVersion).
+// isMark reports whether the frame is a marker (see markVersion).
 func (f *frame) isMark() bool {
 	return f.kind == kindVoid && f.key == Key{} && f.dataLen == 0 && f.version == markVersion && f.seq != markVersion
 }

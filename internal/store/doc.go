@@ -11,7 +11,8 @@
 //
 // The type format.Content describes a record's chunks as a list of extents. An extent is a sequence
 // of chunks from one writer (format.Extent). A Journal is the in-memory cache of a list or of a
-// similar log.
+// similar log. Package format defines the trash cursor, and package kv says when a group is in sync
+// or balanced.
 //
 // Timestamps come from a hybrid logical clock. Writes need a majority of the groups. Reads query a
 // majority and repair stale replicas (read repair). Names are opaque here: packages images and

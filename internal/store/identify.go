@@ -168,10 +168,10 @@ func foreignOrDamaged(ctx context.Context, s kv.Store, group uint32, id wire.ID,
 // that path, in bytes. A longer path indicates corruption.
 const maxPath = 64 << 10
 
-// VerifyBalanced verifies that every group is balanced, which means that each record is on the node
-// that owns its ID. Only then can a "not found" answer be trusted. If nodes have joined or left
-// since the last verification, VerifyBalanced scans for misplaced records of this store. If it
-// finds one, it returns an error that wraps kv.ErrDegraded and names the remedy.
+// VerifyBalanced verifies that every group is balanced. Only then can a "not found" answer be
+// trusted. If nodes have joined or left since the last verification, VerifyBalanced scans for
+// misplaced records of this store. If it finds one, it returns an error that wraps kv.ErrDegraded
+// and names the remedy.
 func (s *Records) VerifyBalanced(ctx context.Context) error {
 	p, ok := s.groups.Store.(kv.Placer)
 	if !ok {
@@ -210,8 +210,8 @@ func (s *Records) searchGroup(ctx context.Context, p kv.Placer, g uint32) error 
 	return p.EndScan(ctx, scan)
 }
 
-// CheckHealthy returns nil if every group is known to be both in sync and balanced (each record is
-// on the node that owns its key). Unlike VerifyBalanced, it never scans the groups.
+// CheckHealthy returns nil if every group is known to be both in sync and balanced. Unlike
+// VerifyBalanced, it never scans the groups.
 func (s *Records) CheckHealthy(ctx context.Context) error { return s.groups.CheckHealthy(ctx) }
 
 // strayReader reads a misplaced record (kv.Stray) from the node that stores it, instead of from the

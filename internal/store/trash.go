@@ -202,8 +202,7 @@ func (s *Records) emptyHour(ctx context.Context, h int64, skips *Skips) (Reaped,
 	return r, skips.Tolerate(s.groups.RemoveEverywhere(ctx, format.TrashKey(h)))
 }
 
-// TrashCursor returns the trash cursor, which is the first hour whose trash has not been emptied.
-// It returns 0 if that hour is unknown.
+// TrashCursor returns the trash cursor, or 0 if it is unknown.
 //
 // A stored cursor that is in the future is also treated as unknown. It was written while a clock
 // was wrong, and trusting it would skip the content that was discarded since then. In that case the

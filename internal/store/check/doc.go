@@ -9,7 +9,6 @@
 //     marks the group as in sync, so that it counts toward the read quorum.
 //   - Rewriter corrects timestamps that a wrong clock has written.
 //
-// In this package, a record is any stored value, including a chunk or a log. A group is "in sync"
-// if it still has every write that it has acknowledged (kv.SyncState). Package fsck drives the
-// scans of the "fsck" and "scrub" commands.
+// In this package, a record is any stored value, including a chunk or a log. Package kv says when a
+// group is in sync. Package fsck drives the scans of the "fsck" and "scrub" commands.
 package check

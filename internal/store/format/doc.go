@@ -5,7 +5,8 @@
 // The user flags are a number that Elliptics stores with each value; here they encode the value's
 // kind (RecordKind). A frame is one encoded record or log entry, including its header. Large
 // content (Content) consists of extents, and an extent (Extent) is a sequence of chunks from one
-// writer. Files and directories are the records and logs in which package driverfs keeps the file
+// writer. The trash cursor is a record that stores the first hour whose trash has not been emptied
+// yet. Files and directories are the records and logs in which package driverfs keeps the file
 // layout of CNCF Distribution.
 //
 // The package does no I/O and starts no goroutines. Decoded values do not alias their input unless

@@ -9,8 +9,7 @@ import (
 // the old Python registry (docker-registry 0.9), which begin with "images/" or "repositories/".
 const (
 	chunkPrefix = "chunk:"
-	// CursorKey is the key of the trash cursor. The cursor is a record that stores the first hour
-	// whose trash has not been emptied yet.
+	// CursorKey is the key of the trash cursor.
 	CursorKey = "reaping:"
 	// ProbeKey is the key that is read to check whether a group is reachable. The key does not have
 	// to exist.

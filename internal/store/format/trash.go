@@ -114,8 +114,7 @@ func FirstHour(currentHour int64) int64 {
 
 const cursorMagic = "ERh"
 
-// EncodeCursor encodes the trash cursor, which is the first hour whose trash has not been emptied
-// yet.
+// EncodeCursor encodes the trash cursor.
 func EncodeCursor(hour int64) []byte {
 	return endFrame(binary.AppendUvarint(beginFrame(cursorMagic), uint64(hour)))
 }

@@ -2,7 +2,8 @@
 // builds replicated registers and logs on it, and package kvtest has the contract tests.
 //
 // A group is one complete replica of the data. It is "in sync" if it still has every write that it
-// has acknowledged. In this package, a record is any value that is stored under a key, including a
+// has acknowledged. It is balanced if each record is on the node that owns its ID; any other record
+// is misplaced. In this package, a record is any value that is stored under a key, including a
 // chunk or a log. The ID of a record is a hash of its key and a namespace. Namespaces let several
 // registries share the same servers.
 //

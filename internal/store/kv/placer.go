@@ -56,9 +56,9 @@ type Placer interface {
 	// MarkLost records that all missing nodes are lost permanently, together with their records. It
 	// returns their addresses.
 	MarkLost(ctx context.Context, group uint32) (remotes []string, err error)
-	// EndScan marks a group as balanced, which means that it has no misplaced records. Call it when
-	// the search that BeginScan started is complete and no misplaced records remain. It fails with
-	// ErrDegraded if the ring has changed during the search.
+	// EndScan marks a group as balanced. Call it when the search that BeginScan started is complete
+	// and no misplaced records remain. It fails with ErrDegraded if the ring has changed during the
+	// search.
 	EndScan(ctx context.Context, scan Scan) error
 }
 

@@ -97,8 +97,8 @@ func (gs *Groups) Revote(ctx context.Context, key string) error {
 //
 // With several groups, a Paxos vote chooses the successor. Every caller that learns the result
 // writes the chosen version to the record, because the winner may have crashed before doing so.
-// Once the record has that version, it no longer depends on the ballots (the Paxos state). Losing a
-// ballot therefore does no more harm than losing the record.
+// Once the record has that version, it no longer depends on the ballots. Losing a ballot therefore
+// does no more harm than losing the record.
 func (gs *Groups) Replace(ctx context.Context, rec, base *format.Record) error {
 	next, version := *rec, format.Timestamp(0)
 	if base != nil {
@@ -163,7 +163,7 @@ func (gs *Groups) Decided(ctx context.Context, key string) ([]byte, error) {
 	return votes.accepted(), err
 }
 
-// ballots maps the ID of each group to the ballot (the Paxos acceptor state) of that group.
+// ballots maps the ID of each group to the ballot of that group.
 type ballots map[uint32]vote
 
 // vote is the ballot that was read from one group. If Ballot.Name is empty, the group has no

@@ -5,7 +5,8 @@
 //
 //   - Records (ReadRecord, WriteRecord) are last-writer-wins registers with read repair, as in the
 //     ABD algorithm. A record is missing only if a majority reports it missing.
-//   - Ballots (Decide, Replace) provide compare-and-swap across groups with CASPaxos.
+//   - Ballots (Decide, Replace) provide compare-and-swap across groups with CASPaxos. A ballot is
+//     the acceptor state of one group.
 //   - Logs (AppendLog, ReadLog, ReadTails) are append-only, and are read from all groups. The
 //     caller, which knows the format of the entries, merges the replicas.
 //   - Chunks (WriteChunk, ReadBlocks) are immutable, so one valid replica is enough. Reads are
@@ -21,8 +22,8 @@
 // majority before it returns. A later read could otherwise return an older version. If this repair
 // fails because disks are full, the read returns the newest version that a majority already has.
 //
-// A group is "in sync" if it still has every write that it has acknowledged (kv.SyncState). A group
-// that has lost records is not part of the read quorum until it is backfilled (syncstate.go).
+// A group that is not in sync (see package kv), because it has lost records, is not part of the
+// read quorum until it is backfilled (syncstate.go).
 //
 // The package caches no stored data, and removes nothing on its own.
 package quorum

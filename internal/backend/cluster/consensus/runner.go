@@ -81,8 +81,8 @@ const (
 	// installStep is the number of snapshot records that the member's goroutine stores before it
 	// handles messages again.
 	installStep = 256
-	// markTimeout is how long a diverged member waits for the sync of its divergence mark, the
-	// record that keeps it stopped across restarts (see Member.mark).
+	// markTimeout is how long a diverged member waits for the sync of its divergence mark (see
+	// Member.mark).
 	markTimeout = 10 * time.Second
 	// handOverAfter is how long a leader waits for one disk sync before it transfers the
 	// leadership. A leader with a hung disk cannot apply entries, so it soon refuses proposals. It

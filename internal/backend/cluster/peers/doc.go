@@ -8,4 +8,6 @@
 // A [Client] sends requests to a [Server]. Concurrent requests use separate connections, so a large
 // chunk delays nothing else. A [Network] knows the members' addresses and sends the Raft messages
 // and snapshot parts of package consensus; [Handle] receives them.
+//
+// Package store defines chunks, and package images defines evicted blobs.
 package peers

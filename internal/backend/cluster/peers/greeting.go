@@ -15,8 +15,7 @@ const (
 	FormatInitial Format = 1
 	// FormatLargeMessages raises the message size limit, so that a message can hold any log entry.
 	FormatLargeMessages Format = 2
-	// FormatEvictedRecords means that the process can read the record of an evicted blob. The
-	// content of such a blob is only in the S3 bucket.
+	// FormatEvictedRecords means that the process can read the record of an evicted blob.
 	FormatEvictedRecords Format = 3
 	// CurrentFormat is the newest format that this version understands.
 	CurrentFormat = FormatEvictedRecords

@@ -15,4 +15,6 @@
 //
 // Tools can connect directly to a member's embedded Elliptics node. Their writes are replicated
 // like the registry's own (requests.go).
+//
+// Package store defines records, chunks, and extents.
 package replicated

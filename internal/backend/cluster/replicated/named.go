@@ -38,12 +38,11 @@ func (s *KV) garbageTest(ctx context.Context) func(header []byte) bool {
 	}
 }
 
-// shortID abbreviates the ID of an extent (a sequence of chunks; see format.Extent) to save memory.
-// A collision is harmless: it only makes an unreferenced chunk look referenced.
+// shortID abbreviates the ID of an extent to save memory. A collision is harmless: it only makes an
+// unreferenced chunk look referenced.
 func shortID(id format.ContentID) uint64 { return binary.BigEndian.Uint64(id[:]) }
 
-// namedExtents returns the sorted short IDs of all extents (sequences of chunks) that the cluster's
-// records refer to.
+// namedExtents returns the sorted short IDs of all extents that the cluster's records refer to.
 func (s *KV) namedExtents(ctx context.Context) (extents []uint64, err error) {
 	member := s.Member()
 	// Scan twice, because a scan is not atomic. If a record is renamed during the first scan, that
