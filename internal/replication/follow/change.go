@@ -17,8 +17,8 @@ import (
 type change struct {
 	local *db.Tag         // the local tag, which was read before the source's tag
 	to    images.TagState // the source's tag; its Digest is "" if the source lacks the tag
-	// signature is the digest of a signature that the source has revoked, that is, deleted while
-	// keeping the signed image. If signature is set, the fields local and to are unset.
+	// signature is the digest of a signature that the source has revoked. If signature is set, the
+	// fields local and to are unset.
 	signature digest.Digest
 	// suspicion is the reason why this particular change needs an operator's confirmation, or "". A
 	// change without a suspicion can still be held back if too many tags change at once.
@@ -136,9 +136,8 @@ func (c *comparison) isNeededByRunningImage(ctx context.Context, local *db.Tag) 
 // await an operator's confirmation. If reachable is false, it also postpones the deletions and the
 // confirmed moves, because each must first be verified with the source.
 //
-// Attached tags, such as cosign signatures, are handled last. If an image and its signature are
-// both to be deleted, the image's deletion then removes the signature, so an undelete of the image
-// restores both.
+// Attached tags are handled last. If an image and its signature are both to be deleted, the image's
+// deletion then removes the signature, so an undelete of the image restores both.
 //
 // If a single change fails, apply records the failure in r and continues. It returns an error only
 // if the source is unavailable or ctx has ended.

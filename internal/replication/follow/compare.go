@@ -291,8 +291,8 @@ func (f *Follower) assign(owner *images.Owner, offered images.RepositorySummary)
 }
 
 // run brings the repository's ordinary tags in step with the source. It then does the same for the
-// referrers and attached tags (such as cosign signatures) of the images that exist locally. If one
-// tag or referrer fails, run records the failure in c.result and continues.
+// referrers and attached tags of the images that exist locally. If one tag or referrer fails, run
+// records the failure in c.result and continues.
 func (c *comparison) run(ctx context.Context, inventory images.Inventory) error {
 	local, err := c.readLocal(ctx, inventory)
 	if err != nil {

@@ -3,8 +3,7 @@
 // The follower compares the state of both registries instead of consuming events, so it cannot miss
 // an event. It works in passes. Each pass lists the source's repositories, and compares those that
 // may have changed (pass.go). If the source is an elliptics-registry, it reports a fingerprint for
-// each repository: a hash that changes when the repository does. With any other source, each pass
-// compares every repository (source.go).
+// each repository. With any other source, each pass compares every repository (source.go).
 //
 // A comparison copies complete images and creates new tags (compare.go). Moves and deletions of
 // tags wait until the end of the pass. They need an operator's confirmation if there are unusually
@@ -31,7 +30,9 @@
 //     has the tags' digests and all referrers.
 //   - The search for referrers is the hourly check of each image for new referrers. It is needed if
 //     the source's inventory has no referrers.
-//   - An attached tag belongs to an image through its name, as cosign's sha256-HEX.sig does.
+//   - A signature is revoked if the source has deleted it, but still has the signed image.
 //   - The owner record of a repository (images.Owner) says which source the repository follows.
 //   - To promote a repository is to stop following it after a failover, so that it accepts pushes.
+//
+// Package images defines attached tags and fingerprints.
 package follow

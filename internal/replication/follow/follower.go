@@ -78,8 +78,7 @@ type Follower struct {
 	// repository follows the source any more. Clients now push to this registry, so the follower
 	// must not start to follow new repositories. The value changes only at the start of a pass.
 	failedOver bool
-	// pollStart is when the follower began its latest check of all the source's repositories (a
-	// poll). A poll takes one pass, unless a rate limit interrupts it.
+	// pollStart is when the follower began its latest poll.
 	pollStart time.Time
 	// resuming is true from the time that a rate limit interrupts a poll until that poll ends.
 	resuming  bool

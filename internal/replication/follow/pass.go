@@ -21,11 +21,11 @@ import (
 )
 
 const (
-	// recheckWindow is how long the follower keeps comparing a repository after its fingerprint
-	// (the hash with which the source signals changes) has changed. One comparison is not enough,
-	// because the source sets a tag in two writes. The first write updates the tag list, and
-	// changes the fingerprint. The second write stores the tag itself, and does not change the
-	// fingerprint. In the worst case, the source's storage delays that second write by an hour.
+	// recheckWindow is how long the follower keeps comparing a repository after its fingerprint has
+	// changed. One comparison is not enough, because the source sets a tag in two writes. The first
+	// write updates the tag list, and changes the fingerprint. The second write stores the tag
+	// itself, and does not change the fingerprint. In the worst case, the source's storage delays
+	// that second write by an hour.
 	recheckWindow = 70 * time.Minute
 	// As a safety net, each pass also compares up to maxOverdue repositories whose fingerprints are
 	// unchanged, but whose last comparison is older than overdueAfter.

@@ -13,10 +13,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
 )
 
-// A signature is revoked if the source has deleted it, but still has the signed image. If this
-// registry kept its copy of the signature, its pull rules would accept an image that the source
-// refuses. The follower therefore deletes the copy if Options.Deletions is set. Otherwise, it
-// reports the signature as a difference.
+// If this registry kept its copy of a revoked signature, its pull rules would accept an image that
+// the source refuses. The follower therefore deletes the copy if Options.Deletions is set.
+// Otherwise, it reports the signature as a difference.
 
 // signature is a signature that is stored locally.
 type signature struct {
@@ -64,10 +63,10 @@ func (f *Follower) unconfirmedSignatures(ctx context.Context, repository string,
 	return list, nil
 }
 
-// findRevoked finds the local signatures that the source has revoked, that is, deleted while
-// keeping the signed image. It records them in c.r.revoked. If Options.Deletions is set, it also
-// plans the deletion of the signatures that are stored as referrers. Signatures in cosign's legacy
-// format are tags, and are deleted like any other tag.
+// findRevoked finds the local signatures that the source has revoked. It records them in
+// c.r.revoked. If Options.Deletions is set, it also plans the deletion of the signatures that are
+// stored as referrers. Signatures in cosign's legacy format are tags, and are deleted like any
+// other tag.
 func (c *comparison) findRevoked(ctx context.Context, theirs images.Inventory) error {
 	checksReferrers := c.source.extended || c.search
 	if !checksReferrers && len(c.kept)+len(c.r.revoked) == 0 {

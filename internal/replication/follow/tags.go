@@ -255,8 +255,8 @@ func (c *comparison) wasRemoved(local *db.Tag, theirs images.TagState) bool {
 	return c.changedLocally(local)
 }
 
-// copyWithAttachedTags copies the image d, and then its attached tags, such as cosign signatures.
-// The caller sets the tag only afterwards, so the tag never appears without its signatures.
+// copyWithAttachedTags copies the image d, and then its attached tags. The caller sets the tag only
+// afterwards, so the tag never appears without its signatures.
 func (c *comparison) copyWithAttachedTags(ctx context.Context, tag string, d digest.Digest) error {
 	err := c.copy(ctx, d)
 	if err == nil {

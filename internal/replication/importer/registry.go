@@ -17,8 +17,8 @@ import (
 
 // Filter narrows an import from a running registry. The zero value selects everything.
 type Filter struct {
-	// Tags, if not empty, selects the tags to import. Attached tags, such as cosign's signatures,
-	// are always imported with their images.
+	// Tags, if not empty, selects the tags to import. Attached tags are always imported with their
+	// images.
 	Tags policy.Patterns
 	// Exclude names repositories to skip.
 	Exclude policy.Patterns
@@ -146,9 +146,9 @@ func (im *Importer) cover(repository string, tags []string) {
 	}
 }
 
-// missingAttachment checks the attached tags, such as cosign signatures, of the image that t points
-// to. It returns the name of one that could not be imported, or "" if none has failed. The caller
-// uses the result to avoid tagging an image without its signature.
+// missingAttachment checks the attached tags of the image that t points to. It returns the name of
+// one that could not be imported, or "" if none has failed. The caller uses the result to avoid
+// tagging an image without its signature.
 func (r *repositoryImport) missingAttachment(t tag) string {
 	if r.fromFiles || images.AttachedTo(t.name) != "" {
 		// An image from files is tagged even if an attachment is missing, because the files may be

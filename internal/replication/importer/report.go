@@ -103,7 +103,7 @@ func (im *Importer) problem(p Problem) {
 	}
 }
 
-// hasFailed reports whether the import of an attached tag, such as a cosign signature, has failed.
+// hasFailed reports whether the import of an attached tag has failed.
 func (im *Importer) hasFailed(repository, tag string) bool {
 	im.mu.Lock()
 	defer im.mu.Unlock()

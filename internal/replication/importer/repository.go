@@ -155,9 +155,9 @@ func (r *repositoryImport) add(t tag) (first bool) {
 	return first
 }
 
-// copyAttached imports each of the given attached tags, such as a cosign signature, if the target
-// has the image that the tag belongs to. It makes two passes, because an SBOM can have a signature
-// of its own, which qualifies only after the SBOM has been imported.
+// copyAttached imports each of the given attached tags if the target has the image that the tag
+// belongs to. It makes two passes, because an SBOM can have a signature of its own, which qualifies
+// only after the SBOM has been imported.
 func (r *repositoryImport) copyAttached(ctx context.Context, tags []tag) error {
 	for range 2 {
 		for _, t := range tags {
@@ -174,8 +174,8 @@ func (r *repositoryImport) copyAttached(ctx context.Context, tags []tag) error {
 }
 
 // setTags sets the tags whose manifests were imported, from oldest to newest (see tagsInOrder). If
-// the source is a running registry, attached tags such as cosign signatures go first, so that an
-// image never appears without its signature.
+// the source is a running registry, attached tags go first, so that an image never appears without
+// its signature.
 func (r *repositoryImport) setTags(ctx context.Context) error {
 	var attached, ordinary []tag
 	for _, t := range r.tags {
