@@ -13,14 +13,14 @@ import (
 )
 
 // inventory lists the objects in the bucket that a new snapshot may refer to: the objects that
-// exist, and that no sweep has condemned (marked for deletion). The inventory becomes invalid when
-// a new sweep appears in the bucket.
+// exist, and that no sweep has condemned. The inventory becomes invalid when a new sweep appears in
+// the bucket.
 type inventory struct {
 	sweeps    layout.Sweeps
 	condemned map[string]bool
-	// parts maps the key of each catalog part (an object that holds catalog entries) to the size in
-	// bytes that the bucket's listing showed. The publisher uses it to decide which parts of the
-	// previous snapshot are still there and can be reused.
+	// parts maps the key of each catalog part to the size in bytes that the bucket's listing
+	// showed. The publisher uses it to decide which parts of the previous snapshot are still there
+	// and can be reused.
 	parts map[string]int64
 
 	// The uploader's mutex guards the remaining fields.

@@ -94,8 +94,8 @@ func (b *Backup) Purge(ctx context.Context, request Purge) (done Purged, err err
 	return done, err
 }
 
-// destroy deletes the objects of blobs. It first condemns them (lists their keys in a sweep), so
-// that no later snapshot relies on these objects if the same content is pushed again.
+// destroy deletes the objects of blobs. It first condemns them, so that no later snapshot relies on
+// these objects if the same content is pushed again.
 func (b *Backup) destroy(ctx context.Context, keys []string) error {
 	sweeps, err := b.bucket.Sweeps(ctx)
 	if err != nil {

@@ -241,8 +241,7 @@ type suspect struct{ object }
 func (suspect) Failed(_ context.Context, cause error) error { return cause }
 
 // usableObject returns the ID of a blob's newest usable object, or "" if there is none. An object
-// is usable if it has the right size, and its key is not in condemned, the set of keys that are
-// marked for deletion.
+// is usable if it has the right size, and its key is not in the set condemned.
 func usableObject(ctx context.Context, b *layout.Bucket, d digest.Digest, size int64, condemned map[string]bool) (id string, err error) {
 	objects, err := b.ObjectsOf(ctx, d)
 	var newest time.Time

@@ -13,8 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 )
 
-// factReader finds and reads the facts for a restored snapshot. Facts are the backed-up data other
-// than manifests and tags, such as tokens and pull times; package kinds defines them.
+// factReader finds and reads the facts for a restored snapshot.
 type factReader struct {
 	*Source
 	// newest is the snapshot from which security-related data, such as tokens and blocked images,
@@ -25,9 +24,8 @@ type factReader struct {
 	snapshots map[layout.Name]*layout.Snapshot // caches the snapshots; an unreadable one maps to nil
 }
 
-// holder pairs a snapshot with its name. It identifies the snapshot from which one kind of facts,
-// such as the tokens, is read. That can differ from the snapshot whose images are restored; see
-// factReader.find.
+// holder pairs a snapshot with its name. It identifies the snapshot from which one kind of facts is
+// read. That can differ from the snapshot whose images are restored; see factReader.find.
 type holder struct {
 	layout.Name
 	*layout.Snapshot
@@ -79,8 +77,8 @@ func (r *factReader) readSnapshot(ctx context.Context, name layout.Name) (*layou
 	return snapshot, nil
 }
 
-// each calls f concurrently for each fact of the kind k, such as each token, in the snapshot h. It
-// skips damaged parts of the snapshot, and reports whether all parts were intact.
+// each calls f concurrently for each fact of the kind k in the snapshot h. It skips damaged parts
+// of the snapshot, and reports whether all parts were intact.
 func (r *factReader) each(ctx context.Context, h *holder, k *kinds.Kind, f func(context.Context, *layout.Line) error) (intact bool, err error) {
 	isMixed := h.Kinds == nil
 	parts := slices.DeleteFunc(slices.Clone(h.Parts), func(p layout.Part) bool { return !isMixed && p.Kind != k.Name })
@@ -128,8 +126,8 @@ func (s *Source) factsIn(ctx context.Context, p layout.Part) (facts []*layout.Li
 
 func isFact(l *layout.Line) bool { return l.Manifest == nil && l.Tag == nil }
 
-// rememberMixed caches the facts, such as tokens, that were found in a part with manifests and
-// tags, so that the part need not be downloaded again. Only older versions wrote such mixed parts.
+// rememberMixed caches the facts that were found in a part with manifests and tags, so that the
+// part need not be downloaded again. Only older versions wrote such mixed parts.
 func (s *Source) rememberMixed(key string, facts []*layout.Line) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

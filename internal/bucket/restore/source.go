@@ -51,9 +51,9 @@ type Source struct {
 
 	mu      sync.Mutex       // guards Bytes, damaged, and the catalogs during concurrent reads
 	damaged map[string]error // the parts that were found to be unreadable, by key
-	// mixed caches facts, such as tokens, by the key of the part that holds them. It is used only
-	// for parts in the old format, which mixes facts with manifests and tags. The cache saves a
-	// second download of such a part.
+	// mixed caches facts by the key of the part that holds them. It is used only for parts in the
+	// old format, which mixes facts with manifests and tags. The cache saves a second download of
+	// such a part.
 	mixed map[string][]*layout.Line
 	*catalog
 	// state is the section of the temporary file that holds the _registry.jsonl file, which
