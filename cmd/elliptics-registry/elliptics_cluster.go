@@ -75,8 +75,8 @@ func eachServer(n *elliptics.Client, do func(elliptics.RemoteStatus) error) erro
 	return errors.Join(errs...)
 }
 
-// routeDocument is what "elliptics routes" prints in JSON for each Elliptics backend, which is a
-// storage unit of a node.
+// routeDocument is what "elliptics routes" prints in JSON for each backend (see package
+// elliptics).
 type routeDocument struct {
 	Remote      string  `json:"remote"`
 	Connected   bool    `json:"connected"`
@@ -156,10 +156,9 @@ func (f *storeFlags) owners(cmd *cobra.Command, s *elliptics.Session, key ellipt
 	return errors.Join(append(errs, t.end())...)
 }
 
-// shareOfKeys returns the fraction of its group's keys that each Elliptics backend owns. A backend
-// is a storage unit of a node. Each group is a hash ring, on which a backend has several positions
-// (its IDs). The backend owns the keys from each of its positions up to the next position on the
-// ring.
+// shareOfKeys returns the fraction of its group's keys that each Elliptics backend owns. Each group
+// is a hash ring, on which a backend has several positions (its IDs). The backend owns the keys
+// from each of its positions up to the next position on the ring.
 func shareOfKeys(remotes []elliptics.RemoteStatus) map[elliptics.BackendRef]float64 {
 	type place struct {
 		id    elliptics.Key

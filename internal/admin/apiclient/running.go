@@ -8,8 +8,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 )
 
-// ReportRunning replaces the registry's list of the images that are running in an environment, such
-// as a Kubernetes cluster. hosts lists other host names of this registry that may appear in the
+// ReportRunning replaces the registry's list of the images that are running in an environment (see
+// package images/running). hosts lists other host names of this registry that may appear in the
 // image references.
 func (c *Client) ReportRunning(ctx context.Context, environment string, references, hosts []string) (*running.Receipt, error) {
 	result := new(running.Receipt)
@@ -19,8 +19,8 @@ func (c *Client) ReportRunning(ctx context.Context, environment string, referenc
 	return result, c.callRunning(ctx, "running/report", request, result)
 }
 
-// Environments lists the environments, such as Kubernetes clusters, that report their running
-// images. It includes only those that the user may see.
+// Environments lists the environments that report their running images. It includes only those that
+// the user may see.
 func (c *Client) Environments(ctx context.Context) (*running.EnvironmentList, error) {
 	result := new(running.EnvironmentList)
 	return result, c.callRunning(ctx, "running", nil, result)
@@ -34,8 +34,8 @@ func (c *Client) ConfirmEnvironment(ctx context.Context, environment string) (*r
 	return result, c.callRunning(ctx, "running/confirm", map[string]any{"environment": environment}, result)
 }
 
-// RemoveEnvironment makes the registry forget an environment, such as a Kubernetes cluster,
-// together with the list of the images that are running there.
+// RemoveEnvironment makes the registry forget an environment, together with the list of the images
+// that are running there.
 func (c *Client) RemoveEnvironment(ctx context.Context, environment string) (*running.Release, error) {
 	result := new(running.Release)
 	return result, c.callRunning(ctx, "running/remove", map[string]any{"environment": environment}, result)

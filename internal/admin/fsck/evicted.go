@@ -14,16 +14,15 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Bucket gives access to the S3 bucket that holds the evicted blobs, which are no longer on the
-// registry's disks. The type evict.Inspector implements the interface and documents its methods.
+// Bucket gives access to the S3 bucket that holds the evicted blobs (see package images). The type
+// evict.Inspector implements the interface and documents its methods.
 type Bucket interface {
 	images.Bucket
 	List(ctx context.Context) (has func(d digest.Digest, size int64) bool, err error)
 	Quarantine(ctx context.Context, d digest.Digest, rec *format.Record, loss error) (bool, error)
 }
 
-// Evicted counts the evicted blobs, which are stored only in the S3 bucket, and the outcomes of
-// their checks.
+// Evicted counts the evicted blobs and the outcomes of their checks.
 type Evicted struct {
 	Blobs int   `json:"blobs"`
 	Bytes int64 `json:"bytes"`
@@ -37,8 +36,8 @@ type Evicted struct {
 	Error string `json:"error,omitempty"`
 }
 
-// evictedCheck is the step that checks the evicted blobs, which are stored only in the S3 bucket.
-// In a run of Scrub, the step counts these blobs without checking them.
+// evictedCheck is the step that checks the evicted blobs. In a run of Scrub, the step counts these
+// blobs without checking them.
 type evictedCheck struct {
 	*run
 	bucket Bucket

@@ -23,4 +23,6 @@
 //
 // If several Elliptics groups hold different copies of a file, the import uses the newest copy that
 // is not damaged. Package v1 handles the old registry's keys, groups, and secondary indexes.
+//
+// Package images defines purges.
 package importv1

@@ -19,8 +19,8 @@ import (
 
 // Target is the storage that receives the images. Its registry may be running during an import.
 type Target struct {
-	// IncludePurged permits importing layers and configurations that were purged (permanently
-	// erased) from the target repository. By default, the import refuses them.
+	// IncludePurged permits importing layers and configurations that were purged from the target
+	// repository. By default, the import refuses them.
 	IncludePurged bool
 
 	store *images.Store

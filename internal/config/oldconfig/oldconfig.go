@@ -1,7 +1,3 @@
-// Package oldconfig converts the configuration of docker-registry 0.9 and earlier, the Python
-// registry. Such a configuration contains named variants, called flavors, and the environment
-// variable SETTINGS_FLAVOR selects one. A flavor can include other flavors, and a value can refer
-// to the environment (_env:VARIABLE:default).
 package oldconfig
 
 import (
@@ -25,8 +21,8 @@ import (
 // storageName is the value of the key "storage" for the Elliptics driver.
 const storageName = "elliptics"
 
-// flavorVariable is the environment variable that selects the flavor (named variant) of the
-// configuration. If the variable is not set, defaultFlavor is selected.
+// flavorVariable is the environment variable that selects the flavor of the configuration. If the
+// variable is not set, defaultFlavor is selected.
 const (
 	flavorVariable = "SETTINGS_FLAVOR"
 	defaultFlavor  = "dev"
@@ -45,8 +41,7 @@ type Converted struct {
 
 // Detect reports whether a YAML document is a configuration of docker-registry. Such a file has no
 // "version" key, and has a "storage" key whose value is a string rather than a section. The
-// "storage" key is either at the top level, or in one of the flavors (named variants of the
-// configuration).
+// "storage" key is either at the top level, or in one of the flavors.
 func Detect(root *yaml.Node) bool {
 	namesStorage := func(n *yaml.Node) bool {
 		storage, ok := yamldoc.Native(yamldoc.Get(n, "storage")).(string)
@@ -104,8 +99,8 @@ type oldFile struct {
 }
 
 // checkSections fails if a file of docker-registry contains a section that only the current format
-// has, either at the top level or in the selected flavor (named variant). The conversion would
-// ignore that section, and ignoring a section such as auth would leave the registry open.
+// has, either at the top level or in the selected flavor. The conversion would ignore that section,
+// and ignoring a section such as auth would leave the registry open.
 func (o *oldFile) checkSections(sections []string) error {
 	found := maps.Clone(o.settings)
 	for key, value := range o.file {
@@ -133,9 +128,9 @@ func isSection(v any) bool {
 	return false
 }
 
-// isFlavor reports whether a top-level value is a flavor, which is a named variant of the
-// configuration. It looks for typical keys inside the value, such as "storage". The value's name
-// would prove nothing: "mirror", for example, can be a flavor or a section of the current format.
+// isFlavor reports whether a top-level value is a flavor. It looks for typical keys inside the
+// value, such as "storage". The value's name would prove nothing: "mirror", for example, can be a
+// flavor or a section of the current format.
 func isFlavor(v any) bool {
 	flavor, _ := v.(map[string]any)
 	for key := range flavor {
@@ -146,8 +141,8 @@ func isFlavor(v any) bool {
 	return false
 }
 
-// choose returns the settings of the flavor (named variant) that SETTINGS_FLAVOR selects, or of the
-// default flavor. For a file without flavors, it returns the top-level settings.
+// choose returns the settings of the flavor that SETTINGS_FLAVOR selects, or of the default flavor.
+// For a file without flavors, it returns the top-level settings.
 func (o *oldFile) choose() (map[string]any, error) {
 	name, set := o.env(flavorVariable)
 	if !set {

@@ -22,4 +22,6 @@
 // Quoted section titles in comments refer to the OCI distribution specification
 // (https://github.com/opencontainers/distribution-spec). Section numbers refer to the RFC that the
 // comment names.
+//
+// Package images defines followers, fingerprints, and evicted blobs.
 package api

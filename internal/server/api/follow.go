@@ -18,9 +18,9 @@ type Followable interface {
 // that is sent to follower registries.
 const summaryPageSize = 2500
 
-// summary sends a follower registry the fingerprint (a hash of the contents) of each repository
-// that the follower may list and pull. The follower compares the fingerprints with earlier ones to
-// find the repositories that have changed.
+// summary sends a follower registry the fingerprint of each repository that the follower may list
+// and pull. The follower compares the fingerprints with earlier ones to find the repositories that
+// have changed.
 func (c *call) summary() error {
 	page, more, err := c.repositories(summaryPageSize)
 	if err != nil {
@@ -56,6 +56,5 @@ func (c *call) inventory() (err error) {
 	return c.json("application/json", response)
 }
 
-// fromFollower reports whether the client is a follower, that is, another registry that replicates
-// from this registry.
+// fromFollower reports whether the client is a follower.
 func (c *call) fromFollower() bool { return c.r.Header.Get(images.FollowerHeader) != "" }

@@ -57,8 +57,8 @@ type Checker struct {
 	entries memo.Cache[indexEntry, bool]
 	fixable memo.Cache[scanKey, []vulnerability]
 	// scanned holds the repositories in which Checker.Unscanned has found no unscanned images to
-	// report. It maps each name to the repository's fingerprint (a hash of its contents) at that
-	// time. Unscanned skips the repository until the fingerprint changes.
+	// report. It maps each name to the repository's fingerprint at that time. Unscanned skips the
+	// repository until the fingerprint changes.
 	scanned  memo.Cache[string, string]
 	decoding ctxlock.Mutex // held while a scan report is decoded
 }

@@ -11,4 +11,6 @@
 //
 // A rule can have exceptions, each of which tolerates one image or vulnerability until a given
 // time.
+//
+// Package images defines the fingerprint of a repository.
 package pullrules
