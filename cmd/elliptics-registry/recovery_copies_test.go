@@ -44,22 +44,25 @@ func TestOlderDiskIsNotReady(t *testing.T) {
 	live.run(0, "bucket sync")
 	live.stop()
 
-	older.serve()
+	p = older.serve()
 	older.requireStatus("/readyz", http.StatusServiceUnavailable)
 	older.requireImage("shop/app:1.0", first, "the first app")
 	older.awaitPushStatus(http.StatusMethodNotAllowed)
 	status := problemtest.Registry{URL: older.base}
 	status.Rehearse(t, "registry-outdated", func(found problem.Problem) {
 		require.Contains(t, found.Remedy, "--restore")
-		require.Contains(t, older.run(0, "bucket claim"), "lacks: the tags shop/app:2.0\n")
+		require.Contains(t, found.Remedy, "repeat any revocation")
+		require.Contains(t, older.run(0, "bucket claim"), "lacks: the images shop/app:2.0\n")
 	})
 	older.requireStatus("/readyz", http.StatusOK)
 	older.requireStatus("/v2/shop/app/manifests/leak", http.StatusNotFound)
 	require.NotContains(t, older.run(0, "token list"), "robot:leaked")
+	fixed := p.image("shop/app", "1.0", "anna", "the fixed app", nil)
 	status.Rehearse(t, "backup-left-behind", func(found problem.Problem) {
 		older.run(0, regexp.MustCompile(`"(import [^"]+)"`).FindStringSubmatch(found.Remedy)[1])
 	})
 	older.requireImage("shop/app:2.0", second, "the second app")
+	older.requireImage("shop/app:1.0", fixed, "the fixed app")
 	older.requireStatus("/v2/shop/app/manifests/leak", http.StatusNotFound)
 }
 

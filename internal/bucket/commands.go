@@ -87,6 +87,19 @@ func (b *Backup) Claim(ctx context.Context, takeOver bool) (superseded []string,
 	return superseded, err
 }
 
+// leftBehindBy returns the branches whose changes a restore of origin must keep reporting. If two
+// registries wrote to the bucket, the restore has taken nothing from the one that was not chosen.
+func leftBehindBy(origin layout.Name, h *layout.History) []string {
+	branches := h.LeftBehind(origin.Branch)
+	open := h.Open()
+	for _, branch := range open {
+		if len(open) > 1 && branch != origin.Branch {
+			branches = append(branches, branch)
+		}
+	}
+	return branches
+}
+
 // claim starts a branch that supersedes all others, and returns the listing that it has used.
 func (b *Backup) claim(ctx context.Context, s *state.State, takeOver bool) (*layout.History, error) {
 	id, written, err := identify(ctx, b.bucket, s)
@@ -109,7 +122,7 @@ func (b *Backup) claim(ctx context.Context, s *state.State, takeOver bool) (*lay
 	s.ID = id
 	s.Drill = false
 	if !s.Origin.IsZero() {
-		s.LeftBehind = h.LeftBehind(s.Origin.Branch)
+		s.LeftBehind = leftBehindBy(s.Origin, h)
 	}
 	s.StartBranch(newBranch(b.bucket), h)
 	return h, nil

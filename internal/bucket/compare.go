@@ -32,7 +32,8 @@ type Difference struct {
 	Branch string `json:"branch"`
 	// LeftBehind means that this registry has superseded the branch with "bucket claim".
 	LeftBehind bool `json:"left_behind,omitempty"`
-	// Tags are the tags that this registry lacks, or that point to an outdated image here.
+	// Tags are the tags that this registry lacks, or that point to an outdated image here. They
+	// include the lacking images that none of these tags leads to, as REPOSITORY@DIGEST.
 	Tags Sample `json:"tags"`
 	// Decisions are the revocations, purges, blocks, and findings that this registry lacks.
 	Decisions Sample `json:"decisions"`
@@ -69,7 +70,7 @@ func (d Difference) String() string {
 	}
 	var lacking []string
 	if d.Tags.Count > 0 {
-		lacking = append(lacking, "the tags "+d.Tags.String())
+		lacking = append(lacking, "the images "+d.Tags.String())
 	}
 	if d.Decisions.Count > 0 {
 		lacking = append(lacking, d.Decisions.String())
@@ -88,7 +89,9 @@ func (d Difference) Remedy(url string) string {
 		steps = append(steps, `to apply its revocations, purges, blocks, and findings, run "bucket claim --apply"`)
 	}
 	if d.Tags.Count > 0 {
-		steps = append(steps, fmt.Sprintf(`to get its tags, run "import %s --snapshot %s --overwrite"`, url, d.Branch))
+		// --overwrite is no safe default, because it also resets the tags that are newer here.
+		steps = append(steps, fmt.Sprintf(`to get its images, run "import %s --snapshot %s", `+
+			`and add --overwrite only if you want to replace all tags that it lists as kept`, url, d.Branch))
 	}
 	steps = append(steps, fmt.Sprintf(`to dismiss the branch, run "bucket drop --after-fork %s"`, d.Branch))
 	return strings.Join(steps, "; ")
@@ -99,12 +102,15 @@ type comparison struct {
 	rival     layout.Name
 	read      time.Time
 	tags      []*statefile.Tag
+	manifests []*statefile.Manifest // without their contents
 	decisions []kinds.Decision
 	ownTags   []string
 	err       error
 }
 
-func (c *comparison) isEmpty() bool { return c.err == nil && len(c.tags)+len(c.decisions) == 0 }
+func (c *comparison) isEmpty() bool {
+	return c.err == nil && len(c.tags)+len(c.manifests)+len(c.decisions) == 0
+}
 
 // compare finds what the registry, whose state is s, lacks of a rival.
 func (b *Backup) compare(ctx context.Context, s *state.State, rival layout.Name) *comparison {
@@ -119,7 +125,7 @@ func (b *Backup) compare(ctx context.Context, s *state.State, rival layout.Name)
 	return c
 }
 
-// readRival fills c with all tags and decisions of its rival.
+// readRival fills c with all tags of its rival, and with the lacking manifests and decisions.
 func (b *Backup) readRival(ctx context.Context, c *comparison) error {
 	snapshot, err := b.bucket.ReadSnapshot(ctx, c.rival)
 	if err != nil {
@@ -139,6 +145,17 @@ func (b *Backup) readRival(ctx context.Context, c *comparison) error {
 				}
 				return err
 			}
+			if m := l.Manifest; m != nil && images.CheckRepository(m.Repository) == nil && images.CheckDigest(m.Digest) == nil {
+				lacking, err := b.lacksManifest(ctx, m)
+				if lacking {
+					mu.Lock()
+					defer mu.Unlock()
+					c.manifests = append(c.manifests, &statefile.Manifest{
+						Repository: m.Repository, Digest: m.Digest, ManifestTimes: m.ManifestTimes, Children: m.Children,
+					})
+				}
+				return err
+			}
 			if t := l.Tag; t != nil && len(t.States) > 0 && images.CheckRepository(t.Repository) == nil && images.CheckTag(t.Name) == nil {
 				mu.Lock()
 				defer mu.Unlock()
@@ -152,6 +169,10 @@ func (b *Backup) readRival(ctx context.Context, c *comparison) error {
 // keepLacking removes from c what the registry has by now.
 func (b *Backup) keepLacking(ctx context.Context, c *comparison) (err error) {
 	c.tags, err = filter(c.tags, func(t *statefile.Tag) (bool, error) { return b.lacksTag(ctx, t) })
+	if err != nil {
+		return err
+	}
+	c.manifests, err = filter(c.manifests, func(m *statefile.Manifest) (bool, error) { return b.lacksManifest(ctx, m) })
 	if err != nil {
 		return err
 	}
@@ -171,6 +192,10 @@ func filter[T any](items []T, keep func(T) (bool, error)) (kept []T, err error) 
 		}
 	}
 	return kept, nil
+}
+
+func (b *Backup) lacksManifest(ctx context.Context, m *statefile.Manifest) (bool, error) {
+	return b.store.LacksManifest(ctx, m.Repository, m.Digest, m.Pushed)
 }
 
 // lacksTag reports whether the registry lacks a tag of a rival. A later change of the tag here
@@ -238,6 +263,28 @@ func (b *Backup) tagsSince(ctx context.Context, since time.Time, rival []*statef
 	return names, nil
 }
 
+// untagged names the lacking manifests that neither a lacking tag nor a lacking index leads to,
+// such as signatures, and images that were pushed by digest.
+func (c *comparison) untagged() (names []string) {
+	reached := make(map[string]bool)
+	for _, t := range c.tags {
+		for _, change := range t.States {
+			reached[images.Name(t.Repository, "", change.Digest)] = true
+		}
+	}
+	for _, m := range c.manifests {
+		for _, child := range m.Children {
+			reached[images.Name(m.Repository, "", child)] = true
+		}
+	}
+	for _, m := range c.manifests {
+		if name := images.Name(m.Repository, "", m.Digest); !reached[name] {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
 func (c *comparison) difference(s *state.State, limit int) Difference {
 	d := Difference{Branch: c.rival.Branch, LeftBehind: slices.Contains(s.LeftBehind, c.rival.Branch), Error: errorText(c.err)}
 	if c.err != nil {
@@ -250,7 +297,7 @@ func (c *comparison) difference(s *state.State, limit int) Difference {
 	for _, decision := range c.decisions {
 		decisions = append(decisions, decision.String())
 	}
-	d.Tags = sampleOf(tags, limit)
+	d.Tags = sampleOf(append(tags, c.untagged()...), limit)
 	d.Decisions = sampleOf(decisions, limit)
 	d.OwnTags = sampleOf(c.ownTags, limit)
 	return d

@@ -32,6 +32,9 @@ func init() {
 	}
 	add("an older disk claims", scenario.olderDiskClaims)
 	add("an older disk lacks nothing", scenario.olderDiskLacksNothing)
+	add("an older disk lacks an untagged image", scenario.olderDiskLacksUntagged)
+	add("a restore chooses between two registries", scenario.restoreChooses)
+	add("a later unblock counts", scenario.laterUnblockCounts)
 	add("a staging copy takes over", scenario.stagingTakesOver)
 	add("a staging copy asks", scenario.stagingAsks)
 	add("recoveries after a crash and a stop", scenario.crashAndStop)
@@ -50,6 +53,8 @@ func init() {
 		{"a claim hides what it leaves behind", "commands.go", "rivals := s.Rivals(h)", "OLD; if BUG { rivals = nil }"},
 		{"a recovery forgets what a claim has left behind", "commands.go", "if !s.Origin.IsZero() {", "if !BUG && !s.Origin.IsZero() {"},
 		{"an outdated tag counts as current", "compare.go", "case own[0].Set.Before(theirs.Set):", "case own[0].Set.Before(theirs.Set): if BUG { return false, nil };"},
+		{"an untagged image is hidden", "compare.go", "m := l.Manifest; m != nil", "OLD && !BUG"},
+		{"a restore hides the other registry", "commands.go", "len(open) > 1", "!BUG && OLD"},
 		{"the advice ignores the last pushes", "compare.go", "c.err == nil && !s.MayWrite()", "!BUG && OLD"},
 		{"an emptied store is served", "standing.go", "if isNew {", "if isNew && !BUG {"},
 		{"the owner ignores a roll call", "presence.go", "!p.opt.Server ||", "BUG || OLD"},
@@ -266,6 +271,66 @@ func (c scenario) olderDiskLacksNothing() {
 	live.backUp()
 	c.stop(c.r)
 	c.check(c.serve(c.start(disk)).backUp().ReadOnly == "", "a copy that lacks nothing is read-only")
+}
+
+func (c scenario) olderDiskLacksUntagged() {
+	live := c.serve(c.r)
+	c.push(c.r, "app", c.images[0], "stable")
+	live.backUp()
+	disk := c.r.clone()
+	c.push(c.r, "app", c.images[4])
+	live.backUp()
+	c.stop(c.r)
+
+	old := c.serve(c.start(disk))
+	c.check(old.backUp().Standing == bucket.Behind, "a disk that lacks an untagged image presents itself as current")
+	want := []string{"app@" + string(c.images[4].Digest)}
+	c.check(slices.Equal(lackingTags(old.claimAgain(false)), want), "a claim hides an untagged image")
+	c.push(old.r, "app", c.images[4])
+	c.advance(time.Minute)
+	c.deleteImage(old.r, "app", c.images[4].Digest)
+	require.Empty(c.t, old.backUp().Differences, "a later deletion counts")
+}
+
+func (c scenario) restoreChooses() {
+	first, secret := c.serve(c.r), c.images[4]
+	c.push(c.r, "app", secret, "leak")
+	token := first.createToken()
+	first.backUp()
+	disk := c.r.clone()
+	first.backUp()
+	second := c.serve(c.start(disk))
+	chosen := second.backUp().Branch
+	c.push(first.r, "app", c.images[0], "stable")
+	first.decide(token, secret)
+	first.backUp()
+	c.stop(first.r)
+	c.stop(second.r)
+
+	rec := c.newRecovery(0)
+	rec.withTokens = true
+	ctx, process := rec.newRestore(restore.Choice{Snapshot: chosen})
+	_, err := process.Run(ctx)
+	require.NoError(c.t, err)
+	restored := c.serve(c.start(rec.loader.clone()))
+	c.check(slices.Equal(lackingTags(restored.backUp()), []string{"app:stable"}), "a restore hides the tags of the other registry")
+	restored.claimAgain(true)
+	c.check(restored.decisions(token, secret) == 3, "a restore hides the decisions of the other registry")
+}
+
+func (c scenario) laterUnblockCounts() {
+	live := c.serve(c.r)
+	live.backUp()
+	disk := c.r.clone()
+	c.advance(time.Minute)
+	require.NoError(c.t, c.r.clients.Block(c.t.Context(), fixtureBlock))
+	live.backUp()
+	c.stop(c.r)
+
+	old := c.serve(c.start(disk))
+	old.claimAgain(false)
+	require.NoError(c.t, old.r.clients.Unblock(c.t.Context(), fixtureBlock.Image))
+	c.check(len(old.backUp().Differences) == 0, "a block that was lifted later counts as lacking")
 }
 
 func (c scenario) stagingTakesOver() {

@@ -131,6 +131,17 @@ func (s *Store) LacksPurge(ctx context.Context, m PurgeMarker) (bool, error) {
 	return !purged && (rec == nil || rec.Mtime.Time().Before(m.Erased)), nil
 }
 
+// LacksManifest reports whether the repository has neither a manifest that another copy of the
+// registry received at the given time, nor a purge or a later deletion of that manifest.
+func (s *Store) LacksManifest(ctx context.Context, repository string, d digest.Digest, pushed time.Time) (bool, error) {
+	rec, err := s.records.Read(ctx, db.ManifestKey(repository, d))
+	if err != nil || db.Visible(rec) {
+		return false, err
+	}
+	_, purged := purgeMarkerOf(rec)
+	return !purged && (rec == nil || rec.Mtime.Time().Before(pushed)), nil
+}
+
 // AddPurge restores the tombstone of a purged manifest or blob, unless the repository has that
 // content. AddPurge reads the store to check this, so the caller must have added all images and
 // called Flush first.

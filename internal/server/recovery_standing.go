@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
@@ -110,7 +111,7 @@ func (s *Server) standingProblems() (list []problem.Problem) {
 			"Mount the old disks if they still exist. "+s.recoveryAdvice(b.URL))}
 	case bucket.Behind:
 		cause := "The backup in " + b.URL + " is newer than this registry, so pushes fail" + describeDifferences(b)
-		remedy := s.recoveryAdvice(b.URL) + ` To keep this copy instead, run "bucket claim".`
+		remedy := s.recoveryAdvice(b.URL) + lostDecisions(b) + ` To keep this copy instead, run "bucket claim".`
 		if slices.ContainsFunc(b.Differences, func(d bucket.Difference) bool { return d.OwnTags.Count > 0 }) {
 			remedy = `First save the images that only this registry has with "export", and import them after the recovery. ` + remedy
 		}
@@ -122,6 +123,16 @@ func (s *Server) standingProblems() (list []problem.Problem) {
 		}
 	}
 	return list
+}
+
+// lostDecisions warns that a recovery undoes the decisions that this copy could not back up. The
+// comparison with the bucket does not list them.
+func lostDecisions(b bucket.Status) string {
+	since := "since its last backup"
+	if !b.Synced.IsZero() {
+		since = "since " + b.Synced.UTC().Format(time.RFC3339)
+	}
+	return " Afterwards, repeat any revocation, purge, or block that you have made on this copy " + since + "."
 }
 
 // describeDifferences returns the end of a sentence that says what each copy has that the other

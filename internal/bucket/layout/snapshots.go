@@ -85,8 +85,8 @@ type Lineage struct {
 	// Opened is when the first snapshot of the branch was written, according to the writer's clock.
 	// It is zero in branches that were written by older versions of the program.
 	Opened time.Time `json:"opened,omitzero"`
-	// LeftBehind lists the branches that "bucket claim" has superseded although they had snapshots
-	// outside this branch's history.
+	// LeftBehind lists the branches that "bucket claim", or a restore that chose between two
+	// registries, has superseded although they had snapshots outside this branch's history.
 	LeftBehind []string `json:"left_behind,omitempty"`
 }
 

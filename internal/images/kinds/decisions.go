@@ -102,7 +102,11 @@ func (b block) String() string { return "the block of " + b.Blocked.Image }
 
 func (b block) IsLacking(ctx context.Context, store *images.Store) (bool, error) {
 	list, err := store.DB().Records().List(ctx, db.BlocksList)
-	return err == nil && !list.Has(b.Blocked.Image), err
+	if err != nil {
+		return false, err
+	}
+	own, ok := list.Get(b.Blocked.Image)
+	return !ok || own.Dropped() && own.Timestamp.Time().Before(b.Blocked.Since), nil
 }
 
 func (b block) Apply(ctx context.Context, store *images.Store, _ Revoke) error {
