@@ -50,6 +50,8 @@ type Options struct {
 	// Member means that this process is a member of a cluster. When several members stop together,
 	// each keeps running until all have made their final backup, because a backup needs a quorum.
 	Member bool
+	// HasPeers reports whether a Member's cluster has other machines. It may be nil.
+	HasPeers func() bool
 	// Server means that this process serves the registry. It then checks at its start whether the
 	// registry is Behind, answers roll calls, and marks its orderly stop.
 	Server bool
@@ -76,6 +78,7 @@ type Backup struct {
 	created      time.Time
 	startChecked atomic.Bool // CheckStart has succeeded
 	wasBackedUp  atomic.Bool // Refresh has seen a complete snapshot
+	peersStop    atomic.Bool // another member has stopped together with this one
 
 	// These sizes are fields so that tests can lower them. partSize is the number of bytes in each
 	// request of a multipart upload. maxResident is the size in bytes up to which a blob is never

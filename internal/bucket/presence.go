@@ -109,11 +109,17 @@ func (p *publisher) answerRollCalls(ctx context.Context) {
 	p.opt.Logger.Warn("another registry has asked to recover from this bucket, and was refused; give copies their own prefix")
 }
 
-// markStop records an orderly stop in the bucket, if the final backup has succeeded. If other
-// processes of the registry continue, the first snapshot of the next leader voids the mark.
+// clusterContinues reports whether this process stops as the only member of a larger cluster, as in
+// a rolling restart.
+func (b *Backup) clusterContinues() bool {
+	return b.opt.HasPeers != nil && b.opt.HasPeers() && !b.peersStop.Load()
+}
+
+// markStop records an orderly stop in the bucket, if the final backup has succeeded. On Elliptics
+// groups, other registries may continue, and the first snapshot of the next leader voids the mark.
 func (l *leader) markStop(ctx context.Context) {
 	p := l.scheduler.publisher
-	if !l.isStopping() || p.head.IsZero() {
+	if !l.isStopping() || p.head.IsZero() || l.clusterContinues() {
 		return
 	}
 	synced := p.state.Value.Synced

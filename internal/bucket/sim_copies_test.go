@@ -38,6 +38,7 @@ func init() {
 	add("a staging copy takes over", scenario.stagingTakesOver)
 	add("a staging copy asks", scenario.stagingAsks)
 	add("recoveries after a crash and a stop", scenario.crashAndStop)
+	add("members of a cluster stop", scenario.membersStop)
 	add("a store is emptied", scenario.emptiedStore)
 	add("findings move forward", scenario.findingsMoveForward)
 	add("a warning outlives a recovery", scenario.warningOutlivesRecovery)
@@ -60,6 +61,7 @@ func init() {
 		{"the owner ignores a roll call", "presence.go", "!p.opt.Server ||", "BUG || OLD"},
 		{"an answer is forgotten", "presence.go", "saved.Value.AnsweredFrom != b.bucket.String()", "BUG || OLD"},
 		{"an orderly stop leaves no mark", "presence.go", "!l.isStopping() ||", "BUG || OLD"},
+		{"a rolling restart counts as a stop", "presence.go", "|| l.clusterContinues()", "|| !BUG && l.clusterContinues()"},
 		{"the mark of an earlier stop counts", "presence.go", "return last != name, err", "if BUG { return last.IsZero(), err }; OLD"},
 		{"a finding waits for the hour", "../images/contents/facts.go", "k.OfScans &&", "!BUG && OLD"},
 		{"going back undoes a finding", "../images/kinds/table.go", "findingCodec, Hourly: true, OfScans: true, FromNewest: true", "findingCodec, Hourly: true, OfScans: true, FromNewest: !BUG"},
@@ -394,6 +396,26 @@ func (c scenario) crashAndStop() {
 		c.check(server.backUp().Recovery.Unclean == crashes, "a recovery misjudges how its predecessor has stopped")
 		require.Empty(c.t, c.history().RollCalls)
 	}
+}
+
+func (c scenario) membersStop() {
+	c.push(c.r, "app", c.images[0], "stable")
+	stopMember := func() (marked bool) {
+		member := c.serve(c.r)
+		member.p.backup = bucket.New(c.r.clients, c.layout(c.r), bucket.Options{
+			Server: true, Member: true, HasPeers: func() bool { return true }, Now: c.clock,
+		})
+		member.p.Process = bucket.NewProcess(member.p.backup)
+		member.backUp()
+		ctx := c.begin("round", member.p)
+		require.NoError(c.t, member.p.backup.AnnounceStop(ctx))
+		member.p.Stop(ctx)
+		last, err := c.checker.StoppedAt(c.t.Context())
+		require.NoError(c.t, err)
+		return last == c.history().Newest()
+	}
+	c.check(!stopMember(), "a rolling restart lets a staging copy take over without asking")
+	c.check(stopMember(), "a recovery waits after the orderly stop of a cluster")
 }
 
 func (c scenario) emptiedStore() {

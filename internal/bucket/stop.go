@@ -50,7 +50,11 @@ func (b *Backup) setStopper(ctx context.Context, done bool) error {
 		return nil
 	}
 	_, err := stopsRecord.Update(ctx, b.store, func(s *stops) error {
-		s.Members = append(b.otherStoppers(s), stopper{Holder: b.lease.Holder(), Since: b.opt.Now(), Done: done})
+		others := b.otherStoppers(s)
+		if len(others) > 0 {
+			b.peersStop.Store(true)
+		}
+		s.Members = append(others, stopper{Holder: b.lease.Holder(), Since: b.opt.Now(), Done: done})
 		return nil
 	})
 	return err

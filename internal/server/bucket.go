@@ -80,7 +80,7 @@ func (s *Server) newBackup(ctx context.Context, b *layout.Bucket) error {
 	h.backup = bucket.New(h.store, b, bucket.Options{
 		Local: resident, Shortage: s.storage.Shortage, Free: s.storage.Free, MayEvict: s.storage.CheckEvictedRecords,
 		History: options.BucketHistory(s.config), Tokens: h.tokens.Save, Exclusive: standalone, Member: s.storage.Cluster != nil, KeepInPlace: s.storage.Node == nil,
-		Server: !options.ReadOnly(s.config), Tasks: h.records.Tasks(), Logger: s.log,
+		HasPeers: s.hasPeers, Server: !options.ReadOnly(s.config), Tasks: h.records.Tasks(), Logger: s.log,
 	})
 	if c := s.storage.Cluster; c != nil {
 		c.ReportEviction(func() (bool, int64) { return resident > 0, h.backup.Status().EvictedBytes })
@@ -99,6 +99,15 @@ func (s *Server) newBackup(ctx context.Context, b *layout.Bucket) error {
 		_ = refresh()
 	}
 	return nil
+}
+
+// hasPeers reports whether this server is known to belong to a cluster of several machines.
+func (s *Server) hasPeers() bool {
+	if s.storage.Cluster == nil {
+		return false
+	}
+	status := s.storage.Cluster.Watched()
+	return status != nil && len(status.Machines) > 1
 }
 
 // checkWithoutBucket fails if a registry without a bucket cannot serve its storage: a restore into
