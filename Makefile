@@ -104,6 +104,7 @@ soak-models: ## run the models and the simulations with many seeds, and with the
 	$(GO) test -timeout 4h ./internal/bucket -run TestSimulation -sim.seeds=1000 -sim.planted
 	$(GO) test -timeout 4h ./internal/replication/follow -run TestSimulation -simulation.runs=2000
 	$(GO) test -timeout 4h ./cmd/elliptics-registry -run TestFeaturesTogether -together.seeds=100 -together.planted
+	$(GO) test -timeout 4h ./internal/server -run 'TestStatusAgreesWithClients|TestStatusAfterEachAccident' -accidents.seeds=1000 -accidents.each
 	$(GO) test -timeout 1h ./internal/replication/follow -run TestPollsProgressUnderRateLimits -count 200 -cpu 1,4
 
 soak-faults: ## run each chaos test for SOAK, and the tests of damage and of full disks at a large size

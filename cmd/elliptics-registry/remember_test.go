@@ -39,7 +39,7 @@ func TestUnmountedDisk(t *testing.T) {
 				t.Helper()
 				r := runProgram(t, nil, args...)
 				require.Equal(t, cli.StatusProblems, r.status)
-				require.Contains(t, r.errOut, data+" held a store before, but is now empty: mount its disk or restore it; for a new, empty store, remove "+file)
+				require.Contains(t, r.errOut, data+" held a store before, but is now empty: mount its disk or restore it; for a new, empty store, or to recover from a bucket, remove "+file)
 			}
 			starts()
 			starts()
