@@ -31,7 +31,11 @@ func hostileBodies(accepted parameters, limit int) (bodies []string) {
 	for _, name := range append(accepted.names(), "unknown") {
 		if name == "report" { // A scan has its lists one level down.
 			entries := strings.Repeat(`{},`, min(limit/3, maxUploadEntries/2)-100)
-			bodies = append(bodies, `{"report":{"packages":[`+entries+`{}]}}`, `{"report":{"findings":[`+entries+`{}]}}`)
+			for _, list := range []string{"packages", "findings"} {
+				long := fmt.Sprintf(`{"report":{%q:[%s{}]`, list, entries)
+				// In the second body, a repeated name replaces the long list.
+				bodies = append(bodies, long+`}}`, fmt.Sprintf(`%s,%q:[]}}`, long, list))
+			}
 			continue
 		}
 		bodies = append(bodies, fmt.Sprintf(`{%q:[%s"a"]}`, name, strings.Repeat(`"a",`, min(limit, 2<<20)/4-100)))

@@ -95,6 +95,31 @@ func (h *Handler) storeScan(r *request) (*page, error) {
 // maxUploadEntries limits the number of JSON values in an uploaded scan result.
 const maxUploadEntries = 1_500_000
 
+// packageCounter and ratingList check the length of each list while it is decoded. A check after
+// the decoding would see only the last list of a body that repeats the list's name.
+type (
+	packageCounter struct{}
+	ratingList     []rating
+	rating         struct{ Severity *scan.Severity }
+)
+
+func (*packageCounter) UnmarshalJSON(data []byte) error {
+	return unmarshalList(data, new([]struct{}), scan.MaxPackages)
+}
+
+func (l *ratingList) UnmarshalJSON(data []byte) error {
+	return unmarshalList(data, (*[]rating)(l), scan.MaxFindings)
+}
+
+// unmarshalList decodes a JSON array, and fails with errLongList if it has more than limit entries.
+func unmarshalList[T any](data []byte, list *[]T, limit int) error {
+	err := json.Unmarshal(data, list)
+	if len(*list) > limit {
+		return errLongList
+	}
+	return err
+}
+
 // readUpload decodes the scan result in the request body. It refuses unknown fields and missing
 // lists, because a report with a misspelled field name would otherwise be stored as a scan without
 // findings.
@@ -106,15 +131,14 @@ func (r *request) readUpload() (upload scan.Upload, err error) {
 	// Decode the severities separately, as pointers, to detect a finding without a severity. Such a
 	// finding would otherwise get the severity "unknown", and no pull rule would refuse the image
 	// for it. This pass also counts the entries, which take almost no memory in it.
-	type rating struct{ Severity *scan.Severity }
 	var ratings struct {
 		Report struct {
-			Packages []struct{}
-			Findings []rating
+			Packages packageCounter
+			Findings ratingList
 		}
 	}
 	err = jsonlimit.Unmarshal(body, &ratings, maxUploadEntries)
-	if len(ratings.Report.Packages) > scan.MaxPackages || len(ratings.Report.Findings) > scan.MaxFindings {
+	if errors.Is(err, errLongList) {
 		return upload, badRequest("A report is limited to %d packages and %d findings.", scan.MaxPackages, scan.MaxFindings)
 	}
 	if err == nil {
