@@ -97,7 +97,7 @@ input or the login was refused, 3 the registry was unreachable or failed.`,
 				if list.Partial {
 					fmt.Fprintln(cmd.ErrOrStderr(), `warning: the input is only one page of a longer list (see metadata.continue); use "kubectl get -o json", which reads all pages`)
 				}
-				receipt, err := client.ReportRunning(cmd.Context(), args[1], list.References, hosts)
+				receipt, err := client.ReportRunning(cmd.Context(), args[1], list, hosts)
 				receipt.Missing = slices.DeleteFunc(receipt.Missing, func(m running.Missing) bool { return isWrongGuess(m, list) })
 				return receipt, err
 			}, printReceipt)
@@ -212,8 +212,9 @@ func runningConfirmCommand() *cobra.Command {
 		Use:   "confirm URL ENVIRONMENT",
 		Short: "Confirm that an environment's list has shrunk",
 		Long: `Confirm that the images that an environment's reports omit no longer run. The registry
-asks for this when a list has shrunk by half or lost all digests, or its reporter has lost
-a permission. The images are kept for seven more days. The login needs the admin permission.` + cli.ExitHelp,
+asks for this when a list has shrunk by half, has lost all digests, or is only one page, or
+when its reporter has lost a permission. The images are kept for seven more days. The login
+needs the admin permission.` + cli.ExitHelp,
 	}
 	return withRelease(cmd, (*apiclient.Client).ConfirmEnvironment, "%s: keeping %s for seven more days\n")
 }

@@ -101,7 +101,7 @@ func (s *Server) runningProblems(ctx context.Context) (list []problem.Problem, e
 	}
 	if len(unconfirmed) > 0 {
 		list = append(list, runningUnconfirmed.New(
-			"Tags and digests are still kept, because their list has shrunk by half or lost all digests, or its reporter has lost a permission: "+examples(unconfirmed),
+			"Tags and digests are still kept, because their list has shrunk by half, has lost all digests, or is only one page, or because its reporter has lost a permission: "+examples(unconfirmed),
 			`Check the input and the permissions of "running report". If the images no longer run, run "running confirm URL ENVIRONMENT".`))
 	}
 

@@ -4,18 +4,29 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
+	"strings"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/workload"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 )
 
 // ReportRunning replaces the registry's list of the images that are running in an environment (see
 // package images/running). hosts lists other host names of this registry that may appear in the
-// image references.
-func (c *Client) ReportRunning(ctx context.Context, environment string, references, hosts []string) (*running.Receipt, error) {
+// image references. If the list is partial, the registry keeps the images that it omits until a
+// confirmation, unless the registry is too old for that.
+func (c *Client) ReportRunning(ctx context.Context, environment string, list *workload.List, hosts []string) (*running.Receipt, error) {
 	result := new(running.Receipt)
 	// Send the host of the base URL too. The registry cannot rely on the Host header, because a
 	// proxy may have changed it.
-	request := map[string]any{"environment": environment, "images": references, "hosts": append([]string{c.base.Host}, hosts...)}
+	request := map[string]any{"environment": environment, "images": list.References, "hosts": append([]string{c.base.Host}, hosts...)}
+	if list.Partial {
+		request["coverage"] = "partial"
+		err := c.callRunning(ctx, "running/report", request, result)
+		if Status(err) != http.StatusBadRequest || !strings.Contains(err.Error(), `Unknown parameter "coverage"`) {
+			return result, err
+		}
+		delete(request, "coverage")
+	}
 	return result, c.callRunning(ctx, "running/report", request, result)
 }
 

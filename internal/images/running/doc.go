@@ -15,9 +15,9 @@
 // itself: only a later report or Remove deletes it. The protection therefore continues if the
 // reporter stops.
 //
-// A report is suspicious if it is much shorter than the previous report, or has lost all digests.
-// An operator must then confirm that the omitted images have stopped running. An entry goes through
-// these states:
+// A report is suspicious if it is partial, is much shorter than the previous report, or has lost
+// all digests. An operator must then confirm that the omitted images have stopped running. An entry
+// goes through these states:
 //
 //	          a report omits it               a report omits it seven days later
 //	listed ----------------------> departed -------------------------------------> removed

@@ -83,11 +83,13 @@ func (i Image) check() error {
 	return cmp.Or(images.CheckRepository(i.Repository), images.CheckTag(i.Reference))
 }
 
-// Report is the complete list of the images that run in an environment.
+// Report is the list of the images that run in an environment.
 type Report struct {
 	Environment string
 	Reporter    string // the user; "" without authentication
 	Images      []Image
+	// Partial means that the reporter has seen only a part of the environment.
+	Partial bool
 	// Covers reports whether the reporter has the "report" permission for a repository. If Covers
 	// is nil, all repositories are permitted. The caller must leave other repositories out of
 	// Images, because Replace does not check that.
@@ -98,8 +100,8 @@ type Report struct {
 // it costs one write. If Replace is interrupted, the next report completes the update.
 //
 // Images that the report omits stay protected for RollbackPeriod. That period normally begins at
-// once. It begins only with a call of Confirm if the report is suspicious, or if the reporter has
-// lost the permission for the image's repository.
+// once. It begins only with a call of Confirm if the report is partial or suspicious, or if the
+// reporter has lost the permission for the image's repository.
 func Replace(ctx context.Context, s *images.Store, r Report) error {
 	if err := CheckName(r.Environment); err != nil {
 		return fmt.Errorf("%w: %w", ErrInvalid, err)
@@ -130,7 +132,7 @@ func Replace(ctx context.Context, s *images.Store, r Report) error {
 
 	growth := len(reported)
 	old := l.entriesOf(r.Environment)
-	suspicious := hasShrunk(old, reported) || hasLostDigests(old, r.Images)
+	suspicious := r.Partial || hasShrunk(old, reported) || hasLostDigests(old, r.Images)
 	for _, e := range old {
 		switch {
 		case reported[e.image()]:

@@ -1505,6 +1505,10 @@ components:
         environment: {type: string, minLength: 1, maxLength: 100, description: "Letters, digits, and the characters . _ : @ / -"}
         images: {$ref: "#/components/schemas/Strings", description: "Up to 20,000 references, such as registry.example.com/shop/app:1.4."}
         hosts: {$ref: "#/components/schemas/Strings", description: Up to 100 further host names of this registry.}
+        coverage:
+          type: string
+          enum: [complete, partial]
+          description: The default is complete. The images that a partial report omits are kept until a confirmation.
     EnvironmentRequest:
       type: object
       additionalProperties: false

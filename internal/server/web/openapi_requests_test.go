@@ -73,7 +73,7 @@ func TestAPIRefusesWhatOpenAPIForbids(t *testing.T) {
 		"/ui/login":         {`{"name": "alice", "password": "secret"}`},
 		"/ui/logout":        {`{}`},
 
-		"/ui/running/report":  {`{"environment": "production", "images": ["r.test/team/app:1"], "hosts": ["r.test"]}`},
+		"/ui/running/report":  {`{"environment": "production", "images": ["r.test/team/app:1"], "hosts": ["r.test"], "coverage": "partial"}`},
 		"/ui/running/confirm": {`{"environment": "production"}`},
 		"/ui/running/remove":  {`{"environment": "production"}`},
 	}

@@ -43,7 +43,7 @@ const (
 )
 
 var (
-	reportParameters      = parameters{"environment": textField.required(), "images": listField.required(), "hosts": listField}
+	reportParameters      = parameters{"environment": textField.required(), "images": listField.required(), "hosts": listField, "coverage": textField}
 	environmentParameters = parameters{"environment": textField.required()}
 )
 
@@ -98,12 +98,19 @@ func (h *Handler) report(r *request) (any, error) {
 	if err := running.CheckName(name); err != nil {
 		return nil, badRequest("%v.", err)
 	}
+	coverage := r.PostForm.Get("coverage")
+	if !slices.Contains([]string{"", "complete", "partial"}, coverage) {
+		return nil, badRequest(`The parameter "coverage" must be "complete" or "partial".`)
+	}
 	receipt := &running.Receipt{OtherHosts: []string{}, Denied: []string{}, Missing: []running.Missing{}}
 	pushed, mirrored, err := h.sortReferences(r, receipt)
 	if err != nil {
 		return nil, err
 	}
-	report := running.Report{Environment: name, Reporter: r.viewer.Name, Images: slices.Concat(pushed, mirrored), Covers: r.viewer.mayReport}
+	report := running.Report{
+		Environment: name, Reporter: r.viewer.Name, Images: slices.Concat(pushed, mirrored),
+		Partial: coverage == "partial", Covers: r.viewer.mayReport,
+	}
 	change := Change{Action: Report, User: r.viewer.Name, Environment: name}
 	switch {
 	case len(report.Images) == 0 && len(receipt.Denied) > 0:
