@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -403,8 +404,31 @@ func Running(dir string) (remote string, ok bool, err error) {
 		if err == nil && a.Remote != "" {
 			return a.Remote, true, nil
 		}
-		if time.Now().After(end) {
-			return "", false, inUse(dir, a, err)
+		if !time.Now().After(end) {
+			continue
 		}
+		// If somebody has emptied the directory, an export through the socket can save the data.
+		if errors.Is(err, fs.ErrNotExist) {
+			if remote, ok := listeningSocket(dir); ok {
+				return remote, true, nil
+			}
+		}
+		return "", false, inUse(dir, a, err)
 	}
+}
+
+// listeningSocket returns the address of the socket in a data directory, if a node listens on it.
+func listeningSocket(dir string) (remote string, ok bool) {
+	path, err := filepath.Abs(filepath.Join(dir, socketFile))
+	if err != nil {
+		return "", false
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), lockTimeout)
+	defer cancel()
+	nc, err := unixsock.Dial(ctx, path)
+	if err != nil {
+		return "", false
+	}
+	_ = nc.Close()
+	return wire.Remote{Family: wire.FamilyUnix, Path: path}.String(), true
 }

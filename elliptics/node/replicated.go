@@ -27,6 +27,16 @@ func (n linkedNode) Revision(group uint32, id wire.ID) uint64 {
 	return r.store.Revision(engine.Key(id))
 }
 
+func (n linkedNode) Unlinked() (paths []string) {
+	for _, b := range n.backends {
+		if store := b.acquire(); store != nil {
+			paths = append(paths, store.Unlinked()...)
+			b.release()
+		}
+	}
+	return paths
+}
+
 // records implements nodelink.Records for a replicated group.
 type records struct {
 	node    *Node

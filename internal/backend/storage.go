@@ -18,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/local"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -248,6 +249,15 @@ func (s *Storage) ReadOnlyGroups() []uint32 {
 		}
 	}
 	return groups
+}
+
+// UnlinkedFiles lists the data files that were removed or replaced while the embedded node has them
+// open. Their content is lost when the node stops.
+func (s *Storage) UnlinkedFiles() []string {
+	if s.Node == nil {
+		return nil
+	}
+	return nodelink.Of(s.Node).Unlinked()
 }
 
 // RetryRefused tests whether the groups that are full or read-only accept writes again.

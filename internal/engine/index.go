@@ -162,7 +162,7 @@ func (s *DB) markDamaged(path string, why error) {
 // Open is running. Open calls it at the end, to report any damage found until then.
 func (s *DB) reportDamage(x *index) {
 	if s.opened.Load() && x.damaged.Load() {
-		s.reportOnce.Do(func() { go s.opt.OnDamage() })
+		s.reportOnce.Do(func() { go s.requestReopening() })
 	}
 }
 

@@ -3,6 +3,7 @@ package engine
 import (
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -17,6 +18,8 @@ type segment struct {
 	salt uint32 // the random seed of the checksums in frame headers; see frame.seal
 	file vfs.File
 	path string
+	// identity tells file from another file at the same path. It is nil if it is unknown.
+	identity os.FileInfo
 
 	// The fields below are guarded by DB.mu.
 	end       uint64 // position of the next frame
@@ -73,7 +76,7 @@ func (s *DB) openSegment(id uint64, salt uint32) (*segment, error) {
 		file.Close()
 		return nil, err
 	}
-	return &segment{id: id, salt: salt, file: file, path: path, end: uint64(info.Size())}, nil
+	return &segment{id: id, salt: salt, file: file, path: path, identity: identify(path), end: uint64(info.Size())}, nil
 }
 
 // newSegment durably creates the file of a segment.
@@ -89,7 +92,7 @@ func (s *DB) newSegment(id uint64) (*segment, error) {
 		_ = s.opt.FS.Remove(path)
 		return nil, diskError(err)
 	}
-	return &segment{id: id, salt: salt, file: file, path: path}, nil
+	return &segment{id: id, salt: salt, file: file, path: path, identity: identify(path)}, nil
 }
 
 func syncDir(fs vfs.FS, dir string) error {

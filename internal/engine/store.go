@@ -122,7 +122,7 @@ type Options struct {
 	// changes.
 	ReadOnly bool
 	// OnDamage is called once, in its own goroutine, when the index is found to be damaged.
-	// Reopening the store rebuilds the index.
+	// Reopening the store rebuilds the index. It is not called if DB.Unlinked finds files.
 	OnDamage func()
 	Logger   *slog.Logger
 	FS       vfs.FS // default: the operating system's file system

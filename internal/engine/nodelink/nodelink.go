@@ -22,6 +22,8 @@ type Node interface {
 	// Revision returns engine.DB.Revision for a record, or 0 if the node has no open engine.DB for
 	// the record's group and ID.
 	Revision(group uint32, id wire.ID) uint64
+	// Unlinked returns the results of engine.DB.Unlinked for all open stores.
+	Unlinked() []string
 }
 
 // Link is embedded in node.Node. It exports no field or method, so other packages can get the Node
