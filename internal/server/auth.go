@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/distribution/distribution/v3/registry/auth"
-	_ "github.com/distribution/distribution/v3/registry/auth/token" // registers the verifier for auth.token
+	"github.com/distribution/distribution/v3/registry/auth/token" // also registers the verifier for auth.token
 	"github.com/go-jose/go-jose/v4"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
@@ -41,6 +41,8 @@ type logins struct {
 	// external verifies a token that an external token server has issued, and returns the user. It
 	// is nil unless auth.token is configured.
 	external func(*http.Request, []api.Access) (string, error)
+	// unknownKeys counts the tokens that issuers and external have refused for their signatures.
+	unknownKeys unknownKeys
 }
 
 // newLogins sets up the configured authentication methods, and fails if one of their files is
@@ -49,8 +51,9 @@ type logins struct {
 // The OIDC issuers come before the htpasswd file in l.sources. Clients send OIDC tokens as
 // passwords, and the htpasswd check would otherwise count a valid token as a wrong password.
 func newLogins(c *config.Config, log *slog.Logger) (l logins, err error) {
+	l.unknownKeys = newUnknownKeys()
 	if len(c.Auth.OIDC) > 0 {
-		if l.issuers, err = newIssuers(c.Auth.OIDC, log); err != nil {
+		if l.issuers, err = newIssuers(c.Auth.OIDC, l.unknownKeys, log); err != nil {
 			return l, err
 		}
 		l.sources = append(l.sources, l.issuers)
@@ -62,7 +65,7 @@ func newLogins(c *config.Config, log *slog.Logger) (l logins, err error) {
 		l.sources = append(l.sources, l.passwords)
 	}
 	if c.Auth.Token != nil {
-		l.external, err = newExternalTokens(c, log)
+		l.external, err = newExternalTokens(c, l.unknownKeys, log)
 	}
 	return l, err
 }
@@ -141,11 +144,12 @@ func isPublic(a *access.Authorizer) func(repository string) bool {
 // newExternalTokens returns a function that verifies a request's token from the external token
 // server configured in auth.token. The function returns the token's user if the token grants the
 // requested access.
-func newExternalTokens(c *config.Config, log *slog.Logger) (func(*http.Request, []api.Access) (string, error), error) {
+func newExternalTokens(c *config.Config, unknown unknownKeys, log *slog.Logger) (func(*http.Request, []api.Access) (string, error), error) {
 	controller, bundle, err := tokenChecks(c.Auth.Token, c.Auth.Parameters())
 	if err != nil {
 		return nil, err
 	}
+	trusted := readTokenKeys(c.Auth.Token)
 	return func(r *http.Request, access []api.Access) (string, error) {
 		user, allowed, known := bundle.authorize(r, access)
 		if allowed {
@@ -167,7 +171,13 @@ func newExternalTokens(c *config.Config, log *slog.Logger) (func(*http.Request, 
 			if known {
 				h.Header().Set("WWW-Authenticate", strings.Replace(h.Header().Get("WWW-Authenticate"), "invalid_token", "insufficient_scope", 1))
 			}
-			return "", &api.Refusal{Status: http.StatusUnauthorized, Header: http.Header(h), Message: "authentication required: log in with an account that has permission"}
+			refusal := &api.Refusal{Status: http.StatusUnauthorized, Header: http.Header(h), Message: "authentication required: log in with an account that has permission"}
+			if !known && challenge.Error() != token.ErrInsufficientScope.Error() && trusted.lackSignerOf(r) {
+				unknown.ofTokenServer()
+				// The access log gets the whole error, and the client only the refusal.
+				return "", fmt.Errorf("the token's signature matches no key in auth.token.rootcertbundle or auth.token.jwks: %w", refusal)
+			}
+			return "", refusal
 		case err != nil || grant == nil:
 			// Only log the reason, and do not send it to the client, because it could help an
 			// attacker.

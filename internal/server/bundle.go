@@ -18,6 +18,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
+// asymmetricAlgorithms are the algorithms that Distribution accepts by default.
+var asymmetricAlgorithms = []jose.SignatureAlgorithm{
+	jose.EdDSA, jose.RS256, jose.RS384, jose.RS512, jose.ES256, jose.ES384, jose.ES512, jose.PS256, jose.PS384, jose.PS512,
+}
+
 // bundleTokens verifies tokens that have no certificate chain (x5c), by trying each key in
 // auth.token.rootcertbundle. Distribution requires the chain, but not every issuer includes it.
 type bundleTokens struct {
@@ -36,10 +41,7 @@ func newBundleTokens(t *config.Token) (*bundleTokens, error) {
 	for _, cert := range certs {
 		b.keys = append(b.keys, cert.PublicKey)
 	}
-	// Accept all asymmetric algorithms, as Distribution does.
-	b.algorithms = []jose.SignatureAlgorithm{
-		jose.EdDSA, jose.RS256, jose.RS384, jose.RS512, jose.ES256, jose.ES384, jose.ES512, jose.PS256, jose.PS384, jose.PS512,
-	}
+	b.algorithms = slices.Clone(asymmetricAlgorithms)
 	if len(t.SigningAlgorithms) > 0 {
 		b.algorithms = slices.DeleteFunc(b.algorithms, func(a jose.SignatureAlgorithm) bool { return !slices.Contains(t.SigningAlgorithms, string(a)) })
 	}

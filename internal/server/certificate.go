@@ -2,6 +2,7 @@ package server
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"log/slog"
 	"os"
@@ -23,6 +24,8 @@ type certificate struct {
 	changed [2]time.Time
 	checked time.Time
 	failure error // why the changed files cannot be loaded, or nil
+	// intermediates are those of the last loaded certificate that had any.
+	intermediates []*x509.Certificate
 }
 
 // certificateCheckInterval is the minimum time between two checks of the certificate and key files
@@ -73,6 +76,9 @@ func (c *certificate) load(times [2]time.Time) error {
 		c.log.Warn(fmt.Sprintf("http.tls.certificate: %s expired at %s: clients will refuse it", c.file, cert.Leaf.NotAfter.Format(time.RFC3339)))
 	case now.Before(cert.Leaf.NotBefore):
 		c.log.Warn(fmt.Sprintf("http.tls.certificate: %s is not valid before %s: clients will refuse it", c.file, cert.Leaf.NotBefore.Format(time.RFC3339)))
+	}
+	if list := intermediatesOf(&cert); len(list) > 0 {
+		c.intermediates = list
 	}
 	c.current, c.changed = &cert, times
 	return nil

@@ -62,5 +62,5 @@ func (c *certificate) problems() (problems []problem.Problem) {
 	case left < warningPeriod:
 		problems = append(problems, certificateExpiring.New("The certificate in "+c.file+" expires at "+expiry, remedy))
 	}
-	return problems
+	return append(problems, c.chainProblems()...)
 }

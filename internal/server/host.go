@@ -40,6 +40,7 @@ type host struct {
 	store      *images.Store
 	collector  *gc.Collector
 	pullRules  *pullrules.Checker
+	logins     logins
 	tokens     *tokens.Store
 	writes     options.Writes
 	authorizer *access.Authorizer  // nil if every client has full access
@@ -131,7 +132,7 @@ func newHostParts(s *config.Settings, log *slog.Logger) (p hostParts, err error)
 // pull-through cache if one is configured. It fails if checkCompatibility finds that this registry
 // must not serve the stored images.
 func newHost(ctx context.Context, s *config.Settings, parts hostParts, opened *backend.Storage, log *slog.Logger) (_ *host, err error) {
-	h := &host{records: opened.Store(), audit: parts.audit, closers: []func(){parts.logins.close}}
+	h := &host{records: opened.Store(), logins: parts.logins, audit: parts.audit, closers: []func(){parts.logins.close}}
 	h.writes = options.Writes{Config: s.Config, Suspended: h.suspended}
 	defer func() {
 		if err != nil {

@@ -24,8 +24,10 @@ func (s *Server) problemSources() []problem.Source {
 		{Name: "the configuration file", Check: s.configFileProblems, Interval: 5 * time.Second},
 		{Name: "the settings", Check: s.configNotices},
 		{Name: "the recent failures", Check: s.failureProblems},
-		{Name: "the data directory", Check: s.newDirectoryCheck()},
+		{Name: "the data directory", Check: s.newDirectoryCheck(), Interval: 5 * time.Second},
 		{Name: "the password file", Check: s.newPasswordCheck(), Interval: 5 * time.Second},
+		{Name: "the issuers", Check: s.issuerProblems, Interval: 30 * time.Second},
+		{Name: "the signing keys", Check: s.unknownKeyNotices},
 		{Name: "the administrators", Check: s.administratorProblems, Shared: true, Interval: checksInterval},
 		{Name: "the expired tokens", Check: s.expiredTokenProblems, Shared: true, Interval: checksInterval},
 		{Name: "the audit log", Check: s.auditProblems},
@@ -65,6 +67,7 @@ type gracePeriods struct {
 	startup time.Duration // for conditions that are normal just after a start
 	task    time.Duration // for a background task that keeps failing
 	scan    time.Duration // for a scanner that sends no results although images await a scan
+	issuer  time.Duration // for an issuer whose keys cannot be read
 	edit    time.Duration // for a changed configuration file that is not in effect
 }
 
@@ -98,7 +101,7 @@ func (s *Server) newMonitor() *monitor {
 	}
 	return &monitor{
 		version: s.version, cluster: s.storage.Cluster, local: problem.NewMonitor(local...), shared: problem.NewMonitor(shared...),
-		started: time.Now(), grace: gracePeriods{startup: time.Minute, task: taskGrace, scan: time.Hour, edit: time.Minute},
+		started: time.Now(), grace: gracePeriods{startup: time.Minute, task: taskGrace, scan: time.Hour, issuer: time.Minute, edit: time.Minute},
 		explainsFailures: s.hasOutage, readiness: s.ready.condition, dismissals: s.storage.Dismissals,
 	}
 }

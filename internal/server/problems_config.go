@@ -33,6 +33,7 @@ var (
 	backupDropped    = problem.Define("backup-dropped", problem.Warning)
 	wrongCertificate = problem.Define("certificate-wrong-name", problem.Critical)
 	directoryMissing = problem.Define("storage-directory-missing", problem.Critical)
+	filesMissing     = problem.Define("storage-files-missing", problem.Critical)
 )
 
 // configFileProblems compares the configuration file with the settings that are in effect.
@@ -174,8 +175,9 @@ func (s *Server) certificateNameProblems(context.Context) ([]problem.Problem, er
 	return []problem.Problem{p.Dismissible(mismatch.Error())}, nil
 }
 
-// newDirectoryCheck returns a check that the data directory is still the one that was opened. After
-// its removal, the registry keeps serving from open files, and loses them when it stops.
+// newDirectoryCheck returns a check that the data directory and its data files are still the ones
+// that were opened. After their removal, the registry keeps serving from the open files, and loses
+// them when it stops.
 func (s *Server) newDirectoryCheck() func(context.Context) ([]problem.Problem, error) {
 	dir := s.settings.Storage.Embedded
 	opened, _ := os.Stat(dir) // It is nil if the registry has no data directory.
@@ -185,7 +187,7 @@ func (s *Server) newDirectoryCheck() func(context.Context) ([]problem.Problem, e
 		}
 		now, err := os.Stat(dir)
 		if err == nil && os.SameFile(opened, now) {
-			return nil, nil
+			return s.dataFileProblems(), nil
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
@@ -193,4 +195,20 @@ func (s *Server) newDirectoryCheck() func(context.Context) ([]problem.Problem, e
 		return []problem.Problem{directoryMissing.New(fmt.Sprintf("The data directory %s was moved, removed, or replaced while the registry runs.", dir),
 			"Put the directory back, or mount its disk again. If it is gone, copy the images to another registry before you stop this one.")}, nil
 	}
+}
+
+// dataFileProblems reports the data files that exist only as long as this process keeps them open.
+func (s *Server) dataFileProblems() []problem.Problem {
+	files := s.storage.UnlinkedFiles()
+	if len(files) == 0 {
+		return nil
+	}
+	const save = `Do not stop or restart the registry yet. If the files were moved, move them back. Otherwise, stop all pushes, and run "export DIRECTORY" here. ` +
+		`If that fails, copy the tagged images with "import URL --data NEW-DIRECTORY", and export them from there. Once the images are saved, `
+	rebuild := `stop the registry, move its data directory aside, start it (with --restore if it has a bucket), and import the saved images.`
+	if s.storage.Cluster != nil {
+		rebuild = `stop this machine, move its data directory aside, and start it again. If most machines have this problem, ` +
+			`import the saved images into a new cluster instead.`
+	}
+	return []problem.Problem{filesMissing.New("Data files were removed or replaced while the registry runs, so a restart loses their content: "+examples(files), save+rebuild)}
 }

@@ -47,6 +47,7 @@ type provider struct {
 	// known is the issuer's most recent metadata, or nil if none has been obtained yet.
 	known     *metadata
 	err       error         // the error of the last fetch of the metadata
+	outage    Outage        // the failed fetches since the last successful one
 	requested time.Time     // when the last fetch of the metadata began
 	done      chan struct{} // closed when the running fetch ends; nil if no fetch is running
 }
@@ -71,9 +72,8 @@ func (p *provider) get(ctx context.Context, keyID string) (*metadata, error) {
 		underWay := p.done != nil
 		missing := p.known == nil || keyID != "" && !p.known.keyIDs[keyID]
 		now := p.now()
-		if !underWay && (missing || now.Sub(p.known.at) >= keysLifetime) && now.Sub(p.requested).Abs() >= minRequestInterval {
-			p.requested, p.done = now, make(chan struct{})
-			p.requests.Go(func() { p.refresh(now) })
+		if missing || now.Sub(p.known.at) >= keysLifetime {
+			p.startRefresh(now)
 		}
 		if !missing || p.done == nil {
 			break
@@ -89,6 +89,15 @@ func (p *provider) get(ctx context.Context, keyID string) (*metadata, error) {
 		return nil, p.err
 	}
 	return p.known, nil
+}
+
+// startRefresh fetches the metadata in the background, unless a fetch is running or has begun
+// within minRequestInterval. The caller must hold p.mu.
+func (p *provider) startRefresh(now time.Time) {
+	if p.done == nil && now.Sub(p.requested).Abs() >= minRequestInterval {
+		p.requested, p.done = now, make(chan struct{})
+		p.requests.Go(func() { p.refresh(now) })
+	}
 }
 
 // wait waits until done is closed or ctx ends. The caller must hold p.mu, which wait releases while
@@ -120,6 +129,7 @@ func (p *provider) refresh(now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.err = err
+	p.outage = p.outage.after(now, err)
 	if d != nil && (p.known == nil || d.at.After(p.known.at)) {
 		p.known = d
 	}

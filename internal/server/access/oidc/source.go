@@ -31,6 +31,9 @@ type Options struct {
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Logger receives messages for the operator. By default they are discarded.
 	Logger *slog.Logger
+	// UnknownKey is called with an Issuer.Name when a login is refused because no key of that
+	// issuer has signed the token. Anybody can forge such a token.
+	UnknownKey func(issuer string)
 	// Now is the wall clock; default time.Now.
 	Now func() time.Time
 }
@@ -58,6 +61,9 @@ func New(issuers []Issuer, opt Options) *Source {
 	}
 	if opt.Now == nil {
 		opt.Now = time.Now
+	}
+	if opt.UnknownKey == nil {
+		opt.UnknownKey = func(string) {}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	s := &Source{opt: opt, cancel: cancel}
@@ -109,6 +115,9 @@ func (s *Source) Login(ctx context.Context, _, password string) (access.Identity
 			err = ierr
 		}
 	}
+	if unknown, ok := errors.AsType[*unknownKeyError](err); ok {
+		s.opt.UnknownKey(unknown.issuer)
+	}
 	return access.Identity{}, err
 }
 
@@ -147,7 +156,8 @@ func (i *issuer) verify(ctx context.Context, raw, keyID string) (*oidc.IDToken, 
 	if err != nil {
 		return nil, nil, err
 	}
-	verifier := oidc.NewVerifier(i.URL, &oidc.StaticKeySet{PublicKeys: known.keys}, &oidc.Config{
+	keys := &keySet{known: oidc.StaticKeySet{PublicKeys: known.keys}}
+	verifier := oidc.NewVerifier(i.URL, keys, &oidc.Config{
 		ClientID: i.Audience, SupportedSigningAlgs: algorithms,
 		Now: func() time.Time { return i.provider.now().Add(-leeway) },
 	})
@@ -161,6 +171,8 @@ func (i *issuer) verify(ctx context.Context, raw, keyID string) (*oidc.IDToken, 
 	case errors.As(err, &expired) && !expired.Expiry.IsZero():
 		at := expired.Expiry.UTC().Format(time.RFC3339)
 		return nil, nil, &access.ExplainedRefusal{Message: "the OpenID Connect token expired at " + at + "; request a new one", Detail: "issuer " + i.Name}
+	case keys.hasRefused:
+		return nil, nil, i.unknownKey()
 	case err != nil:
 		return nil, nil, i.refusal(clip(err.Error()))
 	}

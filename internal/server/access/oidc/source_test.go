@@ -215,6 +215,33 @@ func TestRotationAndOutage(t *testing.T) {
 	require.NoError(t, err)
 }
 
+// An outage spans the failed attempts, and ends without a login.
+func TestOutages(t *testing.T) {
+	server, now := oidctest.Start(t, github), new(clock)
+	s := source(t, server, now, acme)
+	login := func() error {
+		_, err := s.Login(t.Context(), "", server.Token(oidctest.GitHub("registry.example.com", "acme/shop", acmeID, now.now())))
+		return err
+	}
+	require.Empty(t, s.Outages(t.Context()))
+	require.Zero(t, server.Requests(), "an unused issuer is not contacted")
+	require.NoError(t, login())
+
+	server.SetDown(true)
+	server.Rotate()
+	now.advance(minRequestInterval)
+	require.ErrorContains(t, login(), "the current keys cannot be read")
+	now.advance(time.Minute)
+	outages := s.Outages(t.Context())
+	require.Len(t, outages, 1)
+	require.Equal(t, acme.Name, outages[0].Issuer)
+	require.Equal(t, time.Minute, outages[0].Last.Sub(outages[0].First))
+
+	server.SetDown(false)
+	now.advance(minRequestInterval)
+	require.Empty(t, s.Outages(t.Context()))
+}
+
 // memory is an in-memory implementation of Cache.
 type memory struct {
 	mu    sync.Mutex

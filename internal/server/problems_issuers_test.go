@@ -1,0 +1,108 @@
+package server_test
+
+import (
+	"crypto/ecdsa"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/go-jose/go-jose/v4"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidctest"
+)
+
+const monitorRule = `policy: {access: [{name: all, repositories: ["**"], pull: [users], admin: ["robot:monitor"]}]}`
+
+// forgedText stands for text that a client puts into a token.
+const forgedText = "text-of-the-client"
+
+// writeKeySet writes a JSON Web Key Set with one key.
+func writeKeySet(t *testing.T, file string, key *ecdsa.PrivateKey) {
+	t.Helper()
+	text, err := json.Marshal(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: key.Public(), KeyID: forgedText}}})
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(file, text, 0o600))
+}
+
+func TestUnreachableIssuerIsAProblem(t *testing.T) {
+	t.Parallel()
+	issuer := oidctest.Start(t, "")
+	ca := filepath.Join(t.TempDir(), "ca.pem")
+	require.NoError(t, os.WriteFile(ca, issuer.PEM, 0o600))
+	more := fmt.Sprintf("auth: {oidc: [{name: ci, issuer: %q, audience: registry, ca: %q, claims: {sub: job}}]}\n", issuer.URL, ca) + monitorRule
+	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: more}.load(t), server.WithoutGracePeriods)
+	status := r.statusForRobot(t)
+	job := oidctest.Claims{"iss": issuer.URL, "aud": "registry", "sub": "job", "exp": time.Now().Add(time.Hour).Unix()}
+	canLogIn := func(token string) bool {
+		resp, _ := request(t, "GET", r.url+"/v2/token", nil, loginWith(token)...)
+		return resp.StatusCode == http.StatusOK
+	}
+	require.True(t, canLogIn(issuer.Token(job)))
+
+	forger, _, _ := newCertificate(t, t.TempDir(), "forger")
+	require.False(t, canLogIn(oidctest.Sign(t, forger, forgedText, "ES256", job)))
+	require.Contains(t, status.Await(t, "auth-key-unknown").Cause, `the issuer "ci"`)
+	require.NotContains(t, fmt.Sprint(status.Status(t)), forgedText)
+	status.RequireHealthy(t)
+
+	issuer.SetDown(true)
+	issuer.Rotate()
+	// The registry asks an issuer at most every five seconds, so the first logins may not notice.
+	require.Eventually(t, func() bool { return !canLogIn(issuer.Token(job)) && !status.ClaimsHealth(t) }, accidentTimeout, 500*time.Millisecond)
+	status.Rehearse(t, "auth-issuer-unreachable", func(problem.Problem) { issuer.SetDown(false) })
+	require.True(t, canLogIn(issuer.Token(job)))
+}
+
+func TestUnknownKeyOfTheTokenServerIsANotice(t *testing.T) {
+	t.Parallel()
+	for _, setting := range []string{"rootcertbundle", "jwks"} {
+		t.Run(setting, func(t *testing.T) {
+			t.Parallel()
+			keys := filepath.Join(t.TempDir(), "keys")
+			oldKey, oldCert, _ := newCertificate(t, t.TempDir(), "old")
+			newKey, newCert, _ := newCertificate(t, t.TempDir(), "new")
+			trust := func(key *ecdsa.PrivateKey, cert string) {
+				if setting == "jwks" {
+					writeKeySet(t, keys, key)
+					return
+				}
+				require.NoError(t, os.Rename(cert, keys))
+			}
+			trust(oldKey, oldCert)
+			file := configFile{
+				http: "addr: " + porttest.Address(t), elliptics: "embedded: " + t.TempDir(),
+				more: fmt.Sprintf("auth: {token: {realm: 'http://127.0.0.1:1/token', service: s, issuer: i, %s: %q}}\n", setting, keys) + monitorRule,
+			}.write(t)
+			r := runFile(t, file)
+			status := r.statusForRobot(t)
+			valid := oidctest.Claims{"iss": "i", "aud": "s", "sub": "alice", "exp": time.Now().Add(time.Hour).Unix()}
+			get := func(key *ecdsa.PrivateKey, claims oidctest.Claims) int {
+				resp, body := request(t, "GET", r.url+"/v2/", nil, "Authorization", "Bearer "+oidctest.Sign(t, key, forgedText, "ES256", claims))
+				require.NotContains(t, string(body), "auth.token", "the cause is only for the log")
+				return resp.StatusCode
+			}
+			require.Equal(t, http.StatusOK, get(oldKey, valid))
+			require.Equal(t, http.StatusUnauthorized, get(oldKey, valid.With(oidctest.Claims{"exp": 1})))
+			require.Equal(t, http.StatusUnauthorized, get(newKey, valid.With(oidctest.Claims{"iss": "another"})))
+			require.NotContains(t, fmt.Sprint(status.Status(t)), "auth-key-unknown")
+
+			require.Equal(t, http.StatusUnauthorized, get(newKey, valid))
+			require.NotContains(t, fmt.Sprint(status.Status(t)), forgedText)
+			status.RequireHealthy(t)
+			status.Rehearse(t, "auth-key-unknown", func(problem.Problem) {
+				trust(newKey, newCert)
+				r.end(t)()
+				r = runFile(t, file)
+				require.Equal(t, http.StatusOK, get(newKey, valid))
+			})
+		})
+	}
+}
