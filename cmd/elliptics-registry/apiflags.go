@@ -83,9 +83,9 @@ func (f *apiFlags) readLogin(ctx context.Context, address string) (user, passwor
 	return "token", password, nil
 }
 
-// explainAPIError appends a suggested fix to TLS and authentication errors from the API client. It
-// returns other errors unchanged.
-func explainAPIError(err error) error {
+// explain appends a suggested fix to TLS and authentication errors from the API client. It returns
+// other errors unchanged.
+func (f *apiFlags) explain(err error) error {
 	var untrusted *tls.CertificateVerificationError
 	var invalid x509.CertificateInvalidError
 	var wrongName x509.HostnameError
@@ -94,6 +94,8 @@ func explainAPIError(err error) error {
 		return fmt.Errorf("%w; renew the certificate of the registry or of its proxy, or correct this machine's clock", err)
 	case errors.As(err, &wrongName):
 		return fmt.Errorf("%w; use a name of the certificate in the URL, or install a certificate for this name", err)
+	case errors.As(err, &untrusted) && f.ca != "":
+		return explainUntrusted(err, f.ca)
 	case errors.As(err, &untrusted):
 		return fmt.Errorf("%w; if the registry has a private CA, pass the CA's certificate with --ca", err)
 	case errors.Is(err, http.ErrSchemeMismatch):
@@ -102,4 +104,10 @@ func explainAPIError(err error) error {
 		return cli.Usagef("%s; give a valid token with --token-file, or use \"docker login\"", strings.TrimSuffix(err.Error(), "."))
 	}
 	return err
+}
+
+// explainUntrusted appends a suggested fix to the error for a certificate that the CAs in caFile do
+// not verify.
+func explainUntrusted(err error, caFile string) error {
+	return fmt.Errorf("%w; either the server does not send its intermediate certificates, or %s lacks its CA", err, caFile)
 }

@@ -83,4 +83,10 @@ func TestStatusExplainsCertificates(t *testing.T) {
 		require.Regexp(t, c.want, r.out+r.errOut)
 		require.Equal(t, c.status, r.status, c.want)
 	}
+
+	url, _ := startTLSProxy(t, "127.0.0.1", 60)
+	_, otherCA := startTLSProxy(t, "127.0.0.1", 60)
+	r := runProgram(t, nil, "status", url, "--ca", otherCA)
+	require.Contains(t, r.errOut, "intermediate certificates")
+	require.NotContains(t, r.errOut, "with --ca")
 }

@@ -82,6 +82,8 @@ func (f *importFlags) importRegistry(cmd *cobra.Command, address string) error {
 	switch {
 	case errors.Is(err, remote.ErrNoCatalog):
 		return cli.Usagef("%v; log in as a user who may list them, or name them: import %s team/app team/web", err, address)
+	case errors.As(err, &untrusted) && f.registry.ca != "":
+		return explainUntrusted(err, f.registry.ca)
 	case errors.As(err, &untrusted):
 		return fmt.Errorf("%w; if the source registry has a private CA, pass the CA's certificate with --ca", err)
 	case errors.Is(err, http.ErrSchemeMismatch):

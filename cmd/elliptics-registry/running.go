@@ -57,7 +57,7 @@ func callRegistry[T any](cmd *cobra.Command, f *runningFlags, address string, ca
 	case status == http.StatusBadRequest, status == http.StatusForbidden, status == http.StatusNotFound, status == http.StatusConflict:
 		return cli.UsageError{Err: err}
 	case err != nil:
-		return explainAPIError(err)
+		return f.api.explain(err)
 	case f.json:
 		return (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), result)
 	}

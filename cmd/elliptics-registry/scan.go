@@ -96,7 +96,7 @@ func (f *scanFlags) run(cmd *cobra.Command, args []string) error {
 	case errors.Is(err, scanner.ErrNoRepositories):
 		return cli.ProblemsError{Err: err}
 	case err != nil:
-		return explainAPIError(err)
+		return f.api.explain(err)
 	case failed > 0:
 		return cli.ProblemsError{Err: fmt.Errorf("%d of %s failed", failed, cli.Plural(scanned, "scan"))}
 	case scanned == 0 && !f.json:
@@ -112,7 +112,7 @@ func (f *scanFlags) repeat(cmd *cobra.Command, s *scanner.Scanner) error {
 	for {
 		pause, message := f.every, ""
 		if err := s.Run(ctx, false); err != nil && !errors.Is(ctx.Err(), context.Canceled) {
-			pause, message = max(f.every, scanErrorPause), explainAPIError(err).Error()
+			pause, message = max(f.every, scanErrorPause), f.api.explain(err).Error()
 		}
 		if message != "" && message != previous {
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s; trying again every %s\n", cli.Printable(message), pause)

@@ -50,7 +50,7 @@ cannot be evaluated, 3 the search failed, or the registry has not finished index
 				return cli.UsageError{Err: err}
 			}
 			if err != nil {
-				return explainAPIError(err)
+				return api.explain(err)
 			}
 			if json {
 				err = (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), results)

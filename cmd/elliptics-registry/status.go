@@ -83,7 +83,7 @@ func remoteStatus(ctx context.Context, api *apiFlags, address string) (problem.S
 	}
 	defer client.Close()
 	status, err := client.Problems(ctx)
-	status, err = completeStatus(ctx, client, status, err, `Read its log, or run "status" without a URL on its machine.`)
+	status, err = completeStatus(ctx, api, client, status, err, `Read its log, or run "status" without a URL on its machine.`)
 	if err != nil {
 		return status, err
 	}
@@ -124,7 +124,7 @@ func localStatus(ctx context.Context, flags *settingsFlags, api *apiFlags) (stat
 	} else {
 		status, err = client.Problems(ctx)
 	}
-	return completeStatus(ctx, client, status, err, "Read its log.")
+	return completeStatus(ctx, api, client, status, err, "Read its log.")
 }
 
 // statusKey reads the secret that a running registry stores in its data directory. With that
@@ -153,12 +153,12 @@ func statusKey(settings *config.Settings) (string, error) {
 // needs no login and may explain the failure. If /readyz says that the registry is unavailable, the
 // returned status reports that as a problem, with remedy as the advice for the user. It does the
 // same if the registry cannot check the login, as without a quorum.
-func completeStatus(ctx context.Context, client *apiclient.Client, status problem.Status, err error, remedy string) (problem.Status, error) {
+func completeStatus(ctx context.Context, api *apiFlags, client *apiclient.Client, status problem.Status, err error, remedy string) (problem.Status, error) {
 	switch code := apiclient.Status(err); {
 	case err == nil && status.Verdict == "":
 		return status, errors.New("the response is not a status; check the URL")
 	case code == 0:
-		return status, explainAPIError(err)
+		return status, api.explain(err)
 	case code == http.StatusForbidden:
 		return status, cli.Usagef(`the status requires the permission admin; give an administrator's token with --token-file, or use "docker login"`)
 	}
@@ -173,7 +173,7 @@ func completeStatus(ctx context.Context, client *apiclient.Client, status proble
 		p = problem.Incomplete.New("The registry has no status at this URL. Its health check reports: "+cmp.Or(strings.Join(reasons, "; "), "ok"),
 			"If it runs an earlier version, upgrade it. If it has an http.prefix, add that to the URL.")
 	default:
-		return status, explainAPIError(err)
+		return status, api.explain(err)
 	}
 	return problem.NewStatus([]problem.Problem{p}, []problem.Machine{{}}), nil
 }

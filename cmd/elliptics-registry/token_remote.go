@@ -49,12 +49,12 @@ func withRemoteTokens(ctx context.Context, api *apiFlags, address string, tool f
 	defer client.Close()
 	list := tokenList{Tokens: []tokenEntry{}}
 	if err := client.Tokens(ctx, &list); err != nil {
-		return explainAPIError(err)
+		return api.explain(err)
 	}
 	for i, t := range list.Tokens {
 		list.Tokens[i].Used, _, _ = strings.Cut(t.Used, "T") // The API sends the day as a timestamp.
 	}
-	return explainAPIError(tool(client, &list))
+	return api.explain(tool(client, &list))
 }
 
 // revokeRemoteToken revokes a token in the registry at a URL. It never sends the token's secret.
