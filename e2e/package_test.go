@@ -178,6 +178,16 @@ chmod +x /usr/local/bin/systemctl`)
 	h.run("dpkg", "--purge", "elliptics-registry")
 	h.run("sh", "-c", "! test -e /etc/elliptics-registry && test -e /var/lib/elliptics-registry/LOCK")
 
+	// It keeps a key that the administrator has put in their place.
+	h.run(install...)
+	h.run("sh", "-ec", `
+rm /etc/elliptics-registry/config.yml
+elliptics-registry init registry.example.com --tls self-signed
+touch -d tomorrow /etc/elliptics-registry/key.pem
+dpkg --purge elliptics-registry
+rm /etc/elliptics-registry/key.pem
+rm -r /etc/elliptics-registry`)
+
 	// Earlier packages had the configuration as a conffile.
 	h.run("sh", "-ec", `
 mkdir -p /earlier/DEBIAN /earlier/etc/elliptics-registry

@@ -8,8 +8,12 @@ if [ "$1" = purge ]; then
 	if grep -qs 'written by "elliptics-registry init"' "$etc/config.yml"; then
 		rm -f "$etc/htpasswd"
 	fi
-	if [ -e "$etc/cert.pem.ca-key" ]; then
-		rm -f "$etc/cert.pem" "$etc/key.pem" "$etc/cert.pem.ca-key"
+	# "init" writes both keys at once, so a key with another date is the administrator's.
+	if [ -e "$etc/cert.pem.ca-key" ] && [ -e "$etc/key.pem" ]; then
+		apart=$(($(stat -c %Y "$etc/key.pem") - $(stat -c %Y "$etc/cert.pem.ca-key")))
+		if [ "${apart#-}" -le 10 ]; then
+			rm -f "$etc/cert.pem" "$etc/key.pem" "$etc/cert.pem.ca-key"
+		fi
 	fi
 	rm -f "$etc/config.yml" /var/lib/elliptics-registry.removed
 	if [ -d "$etc" ] && ! rmdir "$etc" 2>/dev/null; then
