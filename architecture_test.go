@@ -63,6 +63,7 @@ func layerOf(dir string) int {
 var libraries = map[string][]string{
 	"cmd/elliptics-registry":                 {"github.com/distribution/reference", "github.com/dustin/go-humanize", "github.com/opencontainers/go-digest", "github.com/sirupsen/logrus", "github.com/spf13/cobra", "github.com/spf13/pflag", "golang.org/x/crypto/x509roots/fallback", "oras.land/oras-go/v2"},
 	"internal/base/memory":                   {"github.com/KimMachineGun/automemlimit"},
+	"internal/base/problem":                  {"github.com/dustin/go-humanize"},
 	"internal/base/throttle":                 {"golang.org/x/time"},
 	"internal/cli":                           {"github.com/dustin/go-humanize", "github.com/opencontainers/go-digest", "github.com/sirupsen/logrus", "github.com/spf13/cobra", "github.com/spf13/pflag", "github.com/vbauerster/cupwriter", "github.com/vbauerster/mpb/v8", "golang.org/x/term"},
 	"internal/server":                        {"github.com/distribution/distribution/v3", "github.com/dustin/go-humanize", "github.com/go-jose/go-jose/v4", "github.com/google/uuid", "github.com/opencontainers/go-digest", "github.com/sirupsen/logrus", "go.opentelemetry.io/contrib", "go.opentelemetry.io/otel", "golang.org/x/crypto", "golang.org/x/sync"},

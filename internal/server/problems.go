@@ -2,13 +2,10 @@ package server
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
-
-	"github.com/dustin/go-humanize"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
@@ -184,16 +181,4 @@ func (s *Server) clusterProblems(ctx context.Context) ([]problem.Problem, error)
 	problems, members := s.storage.Cluster.Check(ctx, s.version, s.monitor.isStarting())
 	s.monitor.members.Store(&members)
 	return problems, nil
-}
-
-// elapsed returns the time between t and now in words, such as "3 days".
-func elapsed(t time.Time) string { return strings.TrimSpace(humanize.RelTime(t, time.Now(), "", "")) }
-
-// examples joins the first few items of a list.
-func examples(items []string) string {
-	const shown = 5
-	if len(items) > shown {
-		return fmt.Sprintf("%s; and %d more", strings.Join(items[:shown], "; "), len(items)-shown)
-	}
-	return strings.Join(items, "; ")
 }

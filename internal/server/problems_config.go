@@ -86,7 +86,7 @@ func (s *Server) compareConfigFile(loaded *config.Settings) (_ problem.Problem, 
 	if len(keys) == 0 && trust.Digest() != s.host.pullRules.Trust().Digest() {
 		keys = []string{"the files of signatures"}
 	}
-	return reloadNeeded.New("These changes are not in effect: "+examples(keys), "Reload the registry with SIGHUP."), len(keys) > 0
+	return reloadNeeded.New("These changes are not in effect: "+problem.Examples(keys), "Reload the registry with SIGHUP."), len(keys) > 0
 }
 
 func unusableConfig(err error) problem.Problem {
@@ -94,7 +94,7 @@ func unusableConfig(err error) problem.Problem {
 }
 
 func pendingRestart(keys []string) problem.Problem {
-	return restartNeeded.New("These changed keys take effect only after a restart: "+examples(keys),
+	return restartNeeded.New("These changed keys take effect only after a restart: "+problem.Examples(keys),
 		"Restart the registry. In a cluster, restart one machine at a time.")
 }
 
@@ -102,7 +102,7 @@ func pendingRestart(keys []string) problem.Problem {
 func (s *Server) configNotices(context.Context) (list []problem.Problem, _ error) {
 	loaded := s.loaded.Load()
 	if warnings := slices.Concat(loaded.Tolerated, loaded.Warnings); len(warnings) > 0 {
-		list = append(list, configWarning.New("The configuration has warnings: "+examples(warnings),
+		list = append(list, configWarning.New("The configuration has warnings: "+problem.Examples(warnings),
 			`Correct what "check-config" lists, and reload the registry.`))
 	}
 	if options.ReadOnly(s.config) {
@@ -210,5 +210,5 @@ func (s *Server) dataFileProblems() []problem.Problem {
 		rebuild = `stop this machine, move its data directory aside, and start it again. If most machines have this problem, ` +
 			`import the saved images into a new cluster instead.`
 	}
-	return []problem.Problem{filesMissing.New("Data files were removed or replaced while the registry runs, so a restart loses their content: "+examples(files), save+rebuild)}
+	return []problem.Problem{filesMissing.New("Data files were removed or replaced while the registry runs, so a restart loses their content: "+problem.Examples(files), save+rebuild)}
 }

@@ -42,15 +42,15 @@ func (s *Server) backupProblems(context.Context) (list []problem.Problem, _ erro
 	case b.State == bucket.StateSuperseded:
 		list = append(list, backupSuperseded.New(subject+" belongs to another registry, so pushes fail"+describeDifferences(b), b.ReadOnly))
 	case b.State == bucket.StateAttention:
-		list = append(list, backupAttention.New(subject+" needs attention: "+examples(b.Advice()),
+		list = append(list, backupAttention.New(subject+" needs attention: "+problem.Examples(b.Advice()),
 			`Fix these items. "bucket status" lists all of them, and "bucket sync" checks them again.`))
 	case b.State == bucket.StateFailing:
 		list = append(list, backupBehind.New(subject+" is failing: "+b.Error, "Remove the cause of the error. The backup continues on its own."))
 	case s.monitor.isStarting():
 	case b.State == bucket.StateStopped:
-		list = append(list, backupBehind.New(subject+" has stopped.", examples(b.Advice())))
+		list = append(list, backupBehind.New(subject+" has stopped.", problem.Examples(b.Advice())))
 	case b.State == bucket.StateCatchingUp && time.Since(lagsSince) > maxCopyLag:
-		list = append(list, backupBehind.New(fmt.Sprintf("%s is %s behind.", subject, elapsed(lagsSince)),
+		list = append(list, backupBehind.New(fmt.Sprintf("%s is %s behind.", subject, problem.Elapsed(lagsSince)),
 			`Watch its progress with "bucket status". If it does not catch up, check the bandwidth to the bucket.`))
 	}
 	return list, nil
@@ -64,7 +64,7 @@ func (s *Server) followProblems(context.Context) (list []problem.Problem, _ erro
 			for _, d := range f.Details {
 				details = append(details, d.Name+": "+d.Message)
 			}
-			list = append(list, followDiffers.New(subject+" differs from its source. "+examples(details), strings.Join(f.Advice(), " ")))
+			list = append(list, followDiffers.New(subject+" differs from its source. "+problem.Examples(details), strings.Join(f.Advice(), " ")))
 		}
 		switch {
 		case f.State == follow.StateFailing:

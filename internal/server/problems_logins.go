@@ -50,7 +50,7 @@ func (s *Server) passwordProblems(hadUsers bool) (list []problem.Problem) {
 			"Make the file readable for the registry's user. If you restore an old copy, first delete the users that were removed since.")}
 	}
 	if len(ignored) > 0 {
-		list = append(list, passwordIgnored.New("The password file has unusable lines: "+examples(ignored), "Correct or delete these lines."))
+		list = append(list, passwordIgnored.New("The password file has unusable lines: "+problem.Examples(ignored), "Correct or delete these lines."))
 	}
 	if len(users) == 0 {
 		p := noUsers.New("The password file has no users, so nobody can log in with a password.", `Check auth.htpasswd.path, or run "user add NAME".`)
@@ -116,7 +116,7 @@ func (s *Server) administratorProblems(ctx context.Context) ([]problem.Problem, 
 		return nil, err
 	}
 	// Do not advise adding the missing users, because they may have been removed on purpose.
-	p := noAdministrator.New("None of the administrators has a password or a valid token: "+examples(admins),
+	p := noAdministrator.New("None of the administrators has a password or a valid token: "+problem.Examples(admins),
 		"Grant the permission admin to a current user in policy.access, and reload the registry.")
 	return []problem.Problem{p.Dismissible(strings.Join(admins, " "))}, nil
 }
@@ -164,7 +164,7 @@ func (s *Server) expiredTokenProblems(ctx context.Context) (list []problem.Probl
 	if len(names) == 0 {
 		return nil, err
 	}
-	return []problem.Problem{tokenExpired.New("Tokens have expired while they were in use: "+examples(names),
+	return []problem.Problem{tokenExpired.New("Tokens have expired while they were in use: "+problem.Examples(names),
 		`Give each client that should keep its access a new token, and then run "token revoke ID" for the old one.`)}, err
 }
 

@@ -38,14 +38,14 @@ func (s *Server) tokenProblems(ctx context.Context) ([]problem.Problem, error) {
 	for _, t := range tokens {
 		expiries = append(expiries, metrics.Token{Owner: t.For.Name, ID: t.ID, Created: t.Created, Expires: t.Expires})
 		if t.ExpiresSoon(time.Now()) && time.Until(t.Expires) < t.Expires.Sub(t.Created)/3 {
-			expiring = append(expiring, fmt.Sprintf("%s of %s in %s", t.ID, t.For.Name, elapsed(t.Expires)))
+			expiring = append(expiring, fmt.Sprintf("%s of %s in %s", t.ID, t.For.Name, problem.Elapsed(t.Expires)))
 		}
 	}
 	s.metrics.metrics.SetTokens(expiries)
 	if len(expiring) == 0 {
 		return nil, nil
 	}
-	return []problem.Problem{tokenExpiring.New("Tokens expire soon: "+examples(expiring), `Replace each token, and then run "token revoke ID".`)}, nil
+	return []problem.Problem{tokenExpiring.New("Tokens expire soon: "+problem.Examples(expiring), `Replace each token, and then run "token revoke ID".`)}, nil
 }
 
 // abandonedScans limits how long the registry warns that vulnerability scans have stopped. If the
@@ -88,7 +88,7 @@ func (s *Server) scanProblems(ctx context.Context) ([]problem.Problem, error) {
 	if rules.Access != nil {
 		remedy += " If the images need no scans, remove the permission scan for their repositories."
 	}
-	return []problem.Problem{scansStopped.New(fmt.Sprintf("No scan has arrived for %s. Images that wait: %d.", elapsed(last), backlog.Due), remedy)}, nil
+	return []problem.Problem{scansStopped.New(fmt.Sprintf("No scan has arrived for %s. Images that wait: %d.", problem.Elapsed(last), backlog.Due), remedy)}, nil
 }
 
 // forecastProblems reports each pull rule that will soon refuse recently pulled images, or that

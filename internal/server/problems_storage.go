@@ -82,7 +82,7 @@ func (s *Server) storageProblems(ctx context.Context) (list []problem.Problem, _
 		}
 	}
 	if len(unreachable) > 0 && s.storage.Cluster == nil {
-		list = append(list, storageUnreachable.New(examples(unreachable), reconnect))
+		list = append(list, storageUnreachable.New(problem.Examples(unreachable), reconnect))
 	}
 	if free, low := s.storage.LowSpace(); low && !slices.ContainsFunc(c.Groups, func(g GroupState) bool { return g.State == groupFull }) {
 		list = append(list, storageNearlyFull.New(fmt.Sprintf("Only %s of the disk is free.", humanize.IBytes(uint64(free))), freeSpace))
@@ -110,7 +110,7 @@ func (s *Server) maintenanceProblems(ctx context.Context) (list []problem.Proble
 				fmt.Sprintf("Run %q, follow the advice in its report, and run it again.", run.Command)))
 		}
 		if time.Since(run.Ended) > maxCheckAge {
-			list = append(list, checkOverdue.New(fmt.Sprintf("The last %s was %s ago.", run.Command, elapsed(run.Ended)),
+			list = append(list, checkOverdue.New(fmt.Sprintf("The last %s was %s ago.", run.Command, problem.Elapsed(run.Ended)),
 				fmt.Sprintf("Run %q, and schedule it at least monthly.", run.Command)))
 		}
 	}

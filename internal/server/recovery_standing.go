@@ -145,5 +145,5 @@ func describeDifferences(b bucket.Status) string {
 	if len(differences) == 0 {
 		return "."
 	}
-	return ": " + examples(differences)
+	return ": " + problem.Examples(differences)
 }

@@ -89,19 +89,19 @@ func (s *Server) runningProblems(ctx context.Context) (list []problem.Problem, e
 	var stale, unconfirmed []string
 	for _, e := range l.Environments() {
 		if e.Stale {
-			stale = append(stale, fmt.Sprintf("%q for %s", e.Name, elapsed(e.Reported)))
+			stale = append(stale, fmt.Sprintf("%q for %s", e.Name, problem.Elapsed(e.Reported)))
 		}
 		if e.Unconfirmed > 0 {
 			unconfirmed = append(unconfirmed, fmt.Sprintf("%d in %q", e.Unconfirmed, e.Name))
 		}
 	}
 	if len(stale) > 0 {
-		list = append(list, runningStale.New("Environments have not been reported, so their newer images are unprotected: "+examples(stale),
+		list = append(list, runningStale.New("Environments have not been reported, so their newer images are unprotected: "+problem.Examples(stale),
 			`Repair the job that runs "running report". If an environment no longer exists, run "running rm URL ENVIRONMENT".`))
 	}
 	if len(unconfirmed) > 0 {
 		list = append(list, runningUnconfirmed.New(
-			"Tags and digests are still kept, because their list has shrunk by half, has lost all digests, or is only one page, or because its reporter has lost a permission: "+examples(unconfirmed),
+			"Tags and digests are still kept, because their list has shrunk by half, has lost all digests, or is only one page, or because its reporter has lost a permission: "+problem.Examples(unconfirmed),
 			`Check the input and the permissions of "running report". If the images no longer run, run "running confirm URL ENVIRONMENT".`))
 	}
 
@@ -123,13 +123,13 @@ func (s *Server) runningProblems(ctx context.Context) (list []problem.Problem, e
 		return nil, err
 	}
 	if len(unavailable) > 0 {
-		list = append(list, runningUnavailable.New("The cache cannot serve running images, so their containers cannot start on another node: "+examples(unavailable),
+		list = append(list, runningUnavailable.New("The cache cannot serve running images, so their containers cannot start on another node: "+problem.Examples(unavailable),
 			`Deploy another image and report again. Alternatively, run "mirror unblock IMAGE" if a block is a mistake, or make the upstream registry serve the image again.`))
 	}
 	// Pull rules do not refuse mirrored images.
 	refused, err := s.refusedRunningImages(ctx, pushed)
 	if len(refused) > 0 {
-		list = append(list, runningRefused.New("Pull rules refuse running images, so their containers cannot start on another node: "+examples(refused),
+		list = append(list, runningRefused.New("Pull rules refuse running images, so their containers cannot start on another node: "+problem.Examples(refused),
 			`Run "check-access USER IMAGE" for the reason. Then sign or replace the image, or add an exception to the rule.`))
 	}
 	return list, err
@@ -149,15 +149,15 @@ func describeMissing(missing []running.Missing) (list []problem.Problem) {
 		}
 	}
 	if len(restorable) > 0 {
-		list = append(list, runningDeleted.New("Running images were deleted, so their containers cannot start on another node: "+examples(restorable),
+		list = append(list, runningDeleted.New("Running images were deleted, so their containers cannot start on another node: "+problem.Examples(restorable),
 			`Run "undelete IMAGE" for each image before its restore period ends, or deploy another image and report again.`))
 	}
 	if len(lost) > 0 {
-		list = append(list, runningLost.New("Running images are no longer in this registry, so their containers cannot start on another node: "+examples(lost),
+		list = append(list, runningLost.New("Running images are no longer in this registry, so their containers cannot start on another node: "+problem.Examples(lost),
 			"Push each image again, for example from a node that has it. Alternatively, update or delete the workloads that name it, including old ReplicaSets and Jobs, and report again."))
 	}
 	if len(unknown) > 0 {
-		list = append(list, runningUnknown.New("Environments report images that this registry has no record of: "+examples(unknown),
+		list = append(list, runningUnknown.New("Environments report images that this registry has no record of: "+problem.Examples(unknown),
 			"Push each image, or correct its name in the workload and report again."))
 	}
 	return list
