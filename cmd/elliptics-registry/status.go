@@ -21,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/certs"
 )
 
 const statusHelp = `List the problems of the registry at URL, each with its cause and its remedy. The login needs the
@@ -87,7 +88,7 @@ func remoteStatus(ctx context.Context, api *apiFlags, address string) (problem.S
 	if err != nil {
 		return status, err
 	}
-	return server.WithServedCertificate(status, client.Certificate()), nil
+	return certs.WithServedCertificate(status, client.Certificate()), nil
 }
 
 func localStatus(ctx context.Context, flags *settingsFlags, api *apiFlags) (status problem.Status, err error) {

@@ -69,7 +69,7 @@ func listenError(key, address string, err error, remedy string) error {
 // serverTLS is the TLS configuration and the source of its certificates.
 type serverTLS struct {
 	config *tls.Config
-	files  *certificate   // the certificate from files; nil with http.tls.letsencrypt
+	files  *certs.Files   // the certificate from files; nil with http.tls.letsencrypt
 	acme   *certs.Manager // obtains certificates through ACME; nil if they come from files
 }
 
@@ -94,11 +94,11 @@ func newServerTLS(c *config.Config, log *slog.Logger) (_ *serverTLS, err error) 
 		conf.GetCertificate = s.acme.GetCertificate
 		conf.NextProtos = append(conf.NextProtos, certs.Protocol)
 	} else {
-		s.files = &certificate{file: t.Certificate, key: t.Key, log: log}
-		if err := s.files.reload(); err != nil {
+		s.files, err = certs.LoadFiles(t.Certificate, t.Key, log)
+		if err != nil {
 			return nil, err
 		}
-		conf.GetCertificate = s.files.get
+		conf.GetCertificate = s.files.GetCertificate
 	}
 	if len(t.ClientCAs) == 0 {
 		return s, nil
@@ -120,5 +120,5 @@ func (s *serverTLS) reload() error {
 		s.acme.Retry()
 		return nil
 	}
-	return s.files.reload()
+	return s.files.Reload()
 }

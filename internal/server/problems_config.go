@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net/url"
 	"os"
 	"path"
 	"slices"
@@ -31,7 +30,6 @@ var (
 	configReadOnly   = problem.Define("config-read-only", problem.Notice)
 	delayBypassed    = problem.Define("mirror-delay-bypassed", problem.Notice)
 	backupDropped    = problem.Define("backup-dropped", problem.Warning)
-	wrongCertificate = problem.Define("certificate-wrong-name", problem.Critical)
 	directoryMissing = problem.Define("storage-directory-missing", problem.Critical)
 	filesMissing     = problem.Define("storage-files-missing", problem.Critical)
 )
@@ -151,28 +149,6 @@ func (s *Server) droppedBackupProblems(ctx context.Context) ([]problem.Problem, 
 	p := backupDropped.New(fmt.Sprintf("The registry was backed up in %s, but now has no bucket, so nothing is backed up.", b.URL),
 		"Restore the configuration's bucket section, and restart the registry.")
 	return []problem.Problem{p.Dismissible(b.URL + " " + b.Snapshot)}, nil
-}
-
-// certificateNameProblems reports a certificate file that is not valid for the name in http.host.
-func (s *Server) certificateNameProblems(context.Context) ([]problem.Problem, error) {
-	public, err := url.Parse(s.config.HTTP.Host)
-	if err != nil || public.Scheme != "https" || s.tls == nil || s.tls.files == nil {
-		return nil, err
-	}
-	certificate, err := s.tls.files.get(nil)
-	if err != nil {
-		return nil, err
-	}
-	mismatch := certificate.Leaf.VerifyHostname(public.Hostname())
-	if mismatch == nil {
-		return nil, nil
-	}
-	p := wrongCertificate.New("The certificate does not match http.host: "+mismatch.Error(),
-		"Install a certificate for that name, or correct http.host and restart the registry.")
-	if len(s.config.HTTP.TrustedProxies) > 0 {
-		return []problem.Problem{p.AsNotice()}, nil // Clients probably see the proxy's certificate.
-	}
-	return []problem.Problem{p.Dismissible(mismatch.Error())}, nil
 }
 
 // newDirectoryCheck returns a check that the data directory and its data files are still the ones

@@ -1,5 +1,6 @@
 // Package certs obtains TLS certificates from an ACME authority such as Let's Encrypt, renews them,
-// and explains failures. It also creates certificates for private networks.
+// and explains failures. It also serves certificates from files, and creates certificates for
+// private networks.
 //
 // The package golang.org/x/crypto/acme implements the protocol. Its subpackage autocert is not used
 // to manage certificates, because autocert discards all renewal errors and the authority's reason

@@ -1,6 +1,7 @@
-package server
+package certs
 
 import (
+	"bytes"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
@@ -12,8 +13,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 )
 
-// certificate is the TLS certificate of the registry. It is reloaded when its files change.
-type certificate struct {
+// Files is a TLS certificate that is reloaded when its files change. It is safe for concurrent use.
+type Files struct {
 	file, key string
 	log       *slog.Logger
 
@@ -32,8 +33,17 @@ type certificate struct {
 // for changes.
 const certificateCheckInterval = time.Second
 
-// get implements tls.Config.GetCertificate.
-func (c *certificate) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+// LoadFiles loads a certificate and its key from PEM files.
+func LoadFiles(file, key string, log *slog.Logger) (*Files, error) {
+	c := &Files{file: file, key: key, log: log}
+	if err := c.Reload(); err != nil {
+		return nil, err
+	}
+	return c, nil
+}
+
+// GetCertificate implements tls.Config.GetCertificate.
+func (c *Files) GetCertificate(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.refresh()
@@ -41,7 +51,7 @@ func (c *certificate) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 }
 
 // refresh reloads the certificate and key files if they have changed. The caller must hold c.mu.
-func (c *certificate) refresh() {
+func (c *Files) refresh() {
 	if time.Since(c.checked) < certificateCheckInterval {
 		return
 	}
@@ -59,14 +69,14 @@ func (c *certificate) refresh() {
 	}
 }
 
-// reload loads the certificate and key files. If that fails, the previous certificate stays in use.
-func (c *certificate) reload() error {
+// Reload loads the certificate and key files. If that fails, the previous certificate stays in use.
+func (c *Files) Reload() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.load(c.times())
 }
 
-func (c *certificate) load(times [2]time.Time) error {
+func (c *Files) load(times [2]time.Time) error {
 	cert, err := credentials.LoadKeyPair(c.file, c.key)
 	if err != nil {
 		return fmt.Errorf("http.tls.certificate, http.tls.key: %w", err)
@@ -85,7 +95,7 @@ func (c *certificate) load(times [2]time.Time) error {
 }
 
 // times returns the modification times of the certificate file and the key file.
-func (c *certificate) times() (t [2]time.Time) {
+func (c *Files) times() (t [2]time.Time) {
 	for i, name := range []string{c.file, c.key} {
 		if info, err := os.Stat(name); err == nil {
 			t[i] = info.ModTime()
@@ -93,3 +103,15 @@ func (c *certificate) times() (t [2]time.Time) {
 	}
 	return t
 }
+
+// intermediatesOf returns the certificates of a chain, except for its leaf and its root.
+func intermediatesOf(chain *tls.Certificate) (list []*x509.Certificate) {
+	for _, der := range chain.Certificate[1:] {
+		if cert, err := x509.ParseCertificate(der); err == nil && !isSelfIssued(cert) {
+			list = append(list, cert)
+		}
+	}
+	return list
+}
+
+func isSelfIssued(cert *x509.Certificate) bool { return bytes.Equal(cert.RawIssuer, cert.RawSubject) }
