@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
-	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
@@ -29,7 +28,6 @@ var (
 	configWarning    = problem.Define("config-warning", problem.Notice)
 	configReadOnly   = problem.Define("config-read-only", problem.Notice)
 	delayBypassed    = problem.Define("mirror-delay-bypassed", problem.Notice)
-	backupDropped    = problem.Define("backup-dropped", problem.Warning)
 	directoryMissing = problem.Define("storage-directory-missing", problem.Critical)
 	filesMissing     = problem.Define("storage-files-missing", problem.Critical)
 )
@@ -135,20 +133,6 @@ func allowsAnonymousPulls(rules *policy.Access, registry string) bool {
 		_, allowed := rules.Allows(policy.User{}, repository, policy.Pull)
 		return allowed
 	})
-}
-
-// droppedBackupProblems reports a registry that had a backup, but now runs without a bucket.
-func (s *Server) droppedBackupProblems(ctx context.Context) ([]problem.Problem, error) {
-	if s.host.backup != nil {
-		return nil, nil
-	}
-	b, err := bucket.ReadStatus(ctx, s.host.store)
-	if err != nil || b.URL == "" || b.State != bucket.StateStopped {
-		return nil, err
-	}
-	p := backupDropped.New(fmt.Sprintf("The registry was backed up in %s, but now has no bucket, so nothing is backed up.", b.URL),
-		"Restore the configuration's bucket section, and restart the registry.")
-	return []problem.Problem{p.Dismissible(b.URL + " " + b.Snapshot)}, nil
 }
 
 // newDirectoryCheck returns a check that the data directory and its data files are still the ones

@@ -15,15 +15,12 @@ import (
 // other registries. They use the states that "bucket status" and "follow status" show.
 
 var (
-	backupBehind     = problem.Define("backup-behind", problem.Warning)
-	backupAttention  = problem.Define("backup-needs-attention", problem.Warning)
-	backupSuperseded = problem.Define("backup-superseded", problem.Critical)
-	followBehind     = problem.Define("follow-behind", problem.Warning)
-	followDiffers    = problem.Define("follow-differs", problem.Warning)
+	followBehind  = problem.Define("follow-behind", problem.Warning)
+	followDiffers = problem.Define("follow-differs", problem.Warning)
 )
 
-// maxCopyLag is how far a backup or a follower may lag behind, while it is still copying, before
-// the lag is reported as a problem.
+// maxCopyLag is how far a follower may lag behind, while it is still copying, before the lag is
+// reported as a problem.
 const maxCopyLag = 15 * time.Minute
 
 func (s *Server) backupProblems(context.Context) (list []problem.Problem, _ error) {
@@ -31,29 +28,21 @@ func (s *Server) backupProblems(context.Context) (list []problem.Problem, _ erro
 	if s.host.backup == nil {
 		return list, nil
 	}
-	b := s.host.backup.Status()
-	subject := "The backup in " + b.URL
-	lagsSince := b.Synced
-	if lagsSince.IsZero() {
-		lagsSince = s.monitor.started
+	return append(list, s.host.backup.Problems(s.monitor.started, s.monitor.isStarting())...), nil
+}
+
+func (s *Server) recoveryProblems(ctx context.Context) ([]problem.Problem, error) {
+	if s.host.backup == nil {
+		return nil, nil
 	}
-	switch {
-	case outdatedReasons[b.Standing] != "": // standingProblems has reported the cause.
-	case b.State == bucket.StateSuperseded:
-		list = append(list, backupSuperseded.New(subject+" belongs to another registry, so pushes fail"+describeDifferences(b), b.ReadOnly))
-	case b.State == bucket.StateAttention:
-		list = append(list, backupAttention.New(subject+" needs attention: "+problem.Examples(b.Advice()),
-			`Fix these items. "bucket status" lists all of them, and "bucket sync" checks them again.`))
-	case b.State == bucket.StateFailing:
-		list = append(list, backupBehind.New(subject+" is failing: "+b.Error, "Remove the cause of the error. The backup continues on its own."))
-	case s.monitor.isStarting():
-	case b.State == bucket.StateStopped:
-		list = append(list, backupBehind.New(subject+" has stopped.", problem.Examples(b.Advice())))
-	case b.State == bucket.StateCatchingUp && time.Since(lagsSince) > maxCopyLag:
-		list = append(list, backupBehind.New(fmt.Sprintf("%s is %s behind.", subject, problem.Elapsed(lagsSince)),
-			`Watch its progress with "bucket status". If it does not catch up, check the bandwidth to the bucket.`))
+	return s.host.backup.RecoveryProblems(ctx)
+}
+
+func (s *Server) droppedBackupProblems(ctx context.Context) ([]problem.Problem, error) {
+	if s.host.backup != nil {
+		return nil, nil
 	}
-	return list, nil
+	return bucket.DroppedProblems(ctx, s.host.store)
 }
 
 func (s *Server) followProblems(context.Context) (list []problem.Problem, _ error) {

@@ -4,9 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"slices"
 	"sync/atomic"
-	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
@@ -17,11 +15,6 @@ import (
 
 // The functions in this file keep an outdated or empty copy from presenting itself as the registry.
 // Requests, readiness, and the status all follow from one bucket.Standing.
-
-var (
-	registryOutdated = problem.Define("registry-outdated", problem.Critical)
-	backupLeftBehind = problem.Define("backup-left-behind", problem.Warning)
-)
 
 // restoreMarks holds what a restore has left in the records of a registry without a bucket: the
 // mark of a drill, or of an unfinished restore.
@@ -98,52 +91,7 @@ func (s *Server) recoveryAdvice(url string) string {
 		omissions + " It also omits the images of docker-registry 0.9."
 }
 
-// standingProblems reports that this copy is outdated or incomplete, and what a claim has left
-// behind in the bucket.
-func (s *Server) standingProblems() (list []problem.Problem) {
+func (s *Server) standingProblems() []problem.Problem {
 	b := s.host.backupStatus()
-	switch b.Standing {
-	case bucket.Unfinished:
-		return []problem.Problem{registryOutdated.New("A restore has not finished, so all requests fail.",
-			fmt.Sprintf(`Wait for the command, or run "restore %s" again to continue it.`, b.URL))}
-	case bucket.Empty:
-		return []problem.Problem{registryOutdated.New("The storage was emptied while the registry was running, so all requests fail.",
-			"Mount the old disks if they still exist. "+s.recoveryAdvice(b.URL))}
-	case bucket.Behind:
-		cause := "The backup in " + b.URL + " is newer than this registry, so pushes fail" + describeDifferences(b)
-		remedy := s.recoveryAdvice(b.URL) + lostDecisions(b) + ` To keep this copy instead, run "bucket claim".`
-		if slices.ContainsFunc(b.Differences, func(d bucket.Difference) bool { return d.OwnTags.Count > 0 }) {
-			remedy = `First save the images that only this registry has with "export", and import them after the recovery. ` + remedy
-		}
-		return []problem.Problem{registryOutdated.New(cause, remedy)}
-	}
-	for _, d := range b.Differences {
-		if d.LeftBehind && b.ReadOnly == "" {
-			list = append(list, backupLeftBehind.New("A claim has left changes behind, because "+d.String(), "Decide about them: "+d.Remedy(b.URL)))
-		}
-	}
-	return list
-}
-
-// lostDecisions warns that a recovery undoes the decisions that this copy could not back up. The
-// comparison with the bucket does not list them.
-func lostDecisions(b bucket.Status) string {
-	since := "since its last backup"
-	if !b.Synced.IsZero() {
-		since = "since " + b.Synced.UTC().Format(time.RFC3339)
-	}
-	return " Afterwards, repeat any revocation, purge, or block that you have made on this copy " + since + "."
-}
-
-// describeDifferences returns the end of a sentence that says what each copy has that the other
-// lacks.
-func describeDifferences(b bucket.Status) string {
-	var differences []string
-	for _, d := range b.Differences {
-		differences = append(differences, d.String())
-	}
-	if len(differences) == 0 {
-		return "."
-	}
-	return ": " + problem.Examples(differences)
+	return b.StandingProblems(s.recoveryAdvice(b.URL))
 }

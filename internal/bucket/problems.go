@@ -1,0 +1,143 @@
+package bucket
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+)
+
+var (
+	backupBehind       = problem.Define("backup-behind", problem.Warning)
+	backupAttention    = problem.Define("backup-needs-attention", problem.Warning)
+	backupSuperseded   = problem.Define("backup-superseded", problem.Critical)
+	backupDropped      = problem.Define("backup-dropped", problem.Warning)
+	backupLeftBehind   = problem.Define("backup-left-behind", problem.Warning)
+	registryOutdated   = problem.Define("registry-outdated", problem.Critical)
+	blobsReturning     = problem.Define("recovery-blobs-returning", problem.Warning)
+	recoveryIncomplete = problem.Define("recovery-incomplete", problem.Warning)
+)
+
+// maxCopyLag is how far a backup may lag behind, while it is still copying, before the lag is
+// reported as a problem.
+const maxCopyLag = 15 * time.Minute
+
+// Problems reports a backup that is failing, lags behind, or needs attention. started is when this
+// process started. While isStarting is true, a backup that has stopped or lags is not reported.
+func (b *Backup) Problems(started time.Time, isStarting bool) (list []problem.Problem) {
+	s := b.Status()
+	subject := "The backup in " + s.URL
+	lagsSince := s.Synced
+	if lagsSince.IsZero() {
+		lagsSince = started
+	}
+	switch {
+	case s.Standing == Behind, s.Standing == Empty, s.Standing == Unfinished:
+		// StandingProblems has reported the cause.
+	case s.State == StateSuperseded:
+		list = append(list, backupSuperseded.New(subject+" belongs to another registry, so pushes fail"+describeDifferences(s), s.ReadOnly))
+	case s.State == StateAttention:
+		list = append(list, backupAttention.New(subject+" needs attention: "+problem.Examples(s.Advice()),
+			`Fix these items. "bucket status" lists all of them, and "bucket sync" checks them again.`))
+	case s.State == StateFailing:
+		list = append(list, backupBehind.New(subject+" is failing: "+s.Error, "Remove the cause of the error. The backup continues on its own."))
+	case isStarting:
+	case s.State == StateStopped:
+		list = append(list, backupBehind.New(subject+" has stopped.", problem.Examples(s.Advice())))
+	case s.State == StateCatchingUp && time.Since(lagsSince) > maxCopyLag:
+		list = append(list, backupBehind.New(fmt.Sprintf("%s is %s behind.", subject, problem.Elapsed(lagsSince)),
+			`Watch its progress with "bucket status". If it does not catch up, check the bandwidth to the bucket.`))
+	}
+	return list
+}
+
+// StandingProblems reports that this copy is outdated or incomplete, and what a claim has left
+// behind in the bucket. recoveryAdvice says how to replace the registry's data with the backup.
+func (s Status) StandingProblems(recoveryAdvice string) (list []problem.Problem) {
+	switch s.Standing {
+	case Unfinished:
+		return []problem.Problem{registryOutdated.New("A restore has not finished, so all requests fail.",
+			fmt.Sprintf(`Wait for the command, or run "restore %s" again to continue it.`, s.URL))}
+	case Empty:
+		return []problem.Problem{registryOutdated.New("The storage was emptied while the registry was running, so all requests fail.",
+			"Mount the old disks if they still exist. "+recoveryAdvice)}
+	case Behind:
+		cause := "The backup in " + s.URL + " is newer than this registry, so pushes fail" + describeDifferences(s)
+		remedy := recoveryAdvice + lostDecisions(s) + ` To keep this copy instead, run "bucket claim".`
+		if slices.ContainsFunc(s.Differences, func(d Difference) bool { return d.OwnTags.Count > 0 }) {
+			remedy = `First save the images that only this registry has with "export", and import them after the recovery. ` + remedy
+		}
+		return []problem.Problem{registryOutdated.New(cause, remedy)}
+	}
+	for _, d := range s.Differences {
+		if d.LeftBehind && s.ReadOnly == "" {
+			list = append(list, backupLeftBehind.New("A claim has left changes behind, because "+d.String(), "Decide about them: "+d.Remedy(s.URL)))
+		}
+	}
+	return list
+}
+
+// lostDecisions warns that a recovery undoes the decisions that this copy could not back up. The
+// comparison with the bucket does not list them.
+func lostDecisions(s Status) string {
+	since := "since its last backup"
+	if !s.Synced.IsZero() {
+		since = "since " + s.Synced.UTC().Format(time.RFC3339)
+	}
+	return " Afterwards, repeat any revocation, purge, or block that you have made on this copy " + since + "."
+}
+
+// describeDifferences returns the end of a sentence that says what each copy has that the other
+// lacks.
+func describeDifferences(s Status) string {
+	var differences []string
+	for _, d := range s.Differences {
+		differences = append(differences, d.String())
+	}
+	if len(differences) == 0 {
+		return "."
+	}
+	return ": " + problem.Examples(differences)
+}
+
+// RecoveryProblems reports what is still missing after the registry was restored from the bucket:
+// blobs that have not been copied back to the disk yet, and images that could not be restored.
+func (b *Backup) RecoveryProblems(ctx context.Context) (problems []problem.Problem, err error) {
+	status := b.Status()
+	if n := status.ReturningBlobs; n > 0 {
+		problems = append(problems, blobsReturning.New(
+			fmt.Sprintf("%d blobs have not returned from the bucket to the disk yet, so their pulls depend on the bucket", n),
+			`keep the bucket available, and wait; "bucket status" shows the progress`))
+	}
+	r := status.Recovery
+	if r == nil {
+		return problems, nil
+	}
+	for _, p := range r.Problems {
+		replaced, err := IsPushedAgain(ctx, b.store, p, r.Time)
+		if err != nil {
+			return problems, err
+		}
+		if !replaced {
+			return append(problems, recoveryIncomplete.New(
+				fmt.Sprintf("the recovery from the bucket is incomplete, as for %s", p),
+				`push the images that "bucket status" lists again`).Dismissible(p.String())), nil
+		}
+	}
+	return problems, nil
+}
+
+// DroppedProblems reports that a registry had a backup. It is for a registry that now runs without
+// a bucket.
+func DroppedProblems(ctx context.Context, store *images.Store) ([]problem.Problem, error) {
+	s, err := ReadStatus(ctx, store)
+	if err != nil || s.URL == "" || s.State != StateStopped {
+		return nil, err
+	}
+	p := backupDropped.New(fmt.Sprintf("The registry was backed up in %s, but now has no bucket, so nothing is backed up.", s.URL),
+		"Restore the configuration's bucket section, and restart the registry.")
+	return []problem.Problem{p.Dismissible(s.URL + " " + s.Snapshot)}, nil
+}
