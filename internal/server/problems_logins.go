@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -20,7 +19,6 @@ var (
 	passwordIgnored     = problem.Define("auth-password-ignored", problem.Warning)
 	noUsers             = problem.Define("auth-no-users", problem.Warning)
 	noAdministrator     = problem.Define("auth-no-administrator", problem.Warning)
-	tokenExpired        = problem.Define("token-expired", problem.Warning)
 	auditFailing        = problem.Define("audit-failing", problem.Warning)
 )
 
@@ -151,21 +149,11 @@ func (s *Server) hasAdministrator(ctx context.Context, admins []string) (bool, e
 	}), err
 }
 
-// expiredTokenProblems reports the tokens that have expired while they were in use.
-func (s *Server) expiredTokenProblems(ctx context.Context) (list []problem.Problem, err error) {
+func (s *Server) expiredTokenProblems(ctx context.Context) ([]problem.Problem, error) {
 	if s.host.authorizer == nil {
 		return nil, nil
 	}
-	expired, err := s.host.tokens.ExpiredInUse(ctx)
-	var names []string
-	for _, t := range expired {
-		names = append(names, fmt.Sprintf("%s of %s", t.ID, t.For.Name))
-	}
-	if len(names) == 0 {
-		return nil, err
-	}
-	return []problem.Problem{tokenExpired.New("Tokens have expired while they were in use: "+problem.Examples(names),
-		`Give each client that should keep its access a new token, and then run "token revoke ID" for the old one.`)}, err
+	return s.host.tokens.ExpiredProblems(ctx)
 }
 
 // auditProblems reports an audit log whose last record could not be written.

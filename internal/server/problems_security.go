@@ -10,42 +10,33 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/metrics"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
 )
 
 var (
-	tokenExpiring = problem.Define("token-expiring", problem.Warning)
-	scansStopped  = problem.Define("scans-stopped", problem.Warning)
-	willRefuse    = problem.Define("pull-rule-will-refuse", problem.Warning)
+	scansStopped = problem.Define("scans-stopped", problem.Warning)
+	willRefuse   = problem.Define("pull-rule-will-refuse", problem.Warning)
 )
 
 // The checks in this file have to read the storage. To avoid a second read, they also update the
 // related metrics from the data that they have read.
 
-// tokenProblems reports the tokens that expire soon. A token must also be in the last third of its
-// lifetime, so that a short-lived token is not reported as soon as it is created.
 func (s *Server) tokenProblems(ctx context.Context) ([]problem.Problem, error) {
 	if s.host.authorizer == nil {
 		return nil, nil
 	}
-	tokens, err := s.host.tokens.Expiring(ctx, metrics.MaxTokens)
+	list, err := s.host.tokens.Expiring(ctx, metrics.MaxTokens)
 	if err != nil {
 		return nil, err
 	}
 	var expiries []metrics.Token
-	var expiring []string
-	for _, t := range tokens {
+	for _, t := range list {
 		expiries = append(expiries, metrics.Token{Owner: t.For.Name, ID: t.ID, Created: t.Created, Expires: t.Expires})
-		if t.ExpiresSoon(time.Now()) && time.Until(t.Expires) < t.Expires.Sub(t.Created)/3 {
-			expiring = append(expiring, fmt.Sprintf("%s of %s in %s", t.ID, t.For.Name, problem.Elapsed(t.Expires)))
-		}
 	}
 	s.metrics.metrics.SetTokens(expiries)
-	if len(expiring) == 0 {
-		return nil, nil
-	}
-	return []problem.Problem{tokenExpiring.New("Tokens expire soon: "+problem.Examples(expiring), `Replace each token, and then run "token revoke ID".`)}, nil
+	return tokens.ExpiringProblems(list), nil
 }
 
 // abandonedScans limits how long the registry warns that vulnerability scans have stopped. If the
