@@ -42,7 +42,7 @@ type logins struct {
 	// is nil unless auth.token is configured.
 	external func(*http.Request, []api.Access) (string, error)
 	// unknownKeys counts the tokens that issuers and external have refused for their signatures.
-	unknownKeys unknownKeys
+	unknownKeys access.UnknownKeys
 }
 
 // newLogins sets up the configured authentication methods, and fails if one of their files is
@@ -51,7 +51,7 @@ type logins struct {
 // The OIDC issuers come before the htpasswd file in l.sources. Clients send OIDC tokens as
 // passwords, and the htpasswd check would otherwise count a valid token as a wrong password.
 func newLogins(c *config.Config, log *slog.Logger) (l logins, err error) {
-	l.unknownKeys = newUnknownKeys()
+	l.unknownKeys = access.NewUnknownKeys(quietPeriod)
 	if len(c.Auth.OIDC) > 0 {
 		if l.issuers, err = newIssuers(c.Auth.OIDC, l.unknownKeys, log); err != nil {
 			return l, err
@@ -144,7 +144,7 @@ func isPublic(a *access.Authorizer) func(repository string) bool {
 // newExternalTokens returns a function that verifies a request's token from the external token
 // server configured in auth.token. The function returns the token's user if the token grants the
 // requested access.
-func newExternalTokens(c *config.Config, unknown unknownKeys, log *slog.Logger) (func(*http.Request, []api.Access) (string, error), error) {
+func newExternalTokens(c *config.Config, unknown access.UnknownKeys, log *slog.Logger) (func(*http.Request, []api.Access) (string, error), error) {
 	controller, bundle, err := tokenChecks(c.Auth.Token, c.Auth.Parameters())
 	if err != nil {
 		return nil, err
@@ -173,7 +173,7 @@ func newExternalTokens(c *config.Config, unknown unknownKeys, log *slog.Logger) 
 			}
 			refusal := &api.Refusal{Status: http.StatusUnauthorized, Header: http.Header(h), Message: "authentication required: log in with an account that has permission"}
 			if !known && challenge.Error() != token.ErrInsufficientScope.Error() && trusted.lackSignerOf(r) {
-				unknown.ofTokenServer()
+				unknown.OfTokenServer()
 				// The access log gets the whole error, and the client only the refusal.
 				return "", fmt.Errorf("the token's signature matches no key in auth.token.rootcertbundle or auth.token.jwks: %w", refusal)
 			}

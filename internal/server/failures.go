@@ -140,25 +140,17 @@ func (s *Server) failureProblems(ctx context.Context) (list []problem.Problem, _
 			cause += " because of the upstream registry " + e.Cause
 			remedy = "Check that registry, the network, and the mirror's login. The log has the error. "
 		}
-		add(e, requestsFailing.New(cause+describeCount(e), remedy+ending))
+		add(e, requestsFailing.New(cause+e.DescribeCount(), remedy+ending))
 	}
 	for _, e := range s.failures.quotas.Entries() {
-		add(e, quotaFull.New(fmt.Sprintf("The quota %q is full, and refuses pushes", e.Cause)+describeCount(e),
+		add(e, quotaFull.New(fmt.Sprintf("The quota %q is full, and refuses pushes", e.Cause)+e.DescribeCount(),
 			`Raise the quota and reload the registry, or make room on the web page Space. `+ending))
 	}
 	for _, e := range s.failures.logged.Entries() {
-		add(e, errorsLogged.New(fmt.Sprintf("The log has the error %q", e.Message)+describeCount(e),
+		add(e, errorsLogged.New(fmt.Sprintf("The log has the error %q", e.Message)+e.DescribeCount(),
 			"Read the details in the log, and remove the cause. This ends five minutes after the last error."))
 	}
 	return list, nil
-}
-
-func describeCount(e failure.Entry) string {
-	last := e.Last.UTC().Format(time.RFC3339)
-	if e.Count == 1 {
-		return " (once, at " + last + ")"
-	}
-	return fmt.Sprintf(" (%d times, last at %s)", e.Count, last)
 }
 
 // sweepFailures removes the failures that have ended. It removes all failures while a critical
@@ -181,7 +173,7 @@ func (s *Server) sweepFailures(ctx context.Context) {
 func (s *Server) hasOutage(ctx context.Context) bool {
 	c := s.ready.condition(ctx)
 	refusesWrites := slices.ContainsFunc(c.Groups, func(g GroupState) bool { return g.State == groupFull || g.State == groupReadOnly })
-	_, _, err := s.readPasswords()
+	_, err := s.readPasswords()
 	return c.Status == statusUnavailable || c.noQuorum || refusesWrites || err != nil
 }
 

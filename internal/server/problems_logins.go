@@ -14,51 +14,31 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 )
 
-var (
-	passwordsUnreadable = problem.Define("auth-passwords-unreadable", problem.Critical)
-	passwordIgnored     = problem.Define("auth-password-ignored", problem.Warning)
-	noUsers             = problem.Define("auth-no-users", problem.Warning)
-	noAdministrator     = problem.Define("auth-no-administrator", problem.Warning)
-	auditFailing        = problem.Define("audit-failing", problem.Warning)
-)
+var noAdministrator = problem.Define("auth-no-administrator", problem.Warning)
 
-// readPasswords reads the password file, if there is one. ignored describes its unusable lines.
-func (s *Server) readPasswords() (users credentials.Passwords, ignored []string, err error) {
+// readPasswords reads the password file, if there is one.
+func (s *Server) readPasswords() (credentials.Passwords, error) {
 	if s.config.Auth.HTPasswd == nil {
-		return nil, nil, nil
+		return nil, nil
 	}
-	return credentials.ReadPasswords(s.config.Auth.HTPasswd.Path)
+	users, _, err := credentials.ReadPasswords(s.config.Auth.HTPasswd.Path)
+	return users, err
 }
 
 // newPasswordCheck returns a check for a password file that does not let its users log in.
 func (s *Server) newPasswordCheck() func(context.Context) ([]problem.Problem, error) {
-	users, _, _ := s.readPasswords() // The check reports an error.
+	users, _ := s.readPasswords() // The check reports an error.
 	hadUsers := len(users) > 0
 	return func(context.Context) ([]problem.Problem, error) { return s.passwordProblems(hadUsers), nil }
 }
 
 // passwordProblems checks the password file. hadUsers says whether it had users at the start.
-func (s *Server) passwordProblems(hadUsers bool) (list []problem.Problem) {
+func (s *Server) passwordProblems(hadUsers bool) []problem.Problem {
 	if s.config.Auth.HTPasswd == nil {
 		return nil
 	}
-	users, ignored, err := s.readPasswords()
-	if err != nil {
-		return []problem.Problem{passwordsUnreadable.New("The password file cannot be read, so password logins fail: "+err.Error(),
-			"Make the file readable for the registry's user. If you restore an old copy, first delete the users that were removed since.")}
-	}
-	if len(ignored) > 0 {
-		list = append(list, passwordIgnored.New("The password file has unusable lines: "+problem.Examples(ignored), "Correct or delete these lines."))
-	}
-	if len(users) == 0 {
-		p := noUsers.New("The password file has no users, so nobody can log in with a password.", `Check auth.htpasswd.path, or run "user add NAME".`)
-		if hadUsers || namesLocalUsers(s.loaded.Load().Policy.Access) {
-			list = append(list, p.Dismissible(s.config.Auth.HTPasswd.Path))
-		} else {
-			list = append(list, p.AsNotice()) // The registry may be meant for robots only.
-		}
-	}
-	return list
+	expectsUsers := hadUsers || namesLocalUsers(s.loaded.Load().Policy.Access)
+	return access.PasswordProblems(s.config.Auth.HTPasswd.Path, expectsUsers)
 }
 
 // passwordsChanged returns when the password file was last written, or zero if that is unknown.
@@ -132,7 +112,7 @@ func (s *Server) hasAdministrator(ctx context.Context, admins []string) (bool, e
 		_, ok := s.host.authorizer.May(id, "", policy.Admin)
 		return ok
 	}
-	users, _, err := s.readPasswords()
+	users, err := s.readPasswords()
 	if err != nil {
 		return false, err
 	}
@@ -156,12 +136,17 @@ func (s *Server) expiredTokenProblems(ctx context.Context) ([]problem.Problem, e
 	return s.host.tokens.ExpiredProblems(ctx)
 }
 
-// auditProblems reports an audit log whose last record could not be written.
 func (s *Server) auditProblems(context.Context) ([]problem.Problem, error) {
-	err := s.host.audit.LastError()
-	if err == nil {
+	return s.host.audit.Problems(), nil
+}
+
+func (s *Server) issuerProblems(ctx context.Context) ([]problem.Problem, error) {
+	if s.host.logins.issuers == nil {
 		return nil, nil
 	}
-	return []problem.Problem{auditFailing.New("Records of the audit log are being lost: "+err.Error(),
-		"Make the file of log.audit writable. This ends with the next record, which a reload with SIGHUP writes.")}, nil
+	return s.host.logins.issuers.Problems(ctx, s.monitor.grace.issuer), nil
+}
+
+func (s *Server) unknownKeyNotices(context.Context) ([]problem.Problem, error) {
+	return s.host.logins.unknownKeys.Notices(), nil
 }

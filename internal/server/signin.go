@@ -19,7 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-func newIssuers(list []config.OIDC, unknown unknownKeys, log *slog.Logger) (*oidc.Source, error) {
+func newIssuers(list []config.OIDC, unknown access.UnknownKeys, log *slog.Logger) (*oidc.Source, error) {
 	issuers := make([]oidc.Issuer, 0, len(list))
 	for i, o := range list {
 		issuer := oidc.Issuer{
@@ -39,7 +39,7 @@ func newIssuers(list []config.OIDC, unknown unknownKeys, log *slog.Logger) (*oid
 		}
 		issuers = append(issuers, issuer)
 	}
-	return oidc.New(issuers, oidc.Options{Logger: log, UnknownKey: unknown.ofIssuer}), nil
+	return oidc.New(issuers, oidc.Options{Logger: log, UnknownKey: unknown.OfIssuer}), nil
 }
 
 // newSignIn returns the handler for OIDC sign-in, or nil if no issuer is configured.

@@ -7,6 +7,7 @@ package failure
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -56,6 +57,15 @@ type Entry struct {
 	Count        int
 	First, Last  time.Time
 	IsPersistent bool
+}
+
+// DescribeCount returns a suffix for a sentence, such as " (3 times, last at TIME)".
+func (e Entry) DescribeCount() string {
+	last := e.Last.UTC().Format(time.RFC3339)
+	if e.Count == 1 {
+		return " (once, at " + last + ")"
+	}
+	return fmt.Sprintf(" (%d times, last at %s)", e.Count, last)
 }
 
 type entry struct {

@@ -1,0 +1,87 @@
+package access
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
+)
+
+var (
+	passwordsUnreadable = problem.Define("auth-passwords-unreadable", problem.Critical)
+	passwordIgnored     = problem.Define("auth-password-ignored", problem.Warning)
+	noUsers             = problem.Define("auth-no-users", problem.Warning)
+	auditFailing        = problem.Define("audit-failing", problem.Warning)
+	// keyUnknown is only a notice, because anybody can forge a token that causes it.
+	keyUnknown = problem.Define("auth-key-unknown", problem.Notice)
+)
+
+// PasswordProblems reports a password file that does not let its users log in. Unless expectsUsers
+// is true, a file without users is only a notice.
+func PasswordProblems(file string, expectsUsers bool) (list []problem.Problem) {
+	users, ignored, err := credentials.ReadPasswords(file)
+	if err != nil {
+		return []problem.Problem{passwordsUnreadable.New("The password file cannot be read, so password logins fail: "+err.Error(),
+			"Make the file readable for the registry's user. If you restore an old copy, first delete the users that were removed since.")}
+	}
+	if len(ignored) > 0 {
+		list = append(list, passwordIgnored.New("The password file has unusable lines: "+problem.Examples(ignored), "Correct or delete these lines."))
+	}
+	if len(users) == 0 {
+		p := noUsers.New("The password file has no users, so nobody can log in with a password.", `Check auth.htpasswd.path, or run "user add NAME".`)
+		if expectsUsers {
+			list = append(list, p.Dismissible(file))
+		} else {
+			list = append(list, p.AsNotice()) // The registry may be meant for robots only.
+		}
+	}
+	return list
+}
+
+// Problems reports an audit log whose last record could not be written.
+func (a *Audit) Problems() []problem.Problem {
+	err := a.LastError()
+	if err == nil {
+		return nil
+	}
+	return []problem.Problem{auditFailing.New("Records of the audit log are being lost: "+err.Error(),
+		"Make the file of log.audit writable. This ends with the next record, which a reload with SIGHUP writes.")}
+}
+
+// UnknownKeys counts the recent tokens that no trusted key has signed.
+type UnknownKeys struct {
+	// The Class of an entry names the tokens' alleged source, and the Message is the remedy.
+	table *failure.Table
+}
+
+// NewUnknownKeys returns a counter that forgets a source after a quiet period without such tokens.
+func NewUnknownKeys(quiet time.Duration) UnknownKeys {
+	return UnknownKeys{failure.NewTable(failure.Limits{Quiet: quiet})}
+}
+
+// OfIssuer counts a token for the issuer that has this name in auth.oidc.
+func (u UnknownKeys) OfIssuer(name string) {
+	u.table.Fail(failure.Failure{
+		Key:     failure.Key{Class: fmt.Sprintf("the issuer %q", name)},
+		Message: "If the issuer has a new key, make it reachable, or update its jwks in auth.oidc.",
+	})
+}
+
+// OfTokenServer counts a token for the server in auth.token.
+func (u UnknownKeys) OfTokenServer() {
+	u.table.Fail(failure.Failure{
+		Key:     failure.Key{Class: "the token server"},
+		Message: "If that server has a new key, add it to auth.token.rootcertbundle or auth.token.jwks, and restart the registry.",
+	})
+}
+
+// Notices reports the recent tokens that no trusted key has signed.
+func (u UnknownKeys) Notices() (list []problem.Problem) {
+	for _, e := range u.table.Entries() {
+		list = append(list, keyUnknown.New(fmt.Sprintf("Tokens that claim to come from %s are signed with an unknown key", e.Class)+e.DescribeCount(),
+			e.Message+" Otherwise, the tokens are outdated or forged. This ends five minutes after the last one."))
+	}
+	return list
+}
