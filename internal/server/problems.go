@@ -36,7 +36,7 @@ func (s *Server) problemSources() []problem.Source {
 		{Name: "the backup", Check: s.backupProblems, Shared: true},
 		{Name: "the recovery", Check: s.recoveryProblems, Shared: true, Interval: 5 * time.Second},
 		{Name: "the certificate", Check: s.certificateProblems},
-		{Name: "the scan results", Check: s.unscannedProblems, Shared: true, Interval: time.Minute},
+		{Name: "the scan results", Check: s.host.pullRules.UnscannedProblems, Shared: true, Interval: time.Minute},
 		{Name: "the followed registries", Check: s.followProblems, Shared: true},
 		{Name: "fsck and scrub", Check: s.maintenanceProblems, Shared: true, Interval: checksInterval},
 		{Name: "the tokens", Check: s.tokenProblems, Shared: true, Interval: checksInterval},

@@ -2,22 +2,13 @@ package server
 
 import (
 	"context"
-	"fmt"
-	"maps"
 	"slices"
-	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/metrics"
-	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
-)
-
-var (
-	scansStopped = problem.Define("scans-stopped", problem.Warning)
-	willRefuse   = problem.Define("pull-rule-will-refuse", problem.Warning)
 )
 
 // The checks in this file have to read the storage. To avoid a second read, they also update the
@@ -39,13 +30,6 @@ func (s *Server) tokenProblems(ctx context.Context) ([]problem.Problem, error) {
 	return tokens.ExpiringProblems(list), nil
 }
 
-// abandonedScans limits how long the registry warns that vulnerability scans have stopped. If the
-// last scan is older, the registry assumes that scanning was stopped on purpose.
-//
-// The limit does not apply if there are access rules or pull rules, because the operator then says
-// in these rules whether scans are wanted.
-const abandonedScans = 30 * 24 * time.Hour
-
 // scanProblems reports a problem if images await a vulnerability scan, but scan results have
 // stopped arriving. If there are access rules, it ignores repositories for which no rule grants the
 // scan permission. It reports nothing if no image has ever been scanned.
@@ -64,37 +48,20 @@ func (s *Server) scanProblems(ctx context.Context) ([]problem.Problem, error) {
 	if err != nil {
 		return nil, err
 	}
-	last := backlog.LastAttempt
 	// LastAttempt is zero if all scanned images have since been deleted. Use the time of the
 	// registry's first scan instead.
-	if last.IsZero() {
-		last = began
+	if backlog.LastAttempt.IsZero() {
+		backlog.LastAttempt = began
 	}
-	s.metrics.metrics.SetScans(backlog.Due, last)
-	isAbandoned := rules.Access == nil && len(rules.Pull) == 0 && time.Since(last) > abandonedScans
-	if backlog.Overdue == 0 || time.Since(last) < s.monitor.grace.scan || isAbandoned {
-		return nil, nil
-	}
-	remedy := `Start the scanner with "scan URL --every 10s", or read its log.`
-	if rules.Access != nil {
-		remedy += " If the images need no scans, remove the permission scan for their repositories."
-	}
-	return []problem.Problem{scansStopped.New(fmt.Sprintf("No scan has arrived for %s. Images that wait: %d.", problem.Elapsed(last), backlog.Due), remedy)}, nil
+	s.metrics.metrics.SetScans(backlog.Due, backlog.LastAttempt)
+	return backlog.Problems(rules, s.monitor.grace.scan), nil
 }
 
-// forecastProblems reports each pull rule that will soon refuse recently pulled images, or that
-// would refuse them if it were enforced. It also updates the metrics of rule violations.
-func (s *Server) forecastProblems(ctx context.Context) (list []problem.Problem, err error) {
+func (s *Server) forecastProblems(ctx context.Context) ([]problem.Problem, error) {
 	forecast, err := s.host.pullRules.Forecast(ctx)
 	if err != nil {
 		return nil, err
 	}
 	s.metrics.violations.Store(&forecast.Counts)
-	for _, rule := range slices.Sorted(maps.Keys(forecast.Counts)) {
-		if n := forecast.Counts[rule][pullrules.Upcoming] + forecast.Counts[rule][pullrules.Reported]; n > 0 {
-			list = append(list, willRefuse.New(fmt.Sprintf("Recently pulled images that the pull rule %q will refuse within 14 days, or would if it were enforced: %d.", rule, n),
-				"Sign or rebuild the images on the web page Refusals, or add exceptions."))
-		}
-	}
-	return list, nil
+	return forecast.Problems(), nil
 }
