@@ -3,13 +3,17 @@ package mirror
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 )
 
 var (
-	delayDamaged  = problem.Define("mirror-delay-damaged", problem.Critical)
-	delayVanished = problem.Define("mirror-delay-image-missing", problem.Warning)
+	delayDamaged       = problem.Define("mirror-delay-damaged", problem.Critical)
+	delayVanished      = problem.Define("mirror-delay-image-missing", problem.Warning)
+	runningUnavailable = problem.Define("running-image-unavailable", problem.Critical)
 )
 
 // StorageProblems reports a damaged list of delayed tags, which concerns all registries that share
@@ -59,4 +63,46 @@ func (r *Registries) PullProblems(ctx context.Context) ([]problem.Problem, error
 	}
 	remedy := fmt.Sprintf(`Check the tag's new image, and run "mirror release %s". Otherwise, pulls work again once a newer image is served.`, names[0])
 	return []problem.Problem{delayVanished.New(cause, remedy)}, nil
+}
+
+// RunningProblems reports the images in list that the cache would fail to serve. list holds the
+// mirrored images of l.
+func RunningProblems(ctx context.Context, cache Prober, l *running.List, list []running.Image) ([]problem.Problem, error) {
+	unavailable, err := unavailableImages(ctx, cache, l, list)
+	if err != nil || len(unavailable) == 0 {
+		return nil, err
+	}
+	return []problem.Problem{runningUnavailable.New("The cache cannot serve running images, so their containers cannot start on another node: "+problem.Examples(unavailable),
+		`Deploy another image and report again. Alternatively, run "mirror unblock IMAGE" if a block is a mistake, or make the upstream registry serve the image again.`)}, nil
+}
+
+// probeBudget limits how long one check starts requests to upstream registries. Successes are
+// cached, so the next check continues with the remaining images.
+const probeBudget = 5 * time.Second
+
+// unavailableImages describes the images in list that the cache would fail to serve. It asks
+// upstream only about images that have left the cache, because the nodes may pull any others from
+// upstream directly.
+func unavailableImages(ctx context.Context, cache Prober, l *running.List, list []running.Image) (unavailable []string, err error) {
+	missing, err := l.FindMissing(ctx, list)
+	if err != nil {
+		return nil, err
+	}
+	hasLeft := make(map[string]bool)
+	for _, m := range missing {
+		hasLeft[m.Image] = m.Existed
+	}
+	started := time.Now()
+	for _, image := range list {
+		tag, d := image.Split()
+		wanted := images.ImageRef{Repository: image.Repository, Tag: tag, Digest: d}
+		failure := cache.CheckBlocked(ctx, wanted)
+		if failure == nil && hasLeft[image.String()] && time.Since(started) < probeBudget {
+			failure = cache.CheckUpstream(ctx, wanted)
+		}
+		if failure != nil {
+			unavailable = append(unavailable, fmt.Sprintf("%s (%.150s)", image, failure))
+		}
+	}
+	return unavailable, ctx.Err()
 }

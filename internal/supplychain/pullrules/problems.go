@@ -2,16 +2,23 @@ package pullrules
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
+
+	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 )
 
 var (
 	willRefuse      = problem.Define("pull-rule-will-refuse", problem.Warning)
 	servesUnscanned = problem.Define("pull-rule-unscanned", problem.Warning)
+	runningRefused  = problem.Define("running-image-refused", problem.Warning)
 )
 
 // Problems reports each pull rule that will soon refuse recently pulled images, or that would
@@ -41,4 +48,47 @@ func (c *Checker) UnscannedProblems(ctx context.Context) ([]problem.Problem, err
 		fmt.Sprintf("images that a severity rule accepts only because they have no scan result in this registry: %s, such as %s", count, list[0]),
 		`run "scan" for this registry. If an image cannot be scanned, delete it, or add its digest to the rule's exceptions`,
 	)}, nil
+}
+
+// RunningProblems reports the running images in list that a pull rule would refuse to serve.
+func (c *Checker) RunningProblems(ctx context.Context, list []running.Image) ([]problem.Problem, error) {
+	refused, err := c.refusedImages(ctx, list)
+	if err != nil || len(refused) == 0 {
+		return nil, err
+	}
+	return []problem.Problem{runningRefused.New("Pull rules refuse running images, so their containers cannot start on another node: "+problem.Examples(refused),
+		`Run "check-access USER IMAGE" for the reason. Then sign or replace the image, or add an exception to the rule.`)}, nil
+}
+
+// refusedImages describes each image in list that a pull rule would refuse to serve, assuming that
+// the client is not exempt from the rule.
+func (c *Checker) refusedImages(ctx context.Context, list []running.Image) (refused []string, err error) {
+	rules := c.images.Rules()
+	for _, image := range list {
+		if len(rules.PullRules(image.Repository)) == 0 {
+			continue
+		}
+		pull := Pull{Repository: image.Repository}
+		if strings.Contains(image.Reference, ":") {
+			pull.Manifest, err = c.images.Manifest(ctx, image.Repository, digest.Digest(image.Reference))
+		} else {
+			pull.Tag = image.Reference
+			pull.Manifest, err = c.images.Tagged(ctx, image.Repository, image.Reference)
+		}
+		if errors.Is(err, images.ErrManifestUnknown) || errors.Is(err, images.ErrTagUnknown) {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		violations := c.Check(ctx, pull)
+		switch {
+		case len(violations) == 0:
+		case violations[0].Err != nil:
+			return nil, violations[0].Err
+		case violations[0].Blocks():
+			refused = append(refused, fmt.Sprintf("%s (rule %q)", image, violations[0].Rule))
+		}
+	}
+	return refused, nil
 }
