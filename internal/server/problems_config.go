@@ -7,14 +7,12 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
-	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
 
@@ -27,7 +25,6 @@ var (
 	configUnusable   = problem.Define("config-file-unusable", problem.Warning)
 	configWarning    = problem.Define("config-warning", problem.Notice)
 	configReadOnly   = problem.Define("config-read-only", problem.Notice)
-	delayBypassed    = problem.Define("mirror-delay-bypassed", problem.Notice)
 	directoryMissing = problem.Define("storage-directory-missing", problem.Critical)
 	filesMissing     = problem.Define("storage-files-missing", problem.Critical)
 )
@@ -106,33 +103,11 @@ func (s *Server) configNotices(context.Context) (list []problem.Problem, _ error
 			"To accept pushes, turn off storage.maintenance.readonly, and restart the registry."))
 	}
 	for _, r := range s.config.Mirror.Registries {
-		if r.Delay > 0 && s.host.authorizer != nil && !allowsAnonymousPulls(loaded.Policy.Access, r.Name) {
-			list = append(list, delayBypassed.New(
-				fmt.Sprintf("Pulls of %s need a login. Without one, containerd falls back to the upstream registry, and bypasses the delay.", r.Name),
-				fmt.Sprintf("Grant pull for %s/** to anonymous, or block the nodes' access to the upstream registry.", r.Name)))
+		if r.Delay > 0 && s.host.authorizer != nil {
+			list = append(list, mirror.BypassNotices(loaded.Policy.Access, r.Name)...)
 		}
 	}
 	return list, nil
-}
-
-// allowsAnonymousPulls reports whether anonymous clients may pull any repository of a mirrored
-// registry.
-func allowsAnonymousPulls(rules *policy.Access, registry string) bool {
-	if rules == nil {
-		return false
-	}
-	samples := []string{path.Join(registry, "library", "image")}
-	for _, rule := range rules.Rules {
-		for _, pattern := range rule.Repositories {
-			if strings.HasPrefix(pattern, registry+"/") {
-				samples = append(samples, strings.ReplaceAll(pattern, "*", "x"))
-			}
-		}
-	}
-	return slices.ContainsFunc(samples, func(repository string) bool {
-		_, allowed := rules.Allows(policy.User{}, repository, policy.Pull)
-		return allowed
-	})
 }
 
 // newDirectoryCheck returns a check that the data directory and its data files are still the ones

@@ -3,9 +3,13 @@ package mirror
 import (
 	"context"
 	"fmt"
+	"path"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 )
@@ -13,6 +17,7 @@ import (
 var (
 	delayDamaged       = problem.Define("mirror-delay-damaged", problem.Critical)
 	delayVanished      = problem.Define("mirror-delay-image-missing", problem.Warning)
+	delayBypassed      = problem.Define("mirror-delay-bypassed", problem.Notice)
 	runningUnavailable = problem.Define("running-image-unavailable", problem.Critical)
 )
 
@@ -63,6 +68,37 @@ func (r *Registries) PullProblems(ctx context.Context) ([]problem.Problem, error
 	}
 	remedy := fmt.Sprintf(`Check the tag's new image, and run "mirror release %s". Otherwise, pulls work again once a newer image is served.`, names[0])
 	return []problem.Problem{delayVanished.New(cause, remedy)}, nil
+}
+
+// BypassNotices reports access rules that make nodes bypass the delay of a mirrored registry. It is
+// for a registry that has a delay, on a server that has logins.
+func BypassNotices(rules *policy.Access, registry string) []problem.Problem {
+	if allowsAnonymousPulls(rules, registry) {
+		return nil
+	}
+	return []problem.Problem{delayBypassed.New(
+		fmt.Sprintf("Pulls of %s need a login. Without one, containerd falls back to the upstream registry, and bypasses the delay.", registry),
+		fmt.Sprintf("Grant pull for %s/** to anonymous, or block the nodes' access to the upstream registry.", registry))}
+}
+
+// allowsAnonymousPulls reports whether anonymous clients may pull any repository of a mirrored
+// registry.
+func allowsAnonymousPulls(rules *policy.Access, registry string) bool {
+	if rules == nil {
+		return false
+	}
+	samples := []string{path.Join(registry, "library", "image")}
+	for _, rule := range rules.Rules {
+		for _, pattern := range rule.Repositories {
+			if strings.HasPrefix(pattern, registry+"/") {
+				samples = append(samples, strings.ReplaceAll(pattern, "*", "x"))
+			}
+		}
+	}
+	return slices.ContainsFunc(samples, func(repository string) bool {
+		_, allowed := rules.Allows(policy.User{}, repository, policy.Pull)
+		return allowed
+	})
 }
 
 // RunningProblems reports the images in list that the cache would fail to serve. list holds the
