@@ -159,8 +159,8 @@ func removeImage(cmd *cobra.Command, store *images.Store, request images.RemoveI
 	return report, asProblem(explainFull(err))
 }
 
-// warnIfRunning prints a warning if an environment, such as a Kubernetes cluster, has reported that
-// it runs the removed image or tags. It stores the names of these environments in r.Running.
+// warnIfRunning prints a warning if an environment has reported that it runs the removed image or
+// tags. It stores the names of these environments in r.Running.
 func warnIfRunning(cmd *cobra.Command, store *images.Store, repository string, r *imageRemovalReport) {
 	var removed digest.Digest
 	if r.Removed {
@@ -173,9 +173,8 @@ func warnIfRunning(cmd *cobra.Command, store *images.Store, repository string, r
 	warnOfEnvironments(cmd, r.Reference, r.Running, err)
 }
 
-// warnOfEnvironments prints a warning that lists the environments, such as Kubernetes clusters,
-// that still run a removed image or repository. If err is not nil, it warns instead that the
-// environments could not be determined.
+// warnOfEnvironments prints a warning that lists the environments that still run a removed image
+// or repository. If err is not nil, it warns instead that the environments could not be determined.
 func warnOfEnvironments(cmd *cobra.Command, name string, environments []string, err error) {
 	if err != nil {
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: cannot check whether %s runs: %v\n", name, err)

@@ -231,8 +231,7 @@ can use its name again. The login needs the admin permission.` + cli.ExitHelp,
 }
 
 // withRelease adds flags and a RunE to "running confirm" or "running rm". Both commands release
-// images that the registry protects because an environment, such as a Kubernetes cluster, has
-// reported them as running.
+// images that the registry protects because an environment has reported them as running.
 //
 // The function release sends the API request. message is the format string for the command's
 // output. Its arguments are the environment's name and a count such as "3 references".

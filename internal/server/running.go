@@ -14,7 +14,7 @@ import (
 )
 
 // runningOptions returns the options for the HTTP endpoints through which clients report which
-// images are running in an environment, such as a Kubernetes cluster.
+// images are running in an environment.
 func (s *Server) runningOptions(parts hostParts) web.RunningOptions {
 	opt := web.RunningOptions{Store: s.host.store, Hosts: slices.Concat(s.config.HTTP.TLS.LetsEncrypt.Hosts, s.settings.Storage.Hosts)}
 	if parts.url != nil {

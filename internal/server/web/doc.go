@@ -16,9 +16,9 @@
 //   - A finding is a vulnerability that a scan has found in a package of an image.
 //   - A pull rule (setting policy.pull) refuses to serve images that, for example, lack a trusted
 //     signature or have severe findings.
-//   - An environment is a place where images run, such as a Kubernetes cluster. Clients report
-//     which images are running in it.
 //   - An attachment is a signature, an SBOM, or another artifact that describes an image.
 //   - A manager is a user whom the setting policy.robots allows to manage the tokens of certain
 //     robots.
+//
+// Package running defines an environment, and package gc defines a review.
 package web

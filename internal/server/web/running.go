@@ -15,7 +15,7 @@ import (
 )
 
 // This file has the routes through which clients report and list the images that run in each
-// environment, such as a Kubernetes cluster. Only the list of environments has an HTML page.
+// environment. Only the list of environments has an HTML page.
 
 // RunningOptions configure the routes for running images.
 type RunningOptions struct {

@@ -71,7 +71,7 @@ type Usage interface {
 type Collector interface {
 	FreeQuota(ctx context.Context, repositories []string) (gc.Result, error)
 	// LastReviewDue returns the time at which the last of the pending garbage collection reviews is
-	// due. A review is the delayed check of whether a deleted object can be removed.
+	// due.
 	LastReviewDue(ctx context.Context) (time.Time, error)
 	// FreeBy returns the time by which garbage collection will have freed the space of all deleted
 	// objects, given the result of LastReviewDue.

@@ -19,9 +19,8 @@ type Overview struct {
 	// images, and the number of all affected images.
 	List     []*Vulnerability `json:"-"`
 	Coverage Coverage         `json:"coverage"`
-	// Running is the number of platform images that run in some environment, such as a Kubernetes
-	// cluster. RunningUnscanned is the number of running images whose scan result is missing from
-	// the search index.
+	// Running is the number of platform images that run in some environment. RunningUnscanned is
+	// the number of running images whose scan result is missing from the search index.
 	Running          int `json:"running"`
 	RunningUnscanned int `json:"running_unscanned"`
 }
@@ -38,8 +37,7 @@ type Vulnerability struct {
 	// Images is the number of affected platform images, and Running is how many of them run.
 	Images  int `json:"images"`
 	Running int `json:"running"`
-	// Environments lists, in sorted order, the environments (such as Kubernetes clusters) in which
-	// the affected images run.
+	// Environments lists, in sorted order, the environments in which the affected images run.
 	Environments []string `json:"environments,omitempty"`
 	// Examples are up to 10 of the affected images that are running. If several platforms of a
 	// multi-platform tag are affected, the tag appears only once.
@@ -107,8 +105,7 @@ func (x *Index) Overview(ctx context.Context, visible func(repository string) bo
 	return o, nil
 }
 
-// deployment is a single-platform image, together with the environments (such as Kubernetes
-// clusters) in which it runs.
+// deployment is a single-platform image, together with the environments in which it runs.
 type deployment struct {
 	found
 	environments []string // may have duplicates
