@@ -22,7 +22,8 @@ func (s *Settings) AccessRisks() (risks []string) {
 		}
 	}
 	if s.Policy.Access != nil && !s.hasAdministrator() {
-		risks = append(risks, "no rule in policy.access gives admin to anyone who can log in, so nobody can see the status or manage all tokens remotely; add a rule such as {name: operators, admin: [alice]}")
+		risks = append(risks, "no rule in policy.access gives admin to anyone who can log in, so nobody can see the status or manage all tokens remotely; "+
+			"add a rule such as {name: operators, admin: [alice]}")
 	}
 	return risks
 }

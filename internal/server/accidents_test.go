@@ -331,8 +331,8 @@ func TestMistakesOfClientsAreNoProblems(t *testing.T) {
 	})
 	canceled, err := http.NewRequestWithContext(ctx, "GET", r.url+"/v2/hub.test/slow/manifests/1", nil)
 	require.NoError(t, err)
-	_, err = http.DefaultClient.Do(canceled)
 	defer close(gone)
+	_, err = http.DefaultClient.Do(canceled)
 	require.ErrorIs(t, err, context.Canceled)
 	status := r.statusFor("eve").Status(t)
 	for _, p := range slices.Concat(status.Problems, status.Notices) {

@@ -198,7 +198,8 @@ func (s *Status) recoveryStep() (step Step, needed bool) {
 	})
 	return Step{ActionRecover, best.Name, fmt.Sprintf("The quorum cannot return, because too many data directories were replaced or rolled back. "+
 		"Stop all machines, and export the images of each one that has data. "+
-		"If the cluster has a bucket, move all data directories aside, and start all machines with --restore. Otherwise, run elliptics-registry cluster recover on %s, unless cluster recover --dry-run shows newer changes on another machine. "+
+		"If the cluster has a bucket, move all data directories aside, and start all machines with --restore. "+
+		"Otherwise, run elliptics-registry cluster recover on %s, unless cluster recover --dry-run shows newer changes on another machine. "+
 		"Then follow the steps that the command prints, and import the images that are missing.",
 		quote(best.Name))}, true
 }
