@@ -232,12 +232,28 @@ func (s *Store) ReadTags(ctx context.Context, repository string, names []string)
 // such tag. For a manifest in StateDeleting, this means that the deletion has had no effect so far,
 // for example because it was refused.
 func (s *Store) DeletedBy(ctx context.Context, repository string, d digest.Digest, rec *format.Record) (actor string, found bool, err error) {
+	return s.deletedBy(ctx, repository, d, rec, s.records.Read)
+}
+
+// DeletedByEverywhere is like DeletedBy, but fails unless every group answers. It therefore also
+// finds a tag that an interrupted deletion has removed in only a minority of the groups.
+func (s *Store) DeletedByEverywhere(ctx context.Context, repository string, d digest.Digest, rec *format.Record) (actor string, found bool, err error) {
+	return s.deletedBy(ctx, repository, d, rec, s.records.ReadEverywhere)
+}
+
+func (s *Store) deletedBy(
+	ctx context.Context, repository string, d digest.Digest, rec *format.Record, read func(context.Context, string) (*format.Record, error),
+) (actor string, found bool, err error) {
 	names, err := s.db.TagsEverSet(ctx, repository, d)
 	if err != nil {
 		return "", false, err
 	}
 	for _, name := range names {
-		t, err := s.db.ReadTag(ctx, repository, name)
+		tag, err := read(ctx, db.TagKey(repository, name))
+		if err != nil {
+			return "", false, err
+		}
+		t, err := db.ParseTag(repository, name, tag)
 		if err != nil {
 			return "", false, err
 		}

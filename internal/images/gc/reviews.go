@@ -198,7 +198,7 @@ func (r *collection) reviewManifest(ctx context.Context, review db.Review) error
 	case format.StateDeleted:
 		return r.eraseDeleted(ctx, review, rec)
 	case format.StateDeleting:
-		by, interrupted, err := r.images.DeletedBy(ctx, review.Repository, review.Digest, rec)
+		by, interrupted, err := r.images.DeletedByEverywhere(ctx, review.Repository, review.Digest, rec)
 		if err != nil {
 			return err
 		}
