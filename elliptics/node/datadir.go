@@ -407,7 +407,7 @@ func Running(dir string) (remote string, ok bool, err error) {
 		if !time.Now().After(end) {
 			continue
 		}
-		// If somebody has emptied the directory, an export through the socket can save the data.
+		// If the directory was emptied, an export through the socket can save the data.
 		if errors.Is(err, fs.ErrNotExist) {
 			if remote, ok := listeningSocket(dir); ok {
 				return remote, true, nil

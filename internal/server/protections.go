@@ -20,7 +20,7 @@ import (
 // last ran there. It is missing if that registry had none.
 const protectionsFile = "protections.json"
 
-// protections are the settings that commands obey even without the registry's configuration.
+// protections are the settings that commands enforce even without the registry's configuration.
 // Retention rules are not among them, because they would make "garbage-collect --data" delete
 // images. A path to the configuration would not work across containers or in a copy.
 type protections struct {
