@@ -30,8 +30,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/klauspost/compress/zstd"
-
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 )
 
@@ -56,16 +54,13 @@ type Bucket struct {
 	// NewID returns a random ID of 32 hexadecimal digits.
 	NewID func() string
 
-	encoder  func() (*zstd.Encoder, error)
-	decoders sync.Pool // of *zstd.Decoder
-
 	mu    sync.Mutex
 	heads map[string]*head // caches the newest snapshot of each branch
 }
 
 // New returns a Bucket that sends up to eight requests at once. It does no I/O.
 func New(client s3.Client) *Bucket {
-	return &Bucket{Client: client, Parallel: 8, NewID: randomID, encoder: sync.OnceValues(newEncoder)}
+	return &Bucket{Client: client, Parallel: 8, NewID: randomID}
 }
 
 func randomID() string {
@@ -74,7 +69,22 @@ func randomID() string {
 	return hex.EncodeToString(id[:])
 }
 
-func isID(s string) bool { return s != "" && strings.Trim(s, "0123456789abcdef") == "" }
+func isID(s string) bool {
+	for i := range len(s) {
+		if !isHexDigit[s[i]] {
+			return false
+		}
+	}
+	return s != ""
+}
+
+// isHexDigit is a table, because every key of every listing is checked.
+var isHexDigit = func() (table [256]bool) {
+	for _, digit := range "0123456789abcdef" {
+		table[digit] = true
+	}
+	return table
+}()
 
 // Each calls f for the numbers from 0 to n-1, up to Parallel at once, and stops at the first error.
 func (b *Bucket) Each(ctx context.Context, n int, f func(ctx context.Context, i int) error) error {

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"sync"
 
 	"github.com/klauspost/compress/zstd"
 
@@ -22,13 +23,17 @@ const maxLine = 32 << 20
 
 const zstdWindow = 1 << 20
 
-func newEncoder() (*zstd.Encoder, error) {
-	return zstd.NewWriter(nil, zstd.WithWindowSize(zstdWindow), zstd.WithEncoderConcurrency(2))
-}
+// All buckets share the encoder and the decoders, because each allocates megabytes.
+var (
+	encoder = sync.OnceValues(func() (*zstd.Encoder, error) {
+		return zstd.NewWriter(nil, zstd.WithWindowSize(zstdWindow), zstd.WithEncoderConcurrency(2))
+	})
+	decoders sync.Pool // of *zstd.Decoder
+)
 
 // writeLines stores lines that each end with a newline, and returns the object's size in bytes.
 func (b *Bucket) writeLines(ctx context.Context, key string, lines []byte) (int64, error) {
-	e, err := b.encoder()
+	e, err := encoder()
 	if err != nil {
 		return 0, err
 	}
@@ -45,13 +50,13 @@ func readLines[T any](ctx context.Context, b *Bucket, key string, f func(*T) err
 		return b.damaged(ctx, key, err)
 	}
 	defer body.Close()
-	d, _ := b.decoders.Get().(*zstd.Decoder)
+	d, _ := decoders.Get().(*zstd.Decoder)
 	if d == nil {
 		if d, err = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(8*zstdWindow)); err != nil {
 			return err
 		}
 	}
-	defer b.decoders.Put(d)
+	defer decoders.Put(d)
 	if err := d.Reset(body); err != nil {
 		return b.damaged(ctx, key, err)
 	}

@@ -30,6 +30,9 @@ type Name struct {
 // in these hours, so that neither a long shutdown nor a wrong clock makes the whole history expire.
 const PerHour = 10_000
 
+// sequenceDigits is the width of a sequence number in a key.
+const sequenceDigits = 12
+
 // Hour returns the hour in which the snapshot was written, counted in hours of the registry's
 // running time.
 func (n Name) Hour() uint64 { return n.Sequence / PerHour }
@@ -46,7 +49,9 @@ func (n Name) String() string {
 	if n.IsZero() {
 		return ""
 	}
-	return fmt.Sprintf("%s/%012d-%s", n.Branch, n.Sequence, n.ID)
+	sequence := strconv.FormatUint(n.Sequence, 10)
+	padding := strings.Repeat("0", max(0, sequenceDigits-len(sequence)))
+	return n.Branch + "/" + padding + sequence + "-" + n.ID
 }
 
 // Key returns the key of the snapshot's object.
@@ -56,8 +61,10 @@ func (n Name) Key() string { return snapshotsPrefix + n.String() }
 func (n Name) MarshalText() ([]byte, error) { return []byte(n.String()), nil }
 
 // UnmarshalText implements encoding.TextUnmarshaler.
-func (n *Name) UnmarshalText(text []byte) error {
-	branch, rest, _ := strings.Cut(string(text), "/")
+func (n *Name) UnmarshalText(text []byte) error { return n.parse(string(text)) }
+
+func (n *Name) parse(text string) error {
+	branch, rest, _ := strings.Cut(text, "/")
 	sequence, id, ok := parseSequence(rest)
 	if len(text) > 0 && (!ok || !isID(branch)) {
 		return fmt.Errorf("%q is not the name of a snapshot", text)
@@ -71,7 +78,7 @@ func (n *Name) UnmarshalText(text []byte) error {
 func parseSequence(s string) (sequence uint64, id string, ok bool) {
 	number, id, _ := strings.Cut(s, "-")
 	sequence, err := strconv.ParseUint(number, 10, 64)
-	return sequence, id, err == nil && len(number) == 12 && isID(id)
+	return sequence, id, err == nil && len(number) == sequenceDigits && isID(id)
 }
 
 // Lineage describes how a branch relates to other branches. All snapshots of a branch have the same
@@ -164,7 +171,7 @@ func (b *Bucket) listSnapshots(ctx context.Context) (entries []Entry, rollCalls 
 		var name Name
 		if strings.HasPrefix(o.Key, rollCallPrefix) {
 			rollCalls = append(rollCalls, o.Key)
-		} else if name.UnmarshalText([]byte(o.Key[len(snapshotsPrefix):])) == nil {
+		} else if name.parse(o.Key[len(snapshotsPrefix):]) == nil {
 			entries = append(entries, Entry{name, o.Modified})
 		}
 		return nil
