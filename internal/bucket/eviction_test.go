@@ -61,7 +61,7 @@ func TestDamageInTransitCondemnsNothing(t *testing.T) {
 			if downloads++; downloads == 1 {
 				o.content = bytes.Repeat([]byte{'x'}, len(o.content))
 			}
-			c.bucket.objects[key] = o
+			c.bucket.put(key, o)
 		}
 		return nil
 	}}), nil)

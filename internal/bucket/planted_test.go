@@ -1,7 +1,9 @@
 package bucket_test
 
 import (
+	"encoding/json"
 	"flag"
+	"os"
 	"strings"
 	"testing"
 
@@ -10,7 +12,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/plantedtest"
 )
 
-var simPlanted = flag.Bool("sim.planted", false, "build each planted bug, and require that TestSimulation finds it")
+var (
+	simPlanted = flag.Bool("sim.planted", false, "build each planted bug, and require that TestSimulation finds it")
+	simUpdate  = flag.Bool("sim.update", false, "with -sim.planted, record which subtest finds each bug")
+)
+
+// findersFile names the subtest that last found each bug. It is tried first, which saves a search.
+const findersFile = "testdata/finders.json"
 
 // plantedBugs each break one rule of the protocol. The fields are those of plantedtest.Edit.
 var plantedBugs = []struct{ name, file, old, new string }{
@@ -107,16 +115,42 @@ func TestSimulationFindsPlantedBugs(t *testing.T) {
 		return
 	}
 	program := sources.Build(t)
+	finders := make(map[string]string)
+	content, err := os.ReadFile(findersFile)
+	require.NoError(t, err)
+	require.NoError(t, json.Unmarshal(content, &finders))
+	passes := make(map[string]bool) // the subtests that pass without a bug
 	for _, bug := range plantedBugs {
 		t.Run(bug.name, func(t *testing.T) {
-			out := program.Run(t, bug.name, "-test.run=TestSimulation$", "-sim.seeds=100", "-sim.trace=0")
-			_, violation, found := strings.Cut(out, "violation in ")
+			out := ""
+			if known := finders[bug.name]; known != "" {
+				out = simulate(t, program, bug.name, "^"+known+"$")
+			}
+			if !strings.Contains(out, violationPrefix) {
+				out = simulate(t, program, bug.name, ".")
+			}
+			_, violation, found := strings.Cut(out, violationPrefix)
 			require.True(t, found, "the simulation does not find the bug: %s", out)
 			violation, _, _ = strings.Cut(violation, "\n")
 			t.Log(violation)
-			subtest, _, _ := strings.Cut(strings.TrimPrefix(violation, "TestSimulation/"), ":")
-			out = program.Run(t, "", "-test.run=TestSimulation$/^"+subtest+"$", "-sim.seeds=100")
-			require.Equal(t, "PASS\n", out, "the same run also fails without the bug")
+			subtest, _, _ := strings.Cut(violation, ":")
+			if !passes[subtest] {
+				require.Equal(t, "PASS\n", simulate(t, program, "", "^"+subtest+"$"), "the same run also fails without the bug")
+			}
+			passes[subtest] = true
+			finders[bug.name] = subtest
 		})
 	}
+	if *simUpdate {
+		content, err = json.MarshalIndent(finders, "", "  ")
+		require.NoError(t, err)
+		require.NoError(t, os.WriteFile(findersFile, append(content, '\n'), 0o600))
+	}
+}
+
+const violationPrefix = "violation in TestSimulation/"
+
+// simulate runs the matching subtests of TestSimulation with a bug, until one fails.
+func simulate(t *testing.T, program plantedtest.Program, bug, subtests string) (output string) {
+	return program.Run(t, bug, "-test.run=TestSimulation$/"+subtests, "-sim.seeds=100", "-sim.trace=0")
 }

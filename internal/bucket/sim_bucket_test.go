@@ -25,6 +25,9 @@ type simBucket struct {
 	skew     time.Duration         // of the server's clock
 	late     []lateRequest
 	pageSize int // the keys in a page of a listing; by default, very few
+
+	// changes counts all writes and deletions, and dataChanges those outside of snapshots/.
+	changes, dataChanges int
 }
 
 type simObject struct {
@@ -48,6 +51,7 @@ func (b *simBucket) put(key string, o simObject) {
 		b.keys = slices.Insert(b.keys, i, key)
 	}
 	b.objects[key] = o
+	b.countChange(key)
 }
 
 func (b *simBucket) remove(key string) {
@@ -55,6 +59,14 @@ func (b *simBucket) remove(key string) {
 		b.keys = slices.Delete(b.keys, i, i+1)
 	}
 	delete(b.objects, key)
+	b.countChange(key)
+}
+
+func (b *simBucket) countChange(key string) {
+	b.changes++
+	if !strings.HasPrefix(key, "snapshots/") {
+		b.dataChanges++
+	}
 }
 
 // below returns the keys with a prefix, in order.
@@ -178,7 +190,9 @@ func (c simClient) List(ctx context.Context, prefix string, f func(s3.Object) er
 			}
 			from, _ := slices.BinarySearch(keys, after+"\x00")
 			more = len(keys)-from > pageSize
-			for _, key := range keys[from:min(len(keys), from+pageSize)] {
+			keys = keys[from:min(len(keys), from+pageSize)]
+			page = make([]s3.Object, 0, len(keys))
+			for _, key := range keys {
 				o := c.bucket.objects[key]
 				page, after = append(page, s3.Object{Key: key, Size: int64(len(o.content)), Modified: o.modified}), key
 			}

@@ -2,8 +2,8 @@ package bucket_test
 
 import (
 	"bytes"
-	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -96,21 +96,20 @@ func (s *sim) checkDeletionAllowed(op *operation, key string) {
 	}
 }
 
-func (s *sim) history() *layout.History {
-	h, err := s.checker.History(s.t.Context())
-	require.NoError(s.t, err)
-	return h
-}
-
 // isExcused reports whether an image may be missing from the backup of a registry.
 func (s *sim) isExcused(r *simRegistry, d digest.Digest, problems bool) bool {
 	return d != "" && slices.ContainsFunc(s.image(d).needs, func(blob digest.Digest) bool { return s.destroyed[blob] || problems && r.lost[blob] })
 }
 
+// simClaim says that a snapshot has the changes up to the entry since of the registry's log.
+type simClaim struct {
+	snapshot, newest layout.Name
+	since            int
+}
+
 // prove checks the claim of a status, by reading its snapshot and then the branch's newest
 // snapshot.
 func (s *sim) prove(r *simRegistry, status bucket.Status) {
-	claim := fmt.Sprint(status.Snapshot, r.log[len(r.log)-1], s.readings[status.Synced.UnixNano()])
 	if status.Snapshot == "" || status.ReadOnly != "" {
 		return
 	}
@@ -128,10 +127,12 @@ func (s *sim) prove(r *simRegistry, status bucket.Status) {
 		return
 	}
 	newest := h.Of(name.Branch)[len(h.Of(name.Branch))-1].Name
-	if claim += newest.String(); claim == r.proved {
+	claim := simClaim{name, newest, s.readings[status.Synced.UnixNano()]}
+	if claim == r.proved && maps.Equal(r.provedFor, r.log[len(r.log)-1]) {
 		return
 	}
 	r.proved = claim
+	r.provedFor = r.log[len(r.log)-1]
 	if status.ProblemCount > 0 && len(r.lost) == 0 && (!s.evicts || len(s.destroyed) == 0) {
 		s.failf("%s reports problems without damage: %v", r, status.Problems)
 	}
@@ -147,26 +148,35 @@ func (s *sim) prove(r *simRegistry, status bucket.Status) {
 
 // isBroken reports whether a snapshot lacks a part, because its writer was paused during a sweep.
 func (s *sim) isBroken(name layout.Name) bool {
-	snapshot, err := s.checker.ReadSnapshot(s.t.Context(), name)
-	require.NoError(s.t, err)
-	return slices.ContainsFunc(snapshot.Parts, func(p layout.Part) bool { return len(s.bucket.below(p.Key)) == 0 })
+	return slices.ContainsFunc(s.partsOf(name), func(p layout.Part) bool { return len(s.bucket.below(p.Key)) == 0 })
 }
 
-func (s *sim) needsOf(name layout.Name) (needs []string) {
-	_, err := s.checker.EachLine(s.t.Context(), []layout.Entry{{Name: name}}, map[string]bool{}, func(part string, l *layout.Line) {
-		if needs = append(needs, part); l.Manifest != nil {
-			for _, d := range s.image(l.Manifest.Digest).needs {
-				needs = append(needs, layout.BlobKey(d, ""))
+func (s *sim) needsOf(name layout.Name) []string {
+	return s.needs.get(s.catalogVersion(name), func() (needs []string, _ bool) {
+		_, err := s.checker.EachLine(s.t.Context(), []layout.Entry{{Name: name}}, map[string]bool{}, func(part string, l *layout.Line) {
+			needs = append(needs, part)
+			if l.Manifest != nil {
+				for _, d := range s.image(l.Manifest.Digest).needs {
+					needs = append(needs, layout.BlobKey(d, ""))
+				}
 			}
-		}
+		})
+		require.NoError(s.t, err)
+		slices.Sort(needs)
+		return slices.Compact(needs), true
 	})
-	require.NoError(s.t, err)
-	return needs
 }
 
 // compare checks that each tag and manifest of a snapshot has one of the given states, and that
 // each offered image is complete.
 func (s *sim) compare(r *simRegistry, name layout.Name, states []contents, problems bool) {
+	got := s.restored.get(s.catalogVersion(name), func() (contents, bool) { return s.offered(name) })
+	s.compareContents(r, name.String(), got, states, problems)
+}
+
+// offered returns what a restore of a snapshot offers, and checks the blobs. isIntact is false if
+// the restore has left something out, in which case the result also depends on earlier snapshots.
+func (s *sim) offered(name layout.Name) (_ contents, isIntact bool) {
 	ctx := s.t.Context()
 	source, err := restore.Open(ctx, s.checker, restore.SourceOptions{Choice: restore.Choice{Snapshot: name.String()}, TempDir: s.dir})
 	if err != nil {
@@ -197,7 +207,7 @@ func (s *sim) compare(r *simRegistry, name layout.Name, states []contents, probl
 			return nil
 		}))
 	}
-	s.compareContents(r, name.String(), got, states, problems)
+	return got, len(source.Skipped) == 0
 }
 
 func (s *sim) compareContents(r *simRegistry, name string, got contents, states []contents, problems bool) {

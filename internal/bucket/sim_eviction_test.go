@@ -169,7 +169,8 @@ func (s *sim) corrupt(d digest.Digest) {
 		o := s.bucket.objects[key]
 		o.content = bytes.Repeat([]byte{'x'}, len(o.content)-s.rand.IntN(2))
 		s.logf("somebody corrupts %s", key)
-		s.bucket.objects[key], s.destroyed[d] = o, true
+		s.bucket.put(key, o)
+		s.destroyed[d] = true
 	}
 }
 

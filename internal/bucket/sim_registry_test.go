@@ -111,7 +111,8 @@ type simRegistry struct {
 	// overtaken holds the evicted blobs that another registry has deleted while this one was
 	// running.
 	overtaken map[digest.Digest]bool
-	proved    string // the last claim that was proved
+	proved    simClaim // the last claim that was proved
+	provedFor contents // the contents at that time
 }
 
 func (r *simRegistry) String() string { return r.name }

@@ -75,6 +75,11 @@ type sim struct {
 	dropped           map[string]bool        // branches
 	bucketClockJumped bool
 	events            []string
+
+	listing  memo[int, *layout.History]
+	snapshot memo[snapshotVersion, *layout.Snapshot]
+	restored memo[catalogVersion, contents]
+	needs    memo[catalogVersion, []string]
 }
 
 // TestSimulation checks the guarantees of the backup with faults and a careless operator, and then
@@ -627,7 +632,7 @@ func (s *sim) heal() {
 	// The sync has found and replaced the objects that somebody had deleted.
 	clear(s.destroyed)
 	clear(r.lost)
-	r.proved = ""
+	r.proved = simClaim{}
 	for _, known := range s.snapshots {
 		known.needs = nil
 	}
