@@ -21,8 +21,9 @@ also finds the leftovers of crashes, such as orphaned chunks and damaged journal
 --repair fixes the problems that can be fixed without data loss, and prints advice for
 the rest.
 
-Registries can keep running, because data younger than --grace is not touched. Every
-group must be reachable.
+Registries can keep running, because data younger than --grace is not touched. If a
+group is unreachable, fsck checks the other groups, repairs nothing, and exits with
+status 3.
 
 Blobs that are only in the bucket are compared with a listing, which finds missing and
 truncated objects. Only --download verifies their content.

@@ -210,10 +210,11 @@ func TestToolsNameNodesThatAreDown(t *testing.T) {
 	require.Zero(t, r.status, "two of three groups are enough")
 	require.Contains(t, r.errOut, "no connection to "+c.Remotes()[2]+" (connection refused)")
 	require.Equal(t, 1, strings.Count(r.errOut, "\n"), r.errOut)
-	for _, tool := range []string{"scrub", "garbage-collect", "merge"} {
+	for _, tool := range []string{"scrub", "fsck", "garbage-collect", "merge"} {
 		r := run(tool, "--quiet")
 		require.Equal(t, cli.StatusIncomplete, r.status, tool)
 		require.Equal(t, tool+": no connection to "+c.Remotes()[2]+" (connection refused)"+wayOut, r.message(t))
+		require.Equal(t, tool == "scrub" || tool == "fsck", strings.HasPrefix(r.out, "unreachable group in group [3]"), r.out)
 	}
 	c.Stop(1)
 	require.Contains(t, run("ls").message(t), "ls: no connection to "+c.Remotes()[1]+" (connection refused), "+c.Remotes()[2])

@@ -30,10 +30,12 @@ push repairs it. If data is lost permanently, --accept-loss discards it, so that
 not reported again. Blobs that are only in the bucket are counted, but not checked;
 "fsck --download" verifies them.
 
-Registries can keep running; --rate limits the load. Every group must be reachable. In a
-cluster, scrub checks the disk of the machine where it runs, and compares that machine's
-records with those of its peers. A machine that differs from the majority stops, except
-with --dry-run. Each machine also does both in the background.` + cli.ExitHelp,
+Registries can keep running; --rate limits the load. If a group is unreachable, scrub
+compares the other groups, discards nothing, and exits with status 3.
+
+In a cluster, scrub checks the disk of the machine where it runs, and compares that
+machine's records with those of its peers. A machine that differs from the majority stops,
+except with --dry-run. Each machine also does both in the background.` + cli.ExitHelp,
 		Args: cobra.NoArgs,
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
 			return tool.run(cmd, &flags, scrubAndCompare)

@@ -11,7 +11,7 @@ const (
 	noBackfill   = "no backfill can run, because too many groups have new or wiped disks; mount the old disks or, "
 	majorityLost = noBackfill + "if they are gone permanently or mounted again already, run 'elliptics-registry scrub --accept-loss'"
 	// The bucket usually has newer data than a group that survives alone.
-	majorityLostWithBucket = noBackfill + "if they are gone permanently, stop all registries, move the data of the remaining groups aside, " +
+	majorityLostWithBucket = noBackfill + "if they are gone permanently, stop all registries, move the data of all nodes aside, " +
 		"and run 'elliptics-registry restore' to recover from the bucket; " +
 		"if the old disks are mounted again already, run 'elliptics-registry scrub --accept-loss'"
 )

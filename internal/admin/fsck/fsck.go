@@ -17,7 +17,8 @@ import (
 )
 
 // Fsck finds leftovers of crashes and references to missing content, and makes the repairs that
-// lose no data. After an error, the report contains the findings so far.
+// lose no data. After an error, the report contains the findings so far. If a group is
+// unreachable, Fsck checks the other groups without repairing them, and then returns an error.
 //
 // The order of the steps matters:
 //
@@ -31,7 +32,11 @@ func Fsck(ctx context.Context, s *backend.Storage, opt Options) (*Report, error)
 	if err != nil {
 		return nil, err
 	}
-	if !opt.DryRun {
+	defer r.close()
+	if len(r.skipped) > 0 {
+		r.reportOnly()
+	}
+	if !r.opt.DryRun {
 		switch err := r.checker.VerifyBalanced(ctx); {
 		case errors.Is(err, kv.ErrDegraded) && len(r.result.Unreachable) > 0:
 			// Some nodes are unreachable, so switch to a dry run that checks only the reachable
@@ -41,7 +46,7 @@ func Fsck(ctx context.Context, s *backend.Storage, opt Options) (*Report, error)
 			return nil, fmt.Errorf("cannot repair anything now: %w", err)
 		}
 	}
-	if r.registry, err = images.New(s.Store(), opt.Images); err != nil {
+	if r.registry, err = images.New(r.records, opt.Images); err != nil {
 		return nil, err
 	}
 	r.integrity = integrity.New(r.registry)

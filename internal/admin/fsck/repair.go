@@ -63,7 +63,8 @@ type Options struct {
 	// lists exist because garbage collection names each list of pending work after the time when
 	// the work is due. If Rename is nil, lists keep their names.
 	Rename func(list string) string
-	// State is the path of a checkpoint file for resuming an interrupted run, or "" for none.
+	// State is the path of a checkpoint file for resuming an interrupted run, or "" for none. A
+	// run that skips an unreachable group neither reads nor writes the file.
 	State string
 	// Found is called for each finding, one at a time.
 	Found func(check.Finding)
@@ -86,6 +87,8 @@ const (
 // run holds the state of a check of the entire storage while the check is in progress.
 type run struct {
 	opt     Options
+	records *store.Records
+	skipped map[uint32]error // the unreachable groups that the field records omits, with the reasons
 	files   *driverfs.FS
 	checker *driverfs.Checker
 	// registry and integrity are set only in a run of Fsck. Otherwise they are nil.
@@ -118,19 +121,26 @@ func newRun(ctx context.Context, s *backend.Storage, command string, opt Options
 	} else if opt.Grace < store.MinContentGrace {
 		return nil, fmt.Errorf("a grace period of %s is too short while a registry runs: at least %s is needed; if no registry is running, add --offline", opt.Grace, store.MinContentGrace)
 	}
-	r := &run{opt: opt, files: driverfs.New(s.Store())}
+	r := &run{opt: opt, records: s.Store()}
 	r.result = Report{Command: command, DryRun: opt.DryRun, Begun: opt.Now().UTC(), Problems: make(map[string]int), Findings: []check.Finding{}, Unreachable: s.UnreachableNodes(ctx)}
+	skipsBadGroups := command == "fsck" || command == "scrub"
+	if skipsBadGroups && !opt.AcceptLoss {
+		if err := r.skipUnreachable(ctx); err != nil {
+			return nil, err
+		}
+	}
+	r.files = driverfs.New(r.records)
 	r.limiter = throttle.New(opt.Rate, min(opt.Rate, burst))
 	r.checker = driverfs.NewChecker(r.files, driverfs.CheckOptions{
 		Options: check.Options{
 			Repair: !opt.DryRun, Grace: opt.Grace, Throttle: r.throttle, Incomplete: len(r.result.Unreachable) > 0,
-			AcceptLoss: opt.AcceptLoss, SkipUnlistable: command == "fsck" || command == "scrub",
+			AcceptLoss: opt.AcceptLoss, SkipUnlistable: skipsBadGroups,
 		},
 		Abandoned: abandoned,
 		Unique:    distpath.IsUpload,
 	})
 	var err error
-	r.state, err = loadState(opt.State, command)
+	r.state, err = loadState(r.opt.State, command)
 	if err != nil {
 		return nil, err
 	}

@@ -41,6 +41,7 @@ func (r *run) report(findings ...check.Finding) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, f := range findings {
+		f = r.qualify(f)
 		r.count(f)
 		if r.opt.Found != nil {
 			r.opt.Found(f)

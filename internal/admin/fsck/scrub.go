@@ -12,7 +12,8 @@ import (
 
 // Scrub moves records to the nodes that own them, like Merge. It then reads every replica in every
 // group, and restores missing and damaged replicas. After an error, the report contains the
-// findings so far.
+// findings so far. If a group is unreachable, Scrub compares the other groups, and then returns an
+// error.
 func Scrub(ctx context.Context, s *backend.Storage, opt Options) (*Report, error) {
 	// Registries may be running. Offline is set only because it turns off the grace period, which
 	// Scrub does not need: it repairs a replica however recently the replica was written.
@@ -21,6 +22,7 @@ func Scrub(ctx context.Context, s *backend.Storage, opt Options) (*Report, error
 	if err != nil {
 		return nil, err
 	}
+	defer r.close()
 	if opt.AcceptLoss && len(r.result.Unreachable) > 0 {
 		return nil, fmt.Errorf("no connection to %s; every node must answer before data can be discarded", strings.Join(r.result.Unreachable, " "))
 	}

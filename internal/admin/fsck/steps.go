@@ -83,6 +83,7 @@ func (r *run) runSteps(ctx context.Context, steps []step) (*Report, error) {
 }
 
 func (r *run) runStepsFromState(ctx context.Context, steps []step) (err error) {
+	r.reportSkipped()
 	r.phase("counting", "records", 0, 0)
 	r.census, err = r.checker.Count(ctx, func(n int) { r.phase("counting", "records", int64(n), 0) })
 	if err != nil {
@@ -129,7 +130,7 @@ func (r *run) runStepsFromState(ctx context.Context, steps []step) (err error) {
 			return err
 		}
 	}
-	return nil
+	return r.skippedError()
 }
 
 // noteUnlistable reports the groups that cannot list their records. Scrub continues, because it

@@ -52,11 +52,24 @@ func (c *Checker) AcceptLoss(ctx context.Context) error {
 }
 
 // Backfill copies the missing records to the groups that are not in sync, marks those groups as in
-// sync, and returns their IDs. Every node of every group must answer. If a group is unlistable,
-// Backfill still copies what it can find, but succeeds only if that includes every acknowledged
-// write. Several processes may backfill concurrently: each process starts at a random part of the
-// key space, and skips the records that are already present.
+// sync, and returns their IDs. If a group is unlistable, Backfill still copies what it can find,
+// but succeeds only if that includes every acknowledged write. If a node is unreachable, Backfill
+// copies the records of the other groups, and fails. Several processes may backfill concurrently:
+// each process starts at a random part of the key space, and skips the records that are already
+// present.
 func (c *Checker) Backfill(ctx context.Context) (backfilled []uint32, err error) {
+	backfilled, err = c.backfillFromAll(ctx)
+	if err == nil || ctx.Err() != nil {
+		return backfilled, err
+	}
+	if copyErr := c.copyAmongReachable(ctx); copyErr != nil {
+		return nil, fmt.Errorf("%w; copying among the other groups has failed too: %w", err, copyErr)
+	}
+	return nil, err
+}
+
+// backfillFromAll is like Backfill, but needs every node.
+func (c *Checker) backfillFromAll(ctx context.Context) (backfilled []uint32, err error) {
 	all, err := c.groups.SyncStates(ctx)
 	if err == nil && !agreeOnGroupCount(all) { // the cached group counts may merely be stale
 		all, err = c.groups.RefreshSyncStates(ctx)
@@ -236,6 +249,9 @@ func (c *Checker) backfillSlice(ctx context.Context, slice, of int, targets []ui
 func (c *Checker) backfillRecord(ctx context.Context, s *Copies, targets []uint32) error {
 	switch s.Kind() {
 	case format.RecordBallot:
+		if c.isSubset() {
+			return nil // a vote needs a majority of all groups
+		}
 		err := c.revote(ctx, s)
 		if kv.IsRejected(err) && c.othersAgree(s, targets) {
 			return nil // no new vote is needed, because the other groups are a majority and all have the newest ballot
@@ -245,6 +261,9 @@ func (c *Checker) backfillRecord(ctx context.Context, s *Copies, targets []uint3
 		return c.backfillLog(ctx, s, targets)
 	}
 	findings, err := c.Sync(ctx, s)
+	if c.isSubset() {
+		return err // the backfill from all groups repeats the repairs that have failed
+	}
 	for _, f := range findings {
 		switch {
 		case f.Error == "":

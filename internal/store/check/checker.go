@@ -70,6 +70,7 @@ type Checker struct {
 
 	lostAt     map[uint32]format.Timestamp // each group's last seen SyncState.LostAt; a change means a new loss of records
 	lossSeenAt time.Time                   // when Backfill last noticed that a group had lost records
+	copied     quorum.SyncStates           // the groups among which copyAmongReachable last finished a copy
 }
 
 // maxCached is the maximum number of entries in each map that cachePut fills.

@@ -197,7 +197,7 @@ func (c *Checker) lostContent(ctx context.Context, rec *format.Record, key strin
 	if rec.State != format.StateLive {
 		return f, nil
 	}
-	if !c.opt.Repair || c.opt.Incomplete {
+	if !c.opt.Repair || c.opt.Incomplete || c.isSubset() {
 		// Pushing the image again helps only after a repair has marked the file as missing, because
 		// clients do not upload a blob that the registry claims to have.
 		f.Remedy = RemedyRepair + " to mark it as missing, then " + f.Remedy
@@ -324,7 +324,8 @@ func (c *Checker) syncContent(ctx context.Context, rec *format.Record) ([]Findin
 			return []Finding{f}, err
 		}
 	}
-	if rec.State != format.StateQuarantined {
+	// In a subset of the groups, rec may be outdated, so it must not get a newer timestamp.
+	if rec.State != format.StateQuarantined || c.isSubset() {
 		return nil, nil
 	}
 	f := Finding{Problem: "quarantined file", Path: rec.Name, Detail: "all of its content is readable again", Remedy: remedyScrub}

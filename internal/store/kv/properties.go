@@ -16,6 +16,8 @@ type Properties struct {
 	// The order is guaranteed only if the batch consists of writes, none of which stores a chunk or
 	// repeats a key.
 	OrderedBatches bool
+	// Subset means that the store omits some groups of the registry (see the type Subset).
+	Subset bool
 	// Repairs returns how many records and chunks the store has repaired by itself. It is nil if
 	// the store leaves repairs to package quorum.
 	Repairs func() (records, chunks uint64)

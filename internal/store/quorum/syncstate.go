@@ -188,6 +188,9 @@ func (gs *Groups) checkInSync(ctx context.Context) error {
 // error that wraps ErrDegraded. Callers must call CheckHealthy before they remove or repair
 // anything.
 func (gs *Groups) CheckHealthy(ctx context.Context) error {
+	if gs.Properties.Subset {
+		return kv.ErrSubset
+	}
 	if err := gs.checkInSync(ctx); err != nil {
 		return err
 	}
