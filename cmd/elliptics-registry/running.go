@@ -153,7 +153,7 @@ func printReceipt(w io.Writer, r *running.Receipt) error {
 	}
 	fmt.Fprintln(w)
 	if len(r.Denied) > 0 {
-		fmt.Fprintf(w, "denied: the login lacks the report permission for %s\n", firstFew(r.Denied))
+		fmt.Fprintf(w, "denied: the login lacks the report permission for %s; check policy.access, and a token's own repositories\n", firstFew(r.Denied))
 	}
 	if e.Unconfirmed > 0 {
 		fmt.Fprintf(w, "unconfirmed: keeping %s until an administrator runs \"running confirm\"\n", cli.Plural(e.Unconfirmed, "earlier reference"))

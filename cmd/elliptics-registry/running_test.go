@@ -110,7 +110,7 @@ func TestRunningImages(t *testing.T) {
 	all := fmt.Sprintf("registry.test:443/prod/app:1\nalias.test/prod/app@%s\n%s/prod/app:typo\n", second, s.address) +
 		"alpine\nregistry.test/docker.io/alpine\nacme/tool\nquay.io/a/b:1\nregistry.test/secret/app:1\n0123456789ab\n"
 	require.Equal(t, `production: 4 references of this registry, and 2 of other registries (docker.io, quay.io)
-denied: the login lacks the report permission for secret/app:1
+denied: the login lacks the report permission for secret/app:1; check policy.access, and a token's own repositories
 missing: prod/app:typo is not in this registry
 warning: ignored local image IDs, which name no repository: 0123456789ab
 `, s.report(0, "k8s", all, "--host", "alias.test"))

@@ -117,7 +117,7 @@ func (h *Handler) report(r *request) (any, error) {
 		change.Denied = "no rule permits it"
 		h.opt.Done(r.Request, change)
 		return nil, &Problem{http.StatusForbidden, "A report requires the report permission for its repositories, even from an administrator. " +
-			"Grant it in policy.access. A read-only registry accepts no reports."}
+			"Grant it in policy.access. A token must also have been created with the action report, and for these repositories. A read-only registry accepts no reports."}
 	case len(report.Images) == 0:
 		return nil, badRequest("The report has no image of this registry, only of %.300s. If one of these hosts is this registry, add it with --host, or to hosts in the request.",
 			strings.Join(receipt.OtherHosts, ", "))
