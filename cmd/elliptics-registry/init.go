@@ -59,6 +59,9 @@ type setup struct {
 	Program            string // the name by which the user has called this program
 	Executable         string // the path of this program
 	NeedsCapability    bool   // whether listening on the port needs a Linux capability
+	// LocalAddr is the value of http.addr that would accept only local clients. It is set only if
+	// Host is a loopback address, and the registry listens on all interfaces of this machine.
+	LocalAddr string
 }
 
 func initCommand() *cobra.Command {
@@ -133,6 +136,10 @@ func (s *setup) complete(address string) error {
 	s.Executable = cmp.Or(path, s.Program)
 	port, _ := strconv.Atoi(s.Port) // setAddress has validated the port.
 	s.NeedsCapability = runtime.GOOS == "linux" && s.TLS != tlsProxy && port < 1024 && os.Geteuid() != 0
+	isLoopback := s.Host == "localhost" || net.ParseIP(s.Host).IsLoopback()
+	if isLoopback && s.TLS != tlsProxy && !s.Container {
+		s.LocalAddr = net.JoinHostPort(s.Host, s.Port)
+	}
 	return s.setCertificate()
 }
 

@@ -138,6 +138,19 @@ func TestInitKeepsThePortOfANameWithoutADot(t *testing.T) {
 	}
 }
 
+func TestInitSaysThatALoopbackNameListensEverywhere(t *testing.T) {
+	for args, want := range map[string]string{
+		"127.0.0.1:5443 --tls self-signed": `set http.addr to "127.0.0.1:5443".`,
+		"[::1] --tls self-signed":          `set http.addr to "[::1]:443", and remove http.tls.redirect.`,
+		"localhost:5443 --tls proxy":       "",
+		"192.0.2.1:5443 --tls self-signed": "",
+	} {
+		r := runCommand(t, append([]string{"init", "--config", filepath.Join(t.TempDir(), "config.yml")}, strings.Fields(args)...)...)
+		require.Zero(t, r.status, r.errOut)
+		require.Equal(t, want, regexp.MustCompile(`set http.addr.*`).FindString(r.out), args)
+	}
+}
+
 func TestInitRefusesMistakes(t *testing.T) {
 	dir := t.TempDir()
 	for args, want := range map[string]string{
