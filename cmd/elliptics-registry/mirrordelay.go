@@ -64,7 +64,11 @@ delay. Until an image has waited, clients get the tag's previous image.` + cli.E
 				}
 				rows := [][]string{{"TAG", "SERVED", "WAITING", "UNTIL"}}
 				for _, i := range list {
-					rows = append(rows, []string{i.Repository + ":" + i.Tag, string(i.Served), string(i.Digest), i.Until.Format(time.RFC3339)})
+					until := i.Until.Format(time.RFC3339)
+					if i.Skipped {
+						until = "skipped: replaced within minlifetime"
+					}
+					rows = append(rows, []string{i.Repository + ":" + i.Tag, string(i.Served), string(i.Digest), until})
 				}
 				return new(cli.DigestTable).Print(cmd.OutOrStdout(), rows)
 			})

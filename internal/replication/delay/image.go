@@ -16,4 +16,7 @@ type Image struct {
 	Since      time.Time     `json:"since"`
 	// Until is when the delay ends. The image waits longer if upstream is unavailable at that time.
 	Until time.Time `json:"until"`
+	// Skipped means that upstream has replaced the image within Rules.MinLifetime, so that the tag
+	// will not serve it when the delay ends.
+	Skipped bool `json:"skipped,omitempty"`
 }

@@ -106,7 +106,7 @@ func (t Tag) Next(o Observation, rules Rules) Tag {
 	}
 	t = t.markStable(o, rules.MinLifetime)
 	lastStable := t.lastStable()
-	isRestless := len(t.Waiting)-1-lastStable >= restlessMoves
+	isRestless := t.isRestless()
 	hasUsableImage := t.Current() != "" && !o.IsBlocked(t.Current())
 	for i := len(t.Waiting) - 1; i >= 0; i-- {
 		c := t.Waiting[i]
@@ -173,6 +173,15 @@ func (t Tag) lastStable() int {
 		}
 	}
 	return -1
+}
+
+func (t Tag) isRestless() bool { return len(t.Waiting)-1-t.lastStable() >= restlessMoves }
+
+// Skips reports whether a digest of Prospects is short-lived, and will not be served unless the tag
+// returns to it or becomes restless.
+func (t Tag) Skips(c Candidate, rules Rules) bool {
+	wasReplaced := t.Position(c.Digest) < len(t.Waiting)-1
+	return rules.MinLifetime > 0 && !c.Stable && wasReplaced && !t.isRestless()
 }
 
 // Prospects returns the waiting digests, except for the short-lived ones that a stable digest has

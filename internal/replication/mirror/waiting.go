@@ -36,7 +36,10 @@ func (r *Registries) Waiting(ctx context.Context, repository string) ([]delay.Im
 			}
 			for _, c := range t.Prospects(m.delayRules()) {
 				since := c.Since.UTC().Truncate(time.Second)
-				list = append(list, delay.Image{Repository: t.Repository, Tag: t.Name, Digest: c.Digest, Served: t.Current(), Since: since, Until: since.Add(m.opt.Delay)})
+				list = append(list, delay.Image{
+					Repository: t.Repository, Tag: t.Name, Digest: c.Digest, Served: t.Current(),
+					Since: since, Until: since.Add(m.opt.Delay), Skipped: t.Skips(c, m.delayRules()),
+				})
 			}
 		}
 	}

@@ -796,6 +796,7 @@ components:
         served: {type: string, description: The digest that clients get meanwhile.}
         since: {type: string, format: date-time, description: When this registry first saw the tag with this digest.}
         until: {type: string, format: date-time, description: When the delay ends. The image waits longer if upstream cannot confirm it then.}
+        skipped: {type: boolean, description: "Upstream has replaced the image within minlifetime, so it will not be served when the delay ends."}
     Violation:
       description: A reason why an image does not satisfy a pull rule, for a client that is not exempt.
       type: object

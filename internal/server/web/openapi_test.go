@@ -251,7 +251,7 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 	c := newAPIClient(t, func(o *Options) {
 		o.Tokens = new(clerk)
 		o.Waiting = func(context.Context, string) ([]delay.Image, error) {
-			return []delay.Image{{Repository: "docker.io/library/alpine", Tag: "3", Since: time.Now(), Until: time.Now()}}, nil
+			return []delay.Image{{Repository: "docker.io/library/alpine", Tag: "3", Since: time.Now(), Until: time.Now(), Skipped: true}}, nil
 		}
 		o.PullRules = pullrules.New(o.Images.(*images.Store), pullrules.Options{})
 		o.PullRules.Configure(&policy.Rules{Pull: []policy.PullRule{{Name: "signed", Repositories: policy.Patterns{"team/app"}, Signers: []string{"release"}}}}, nil)
