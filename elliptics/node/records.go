@@ -238,8 +238,13 @@ func (r *request) finish(err error) error {
 }
 
 // await calls do on another goroutine, because do may block on the disk. That goroutine then
-// finishes the request. await returns the result, or returns early if ctx ends.
+// finishes the request. await returns the result, or returns early if ctx ends. It does not call do
+// if ctx has already ended.
 func (r *request) await(ctx context.Context, do func() error) error {
+	if ctx.Err() != nil {
+		_ = r.finish(context.Canceled)
+		return context.Cause(ctx)
+	}
 	n := r.conn.node
 	ended := make(chan error, 1)
 	n.start(func() {
