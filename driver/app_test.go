@@ -124,6 +124,9 @@ func (a *app) pages(path, field string) (pages [][]string) {
 // The catalog contains each repository exactly once, with any page size. With Distribution's other
 // drivers, nested repositories cause panics or endless loops.
 func TestCatalogInPages(t *testing.T) {
+	if testing.Short() {
+		t.Skip("one step after the other: nothing for the race detector")
+	}
 	t.Parallel()
 	c := ellipticstest.Start(t)
 	d := open(t, c, nil)

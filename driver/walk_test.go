@@ -90,6 +90,9 @@ func TestWalkAfterHint(t *testing.T) {
 
 // A hint also works for walks over repositories, whose entries are sorted differently.
 func TestWalkOfRepositoriesAfterHint(t *testing.T) {
+	if testing.Short() {
+		t.Skip("one step after the other: nothing for the race detector")
+	}
 	t.Parallel()
 	d := open(t, ellipticstest.Start(t), nil)
 	const root = "/docker/registry/v2/repositories"

@@ -63,11 +63,15 @@ func TestRefusedChangesLeaveImagesReadable(t *testing.T) {
 		}
 		return false
 	}
+	// The name of a record decides which groups are read first, so try several repositories.
+	rounds := 3
+	if testing.Short() {
+		rounds = 1
+	}
 	for name, change := range map[string]struct{ method, reference string }{
 		"delete-tag": {"DELETE", "v1"}, "delete-manifest": {"DELETE", ""}, "move-tag": {"PUT", "v1"}, "add-tag": {"PUT", "v2"},
 	} {
-		// The name of a record decides which groups are read first, so try several repositories.
-		for round := range 3 {
+		for round := range rounds {
 			for writes := int64(0); !succeeds(fmt.Sprintf("%s/%d-%d", name, round, writes), change.method, change.reference, writes); writes++ {
 				require.Less(t, writes, int64(100), "%s never succeeds", name)
 			}

@@ -91,6 +91,9 @@ func storeScan(t *testing.T, url, user, repository, d string, header ...string) 
 
 // For every user, adding repositories that the user may not pull changes no byte of any response.
 func TestSearchAndFindingsRevealNothingHidden(t *testing.T) {
+	if testing.Short() {
+		t.Skip("one step after the other: nothing for the race detector")
+	}
 	t.Parallel()
 	rules := strings.Replace(scanRules, "push: [alice]", "push: [alice], scan: [alice]", 1)
 	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1)), more: fmt.Sprintf(rules, passwords(t, "alice", "bob", "scanner", "root"))}.load(t))

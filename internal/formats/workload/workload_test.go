@@ -122,6 +122,9 @@ func (e *endless) Read(p []byte) (int, error) {
 }
 
 func TestEndlessInputIsRefused(t *testing.T) {
+	if testing.Short() {
+		t.Skip("one step after the other: nothing for the race detector")
+	}
 	repeat := func(text string) func(int) string { return func(int) string { return strings.Repeat(text, 1000) } }
 	for _, c := range []struct {
 		start, message string

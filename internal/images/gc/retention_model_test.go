@@ -243,11 +243,17 @@ func retentionViolation(t *testing.T, bug retentionBug) error {
 }
 
 func TestRetentionGuarantees(t *testing.T) {
+	if testing.Short() {
+		t.Skip("one step after the other: nothing for the race detector")
+	}
 	t.Parallel()
 	require.NoError(t, retentionViolation(t, noBug))
 }
 
 func TestRetentionModelFindsPlantedBugs(t *testing.T) {
+	if testing.Short() {
+		t.Skip("one step after the other: nothing for the race detector")
+	}
 	t.Parallel()
 	for _, bug := range []retentionBug{ignoresRepush, ignoresChildPulls, ignoresPushes, countsDigestTags, destroysExpired, keepsTooMany} {
 		require.Error(t, retentionViolation(t, bug), bug)

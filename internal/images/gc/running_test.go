@@ -229,11 +229,17 @@ func runningViolation(t *testing.T, bug retentionBug, seeds uint64) error {
 }
 
 func TestRetentionKeepsRunningImages(t *testing.T) {
+	if testing.Short() {
+		t.Skip("one step after the other: nothing for the race detector")
+	}
 	t.Parallel()
 	require.NoError(t, runningViolation(t, noBug, 24))
 }
 
 func TestRunningModelFindsPlantedBugs(t *testing.T) {
+	if testing.Short() {
+		t.Skip("one step after the other: nothing for the race detector")
+	}
 	t.Parallel()
 	for _, bug := range []retentionBug{ignoresDigests, ignoresTags, acceptsEmpty, acceptsPartial, expiresStale, forgetsDeparted, losesConcurrent, neverReleases} {
 		require.Error(t, runningViolation(t, bug, 24), bug)

@@ -248,6 +248,9 @@ func TestPurgeRightAfterACopyIsNoticed(t *testing.T) {
 }
 
 func TestSimulationFindsFalseStatus(t *testing.T) {
+	if testing.Short() {
+		t.Skip("one step after the other: nothing for the race detector")
+	}
 	t.Parallel()
 	for name, test := range map[string]struct {
 		bug   operationBug

@@ -341,7 +341,11 @@ func (s *simulation) converge(p *process) {
 
 func TestSimulation(t *testing.T) {
 	t.Parallel()
-	for i := range uint64(*simulationRuns) {
+	runs := *simulationRuns
+	if testing.Short() {
+		runs = min(runs, 3)
+	}
+	for i := range uint64(runs) {
 		seed := *simulationSeed + i
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			// Parallel subtests would keep their stores in memory until all seeds have finished.
@@ -388,6 +392,9 @@ func withStaleTags() middleware {
 }
 
 func TestSimulationFindsPlantedBugs(t *testing.T) {
+	if testing.Short() {
+		t.Skip("one step after the other: nothing for the race detector")
+	}
 	t.Parallel()
 	for name, bug := range map[string]struct {
 		plain bool

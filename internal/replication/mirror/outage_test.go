@@ -96,6 +96,9 @@ func (h within) RoundTrip(r *http.Request) (*http.Response, error) {
 // All upstreams are down for a day, each in a different way. Everything pulled earlier is still
 // served, and upstream is queried at most once a minute for each object.
 func TestADayWithoutUpstreams(t *testing.T) {
+	if testing.Short() {
+		t.Skip("one step after the other: nothing for the race detector")
+	}
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		names := []string{"docker.io", "ghcr.io", "quay.io"}

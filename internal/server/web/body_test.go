@@ -46,6 +46,9 @@ func hostileBodies(accepted parameters, limit int) (bodies []string) {
 // No route holds a large body of a viewer without the permission, and none decodes a body into many
 // times its size. The test is not parallel, because it measures the allocations of the process.
 func TestEveryRouteBoundsItsBody(t *testing.T) {
+	if testing.Short() {
+		t.Skip("one step after the other: nothing for the race detector")
+	}
 	s := newAPIClient(t, func(o *Options) { o.Tokens = new(clerk) }).site
 	// Allocations add up, so they include every discarded step of a growing buffer.
 	const maxGrowth, slack = 20, 4 << 20

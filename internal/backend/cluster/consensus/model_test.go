@@ -130,6 +130,9 @@ func run(t *testing.T, seed uint64, plant string) (*world, string) {
 // Each key is a linearizable register despite crashes, partitions, failing disks, and membership
 // changes.
 func TestSimulation(t *testing.T) {
+	if testing.Short() {
+		t.Skip("one step after the other: nothing for the race detector")
+	}
 	total := map[string]int{}
 	for seed := range *seeds {
 		w, violation := run(t, seed, "")

@@ -95,6 +95,9 @@ func runWithRollbacks(t *testing.T, seed uint64, plant string) (*world, string) 
 }
 
 func TestSimulationWithRollbacks(t *testing.T) {
+	if testing.Short() {
+		t.Skip("one step after the other: nothing for the race detector")
+	}
 	diverged, lost, readers := 0, 0, 0
 	for seed := range *seeds {
 		w, violation := runWithRollbacks(t, seed, "")

@@ -156,6 +156,9 @@ func (w *world) missing() int {
 
 // An acknowledged chunk survives missed writes, lost disks, and the discarding of abandoned chunks.
 func TestNothingAcknowledgedIsAbandoned(t *testing.T) {
+	if testing.Short() {
+		t.Skip("one step after the other: nothing for the race detector")
+	}
 	run := func(seed uint64, planted bool) error {
 		w := &world{rng: rand.New(rand.NewPCG(seed, 1)), acked: map[int]bool{}, planted: planted}
 		w.join(true)

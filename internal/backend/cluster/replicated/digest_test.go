@@ -35,6 +35,9 @@ func digestOfHistory(random *rand.Rand, history []DigestEntry, applied, erasedBe
 // Members that have applied different prefixes of the same history are never reported as differing.
 // If one member has a wrong record, only that member is reported as differing from the majority.
 func TestJudge(t *testing.T) {
+	if testing.Short() {
+		t.Skip("one step after the other: nothing for the race detector")
+	}
 	found := 0
 	for seed := range uint64(2000) {
 		random := rand.New(rand.NewPCG(seed, 0))

@@ -11,6 +11,9 @@ import (
 )
 
 func TestSlicesCoverAllIDs(t *testing.T) {
+	if testing.Short() {
+		t.Skip("one step after the other: nothing for the race detector")
+	}
 	var next wire.ID
 	for slice := range math.MaxUint16 + 1 {
 		first, last := boundsOf(uint16(slice))
