@@ -157,6 +157,8 @@ func TestToolWithoutStorage(t *testing.T) {
 	st, err := backend.OpenForTool(t.Context(), configFile{elliptics: onCluster(c)}.load(t).Storage, log)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, st.Close()) }()
+	// Until the first attempt to connect has failed, the cause is "no answer yet".
+	requireSoon(t, func() bool { return st.Client.Remotes()[0].Err != nil }, "the client does not try to connect")
 	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 	defer cancel()
 	err = st.WaitForTool(ctx)
