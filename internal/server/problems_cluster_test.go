@@ -102,6 +102,7 @@ func TestUnfinishedRemovalIsAProblem(t *testing.T) {
 	status := c.machines[0].status()
 	status.AwaitHealthy(t)
 	require.NoError(t, cluster.Control{Dir: c.settings[0].Storage.Embedded}.Remove(t.Context(), c.names[2]))
-	status.Rehearse(t, "cluster-degraded", func(p problem.Problem) { require.Contains(t, p.Remedy, "Wait until the removal") })
-	require.Len(t, status.Status(t).Machines, 2)
+	// The remedy is to wait, either for the removal or for a machine that compares its data first.
+	status.Rehearse(t, "cluster-degraded", func(p problem.Problem) { require.Contains(t, p.Remedy, "Wait ") })
+	requireSoon(t, func() bool { return len(status.Status(t).Machines) == 2 }, "the machine is removed")
 }
