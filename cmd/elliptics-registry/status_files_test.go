@@ -15,7 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 )
 
-// The remedy saves the images from before and after the deletion.
+// The remedy saves the images, and until then the registry acknowledges no further push.
 func TestDeletedDataFilesAreAProblem(t *testing.T) {
 	t.Parallel()
 	dir, address := t.TempDir(), porttest.Address(t)
@@ -35,9 +35,9 @@ func TestDeletedDataFilesAreAProblem(t *testing.T) {
 	}))
 	c := &client{t: t, base: m.base}
 	const index = `{"schemaVersion":2,"mediaType":"` + ociIndex + `","manifests":[]}`
-	c.do("PUT", "/v2/app/manifests/later", ociIndex, index, http.StatusCreated)
 
 	m.status().Rehearse(t, "storage-files-missing", func(problem.Problem) {
+		c.do("PUT", "/v2/app/manifests/later", ociIndex, index, http.StatusServiceUnavailable)
 		saved := filepath.Join(dir, "saved")
 		m.run(0, "export", saved)
 		m.kill()
@@ -47,5 +47,4 @@ func TestDeletedDataFilesAreAProblem(t *testing.T) {
 		m.run(0, "import", saved)
 	})
 	m.await("/v2/app/manifests/latest")
-	m.await("/v2/app/manifests/later")
 }

@@ -36,15 +36,15 @@ type accident struct {
 	apply   func(*site) (undo func())
 }
 
-// processes is the subject of the accidents that stop, reload, or restart a registry. They begin
-// first and end last, because a registry refuses to load broken files.
+// processes is the subject of the accidents that stop, reload, restart, or use a registry. They
+// begin first and end last, because a registry refuses to load broken files.
 const processes = "processes"
 
 // These are the configuration keys of a site that name a file or a remote server.
 var (
 	fileKeys = []string{
 		"log.audit", "auth.htpasswd.path", "signatures[].file", "bucket.credentials", "http.tls.certificate",
-		"mirror.registries[].passwordfile", "follow[].passwordfile",
+		"mirror.registries[].passwordfile", "follow[].passwordfile", "auth.oidc[].ca",
 	}
 	serverKeys = []string{"bucket.endpoint", "mirror.registries[].url", "follow[].url", "notifications.endpoints[].url"}
 )
@@ -64,12 +64,6 @@ var serverAccidents = map[string]http.HandlerFunc{
 	"limits the rate":   respondWith(http.StatusTooManyRequests),
 	"refuses the login": respondWith(http.StatusUnauthorized),
 	"is an empty proxy": http.NotFound,
-}
-
-// unreported says why the status may stay silent about some accidents.
-var unreported = map[string]string{
-	"mirror.registries[].url is an empty proxy": "it looks like a client that asks for a missing image",
-	"follow[].url limits the rate":              "a follower waits five minutes for a rate limit to end, and only then fails",
 }
 
 func replaceFile(key string, create func(s *site, file string)) func(*site) func() {
@@ -96,13 +90,22 @@ func accidents(storage string) (list []accident) {
 	}
 	for _, key := range serverKeys {
 		for _, name := range slices.Sorted(maps.Keys(serverAccidents)) {
-			if unreported[key+" "+name] != "" {
-				continue
-			}
 			add(key, name, func(s *site) func() { return s.servers[key].failWith(serverAccidents[name]) })
 		}
 	}
 	add("http.tls.certificate", "has expired", replaceFile("http.tls.certificate", func(s *site, file string) { writeKeyPair(s.t, file, -1) }))
+	add("auth.oidc[].issuer", "has a new key, and is down", func(s *site) func() {
+		s.issuer.SetDown(true)
+		s.issuer.Rotate()
+		return func() { s.issuer.SetDown(false) }
+	})
+	add(processes, "serve the deletion of a running image", func(s *site) func() {
+		_, err := s.client.expect(http.StatusAccepted, "DELETE", "/v2/running/manifests/release", nil)
+		require.NoError(s.t, err)
+		return func() {
+			require.Eventually(s.t, func() bool { return s.client.push("running", "release") == nil }, accidentTimeout, 100*time.Millisecond)
+		}
+	})
 	add(processes, "restart", func(s *site) func() {
 		s.restart()
 		return func() {}
@@ -243,13 +246,12 @@ func TestStatusAfterEachAccident(t *testing.T) {
 
 // keysWithoutAccidents says why the other keys that name a file or a server have no accidents.
 var keysWithoutAccidents = map[string]string{
-	"auth.token.rootcertbundle":      "it is read only at the start",
-	"auth.token.jwks":                "it is read only at the start",
-	"auth.oidc[].ca":                 "it is read only at the start",
-	"follow[].ca":                    "it is read only at the start",
-	"mirror.registries[].ca":         "it is read only at the start",
-	"proxy.ca":                       "it is read only at the start",
-	"http.tls.clientcas":             "it is read only at the start",
+	"auth.token.rootcertbundle":      "it is read only at the start, like auth.oidc[].ca",
+	"auth.token.jwks":                "it is read only at the start, like auth.oidc[].ca",
+	"follow[].ca":                    "it is read only at the start, like auth.oidc[].ca",
+	"mirror.registries[].ca":         "it is read only at the start, like auth.oidc[].ca",
+	"proxy.ca":                       "it is read only at the start, like auth.oidc[].ca",
+	"http.tls.clientcas":             "it is read only at the start, like auth.oidc[].ca",
 	"http.tls.key":                   "it is the file of http.tls.certificate here",
 	"signatures[].timestamps":        "it is read together with signatures[].file",
 	"signatures[].issuer":            "it is only compared with certificates",
@@ -257,8 +259,7 @@ var keysWithoutAccidents = map[string]string{
 	"health.file[].file":             "a failing check makes the registry unavailable",
 	"health.http[].uri":              "a failing check makes the registry unavailable",
 	"http.tls.letsencrypt.cachefile": "a site has no certificate authority; see TestProblemsOfLetsEncrypt",
-	"auth.oidc[].issuer":             "a site has no issuer yet",
-	"auth.oidc[].jwks":               "a site has no issuer yet",
+	"auth.oidc[].jwks":               "it is read like the keys of auth.oidc[].issuer",
 }
 
 // dependencies returns the configuration keys below prefix that name a file or a server.
@@ -287,7 +288,7 @@ func dependencies(t reflect.Type, prefix string) (keys []string) {
 
 func TestEveryDependencyHasAccidents(t *testing.T) {
 	t.Parallel()
-	known := slices.Concat(fileKeys, serverKeys, slices.Collect(maps.Keys(keysWithoutAccidents)))
+	known := slices.Concat(fileKeys, serverKeys, []string{"auth.oidc[].issuer"}, slices.Collect(maps.Keys(keysWithoutAccidents)))
 	require.ElementsMatch(t, known, dependencies(reflect.TypeFor[config.Config](), ""),
 		"add a new key to the site in startSite, and to fileKeys or serverKeys")
 }

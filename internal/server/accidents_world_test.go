@@ -29,6 +29,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidctest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 )
 
@@ -46,7 +47,9 @@ type site struct {
 	servers map[string]*flakyServer // the remote servers, by the configuration key that names them
 	groups  *ellipticstest.Cluster  // nil unless the storage is onGroups
 	source  *running                // the registry behind the mirror and the follower
-	bucket  string                  // the bucket section of the configuration
+	issuer  *oidctest.Issuer
+	client  *client
+	bucket  string // the bucket section of the configuration
 
 	// Each registry process has a configuration file. Clients use the first process.
 	configs   []string
@@ -56,21 +59,23 @@ type site struct {
 }
 
 const siteSections = `log: {level: error, accesslog: {disabled: true}, audit: %q}
-auth: {htpasswd: {realm: r, path: %q}}
+auth:
+  htpasswd: {realm: r, path: %q}
+  oidc: [{name: ci, issuer: %q, ca: %q, audience: registry, claims: {sub: job}}]
 signatures: [{name: release, file: %q}]
 notifications: {endpoints: [{name: deploy, url: %q, backoff: 100ms}]}
 mirror: {registries: [{name: hub.test, url: %q, username: mirror, passwordfile: %q, private: [upstream]}]}
 follow: [{name: hq, url: %q, username: mirror, passwordfile: %q, repositories: [followed], check: 500ms}]
 policy:
   access:
-    - {name: all, repositories: ["**"], push: [alice, "robot:*"], admin: ["robot:monitor"]}
+    - {name: all, repositories: ["**"], push: [alice, "robot:*"], delete: [alice], report: [alice], admin: ["robot:monitor"]}
   immutable: [{name: releases, repositories: [app], tags: [release]}]
   pull: [{name: signed, repositories: [unsigned], signers: [release], mode: enforce}]
   quotas: [{name: app, repositories: [app], tags: 99999}]
 `
 
 func startSite(t *testing.T, storage string) *site {
-	s := &site{t: t}
+	s := &site{t: t, issuer: oidctest.Start(t, "")}
 	s.source = run(t, configFile{
 		elliptics: "embedded: " + t.TempDir(), more: "auth: {htpasswd: {realm: r, path: " + passwords(t, "mirror") + "}}",
 	}.load(t))
@@ -101,6 +106,7 @@ func startSite(t *testing.T, storage string) *site {
 	s.files = map[string]string{
 		"log.audit":                        newFile(""),
 		"auth.htpasswd.path":               passwords(t, "alice"),
+		"auth.oidc[].ca":                   newFile(string(s.issuer.PEM)),
 		"signatures[].file":                signaturetest.NewSigner(t).KeyFile,
 		"bucket.credentials":               s3.Options.Credentials,
 		"mirror.registries[].passwordfile": newFile(secrettest.Password("mirror")),
@@ -109,7 +115,8 @@ func startSite(t *testing.T, storage string) *site {
 	}
 	writeKeyPair(t, s.files["http.tls.certificate"], 80)
 
-	sections := s.bucket + fmt.Sprintf(siteSections, s.files["log.audit"], s.files["auth.htpasswd.path"], s.files["signatures[].file"],
+	sections := s.bucket + fmt.Sprintf(siteSections, s.files["log.audit"], s.files["auth.htpasswd.path"],
+		s.issuer.URL, s.files["auth.oidc[].ca"], s.files["signatures[].file"],
 		s.servers["notifications.endpoints[].url"].url, s.servers["mirror.registries[].url"].url, s.files["mirror.registries[].passwordfile"],
 		s.servers["follow[].url"].url, s.files["follow[].passwordfile"])
 	for _, lines := range s.storageLines(storage, newFile(peers.NewSecret())) {
@@ -151,7 +158,9 @@ var (
 func (s *site) start(from, to int) {
 	var all sync.WaitGroup
 	for i := from; i < to; i++ {
-		all.Go(func() { s.processes[i] = runFile(s.t, s.configs[i], server.WithoutGracePeriods, duringAccident) })
+		all.Go(func() {
+			s.processes[i] = runFile(s.t, s.configs[i], server.WithoutGracePeriods, server.WithImpatientFollowers, duringAccident)
+		})
 	}
 	all.Wait()
 	require.False(s.t, s.t.Failed(), "a registry did not start")
@@ -224,7 +233,11 @@ func newClient(s *site) *client {
 	_, c.revoked = first.createToken(s.t, tokens.Token{For: policy.User{Name: "robot:revoked"}}, 0)
 	_, err := tokens.New(first.Storage().Store(), tokens.Options{}).Revoke(s.t.Context(), c.revoked)
 	require.NoError(s.t, err)
-	require.NoError(s.t, errors.Join(c.push("app", "release"), c.push("unsigned", "release")))
+	require.NoError(s.t, errors.Join(c.push("app", "release"), c.push("unsigned", "release"), c.push("running", "release")))
+	report := fmt.Appendf(nil, `{"environment": "production", "images": ["%s/running:release"]}`, siteName)
+	_, err = c.expect(http.StatusOK, "POST", "/ui/running/report", report, "Content-Type", "application/json")
+	require.NoError(s.t, err)
+	s.client = c
 	return c
 }
 
@@ -277,6 +290,9 @@ func (c *client) work() error {
 
 	note(c.expect(http.StatusOK, "GET", "/v2/token", nil))
 	note(c.expect(http.StatusUnauthorized, "GET", "/v2/token", nil, loginWith(c.revoked)...))
+	job := c.issuer.Token(oidctest.Claims{"iss": c.issuer.URL, "aud": "registry", "sub": "job", "exp": time.Now().Add(time.Hour).Unix()})
+	note(c.expect(http.StatusOK, "GET", "/v2/token", nil, loginWith(job)...))
+	note(c.expect(http.StatusOK, "GET", "/v2/running/manifests/release", nil))
 	note(c.expect(http.StatusForbidden, "GET", "/v2/unsigned/manifests/release", nil))
 	note(c.putManifest(http.StatusForbidden, "app", "release"))
 	pushImage(c.t, c.source.url, "mirror", "upstream", tag)

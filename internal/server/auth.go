@@ -3,6 +3,7 @@ package server
 import (
 	"bytes"
 	"context"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -43,6 +44,10 @@ type logins struct {
 	external func(*http.Request, []api.Access) (string, error)
 	// unknownKeys counts the tokens that issuers and external have refused for their signatures.
 	unknownKeys access.UnknownKeys
+	// tokenServer records the results of external, and tokenRoots are the certificates that it
+	// trusts.
+	tokenServer *tokenServer
+	tokenRoots  []*x509.Certificate
 }
 
 // newLogins sets up the configured authentication methods, and fails if one of their files is
@@ -64,10 +69,22 @@ func newLogins(c *config.Config, log *slog.Logger) (l logins, err error) {
 		}
 		l.sources = append(l.sources, l.passwords)
 	}
-	if c.Auth.Token != nil {
-		l.external, err = newExternalTokens(c, l.unknownKeys, log)
+	if c.Auth.Token == nil {
+		return l, nil
 	}
-	return l, err
+	verify, err := newExternalTokens(c, l.unknownKeys, log)
+	if err != nil {
+		return l, err
+	}
+	server := new(tokenServer)
+	l.tokenServer = server
+	l.tokenRoots, _ = credentials.ReadCertificates(c.Auth.Token.RootCertBundle) // The key is optional.
+	l.external = func(r *http.Request, wanted []api.Access) (string, error) {
+		user, err := verify(r, wanted)
+		server.record(err)
+		return user, err
+	}
+	return l, nil
 }
 
 // tokens returns the store for robot tokens and personal tokens. The store accepts a personal token

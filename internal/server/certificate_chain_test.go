@@ -30,12 +30,19 @@ type chainLink struct {
 // issueLink returns a certificate that parent has signed, or a root if parent is nil.
 func issueLink(t *testing.T, parent *chainLink, name string, issuerURLs ...string) *chainLink {
 	t.Helper()
+	return issueChanged(t, parent, name, func(c *x509.Certificate) { c.IssuingCertificateURL = issuerURLs })
+}
+
+// issueChanged is like issueLink, but calls change before the certificate is signed.
+func issueChanged(t *testing.T, parent *chainLink, name string, change func(*x509.Certificate)) *chainLink {
+	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	require.NoError(t, err)
 	link := &chainLink{key: key, cert: &x509.Certificate{
 		Subject: pkix.Name{CommonName: name}, DNSNames: []string{name}, IsCA: name != siteName, BasicConstraintsValid: true,
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().AddDate(0, 0, 90), IssuingCertificateURL: issuerURLs,
+		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().AddDate(0, 0, 90),
 	}}
+	change(link.cert)
 	parent = cmp.Or(parent, link)
 	der, err := x509.CreateCertificate(rand.Reader, link.cert, parent.cert, key.Public(), parent.key)
 	require.NoError(t, err)

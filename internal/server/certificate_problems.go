@@ -2,9 +2,13 @@ package server
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"net/url"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/certs"
 )
 
 func (s *Server) certificateProblems(context.Context) ([]problem.Problem, error) {
@@ -17,11 +21,26 @@ func (s *Server) certificateProblems(context.Context) ([]problem.Problem, error)
 	return s.tls.acme.Problems(), nil
 }
 
-// certificateNameProblems reports a certificate file that is not valid for the name in http.host.
+// newClientCACheck returns a check of the CAs that verify the certificates of clients.
+func (s *Server) newClientCACheck() func(context.Context) ([]problem.Problem, error) {
+	var cas []*x509.Certificate
+	for _, f := range s.startFiles {
+		if f.key == "http.tls.clientcas" && s.tls != nil && s.tls.config.ClientAuth >= tls.VerifyClientCertIfGiven {
+			list, _ := credentials.ReadCertificates(f.path) // The start has just read it.
+			cas = append(cas, list...)
+		}
+	}
+	return func(context.Context) ([]problem.Problem, error) { return certs.ClientAuthorityProblems(cas), nil }
+}
+
+// certificateNameProblems reports a certificate file that is not valid for the registry's name.
 func (s *Server) certificateNameProblems(context.Context) ([]problem.Problem, error) {
 	public, err := url.Parse(s.config.HTTP.Host)
-	if err != nil || public.Scheme != "https" || s.tls == nil || s.tls.files == nil {
+	if err != nil || s.tls == nil || s.tls.files == nil {
 		return nil, err
+	}
+	if public.Scheme != "https" {
+		return s.tls.files.RenamedProblems(), nil
 	}
 	return s.tls.files.NameProblems(public.Hostname(), len(s.config.HTTP.TrustedProxies) > 0)
 }

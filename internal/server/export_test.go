@@ -36,7 +36,11 @@ func (s *Server) SetDefaultAccessLog(log *slog.Logger) {
 }
 
 // WithoutGracePeriods makes a registry report its problems at once. It must be called before Run.
-func WithoutGracePeriods(s *Server) { s.monitor.grace = gracePeriods{} }
+// Every request to a followed registry takes a while, so that period remains.
+func WithoutGracePeriods(s *Server) { s.monitor.grace = gracePeriods{source: defaultGrace.source} }
+
+// WithImpatientFollowers makes a registry report a source that keeps it waiting for a second.
+func WithImpatientFollowers(s *Server) { s.monitor.grace.source = time.Second }
 
 // WithFailureLimits returns a function that sets when failed requests and logged errors become
 // problems, and when they end. The function must be called before Run.
@@ -44,6 +48,7 @@ func WithFailureLimits(limits failure.Limits) func(*Server) {
 	return func(s *Server) {
 		s.failures.requests.SetLimits(limits)
 		s.failures.logged.SetLimits(limits)
+		s.publicHost.abandoned.SetLimits(limits)
 	}
 }
 

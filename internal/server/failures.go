@@ -41,13 +41,15 @@ type failures struct {
 	seed     maphash.Seed
 }
 
+// persistence says when most failures become problems, and when they end.
+var persistence = failure.Limits{Count: 3, Span: time.Minute, Recovery: 45 * time.Second, Quiet: quietPeriod}
+
 func newFailures() *failures {
-	persisting := failure.Limits{Count: 3, Span: time.Minute, Recovery: 45 * time.Second, Quiet: quietPeriod}
 	return &failures{
-		requests: failure.NewTable(persisting),
+		requests: failure.NewTable(persistence),
 		// A push to another repository says nothing about a quota, so it does not speed up the end.
 		quotas: failure.NewTable(failure.Limits{Count: 1, Recovery: quietPeriod, Quiet: quietPeriod}),
-		logged: failure.NewTable(persisting),
+		logged: failure.NewTable(persistence),
 		seed:   maphash.MakeSeed(),
 	}
 }
@@ -174,6 +176,7 @@ func (s *Server) hasOutage(ctx context.Context) bool {
 	c := s.ready.condition(ctx)
 	refusesWrites := slices.ContainsFunc(c.Groups, func(g GroupState) bool { return g.State == groupFull || g.State == groupReadOnly })
 	_, err := s.readPasswords()
+	refusesWrites = refusesWrites || s.storage.Cluster == nil && s.unlinked.exist.Load()
 	return c.Status == statusUnavailable || c.noQuorum || refusesWrites || err != nil
 }
 

@@ -2,12 +2,15 @@ package server
 
 import (
 	"fmt"
+	"log"
 	"log/slog"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distlog"
 )
@@ -48,10 +51,10 @@ func formatter(section LogSection) logrus.Formatter {
 }
 
 // accessLogger returns the logger for the access log. It has the format and fields of the main log,
-// but writes to standard output and ignores log.level.
-func accessLogger(section LogSection) *slog.Logger {
+// but writes to standard output and ignores log.level. It records failed writes in failures.
+func accessLogger(section LogSection, failures *failure.Table) *slog.Logger {
 	l := logrus.New()
-	l.SetOutput(stdout{})
+	l.SetOutput(stdout{failures})
 	l.SetFormatter(formatter(section))
 	if len(section.Fields) > 0 {
 		l.AddHook(fieldsHook(section.Fields))
@@ -61,9 +64,34 @@ func accessLogger(section LogSection) *slog.Logger {
 
 // stdout is a writer for standard output. It looks up os.Stdout on every write, so that it keeps
 // working if that variable is replaced.
-type stdout struct{}
+type stdout struct{ failures *failure.Table }
 
-func (stdout) Write(p []byte) (int, error) { return os.Stdout.Write(p) }
+func (s stdout) Write(p []byte) (int, error) {
+	const message = "cannot write the access log to standard output"
+	n, err := os.Stdout.Write(p)
+	if err != nil {
+		s.failures.Fail(failure.Failure{Key: failure.Key{Class: message}, Message: message})
+	} else if !s.failures.IsEmpty() {
+		s.failures.Succeed(message, 0)
+	}
+	return n, err
+}
+
+// serverLog returns the log of an http.Server. Most of its messages are about clients' mistakes,
+// and serve only for debugging.
+func serverLog(to *slog.Logger) *log.Logger { return log.New(serverMessages{to}, "", 0) }
+
+type serverMessages struct{ log *slog.Logger }
+
+func (m serverMessages) Write(p []byte) (int, error) {
+	message := strings.TrimSpace(string(p))
+	if cause, ok := strings.CutPrefix(message, "http: Accept error: "); ok {
+		m.log.Error("cannot accept connections; check the limit of open files", "error", cause)
+	} else {
+		m.log.Debug(message)
+	}
+	return len(p), nil
+}
 
 // fieldsHook adds log.fields to every entry.
 type fieldsHook map[string]any

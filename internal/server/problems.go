@@ -19,6 +19,13 @@ func (s *Server) problemSources() []problem.Source {
 		{Name: "the storage", Check: s.storageProblems},
 		{Name: "the configuration", Check: s.reloadProblems},
 		{Name: "the configuration file", Check: s.configFileProblems, Interval: 5 * time.Second},
+		{Name: "the files of keys and CAs", Check: s.startFileProblems, Interval: 5 * time.Second},
+		{Name: "the public address", Check: s.publicHostProblems},
+		{Name: "the token server", Check: s.tokenServerProblems, Interval: time.Minute},
+		{Name: "the CAs of clients", Check: s.newClientCACheck()},
+		{Name: "the upstream registries", Check: s.upstreamProblems, Interval: 30 * time.Second},
+		{Name: "the sources of followers", Check: s.stalledSourceProblems},
+		{Name: "the blocked pulls", Check: s.blockedPullProblems, Interval: 30 * time.Second},
 		{Name: "the settings", Check: s.configNotices},
 		{Name: "the recent failures", Check: s.failureProblems},
 		{Name: "the data directory", Check: s.newDirectoryCheck(), Interval: 5 * time.Second},
@@ -61,11 +68,19 @@ const (
 // gracePeriods holds how long each kind of temporary condition may last before it is reported as a
 // problem. Tests shorten these periods.
 type gracePeriods struct {
-	startup time.Duration // for conditions that are normal just after a start
-	task    time.Duration // for a background task that keeps failing
-	scan    time.Duration // for a scanner that sends no results although images await a scan
-	issuer  time.Duration // for an issuer whose keys cannot be read
-	edit    time.Duration // for a changed configuration file that is not in effect
+	startup  time.Duration // for conditions that are normal just after a start
+	task     time.Duration // for a background task that keeps failing
+	scan     time.Duration // for a scanner that sends no results although images await a scan
+	issuer   time.Duration // for an issuer whose keys cannot be read
+	edit     time.Duration // for a changed configuration file that is not in effect
+	upstream time.Duration // for an upstream registry that serves no tag
+	source   time.Duration // for a request to a followed registry that does not finish
+	verdict  time.Duration // for a pull that a pull rule blocks, probably by mistake
+}
+
+var defaultGrace = gracePeriods{
+	startup: time.Minute, task: taskGrace, scan: time.Hour, issuer: time.Minute, edit: time.Minute,
+	upstream: time.Minute, source: time.Minute, verdict: 90 * time.Second,
 }
 
 // monitor computes the status of the registry.
@@ -98,7 +113,7 @@ func (s *Server) newMonitor() *monitor {
 	}
 	return &monitor{
 		version: s.version, cluster: s.storage.Cluster, local: problem.NewMonitor(local...), shared: problem.NewMonitor(shared...),
-		started: time.Now(), grace: gracePeriods{startup: time.Minute, task: taskGrace, scan: time.Hour, issuer: time.Minute, edit: time.Minute},
+		started: time.Now(), grace: defaultGrace,
 		explainsFailures: s.hasOutage, readiness: s.ready.condition, dismissals: s.storage.Dismissals,
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -38,27 +39,36 @@ func (s *Server) configFileProblems(context.Context) ([]problem.Problem, error) 
 	if failed := s.failedReloads.Load(); s.settings.File == "" || failed != nil && len(*failed) > 0 {
 		return nil, nil
 	}
-	info, err := os.Stat(s.settings.File)
-	if err != nil {
-		// A script may have removed a temporary file on purpose.
-		return []problem.Problem{unusableConfig(err).AsNotice()}, nil
+	if _, err := os.Stat(s.settings.File); err != nil {
+		return []problem.Problem{missingConfig(s.settings.File, err)}, nil
 	}
-	if !info.Mode().IsRegular() {
+	if isPipe(s.settings.File) {
 		return nil, nil // A pipe cannot be read twice.
 	}
 	p, differs := s.compareConfigFile(loaded)
 	if !differs {
 		return nil, nil
 	}
-	// An operator who has just saved a file is probably about to apply it.
-	isFresh := func(file string) bool {
-		info, err := os.Stat(file)
-		return err == nil && time.Since(info.ModTime()).Abs() < s.monitor.grace.edit
-	}
-	if isFresh(s.settings.File) || slices.ContainsFunc(loaded.Config.Signatures, func(a config.Authority) bool { return isFresh(a.File) }) {
+	if s.isFreshlyEdited(s.settings.File) || slices.ContainsFunc(loaded.Config.Signatures, func(a config.Authority) bool { return s.isFreshlyEdited(a.File) }) {
 		p = p.AsNotice()
 	}
 	return []problem.Problem{p}, nil
+}
+
+// isFreshlyEdited reports whether a file has just been saved. Its author is probably about to apply
+// it.
+func (s *Server) isFreshlyEdited(file string) bool {
+	info, err := os.Stat(file)
+	return err == nil && time.Since(info.ModTime()).Abs() < s.monitor.grace.edit
+}
+
+// missingConfig reports a configuration file that is gone. That is only a notice for a descriptor
+// or a temporary file, which a script may have removed on purpose.
+func missingConfig(file string, err error) problem.Problem {
+	if dir := filepath.Dir(file); dir == filepath.Clean(os.TempDir()) || filepath.Base(dir) == "fd" {
+		return unusableConfig(err).AsNotice()
+	}
+	return unusableConfig(err).Dismissible(file)
 }
 
 // compareConfigFile returns a problem if the configuration file, or the keys and CAs that it names,
@@ -87,9 +97,10 @@ func unusableConfig(err error) problem.Problem {
 }
 
 func pendingRestart(keys []string) problem.Problem {
-	return restartNeeded.New("These changed keys take effect only after a restart: "+problem.Examples(keys),
-		"Restart the registry. In a cluster, restart one machine at a time.")
+	return restartNeeded.New("These changed keys take effect only after a restart: "+problem.Examples(keys), restartAdvice)
 }
+
+const restartAdvice = `Test the configuration with "check-config", and restart the registry. In a cluster, restart one machine at a time.`
 
 // configNotices reports the settings that are doubtful, but may be deliberate.
 func (s *Server) configNotices(context.Context) (list []problem.Problem, _ error) {
@@ -120,9 +131,10 @@ func (s *Server) newDirectoryCheck() func(context.Context) ([]problem.Problem, e
 		if opened == nil {
 			return nil, nil
 		}
+		ofFiles := s.dataFileProblems()
 		now, err := os.Stat(dir)
 		if err == nil && os.SameFile(opened, now) {
-			return s.dataFileProblems(), nil
+			return ofFiles, nil
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
@@ -134,11 +146,11 @@ func (s *Server) newDirectoryCheck() func(context.Context) ([]problem.Problem, e
 
 // dataFileProblems reports the data files that exist only as long as this process keeps them open.
 func (s *Server) dataFileProblems() []problem.Problem {
-	files := s.storage.UnlinkedFiles()
+	files := s.findUnlinked()
 	if len(files) == 0 {
 		return nil
 	}
-	const save = `Do not stop or restart the registry yet. If the files were moved, move them back. Otherwise, stop all pushes, and run "export DIRECTORY" here. ` +
+	const save = `Do not stop or restart the registry yet. If the files were moved, move them back. Otherwise, stop any pushes, and run "export DIRECTORY" here. ` +
 		`If that fails, copy the tagged images with "import URL --data NEW-DIRECTORY", and export them from there. Once the images are saved, `
 	rebuild := `stop the registry, move its data directory aside, start it (with --restore if it has a bucket), and import the saved images.`
 	if s.storage.Cluster != nil {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"net/http/cookiejar"
 	"os"
 	"path/filepath"
 	"testing"
@@ -105,4 +106,38 @@ func TestUnknownKeyOfTheTokenServerIsANotice(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestWrongClientSecretIsAProblem(t *testing.T) {
+	t.Parallel()
+	issuer := oidctest.Start(t, "")
+	issuer.ClientSecret = "right"
+	ca, address := filepath.Join(t.TempDir(), "ca.pem"), porttest.Address(t)
+	require.NoError(t, os.WriteFile(ca, issuer.PEM, 0o600))
+	more := fmt.Sprintf("auth: {oidc: [{name: sso, issuer: %q, audience: registry, ca: %q, signin: true, clientsecret: wrong}]}\n", issuer.URL, ca)
+	file := configFile{http: fmt.Sprintf("addr: %s\nhost: http://%[1]s", address), elliptics: "embedded: " + t.TempDir(), more: more + monitorRule}.write(t)
+	r := runFile(t, file)
+	status := r.statusForRobot(t)
+	forgeCode := func() {
+		jar, err := cookiejar.New(nil)
+		require.NoError(t, err)
+		browser := &http.Client{Jar: jar, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+		get := func(path string) *http.Response {
+			resp, err := browser.Get(r.url + path)
+			require.NoError(t, err)
+			require.NoError(t, resp.Body.Close())
+			return resp
+		}
+		next, err := get("/login/with/sso").Location()
+		require.NoError(t, err)
+		require.Equal(t, http.StatusForbidden, get("/login/callback/sso?code=forged&state="+next.Query().Get("state")).StatusCode)
+	}
+	forgeCode()
+	status.Rehearse(t, "auth-signin-refused", func(problem.Problem) {
+		r.end(t)()
+		editFile(t, file, "clientsecret: wrong", "clientsecret: right")
+		r = runFile(t, file)
+	})
+	forgeCode()
+	status.RequireHealthy(t)
 }

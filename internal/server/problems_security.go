@@ -65,3 +65,7 @@ func (s *Server) forecastProblems(ctx context.Context) ([]problem.Problem, error
 	s.metrics.violations.Store(&forecast.Counts)
 	return forecast.Problems(), nil
 }
+
+func (s *Server) blockedPullProblems(ctx context.Context) ([]problem.Problem, error) {
+	return s.host.pullRules.BlockedProblems(ctx, s.monitor.grace.verdict)
+}

@@ -53,13 +53,18 @@ func checkPull(checker *pullrules.Checker, authorizer *access.Authorizer, log *s
 		if !checker.HasRules() || p.Grant.Pusher && (r.Method == http.MethodHead || isReadBack(r, p)) {
 			return nil
 		}
-		violations := checker.Check(r.Context(), pullrules.Pull{
+		pull := pullrules.Pull{
 			Repository: p.Repository, Tag: p.Tag, Manifest: p.Manifest,
 			User:    policy.User{Name: p.Grant.User, Groups: p.Grant.Groups, Delegated: p.Grant.Delegated},
 			MayPush: p.Grant.Pusher, MayScan: p.Grant.Scanner,
-		})
-		if len(violations) == 0 || r.Context().Err() != nil {
-			return r.Context().Err()
+		}
+		violations := checker.Check(r.Context(), pull)
+		if err := r.Context().Err(); err != nil {
+			return err
+		}
+		if len(violations) == 0 {
+			checker.Record(pull, nil)
+			return nil
 		}
 		v := violations[0]
 		// Before refusing an anonymous client, ask it to log in with a WWW-Authenticate challenge.
@@ -70,6 +75,7 @@ func checkPull(checker *pullrules.Checker, authorizer *access.Authorizer, log *s
 			message := fmt.Sprintf("the pull rule %q serves this image only to exempt clients: %s", v.Rule, v.Reason)
 			return &api.Refusal{Status: http.StatusUnauthorized, Header: challenge, Message: message}
 		}
+		checker.Record(pull, violations)
 		attrs := []any{"rule", v.Rule, "repository", p.Repository, "tag", p.Tag, "digest", p.Manifest.Digest, "user", p.Grant.User, "reason", v.Reason}
 		if v.Err != nil {
 			attrs = append(attrs, "error", v.Err)

@@ -21,7 +21,7 @@ func (s *Server) routes(checks *health.Registry) http.Handler {
 	c, h := s.config, s.host
 	known := newHostGuard(s.settings, s.listener.Addr(), s.log).check
 	ready := func(next http.Handler) http.Handler {
-		return withStaleReads(gate(next, known, isHealthy(checks), clockIsSet(time.Now), h.compatible, h.isComplete), &s.settings.Storage)
+		return withStaleReads(gate(next, known, isHealthy(checks), clockIsSet(time.Now), h.compatible, h.isComplete, s.hasDataFiles), &s.settings.Storage)
 	}
 	prefix := strings.TrimRight(c.HTTP.Prefix, "/")
 	root := literal(prefix)

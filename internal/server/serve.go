@@ -22,6 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/h2flow"
@@ -61,6 +62,9 @@ type Server struct {
 	monitor    *monitor
 	failures   *failures
 	losses     losses
+	unlinked   unlinked
+	publicHost *publicHost
+	startFiles []startFile
 	pages      *web.Handler
 	search     *search.Index
 	flush      func() error // sends the last traces; nil without tracing
@@ -97,6 +101,8 @@ func New(ctx context.Context, s *config.Settings, log *slog.Logger) (_ *Server, 
 	log = failure.Counting(log, failures.logged)
 	server := &Server{settings: s, config: s.Config, log: log, version: s.Version, failures: failures, failed: make(chan error, 3)}
 	server.loaded.Store(s)
+	server.publicHost = newPublicHost(s.Config)
+	server.startFiles = readStartFiles(s.Config)
 	defer func() {
 		if err != nil {
 			_ = server.close()
@@ -112,8 +118,9 @@ func New(ctx context.Context, s *config.Settings, log *slog.Logger) (_ *Server, 
 	if err := server.listen(s, checks); err != nil {
 		return nil, err
 	}
+	var exports atomic.Pointer[task.Task]
 	if tracingWanted() {
-		if server.flush, err = startTraces(ctx, s.Version); err != nil {
+		if server.flush, err = startTraces(ctx, s.Version, &exports); err != nil {
 			return nil, err
 		}
 	}
@@ -129,6 +136,7 @@ func New(ctx context.Context, s *config.Settings, log *slog.Logger) (_ *Server, 
 	server.writeStatusKey(s.Storage.Embedded)
 	if server.flush != nil {
 		server.storage.Trace(traceGroups())
+		exports.Store(server.storage.Store().Tasks().Task("traces"))
 	}
 	server.storage.Wait(ctx)
 	if err := server.convert(tolerateStale(ctx, &s.Storage), s); err != nil {
@@ -183,7 +191,7 @@ func New(ctx context.Context, s *config.Settings, log *slog.Logger) (_ *Server, 
 		server.debug.metrics, server.debug.ready = server.metrics.metrics.Handler(), server.ready
 	}
 	if !s.Config.Log.AccessLog.Disabled {
-		server.requestLog = accessLog{accessLogger(s.Config.Log)}
+		server.requestLog = accessLog{accessLogger(s.Config.Log, failures.logged)}
 	}
 	if c := server.storage.Cluster; c != nil {
 		c.ServeReport(server.monitor.report)
@@ -244,7 +252,7 @@ func (s *Server) listen(settings *config.Settings, checks *health.Registry) erro
 		ReadHeaderTimeout: headerTimeout,
 		MaxHeaderBytes:    api.MaxHeaderBytes,
 		IdleTimeout:       idleTimeout,
-		ErrorLog:          slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
+		ErrorLog:          serverLog(s.log),
 	}
 	go func() { s.failed <- h2flow.Serve(s.http, s.listener) }()
 	if s.tls != nil && s.tls.acme != nil {
@@ -268,7 +276,7 @@ func (s *Server) ShowPushes(out io.Writer) {
 
 // observers returns the observers that are notified of all requests.
 func (s *Server) observers() []observer {
-	list := []observer{&s.requests, s.metrics, s.failures}
+	list := []observer{&s.requests, s.metrics, s.failures, s.publicHost}
 	if s.requestLog != nil {
 		list = append(list, s.requestLog)
 	}

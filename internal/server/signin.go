@@ -32,14 +32,23 @@ func newIssuers(list []config.OIDC, unknown access.UnknownKeys, log *slog.Logger
 				return nil, fmt.Errorf("auth.oidc[%d].ca: %w", i, err)
 			}
 		}
-		if o.JWKS != "" && !strings.Contains(o.JWKS, "://") {
-			if err := oidc.CheckKeys(o.JWKS); err != nil {
-				return nil, fmt.Errorf("auth.oidc[%d].jwks: %w", i, err)
-			}
+		if err := checkKeySet(i, o); err != nil {
+			return nil, err
 		}
 		issuers = append(issuers, issuer)
 	}
 	return oidc.New(issuers, oidc.Options{Logger: log, UnknownKey: unknown.OfIssuer}), nil
+}
+
+// checkKeySet returns an error if entry i of auth.oidc names a file of keys that is unusable.
+func checkKeySet(i int, o config.OIDC) error {
+	if o.JWKS == "" || strings.Contains(o.JWKS, "://") {
+		return nil
+	}
+	if err := oidc.CheckKeys(o.JWKS); err != nil {
+		return fmt.Errorf("auth.oidc[%d].jwks: %w", i, err)
+	}
+	return nil
 }
 
 // newSignIn returns the handler for OIDC sign-in, or nil if no issuer is configured.

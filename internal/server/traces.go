@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"go.opentelemetry.io/otel"
@@ -19,6 +20,8 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/httperr"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/otlp"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -39,8 +42,8 @@ func tracingWanted() bool {
 }
 
 // startTraces enables tracing according to the environment. The returned function flush sends the
-// remaining traces.
-func startTraces(ctx context.Context, version string) (flush func() error, err error) {
+// remaining traces. Each export is reported to the task in exports, once there is one.
+func startTraces(ctx context.Context, version string, exports *atomic.Pointer[task.Task]) (flush func() error, err error) {
 	// Give the exporter a context that flush cancels. This stops the exporter's retries, so that a
 	// shutdown does not wait for them.
 	retryCtx, stopRetrying := context.WithCancel(context.WithoutCancel(ctx))
@@ -58,7 +61,7 @@ func startTraces(ctx context.Context, version string) (flush func() error, err e
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("tracing (OTEL_* in the environment): %w", err), exporter.Shutdown(ctx))
 	}
-	provider := sdktrace.NewTracerProvider(sdktrace.WithBatcher(exporter), sdktrace.WithResource(about))
+	provider := sdktrace.NewTracerProvider(sdktrace.WithBatcher(reportingExporter{exporter, retryCtx, exports}), sdktrace.WithResource(about))
 	otel.SetTracerProvider(provider)
 	otel.SetTextMapPropagator(propagation.NewCompositeTextMapPropagator(propagation.TraceContext{}, propagation.Baggage{}))
 	return func() error {
@@ -67,6 +70,22 @@ func startTraces(ctx context.Context, version string) (flush func() error, err e
 		defer cancel()
 		return provider.Shutdown(ctx)
 	}, nil
+}
+
+// reportingExporter reports each export to a task, so that the status shows a failing collector.
+type reportingExporter struct {
+	sdktrace.SpanExporter
+	running context.Context // ends with the shutdown
+	exports *atomic.Pointer[task.Task]
+}
+
+// ExportSpans implements sdktrace.SpanExporter.
+func (e reportingExporter) ExportSpans(ctx context.Context, spans []sdktrace.ReadOnlySpan) error {
+	err := e.SpanExporter.ExportSpans(ctx, spans)
+	if exports := e.exports.Load(); exports != nil {
+		exports.Report(e.running, httperr.WithoutURL(err))
+	}
+	return err
 }
 
 // checkTraces validates the tracing environment, and returns the error that startTraces would

@@ -41,3 +41,13 @@ func Problems(s Status, isStarting bool) (list []problem.Problem) {
 	}
 	return list
 }
+
+// StallProblems reports a source that has kept this process waiting for longer than grace. The pass
+// itself fails only minutes later.
+func (f *Follower) StallProblems(grace time.Duration) []problem.Problem {
+	if f.source.Stalled() <= grace {
+		return nil
+	}
+	return []problem.Problem{followBehind.New(fmt.Sprintf("The copy of %q is not being updated, because its source does not answer or limits the rate.", f.opt.Name),
+		"Check the source and the network to it. Copying continues on its own.")}
+}

@@ -112,6 +112,7 @@ type Mirror struct {
 	vanished        expiring.Map[digest.Digest] // missing parts of the images that delayed tags serve; see refuseVanished
 	attachments     attachments
 	blocks          *blocks
+	doubt           doubt
 	// These fields default to the constants with the same names. Tests override them.
 	knownTagTimeout, resumeTimeout, mismatchTTL time.Duration
 	partWait                                    time.Duration // maxPartWait, unless a test overrides it

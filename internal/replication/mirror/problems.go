@@ -2,24 +2,62 @@ package mirror
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 )
 
 var (
 	delayDamaged       = problem.Define("mirror-delay-damaged", problem.Critical)
 	delayVanished      = problem.Define("mirror-delay-image-missing", problem.Warning)
 	delayBypassed      = problem.Define("mirror-delay-bypassed", problem.Notice)
+	upstreamFailing    = problem.Define("mirror-upstream-failing", problem.Warning)
 	runningUnavailable = problem.Define("running-image-unavailable", problem.Critical)
 )
+
+// UpstreamProblems reports an upstream registry that has served no tag for the period grace, and
+// still fails when it is tested.
+func (m *Mirror) UpstreamProblems(ctx context.Context, grace time.Duration) []problem.Problem {
+	err := m.outage(ctx, grace)
+	if err == nil {
+		return nil
+	}
+	// The error itself can name a repository that a client has chosen.
+	cause := "the address " + m.up.URL.Host + " does not lead to a registry"
+	failed, isFailure := errors.AsType[*remote.Error](err)
+	if isFailure {
+		status := *failed
+		status.Refusal = ""
+		_, cause, _ = status.Failure()
+	}
+	p := upstreamFailing.New("The cache gets no new images and serves outdated tags, because "+cause,
+		"Check that registry, the network, and the mirror's url and login. The log has the error.")
+	if isFailure && failed.IsDenied() {
+		p = p.Dismissible(m.up.URL.Host) // The images may have been withdrawn.
+	}
+	return []problem.Problem{p}
+}
+
+// UpstreamProblems returns the results of Mirror.UpstreamProblems for all upstream registries.
+func (r *Registries) UpstreamProblems(ctx context.Context, grace time.Duration) []problem.Problem {
+	lists := make([][]problem.Problem, len(r.mirrors))
+	var tests sync.WaitGroup
+	for i, m := range r.mirrors {
+		tests.Go(func() { lists[i] = m.UpstreamProblems(ctx, grace) })
+	}
+	tests.Wait()
+	return slices.Concat(lists...)
+}
 
 // StorageProblems reports a damaged list of delayed tags, which concerns all registries that share
 // the storage.

@@ -60,6 +60,9 @@ func (m *Mirror) tagged(ctx context.Context, repository, tag string) (*images.Ma
 		have = nil
 	}
 	now, err := m.coalesce(ctx, limit, key, func(ctx context.Context) (any, error) { return m.compare(ctx, repository, tag) })
+	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
+		m.doubt.failed(images.ImageRef{Repository: repository, Tag: tag}, have != nil, err) // Upstream may hang.
+	}
 	var failed *remote.Error
 	switch {
 	case err == nil:
@@ -135,6 +138,11 @@ func (m *Mirror) compare(ctx context.Context, repository, tag string) (resolved,
 		return m.reuse(last, have), nil
 	}
 	now, err := m.latest(ctx, repository, tag, have)
+	if err == nil {
+		m.doubt.served(images.ImageRef{Repository: repository, Tag: tag})
+	} else {
+		m.doubt.failed(images.ImageRef{Repository: repository, Tag: tag}, have != nil, err)
+	}
 	var failed *remote.Error
 	if have == nil || !errors.As(err, &failed) {
 		return now, err

@@ -89,6 +89,8 @@ type Client struct {
 	// endpoint, at which an elliptics-registry lists a repository's tags with their push times.
 	// Each is nil until a response has revealed the answer.
 	harbor, hasInventory atomic.Pointer[bool]
+	// waiting is when the first call began since another one has ended, or nil.
+	waiting atomic.Pointer[time.Time]
 }
 
 // NewClient returns a Client. It does no I/O.
@@ -357,8 +359,22 @@ func (c *Client) GetWithPassword(ctx context.Context, path string, query url.Val
 	return content, err
 }
 
+// Stalled returns how long the Client has been waiting without finishing any request, as during a
+// rate limit or for a registry that hangs.
+func (c *Client) Stalled() time.Duration {
+	if since := c.waiting.Load(); since != nil {
+		return time.Since(*since)
+	}
+	return 0
+}
+
 // call runs the function request with the given timeout, and retries it after temporary failures.
 func (c *Client) call(ctx context.Context, timeout time.Duration, request func(context.Context) error) error {
+	if timeout <= requestTimeout { // A list may consist of many requests.
+		began := time.Now()
+		c.waiting.CompareAndSwap(nil, &began)
+	}
+	defer c.waiting.Store(nil)
 	var limitedFor time.Duration
 	for failures, pause := 0, firstRetryPause; ; pause = min(2*pause, maxRetryPause) {
 		limited, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("the registry sent no complete response within %s", timeout))
@@ -379,6 +395,8 @@ func (c *Client) call(ctx context.Context, timeout time.Duration, request func(c
 		if errors.As(err, &untrusted) {
 			return err
 		}
+		failedAt := time.Now()
+		c.waiting.CompareAndSwap(nil, &failedAt)
 		requested, _ := ParseRetryAfter(failed.RetryAfter)
 		wait := max(pause, requested)
 		if failed.IsLimit() {

@@ -52,6 +52,26 @@ func (u *Endpoint) AcceptsLogin(ctx context.Context, repository string) bool {
 	return err == nil || errors.Is(err, ErrNotFound)
 }
 
+// Ping requests the base path of the API without a login. It fails unless a registry answers, and
+// either needs no login or offers one that this Endpoint can try.
+func (u *Endpoint) Ping(ctx context.Context) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, u.URL.JoinPath("v2/").String(), nil)
+	if err != nil {
+		return err
+	}
+	resp, err := u.http.Do(req)
+	if err != nil {
+		return u.Failed(err)
+	}
+	defer resp.Body.Close()
+	scheme, _, _ := strings.Cut(resp.Header.Get("Www-Authenticate"), " ")
+	canLogIn := strings.EqualFold(scheme, "Bearer") || scheme != "" && u.credentials != nil
+	if resp.StatusCode == http.StatusOK || resp.StatusCode == http.StatusUnauthorized && canLogIn {
+		return nil
+	}
+	return u.refused(resp)
+}
+
 // Manifest reads a manifest of at most limit bytes by its tag or its digest. It verifies the
 // content against the requested digest or, for a tag, against the digest that upstream states, if
 // any.

@@ -27,6 +27,10 @@ type Files struct {
 	failure error // why the changed files cannot be loaded, or nil
 	// intermediates are those of the last loaded certificate that had any.
 	intermediates []*x509.Certificate
+	// trusted is the last loaded certificate that clients probably trust, and named is the last one
+	// that has kept a name of its predecessor. A later certificate is compared with both.
+	trusted *tls.Certificate
+	named   *x509.Certificate
 }
 
 // certificateCheckInterval is the minimum time between two checks of the certificate and key files
@@ -89,6 +93,12 @@ func (c *Files) load(times [2]time.Time) error {
 	}
 	if list := intermediatesOf(&cert); len(list) > 0 {
 		c.intermediates = list
+	}
+	if c.trusted == nil || isTrustedLike(&cert, c.trusted) {
+		c.trusted = &cert
+	}
+	if c.named == nil || sharesName(cert.Leaf, c.named) {
+		c.named = cert.Leaf
 	}
 	c.current, c.changed = &cert, times
 	return nil

@@ -10,12 +10,13 @@ import (
 )
 
 var (
-	certificateMissing  = problem.Define("certificate-missing", problem.Critical)
-	certificateInvalid  = problem.Define("certificate-invalid", problem.Critical)
-	certificateExpiring = problem.Define("certificate-expiring", problem.Warning)
-	renewalFailing      = problem.Define("certificate-renewal-failing", problem.Warning)
-	chainIncomplete     = problem.Define("certificate-chain-incomplete", problem.Warning)
-	wrongCertificate    = problem.Define("certificate-wrong-name", problem.Critical)
+	certificateMissing   = problem.Define("certificate-missing", problem.Critical)
+	certificateInvalid   = problem.Define("certificate-invalid", problem.Critical)
+	certificateExpiring  = problem.Define("certificate-expiring", problem.Warning)
+	renewalFailing       = problem.Define("certificate-renewal-failing", problem.Warning)
+	chainIncomplete      = problem.Define("certificate-chain-incomplete", problem.Warning)
+	certificateUntrusted = problem.Define("certificate-untrusted", problem.Warning)
+	wrongCertificate     = problem.Define("certificate-wrong-name", problem.Critical)
 )
 
 // maxExpiryWarning is how long before its expiry a certificate from a file is reported as a
@@ -50,18 +51,22 @@ func (c *Files) Problems() (problems []problem.Problem) {
 	if c.failure != nil {
 		problems = append(problems, renewalFailing.New("The changed certificate cannot be loaded, so the old one is still in use: "+c.failure.Error(), remedy))
 	}
-	leaf := c.current.Leaf
-	start, expiry := leaf.NotBefore.Format(time.RFC3339), leaf.NotAfter.Format(time.RFC3339)
-	warningPeriod := min(leaf.NotAfter.Sub(leaf.NotBefore)/6, maxExpiryWarning)
-	switch left := time.Until(leaf.NotAfter); {
+	return slices.Concat(problems, expiryProblems("The certificate in "+c.file, c.current.Leaf, remedy), c.chainProblems(), c.usageProblems())
+}
+
+// expiryProblems reports a certificate that is not valid now, or expires soon.
+func expiryProblems(subject string, cert *x509.Certificate, remedy string) []problem.Problem {
+	start, expiry := cert.NotBefore.Format(time.RFC3339), cert.NotAfter.Format(time.RFC3339)
+	warningPeriod := min(cert.NotAfter.Sub(cert.NotBefore)/6, maxExpiryWarning)
+	switch left := time.Until(cert.NotAfter); {
 	case left < 0:
-		problems = append(problems, certificateInvalid.New("The certificate in "+c.file+" expired at "+expiry, remedy))
-	case time.Now().Before(leaf.NotBefore):
-		problems = append(problems, certificateInvalid.New("The certificate in "+c.file+" is not valid before "+start, "Check the clock of this machine. "+remedy))
+		return []problem.Problem{certificateInvalid.New(subject+" expired at "+expiry, remedy)}
+	case time.Now().Before(cert.NotBefore):
+		return []problem.Problem{certificateInvalid.New(subject+" is not valid before "+start, "Check the clock of this machine. "+remedy)}
 	case left < warningPeriod:
-		problems = append(problems, certificateExpiring.New("The certificate in "+c.file+" expires at "+expiry, remedy))
+		return []problem.Problem{certificateExpiring.New(subject+" expires at "+expiry, remedy)}
 	}
-	return append(problems, c.chainProblems()...)
+	return nil
 }
 
 // chainProblems reports a certificate that seems to lack its intermediate. The registry does not
@@ -69,13 +74,19 @@ func (c *Files) Problems() (problems []problem.Problem) {
 // needs evidence. The caller must hold c.mu.
 func (c *Files) chainProblems() []problem.Problem {
 	leaf := c.current.Leaf
-	if len(c.current.Certificate) > 1 || isSelfIssued(leaf) {
+	var chain []*x509.Certificate
+	for _, der := range c.current.Certificate[1:] {
+		if cert, err := x509.ParseCertificate(der); err == nil {
+			chain = append(chain, cert)
+		}
+	}
+	if isSelfIssued(leaf) || len(issuersOf(leaf, chain)) > 0 {
 		return nil
 	}
 	const remedy = "Append the intermediate certificates to the file of http.tls.certificate. The registry loads it within seconds."
-	hasSigned := func(ca *x509.Certificate) bool { return leaf.CheckSignatureFrom(ca) == nil }
-	if slices.ContainsFunc(c.intermediates, hasSigned) {
-		p := chainIncomplete.New("The file "+c.file+" no longer has the intermediate certificate that has signed its certificate, "+
+	hasOthers := len(intermediatesOf(c.current)) > 0
+	if hasOthers || len(issuersOf(leaf, c.intermediates)) > 0 {
+		p := chainIncomplete.New("The file "+c.file+" lacks the intermediate certificate that has signed its certificate, "+
 			"so clients that trust only the root refuse to connect.", remedy)
 		return []problem.Problem{p.Dismissible(string(leaf.RawIssuer))}
 	}

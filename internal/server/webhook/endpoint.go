@@ -103,7 +103,7 @@ func (e *endpoint) queue(event *event) {
 		e.lost++
 		e.onLoss()
 		if now := time.Now(); now.Sub(e.logged) > time.Minute {
-			e.log.Warn("events are lost: the notification endpoint does not accept them, and the queue is full", "lost", e.lost)
+			e.log.Error("events are lost: the notification endpoint does not accept them, and the queue is full", "lost", e.lost)
 			e.lost, e.logged = 0, now
 		}
 		return

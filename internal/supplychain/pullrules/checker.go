@@ -49,6 +49,7 @@ type Checker struct {
 	scans    *scans.Store
 	verifier *signatures.Verifier
 	config   atomic.Pointer[configuration]
+	history  history
 
 	// signedIndexes speeds up the search for a signature. It maps an image to the signed parent
 	// index that the image's last check found, so that the next check can try that index first.
@@ -92,6 +93,7 @@ func New(store *images.Store, opt Options) *Checker {
 		opt.Now = time.Now
 	}
 	c := &Checker{opt: opt, images: store, scans: scans.New(store), verifier: signatures.NewVerifier(store, opt.Now), decoding: ctxlock.New()}
+	c.history.blocked = make(map[string]blockedPull)
 	c.signedIndexes.Capacity = 30_000
 	c.entries.Capacity = 30_000
 	c.fixable.Capacity = 200_000

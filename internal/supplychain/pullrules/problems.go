@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/opencontainers/go-digest"
 
@@ -18,6 +19,7 @@ import (
 var (
 	willRefuse      = problem.Define("pull-rule-will-refuse", problem.Warning)
 	servesUnscanned = problem.Define("pull-rule-unscanned", problem.Warning)
+	pullsBlocked    = problem.Define("pull-rule-blocking", problem.Warning)
 	runningRefused  = problem.Define("running-image-refused", problem.Warning)
 )
 
@@ -48,6 +50,27 @@ func (c *Checker) UnscannedProblems(ctx context.Context) ([]problem.Problem, err
 		fmt.Sprintf("images that a severity rule accepts only because they have no scan result in this registry: %s, such as %s", count, list[0]),
 		`run "scan" for this registry. If an image cannot be scanned, delete it, or add its digest to the rule's exceptions`,
 	)}, nil
+}
+
+// BlockedProblems reports pulls that have been failing for the period grace, although the rules are
+// probably not meant to stop them. See Checker.Record.
+func (c *Checker) BlockedProblems(ctx context.Context, grace time.Duration) (list []problem.Problem, err error) {
+	blocked, err := c.stillBlocked(ctx, grace)
+	byStatus := make(map[Status][]string)
+	for image, v := range blocked {
+		byStatus[v.Status] = append(byStatus[v.Status], fmt.Sprintf("%s@%s (rule %q)", image.repository, image.digest, v.Rule))
+	}
+	add := func(status Status, cause, remedy string) {
+		if names := slices.Sorted(slices.Values(byStatus[status])); len(names) > 0 {
+			p := pullsBlocked.New(cause+problem.Examples(names), `Run "check-access USER IMAGE" for the reason. `+remedy)
+			list = append(list, p.Dismissible(strings.Join(names, " ")))
+		}
+	}
+	add(Undecided, "Pulls keep failing, because a pull rule has no verdict for: ",
+		`If a scan is missing, start the scanner with "scan URL --every 10s", or read its log. Otherwise, replace or delete the image.`)
+	add(Refused, "A pull rule now refuses images that it has accepted before: ",
+		"Scan or sign the images again if they are still trusted. If a key in the section signatures is wrong, correct it, and reload the registry.")
+	return list, err
 }
 
 // RunningProblems reports the running images in list that a pull rule would refuse to serve.

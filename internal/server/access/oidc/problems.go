@@ -8,13 +8,16 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 )
 
-var issuerUnreachable = problem.Define("auth-issuer-unreachable", problem.Warning)
+var (
+	issuerUnreachable = problem.Define("auth-issuer-unreachable", problem.Warning)
+	secretRefused     = problem.Define("auth-signin-refused", problem.Critical)
+)
 
 // issuerRetryTimeout limits how long the status waits for an issuer that has failed before.
 const issuerRetryTimeout = 2 * time.Second
 
-// Problems reports the issuers whose keys cannot be read. An outage that is shorter than grace is
-// only a notice.
+// Problems reports the issuers that refuse the registry, or whose keys cannot be read. An outage
+// that is shorter than grace is only a notice.
 func (s *Source) Problems(ctx context.Context, grace time.Duration) (list []problem.Problem) {
 	ctx, cancel := context.WithTimeout(ctx, issuerRetryTimeout)
 	defer cancel()
@@ -25,6 +28,12 @@ func (s *Source) Problems(ctx context.Context, grace time.Duration) (list []prob
 			p = p.AsNotice()
 		}
 		list = append(list, p)
+	}
+	for _, i := range s.issuers {
+		if i.isSecretRefused.Load() {
+			list = append(list, secretRefused.New(fmt.Sprintf("The issuer %q refuses the registry's client secret, so nobody can sign in with it.", i.Name),
+				"Correct the issuer's audience and clientsecret in auth.oidc, and restart the registry. If you repair the issuer instead, sign in once."))
+		}
 	}
 	return list
 }

@@ -62,6 +62,7 @@ func (s *Source) Finish(ctx context.Context, flow Flow, callback, code, state st
 	}
 	ctx = oidc.ClientContext(ctx, i.provider.client)
 	token, err := oauth.Exchange(ctx, code, oauth2.VerifierOption(flow.Verifier))
+	i.isSecretRefused.Store(blamesClient(err) && refusesBasicLogin(ctx, oauth, code, flow))
 	var refused *oauth2.RetrieveError
 	switch {
 	case errors.As(err, &refused) && refused.ErrorCode != "":
@@ -88,6 +89,21 @@ func (s *Source) Finish(ctx context.Context, flow Flow, callback, code, state st
 		id.Credential = access.PersonOf(i.URL, idToken.Subject)
 	}
 	return id, err
+}
+
+// blamesClient reports whether an issuer has refused the registry's own login (RFC 6749, 5.2).
+func blamesClient(err error) bool {
+	refused, ok := errors.AsType[*oauth2.RetrieveError](err)
+	return ok && (refused.ErrorCode == "invalid_client" || refused.ErrorCode == "unauthorized_client")
+}
+
+// refusesBasicLogin reports whether an issuer refuses the client secret in the header too. After
+// any failure, package oauth2 repeats the exchange with the secret in the body, and returns only
+// that error. An issuer may refuse this method although the secret is right.
+func refusesBasicLogin(ctx context.Context, oauth *oauth2.Config, code string, flow Flow) bool {
+	oauth.Endpoint.AuthStyle = oauth2.AuthStyleInHeader
+	_, err := oauth.Exchange(ctx, code, oauth2.VerifierOption(flow.Verifier))
+	return blamesClient(err)
 }
 
 // addUserInfo requests the claims that the token lacks from the user info endpoint. Some issuers

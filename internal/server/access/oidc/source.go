@@ -51,6 +51,8 @@ type issuer struct {
 	Issuer
 	provider provider
 	warned   atomic.Int64 // the time of the last warning, in minutes since 1970
+	// isSecretRefused is true if the issuer has refused ClientSecret in the last sign-in.
+	isSecretRefused atomic.Bool
 }
 
 // New returns a Source for the issuers, whose names must be distinct. It does not contact an issuer

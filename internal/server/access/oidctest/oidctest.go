@@ -47,6 +47,8 @@ type Issuer struct {
 	// Info holds the claims that the user info endpoint returns. If it is nil, the issuer does not
 	// advertise that endpoint.
 	Info Claims
+	// ClientSecret, if set, must be sent to the token endpoint with Basic authentication.
+	ClientSecret string
 
 	t        testing.TB
 	server   *httptest.Server
@@ -153,6 +155,11 @@ func (i *Issuer) authorize(w http.ResponseWriter, r *http.Request) {
 // redeem is the token endpoint (RFC 6749, 4.1.3, and RFC 7636, 4.6).
 func (i *Issuer) redeem(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
+	if _, secret, _ := r.BasicAuth(); i.ClientSecret != "" && secret != i.ClientSecret {
+		w.WriteHeader(http.StatusUnauthorized)
+		_, _ = io.WriteString(w, `{"error":"invalid_client"}`)
+		return
+	}
 	code := r.PostFormValue("code")
 	i.mu.Lock()
 	wanted := i.codes[code]

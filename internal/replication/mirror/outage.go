@@ -1,0 +1,117 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
+)
+
+const (
+	// maxWitnesses is how many tags a Mirror remembers for testing its upstream.
+	maxWitnesses = 2
+	// doubtLifetime is how long after the last failure a doubt ends, unless a test has confirmed it.
+	doubtLifetime = 5 * time.Minute
+	// outageTestTimeout limits a test of upstream, so that the status does not wait for long.
+	outageTestTimeout = 4 * time.Second
+)
+
+// doubt tracks whether upstream works. Clients often cannot tell: they get outdated tags from the
+// cache, or a 403 or 404 that looks like their own mistake. A failed request therefore only raises
+// a doubt, which Mirror.outage settles with requests that no client has chosen.
+type doubt struct {
+	mu sync.Mutex
+	// witnesses are tags of different repositories that upstream has served, the latest first.
+	witnesses []images.ImageRef
+	// first and last are the times of the failures since upstream last served a tag, or zero.
+	first, last time.Time
+	isConfirmed bool // the last test has failed
+	// isNoRegistry is true if the last failure was a 404 that is not in a registry's format.
+	isNoRegistry bool
+}
+
+// served records that upstream has served a tag.
+func (d *doubt) served(tag images.ImageRef) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	others := slices.DeleteFunc(d.witnesses, func(w images.ImageRef) bool { return w.Repository == tag.Repository })
+	d.witnesses = append([]images.ImageRef{tag}, others[:min(len(others), maxWitnesses-1)]...)
+	d.first = time.Time{}
+	d.isConfirmed = false
+}
+
+// failed records that a tag could not be resolved. isCached says whether upstream once served it.
+func (d *doubt) failed(tag images.ImageRef, isCached bool, err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	isKnown := slices.ContainsFunc(d.witnesses, func(w images.ImageRef) bool { return w.Repository == tag.Repository })
+	if isCached && !isKnown && len(d.witnesses) < maxWitnesses {
+		d.witnesses = append(d.witnesses, tag)
+	}
+	if !d.isOpen() {
+		d.first = time.Now()
+	}
+	d.last = time.Now()
+	d.isNoRegistry = errors.Is(err, remote.ErrProxyNotFound)
+}
+
+// isOpen reports whether there is a doubt. The caller must hold d.mu.
+func (d *doubt) isOpen() bool {
+	return !d.first.IsZero() && (d.isConfirmed || time.Since(d.last) < doubtLifetime)
+}
+
+// outage returns why upstream serves nothing, or nil. It contacts upstream only if no tag could be
+// resolved for the period grace.
+func (m *Mirror) outage(ctx context.Context, grace time.Duration) error {
+	d := &m.doubt
+	d.mu.Lock()
+	isDue := d.isOpen() && time.Since(d.first) >= grace
+	witnesses, isNoRegistry := slices.Clone(d.witnesses), d.isNoRegistry
+	d.mu.Unlock()
+	if !isDue {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, outageTestTimeout)
+	defer cancel()
+	err := m.testUpstream(ctx, witnesses, isNoRegistry)
+
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if err == nil {
+		d.first = time.Time{}
+	}
+	d.isConfirmed = !d.first.IsZero()
+	return err
+}
+
+// testUpstream returns an error if upstream fails as a whole, or denies all witnesses.
+func (m *Mirror) testUpstream(ctx context.Context, witnesses []images.ImageRef, isNoRegistry bool) error {
+	var denials []error
+	for _, w := range witnesses {
+		_, err := m.upstreamDigest(ctx, w.Repository, w.Tag)
+		if err == nil {
+			return nil
+		}
+		failed, isFailure := errors.AsType[*remote.Error](err)
+		switch {
+		case !isFailure:
+			isNoRegistry = errors.Is(err, remote.ErrProxyNotFound)
+		case failed.IsTransient() || failed.IsLimit() || failed.IsLoginRefused():
+			return failed
+		case failed.IsDenied():
+			denials = append(denials, failed)
+		}
+	}
+	if len(denials) > 0 && len(denials) == len(witnesses) {
+		return denials[0]
+	}
+	err := m.up.Ping(ctx)
+	if errors.Is(err, remote.ErrNotFound) && !isNoRegistry {
+		return nil // A proxy hides the base path, and the registry behind it lacks the tags.
+	}
+	return err
+}

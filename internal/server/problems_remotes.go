@@ -1,0 +1,26 @@
+package server
+
+import (
+	"context"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+)
+
+// The checks in this file report the registries from which this process gets no images.
+
+func (s *Server) upstreamProblems(ctx context.Context) ([]problem.Problem, error) {
+	switch h := s.host; {
+	case h.proxy != nil:
+		return h.proxy.UpstreamProblems(ctx, s.monitor.grace.upstream), nil
+	case h.registries != nil:
+		return h.registries.UpstreamProblems(ctx, s.monitor.grace.upstream), nil
+	}
+	return nil, nil
+}
+
+func (s *Server) stalledSourceProblems(context.Context) (list []problem.Problem, _ error) {
+	for _, f := range s.host.followers {
+		list = append(list, f.StallProblems(s.monitor.grace.source)...)
+	}
+	return list, nil
+}

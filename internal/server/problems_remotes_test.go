@@ -1,0 +1,138 @@
+package server_test
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidctest"
+)
+
+// Clients get the cached tag during each of these outages, so no request fails.
+func TestOutdatedCacheIsAProblem(t *testing.T) {
+	t.Parallel()
+	source := run(t, configFile{elliptics: "embedded: " + t.TempDir()}.load(t))
+	pushImage(t, source.url, "", "private-name", "1")
+	for name, fail := range map[string]http.HandlerFunc{
+		"down": dropConnection, "forbidden": respondWith(http.StatusForbidden), "not a registry": http.NotFound,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			upstream := proxyTo(t, source)
+			more := fmt.Sprintf("mirror: {registries: [{name: hub.test, url: %q, check: 1ms}]}", upstream.url)
+			r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: more}.load(t), server.WithoutGracePeriods)
+			pull := func(image string) int {
+				resp, _ := request(t, "GET", r.url+"/v2/hub.test/"+image, nil)
+				return resp.StatusCode
+			}
+			requireNoOutage := func() { require.False(t, hasCode(r.status().Status(t).Problems, "mirror-upstream-failing")) }
+			require.Equal(t, http.StatusNotFound, pull("none/manifests/1"))
+			requireNoOutage()
+			require.Equal(t, http.StatusOK, pull("private-name/manifests/1"))
+			require.Equal(t, http.StatusNotFound, pull("private-name/manifests/2"))
+			requireNoOutage()
+
+			undo := upstream.failWith(fail)
+			requireSoon(t, func() bool {
+				pull("private-name/manifests/1")
+				return hasCode(r.status().Status(t).Problems, "mirror-upstream-failing")
+			}, "the outage is reported")
+			r.status().Rehearse(t, "mirror-upstream-failing", func(p problem.Problem) {
+				require.NotContains(t, p.Cause, "private-name")
+				undo()
+			})
+		})
+	}
+}
+
+func TestStoppedTokenServerIsAProblem(t *testing.T) {
+	t.Parallel()
+	key, cert, _ := newCertificate(t, t.TempDir(), "tokens")
+	realm := newFlakyServer(t, respondWith(http.StatusUnauthorized))
+	more := fmt.Sprintf("auth: {token: {realm: %q, service: s, issuer: i, rootcertbundle: %q}}\n", realm.url, cert) + monitorRule
+	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: more}.load(t), server.WithoutGracePeriods)
+	status := r.statusForRobot(t)
+	get := func(authorization string, want int) {
+		resp, _ := request(t, "GET", r.url+"/v2/", nil, "Authorization", authorization)
+		require.Equal(t, want, resp.StatusCode)
+	}
+	valid := "Bearer " + oidctest.Sign(t, key, "", "ES256", oidctest.Claims{"iss": "i", "aud": "s", "sub": "alice", "exp": time.Now().Add(time.Hour).Unix()})
+
+	undo := realm.failWith(dropConnection)
+	get(valid, http.StatusOK)
+	get("", http.StatusUnauthorized)
+	status.AwaitHealthy(t) // Only the clients may be able to reach the realm.
+	undo()
+	status.RequireHealthy(t)
+
+	undo = realm.failWith(dropConnection)
+	status.Rehearse(t, "auth-token-server-unreachable", func(problem.Problem) { undo() })
+}
+
+func TestPullWithoutAScannerIsAProblem(t *testing.T) {
+	t.Parallel()
+	rules := strings.Replace(pullRules(t, signaturetest.NewSigner(t).KeyFile, "shop/**", "enforce"), "signers: [release]", "severity: high, requirescan: true, grace: 0d", 1)
+	rules = strings.Replace(rules, "scan: [scanner]", "scan: [scanner], admin: [eve]", 1)
+	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: rules}.load(t), server.WithoutGracePeriods)
+	image := putScannable(t, r.url)
+	resp, _ := as(t, "bob", "GET", r.url+"/v2/shop/app/manifests/v1", nil)
+	require.Equal(t, http.StatusServiceUnavailable, resp.StatusCode)
+	r.statusFor("eve").Rehearse(t, "pull-rule-blocking", func(problem.Problem) {
+		report := []byte(`{"report": {"scanner": "test", "packages": [], "findings": []}}`)
+		resp, b := as(t, "scanner", "POST", r.url+"/ui/scans/shop/app@"+string(image.Digest), report, "Content-Type", "application/json")
+		require.Equal(t, http.StatusOK, resp.StatusCode, "%s", b)
+	})
+}
+
+func TestWrongSigningKeyIsAProblem(t *testing.T) {
+	t.Parallel()
+	signer, key := signaturetest.NewSigner(t), filepath.Join(t.TempDir(), "key")
+	trust := func(s *signaturetest.Signer) {
+		text, err := os.ReadFile(s.KeyFile)
+		require.NoError(t, err)
+		require.NoError(t, os.WriteFile(key, text, 0o600))
+	}
+	trust(signer)
+	rules := strings.Replace(pullRules(t, key, "shop/**", "enforce"), "scan: [scanner]", "admin: [eve]", 1)
+	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: rules}.load(t), server.WithoutGracePeriods)
+	status := r.statusFor("eve")
+	pull := func(user string, want int) {
+		resp, _ := as(t, user, "GET", r.url+"/v2/shop/app/manifests/v1", nil)
+		require.Equal(t, want, resp.StatusCode)
+	}
+	image := putScannable(t, r.url)
+	pull("signer", http.StatusOK)
+	pull("bob", http.StatusForbidden)
+	status.AwaitHealthy(t) // The rule is meant to refuse an unsigned image.
+	signImage(t, r.url, signer, image)
+	pull("bob", http.StatusOK)
+
+	trust(signaturetest.NewSigner(t))
+	require.NoError(t, r.Reload())
+	pull("bob", http.StatusForbidden)
+	status.Rehearse(t, "pull-rule-blocking", func(problem.Problem) {
+		trust(signer)
+		require.NoError(t, r.Reload())
+	})
+}
+
+func TestFailingCollectorIsAProblem(t *testing.T) {
+	collector := newFlakyServer(t, respondWith(http.StatusOK))
+	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", collector.url)
+	t.Setenv("OTEL_BSP_SCHEDULE_DELAY", "50")
+	undo := collector.failWith(respondWith(http.StatusUnauthorized))
+	r := run(t, configFile{elliptics: "embedded: " + t.TempDir()}.load(t), server.WithoutGracePeriods)
+	r.status().Rehearse(t, "task-failing", func(p problem.Problem) {
+		require.Contains(t, p.Cause, "traces")
+		undo()
+	})
+}

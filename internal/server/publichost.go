@@ -1,0 +1,57 @@
+package server
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"sync/atomic"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+)
+
+var hostUnused = problem.Define("config-host-unreachable", problem.Warning)
+
+// publicHost is an observer that notices a wrong http.host. The registry sends clients to that URL
+// to continue an upload, so they fail without causing an error here.
+type publicHost struct {
+	host string // the host and port in http.host
+	// isRight is true once a request has arrived for that host, or has continued an upload.
+	isRight   atomic.Bool
+	abandoned *failure.Table // the uploads that were started until then
+}
+
+func newPublicHost(c *config.Config) *publicHost {
+	p := &publicHost{abandoned: failure.NewTable(persistence)}
+	if public, err := url.Parse(c.HTTP.Host); err == nil && !c.HTTP.RelativeURLs {
+		p.host = public.Host
+	}
+	p.isRight.Store(p.host == "")
+	return p
+}
+
+func (p *publicHost) begun(x *exchange) {
+	if p.isRight.Load() {
+		return
+	}
+	continuesUpload := x.route == "upload" && (x.request.Method == http.MethodPatch || x.request.Method == http.MethodPut)
+	if continuesUpload || x.request.Host == p.host {
+		p.isRight.Store(true)
+	}
+}
+
+func (p *publicHost) ended(x *exchange) {
+	if !p.isRight.Load() && x.route == "uploads" && x.status == http.StatusAccepted {
+		p.abandoned.Fail(failure.Failure{})
+	}
+}
+
+func (s *Server) publicHostProblems(context.Context) ([]problem.Problem, error) {
+	entries := s.publicHost.abandoned.Entries()
+	if s.publicHost.isRight.Load() || len(entries) == 0 || !entries[0].IsPersistent {
+		return nil, nil
+	}
+	return []problem.Problem{hostUnused.New("Clients start uploads, but none has ever arrived at "+s.publicHost.host+" to continue one"+entries[0].DescribeCount(),
+		"Make that address lead to this registry, or correct http.host and restart the registry.")}, nil
+}

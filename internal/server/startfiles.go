@@ -1,0 +1,126 @@
+package server
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"log/slog"
+	"os"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+)
+
+// startFile is a file of keys or CAs that the registry reads only at its start.
+type startFile struct {
+	key, path string
+	content   []byte // the content that is in effect
+}
+
+// readStartFiles reads the files that a reload does not apply. It skips pipes, which cannot be read
+// twice, and unreadable files, which make the start fail elsewhere.
+func readStartFiles(c *config.Config) (files []startFile) {
+	add := func(key, path string) {
+		if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
+			return
+		}
+		if content, err := os.ReadFile(path); err == nil {
+			files = append(files, startFile{key, path, content})
+		}
+	}
+	for _, path := range c.HTTP.TLS.ClientCAs {
+		add("http.tls.clientcas", path)
+	}
+	if t := c.Auth.Token; t != nil {
+		add("auth.token.rootcertbundle", t.RootCertBundle)
+		add("auth.token.jwks", t.JWKS)
+	}
+	for i, issuer := range c.Auth.OIDC {
+		add(fmt.Sprintf("auth.oidc[%d].ca", i), issuer.CA)
+	}
+	add("proxy.ca", c.Proxy.CA)
+	for i, r := range c.Mirror.Registries {
+		add(fmt.Sprintf("mirror.registries[%d].ca", i), r.CA)
+	}
+	for i, f := range c.Follow {
+		add(fmt.Sprintf("follow[%d].ca", i), f.CA)
+	}
+	return files
+}
+
+// startFileProblems reports the files that would prevent the next start, or that have changed in
+// vain.
+func (s *Server) startFileProblems(context.Context) ([]problem.Problem, error) {
+	if err := s.checkNamedFiles(); err != nil {
+		return []problem.Problem{unusableConfig(err)}, nil
+	}
+	var changed []string
+	isFresh := true
+	for _, f := range s.startFiles {
+		content, err := os.ReadFile(f.path)
+		if err == nil && bytes.Equal(content, f.content) {
+			continue
+		}
+		if err == nil {
+			err = s.checkContent(f)
+		}
+		if err != nil {
+			return []problem.Problem{unusableConfig(fmt.Errorf("%s: %w", f.key, err))}, nil
+		}
+		changed = append(changed, f.key)
+		isFresh = isFresh && s.isFreshlyEdited(f.path)
+	}
+	if len(changed) == 0 {
+		return nil, nil
+	}
+	p := restartNeeded.New("The files of these keys have changed, and are read only at the start: "+problem.Examples(changed), restartAdvice)
+	if isFresh {
+		p = p.AsNotice()
+	}
+	return []problem.Problem{p}, nil
+}
+
+// checkContent returns the error with which the next start would refuse a changed file.
+func (s *Server) checkContent(f startFile) error {
+	if t := s.config.Auth.Token; t != nil && (f.path == t.RootCertBundle || f.path == t.JWKS) {
+		_, _, err := tokenChecks(t, s.config.Auth.Parameters())
+		return err
+	}
+	_, err := credentials.ReadCertificates(f.path)
+	return err
+}
+
+// checkNamedFiles returns the error with which the next start would refuse one of the files that
+// are not in Server.startFiles. The registry needs them only now and then while it runs.
+func (s *Server) checkNamedFiles() error {
+	log := slog.New(slog.DiscardHandler)
+	if p := s.settings.Storage; len(p.Cluster) > 0 && p.Secret != "" && !isPipe(p.Secret) {
+		if err := cluster.Check(p.Cluster, p.Secret); err != nil {
+			return err
+		}
+	}
+	// Opening a pipe would block, or end the input of its reader.
+	if path := s.config.Log.Audit; s.host.audit.LastError() == nil && !isPipe(path) {
+		if _, err := access.OpenAudit(path, log); err != nil {
+			return err
+		}
+	}
+	for i, issuer := range s.config.Auth.OIDC {
+		if isPipe(issuer.JWKS) {
+			continue
+		}
+		if err := checkKeySet(i, issuer); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// isPipe reports whether a path leads to a pipe, a socket, or a device.
+func isPipe(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && !info.Mode().IsRegular() && !info.IsDir()
+}
