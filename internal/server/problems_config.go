@@ -89,7 +89,8 @@ func (s *Server) compareConfigFile(loaded *config.Settings) (_ problem.Problem, 
 	if len(keys) == 0 && trust.Digest() != s.host.pullRules.Trust().Digest() {
 		keys = []string{"the files of signatures"}
 	}
-	return reloadNeeded.New("These changes are not in effect: "+problem.Examples(keys), "Reload the registry with SIGHUP."), len(keys) > 0
+	return reloadNeeded.New("These changes are not in effect: "+problem.Examples(keys),
+		"If they are intended, reload the registry with SIGHUP. Otherwise, undo them: an old copy of a file can bring back revoked rights and keys."), len(keys) > 0
 }
 
 func unusableConfig(err error) problem.Problem {
@@ -100,7 +101,7 @@ func pendingRestart(keys []string) problem.Problem {
 	return restartNeeded.New("These changed keys take effect only after a restart: "+problem.Examples(keys), restartAdvice)
 }
 
-const restartAdvice = `Test the configuration with "check-config", and restart the registry. In a cluster, restart one machine at a time.`
+const restartAdvice = `If the changes are intended, test them with "check-config", and restart the registry, one machine at a time. Otherwise, undo them.`
 
 // configNotices reports the settings that are doubtful, but may be deliberate.
 func (s *Server) configNotices(context.Context) (list []problem.Problem, _ error) {
@@ -140,7 +141,8 @@ func (s *Server) newDirectoryCheck() func(context.Context) ([]problem.Problem, e
 			return nil, err
 		}
 		return []problem.Problem{directoryMissing.New(fmt.Sprintf("The data directory %s was moved, removed, or replaced while the registry runs.", dir),
-			"Put the directory back, or mount its disk again. If it is gone, copy the images to another registry before you stop this one.")}, nil
+			"Move the directory back, or mount its disk again. If it is gone, first copy the images to another registry, "+
+				"then start this one with an empty directory, and import them.")}, nil
 	}
 }
 

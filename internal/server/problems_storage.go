@@ -68,7 +68,7 @@ func (s *Server) storageProblems(ctx context.Context) (list []problem.Problem, _
 			unreachable = append(unreachable, fmt.Sprintf("group %d does not answer for all of its data", g.Group))
 		case groupReadOnly:
 			list = append(list, storageReadOnly.New(fmt.Sprintf("Group %d is read-only, as after a disk error.", g.Group),
-				"Check the disk, and restart the registry or storage node that uses it."))
+				"Check that the disk works and still has its data files. Then restart the registry or storage node that uses it."))
 		case groupFull:
 			list = append(list, storageFull.New(fmt.Sprintf("The disk of group %d is full.", g.Group), freeSpace))
 		case groupBackfilling:
@@ -122,8 +122,11 @@ func (s *Server) taskProblems(context.Context) (list []problem.Problem, _ error)
 	for _, t := range s.host.records.Tasks().Statuses() {
 		hasOwnProblem := t.Name == "backup" || t.Name == "follow"
 		if t.FailingFor() > s.monitor.grace.task && !hasOwnProblem {
-			list = append(list, taskFailing.New(fmt.Sprintf("The background task %q is failing: %s", strings.TrimSpace(t.Name+" "+t.Target), t.Error),
-				"Remove the cause of the error. The task retries on its own."))
+			remedy := "Remove the cause of the error. The task retries on its own."
+			if t.Name == "webhook" {
+				remedy += " If the endpoint has rejected the last event, this ends when it accepts another one."
+			}
+			list = append(list, taskFailing.New(fmt.Sprintf("The background task %q is failing: %s", strings.TrimSpace(t.Name+" "+t.Target), t.Error), remedy))
 		}
 	}
 	return list, nil
