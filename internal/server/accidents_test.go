@@ -93,6 +93,10 @@ func accidents(storage string) (list []accident) {
 			add(key, name, func(s *site) func() { return s.servers[key].failWith(serverAccidents[name]) })
 		}
 	}
+	// A pull from a hanging upstream would take a minute; see TestOutdatedCacheIsAProblem.
+	for _, key := range []string{"bucket.endpoint", "follow[].url", "notifications.endpoints[].url"} {
+		add(key, "hangs", func(s *site) func() { return s.servers[key].hang() })
+	}
 	add("http.tls.certificate", "has expired", replaceFile("http.tls.certificate", func(s *site, file string) { writeKeyPair(s.t, file, -1) }))
 	add("auth.oidc[].issuer", "has a new key, and is down", func(s *site) func() {
 		s.issuer.SetDown(true)

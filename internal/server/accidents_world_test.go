@@ -159,7 +159,7 @@ func (s *site) start(from, to int) {
 	var all sync.WaitGroup
 	for i := from; i < to; i++ {
 		all.Go(func() {
-			s.processes[i] = runFile(s.t, s.configs[i], server.WithoutGracePeriods, server.WithImpatientFollowers, duringAccident)
+			s.processes[i] = runFile(s.t, s.configs[i], server.WithoutGracePeriods, server.WithoutPatience, duringAccident)
 		})
 	}
 	all.Wait()

@@ -3,7 +3,6 @@ package server
 import (
 	"bytes"
 	"context"
-	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -44,10 +43,8 @@ type logins struct {
 	external func(*http.Request, []api.Access) (string, error)
 	// unknownKeys counts the tokens that issuers and external have refused for their signatures.
 	unknownKeys access.UnknownKeys
-	// tokenServer records the results of external, and tokenRoots are the certificates that it
-	// trusts.
+	// tokenServer implements external, and is nil if that is nil.
 	tokenServer *tokenServer
-	tokenRoots  []*x509.Certificate
 }
 
 // newLogins sets up the configured authentication methods, and fails if one of their files is
@@ -76,14 +73,8 @@ func newLogins(c *config.Config, log *slog.Logger) (l logins, err error) {
 	if err != nil {
 		return l, err
 	}
-	server := new(tokenServer)
-	l.tokenServer = server
-	l.tokenRoots, _ = credentials.ReadCertificates(c.Auth.Token.RootCertBundle) // The key is optional.
-	l.external = func(r *http.Request, wanted []api.Access) (string, error) {
-		user, err := verify(r, wanted)
-		server.record(err)
-		return user, err
-	}
+	l.tokenServer = newTokenServer(c.Auth.Token, verify)
+	l.external = l.tokenServer.authorize
 	return l, nil
 }
 

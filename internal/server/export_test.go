@@ -36,11 +36,16 @@ func (s *Server) SetDefaultAccessLog(log *slog.Logger) {
 }
 
 // WithoutGracePeriods makes a registry report its problems at once. It must be called before Run.
-// Every request to a followed registry takes a while, so that period remains.
-func WithoutGracePeriods(s *Server) { s.monitor.grace = gracePeriods{source: defaultGrace.source} }
+// Requests to a followed registry or a bucket always take a while, so their periods remain.
+func WithoutGracePeriods(s *Server) {
+	s.monitor.grace = gracePeriods{source: defaultGrace.source, backup: defaultGrace.backup}
+}
 
-// WithImpatientFollowers makes a registry report a source that keeps it waiting for a second.
-func WithImpatientFollowers(s *Server) { s.monitor.grace.source = time.Second }
+// WithoutPatience makes a registry suspect a followed registry or a bucket after two seconds.
+func WithoutPatience(s *Server) {
+	s.monitor.grace.source = 2 * time.Second
+	s.monitor.grace.backup = 2 * time.Second
+}
 
 // WithFailureLimits returns a function that sets when failed requests and logged errors become
 // problems, and when they end. The function must be called before Run.

@@ -2,6 +2,7 @@ package server_test
 
 import (
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -71,6 +72,23 @@ func newFlakyServer(t *testing.T, next http.Handler) *flakyServer {
 func (f *flakyServer) failWith(fail http.HandlerFunc) (undo func()) {
 	f.fail.Store(&fail)
 	return func() { f.fail.Store(nil) }
+}
+
+// hang leaves all requests unanswered. undo drops their connections.
+func (f *flakyServer) hang() (undo func()) {
+	undone := make(chan struct{})
+	resume := f.failWith(func(w http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body) // Until then, the server does not notice a disconnection.
+		select {
+		case <-undone:
+		case <-r.Context().Done():
+		}
+		dropConnection(w, r)
+	})
+	return func() {
+		resume()
+		close(undone)
+	}
 }
 
 func dropConnection(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }

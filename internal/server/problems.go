@@ -25,6 +25,7 @@ func (s *Server) problemSources() []problem.Source {
 		{Name: "the CAs of clients", Check: s.newClientCACheck()},
 		{Name: "the upstream registries", Check: s.upstreamProblems, Interval: 30 * time.Second},
 		{Name: "the sources of followers", Check: s.stalledSourceProblems},
+		{Name: "the bucket", Check: s.stalledBucketProblems, Shared: true, Interval: time.Minute},
 		{Name: "the blocked pulls", Check: s.blockedPullProblems, Interval: 30 * time.Second},
 		{Name: "the settings", Check: s.configNotices},
 		{Name: "the recent failures", Check: s.failureProblems},
@@ -75,12 +76,13 @@ type gracePeriods struct {
 	edit     time.Duration // for a changed configuration file that is not in effect
 	upstream time.Duration // for an upstream registry that serves no tag
 	source   time.Duration // for a request to a followed registry that does not finish
+	backup   time.Duration // for a backup that lags, before its bucket is tested
 	verdict  time.Duration // for a pull that a pull rule blocks, probably by mistake
 }
 
 var defaultGrace = gracePeriods{
 	startup: time.Minute, task: taskGrace, scan: time.Hour, issuer: time.Minute, edit: time.Minute,
-	upstream: time.Minute, source: time.Minute, verdict: 90 * time.Second,
+	upstream: time.Minute, source: time.Minute, backup: 75 * time.Second, verdict: 90 * time.Second,
 }
 
 // monitor computes the status of the registry.

@@ -6,7 +6,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 )
 
-// The checks in this file report the registries from which this process gets no images.
+// The checks in this file report remote servers whose failure causes no error, or only a late one.
 
 func (s *Server) upstreamProblems(ctx context.Context) ([]problem.Problem, error) {
 	switch h := s.host; {
@@ -23,4 +23,11 @@ func (s *Server) stalledSourceProblems(context.Context) (list []problem.Problem,
 		list = append(list, f.StallProblems(s.monitor.grace.source)...)
 	}
 	return list, nil
+}
+
+func (s *Server) stalledBucketProblems(ctx context.Context) ([]problem.Problem, error) {
+	if s.host.backup == nil || s.monitor.isStarting() {
+		return nil, nil
+	}
+	return s.host.backup.StallProblems(ctx, s.monitor.grace.backup), nil
 }

@@ -1,11 +1,13 @@
 package server_test
 
 import (
+	"crypto/ecdsa"
 	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -24,6 +26,7 @@ func TestOutdatedCacheIsAProblem(t *testing.T) {
 	pushImage(t, source.url, "", "private-name", "1")
 	for name, fail := range map[string]http.HandlerFunc{
 		"down": dropConnection, "forbidden": respondWith(http.StatusForbidden), "not a registry": http.NotFound,
+		"hangs": nil,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -41,11 +44,18 @@ func TestOutdatedCacheIsAProblem(t *testing.T) {
 			require.Equal(t, http.StatusNotFound, pull("private-name/manifests/2"))
 			requireNoOutage()
 
-			undo := upstream.failWith(fail)
-			requireSoon(t, func() bool {
+			var undo func()
+			if fail == nil {
+				undo = upstream.hang()
+			} else {
+				undo = upstream.failWith(fail)
+			}
+			undo = sync.OnceFunc(undo)
+			defer undo()
+			require.Eventually(t, func() bool {
 				pull("private-name/manifests/1")
 				return hasCode(r.status().Status(t).Problems, "mirror-upstream-failing")
-			}, "the outage is reported")
+			}, accidentTimeout, 10*time.Millisecond)
 			r.status().Rehearse(t, "mirror-upstream-failing", func(p problem.Problem) {
 				require.NotContains(t, p.Cause, "private-name")
 				undo()
@@ -75,7 +85,18 @@ func TestStoppedTokenServerIsAProblem(t *testing.T) {
 	status.RequireHealthy(t)
 
 	undo = realm.failWith(dropConnection)
-	status.Rehearse(t, "auth-token-server-unreachable", func(problem.Problem) { undo() })
+	status.Rehearse(t, "auth-token-server-failing", func(problem.Problem) { undo() })
+
+	issueWith := func(key *ecdsa.PrivateKey) {
+		token := oidctest.Sign(t, key, "", "ES256", oidctest.Claims{"iss": "i", "aud": "s", "exp": time.Now().Add(time.Hour).Unix()})
+		realm.failWith(func(w http.ResponseWriter, _ *http.Request) { _, _ = fmt.Fprintf(w, `{"token": %q}`, token) })
+	}
+	rotated, _, _ := newCertificate(t, t.TempDir(), "rotated")
+	issueWith(rotated)
+	status.Rehearse(t, "auth-token-server-failing", func(p problem.Problem) {
+		require.Contains(t, p.Cause, "refuses the tokens")
+		issueWith(key)
+	})
 }
 
 func TestPullWithoutAScannerIsAProblem(t *testing.T) {

@@ -1,84 +1,133 @@
 package server
 
 import (
+	"cmp"
 	"context"
+	"crypto/x509"
+	"encoding/json"
 	"fmt"
+	"io"
 	"net/http"
+	"net/url"
+	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/httperr"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/certs"
 )
 
-var tokenServerDown = problem.Define("auth-token-server-unreachable", problem.Critical)
+var tokenServerFailing = problem.Define("auth-token-server-failing", problem.Critical)
 
-// tokenServerTimeout limits how long the status waits for the token server.
-const tokenServerTimeout = 4 * time.Second
+const (
+	// tokenServerTimeout limits how long the status waits for the token server.
+	tokenServerTimeout = 4 * time.Second
+	// maxTokenResponse limits the response of the token server, in bytes.
+	maxTokenResponse = 1 << 20
+)
 
-// tokenServer holds what the registry knows about the server in auth.token. Its failure causes no
-// error here: clients get a challenge as usual, and never return.
+// tokenServer watches the server in auth.token. Its failure causes no error here: clients get a
+// challenge as usual, and then stay away, or return with a token that looks forged.
 type tokenServer struct {
+	*config.Token
+	verify func(*http.Request, []api.Access) (user string, err error)
+	roots  []*x509.Certificate
+
 	accepted, refused atomic.Int64 // when a request was last accepted and refused, in Unix nanoseconds
+	isUsed            atomic.Bool  // a client has presented a bearer token
 	// wasReachable is true once the realm has answered this process. Only clients need to reach it,
 	// so a realm that has never answered proves nothing.
 	wasReachable atomic.Bool
 }
 
-func (t *tokenServer) record(err error) {
+func newTokenServer(section *config.Token, verify func(*http.Request, []api.Access) (string, error)) *tokenServer {
+	roots, _ := credentials.ReadCertificates(section.RootCertBundle) // The key is optional.
+	return &tokenServer{Token: section, verify: verify, roots: roots}
+}
+
+// authorize verifies a request, and records the result.
+func (t *tokenServer) authorize(r *http.Request, wanted []api.Access) (string, error) {
+	if strings.HasPrefix(r.Header.Get("Authorization"), "Bearer ") {
+		t.isUsed.Store(true)
+	}
+	user, err := t.verify(r, wanted)
 	if err == nil {
 		t.accepted.Store(time.Now().UnixNano())
 	} else {
 		t.refused.Store(time.Now().UnixNano())
 	}
+	return user, err
 }
 
-// tokenServerProblems reports a token server that has stopped answering, or whose certificates have
-// expired.
-func (s *Server) tokenServerProblems(ctx context.Context) ([]problem.Problem, error) {
-	section, t := s.config.Auth.Token, s.host.logins.tokenServer
-	if section == nil {
-		return nil, nil
-	}
+// problems reports why no login has succeeded for the period grace. It asks the server for an
+// anonymous token, which no client can have tampered with.
+func (t *tokenServer) problems(ctx context.Context, grace time.Duration) (list []problem.Problem) {
 	accepted := time.Unix(0, t.accepted.Load())
-	areLoginsFailing := t.refused.Load() > accepted.UnixNano() && time.Since(accepted) >= s.monitor.grace.issuer
-	var list []problem.Problem
+	areLoginsFailing := t.refused.Load() > accepted.UnixNano() && time.Since(accepted) >= grace
 	// Tokens without a certificate chain need only the key, so the expiry alone is not a problem.
-	if areLoginsFailing && section.JWKS == "" {
-		list = certs.ExpiredAuthorities("auth.token.rootcertbundle", s.host.logins.tokenRoots, accepted)
+	if areLoginsFailing && t.isUsed.Load() && t.JWKS == "" {
+		list = certs.ExpiredAuthorities("auth.token.rootcertbundle", t.roots, accepted)
 	}
 	wasReachable := t.wasReachable.Load()
-	if section.AutoRedirect || t.accepted.Load() == 0 || wasReachable && !areLoginsFailing {
-		return list, nil
+	if t.AutoRedirect || !t.isUsed.Load() || wasReachable && !areLoginsFailing {
+		return list
 	}
-	err := pingRealm(ctx, section.Realm)
-	if err == nil {
-		t.wasReachable.Store(true)
-	} else if wasReachable {
-		list = append(list, tokenServerDown.New("The token server no longer answers, so clients cannot log in: "+err.Error(),
-			"Start the server of auth.token.realm, or repair the network to it."))
+	token, err := t.requestToken(ctx)
+	if err != nil {
+		if wasReachable {
+			list = append(list, tokenServerFailing.New("The token server no longer answers, so clients cannot log in: "+err.Error(),
+				"Start the server of auth.token.realm, or repair the network to it."))
+		}
+		return list
 	}
-	return list, nil
+	t.wasReachable.Store(true)
+	if isJWT := strings.Count(token, ".") == 2; !isJWT || !areLoginsFailing {
+		return list
+	}
+	login := &http.Request{URL: new(url.URL), Header: http.Header{"Authorization": {"Bearer " + token}}}
+	if _, err := t.verify(login.WithContext(ctx), nil); err != nil {
+		list = append(list, tokenServerFailing.New("The registry refuses the tokens of its token server, so clients cannot log in.",
+			"Compare the clocks of both. If the server has a new key or name, update auth.token, and restart the registry."))
+	}
+	return list
 }
 
-// pingRealm returns an error unless a token server answers. A request without a login may well be
-// refused.
-func pingRealm(ctx context.Context, realm string) error {
+// requestToken returns an anonymous token, or "" if the server needs a login. It fails unless a
+// token server answers.
+func (t *tokenServer) requestToken(ctx context.Context) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, tokenServerTimeout)
 	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, realm, nil)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, t.Realm, nil)
 	if err != nil {
-		return httperr.WithoutURL(err)
+		return "", httperr.WithoutURL(err)
 	}
+	query := request.URL.Query()
+	query.Set("service", t.Service)
+	request.URL.RawQuery = query.Encode()
 	request.Close = true
 	response, err := http.DefaultTransport.RoundTrip(request)
 	if err != nil {
-		return err
+		return "", err
 	}
 	defer response.Body.Close()
 	if response.StatusCode >= http.StatusInternalServerError || response.StatusCode == http.StatusNotFound {
-		return fmt.Errorf("it responds with status %d", response.StatusCode)
+		return "", fmt.Errorf("it responds with status %d", response.StatusCode)
 	}
-	return nil
+	var body struct {
+		Token       string `json:"token"`
+		AccessToken string `json:"access_token"`
+	}
+	_ = json.NewDecoder(io.LimitReader(response.Body, maxTokenResponse)).Decode(&body) // A refusal has no token.
+	return cmp.Or(body.Token, body.AccessToken), nil
+}
+
+func (s *Server) tokenServerProblems(ctx context.Context) ([]problem.Problem, error) {
+	if t := s.host.logins.tokenServer; t != nil {
+		return t.problems(ctx, s.monitor.grace.issuer), nil
+	}
+	return nil, nil
 }

@@ -181,7 +181,7 @@ func (e *endpoint) deliver(body []byte) (finished bool) {
 			refusedSince = time.Now()
 		case status.blamesEvent() || time.Since(refusedSince) >= maxRetryTime:
 			e.onLoss()
-			e.log.Warn("dropped an event that the endpoint rejects", "error", err, "event", string(body))
+			e.log.Error("dropped an event that the endpoint rejects", "error", err, "event", string(body))
 			return true
 		}
 		pause := e.Backoff
