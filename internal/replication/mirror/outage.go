@@ -14,7 +14,7 @@ import (
 const (
 	// maxWitnesses is how many tags a Mirror remembers for testing its upstream.
 	maxWitnesses = 2
-	// doubtLifetime is how long after the last failure a doubt ends, unless a test has confirmed it.
+	// doubtLifetime is how long after the last failure an unconfirmed doubt ends.
 	doubtLifetime = 5 * time.Minute
 	// outageTestTimeout limits a test of upstream, so that the status does not wait for long.
 	outageTestTimeout = 4 * time.Second

@@ -91,7 +91,7 @@ func (c *Files) RenamedProblems() []problem.Problem {
 	return []problem.Problem{p.Dismissible(string(c.current.Leaf.RawSubject))}
 }
 
-// ClientAuthorityProblems reports that the CAs in http.tls.clientcas have all expired, or soon will.
+// ClientAuthorityProblems reports that all CAs in http.tls.clientcas have expired, or soon will.
 func ClientAuthorityProblems(cas []*x509.Certificate) []problem.Problem {
 	if len(cas) == 0 {
 		return nil
