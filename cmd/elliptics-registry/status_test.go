@@ -234,6 +234,21 @@ func TestProblemsOfMaintenance(t *testing.T) {
 	})
 }
 
+// A run that was interrupted has not checked everything, so it ends no problem of an earlier run.
+func TestIncompleteScrubEndsNoProblem(t *testing.T) {
+	t.Parallel()
+	site := newBucketSite(t, s3test.NewServer(t))
+	site.serve()
+	require.NoError(t, site.storage.SaveLastRun(t.Context(), backend.LastRun{Command: "scrub", Ended: time.Now().AddDate(0, -2, 0), Complete: true, Left: 1}))
+	for range 2 {
+		require.NoError(t, site.storage.SaveLastRun(t.Context(), backend.LastRun{Command: "scrub", Ended: time.Now()}))
+	}
+	registry := problemtest.Registry{URL: site.base}
+	registry.Rehearse(t, "maintenance-damage-left", func(problem.Problem) {
+		registry.Rehearse(t, "maintenance-overdue", func(problem.Problem) { site.run(0, "scrub") })
+	})
+}
+
 func TestOverdueScrubIsAProblem(t *testing.T) {
 	t.Parallel()
 	site := newBucketSite(t, s3test.NewServer(t))

@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"time"
@@ -15,7 +16,12 @@ type LastRun struct {
 	Complete bool          `json:"complete"`
 	Repaired int           `json:"repaired"`
 	Left     int           `json:"left"`
+	// Earlier is the previous run's UncheckedSince if this run was incomplete, and otherwise zero.
+	Earlier time.Time `json:"earlier,omitzero"`
 }
+
+// UncheckedSince returns the end of the last complete run or, without one, of the first run.
+func (r LastRun) UncheckedSince() time.Time { return cmp.Or(r.Earlier, r.Ended) }
 
 // commands lists the commands whose last run is recorded.
 var commands = []string{"fsck", "scrub"}
@@ -24,8 +30,20 @@ var commands = []string{"fsck", "scrub"}
 func lastRunKey(command string) string { return "lastrun:" + command }
 
 // SaveLastRun saves the last run of a command in the storage, so that every registry on that
-// storage can report it.
+// storage can report it. An incomplete run cannot show that earlier damage is gone, so it never
+// lowers the number of problems that are left.
 func (s *Storage) SaveLastRun(ctx context.Context, run LastRun) error {
+	if !run.Complete {
+		record, err := s.store.Read(ctx, lastRunKey(run.Command))
+		if err != nil {
+			return err
+		}
+		var previous LastRun
+		if record.Exists() && json.Unmarshal(record.Inline, &previous) == nil {
+			run.Left = max(run.Left, previous.Left)
+			run.Earlier = previous.UncheckedSince()
+		}
+	}
 	inline, err := json.Marshal(run)
 	if err != nil {
 		return err

@@ -157,7 +157,10 @@ func (n *registryMetrics) readChecks(ctx context.Context) ([]metrics.Check, erro
 	}
 	list := make([]metrics.Check, 0, len(runs))
 	for _, r := range runs {
-		list = append(list, metrics.Check{Command: r.Command, Ended: r.Ended, Took: r.Took, Complete: r.Complete, Repaired: r.Repaired, Left: r.Left})
+		list = append(list, metrics.Check{
+			Command: r.Command, Ended: r.Ended, Took: r.Took, Complete: r.Complete, Repaired: r.Repaired, Left: r.Left,
+			UncheckedSince: r.UncheckedSince(),
+		})
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()

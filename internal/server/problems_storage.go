@@ -109,8 +109,8 @@ func (s *Server) maintenanceProblems(ctx context.Context) (list []problem.Proble
 			list = append(list, damageLeft.New(fmt.Sprintf("Problems that the last %s could not repair: %d.", run.Command, run.Left),
 				fmt.Sprintf("Run %q, follow the advice in its report, and run it again.", run.Command)))
 		}
-		if time.Since(run.Ended) > maxCheckAge {
-			list = append(list, checkOverdue.New(fmt.Sprintf("The last %s was %s ago.", run.Command, problem.Elapsed(run.Ended)),
+		if time.Since(run.UncheckedSince) > maxCheckAge {
+			list = append(list, checkOverdue.New(fmt.Sprintf("No %s has checked everything for %s.", run.Command, problem.Elapsed(run.UncheckedSince)),
 				fmt.Sprintf("Run %q, and schedule it at least monthly.", run.Command)))
 		}
 	}

@@ -82,6 +82,7 @@ type Check struct {
 	Took           time.Duration
 	Complete       bool
 	Repaired, Left int
+	UncheckedSince time.Time // the end of the last complete run, or of the first run
 }
 
 // Request is a completed request.
