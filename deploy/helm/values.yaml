@@ -34,6 +34,7 @@ bucket:
   existingSecret: "" # a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
   credentials: "" # "aws" for the cloud role of serviceAccount, instead of a Secret
   restore: false # true: a registry whose volumes are all empty loads its images from the bucket
+  askowner: false # true: that recovery is refused while the previous registry still runs
   history: "" # how far back a restore can go; default: 7d
   local: "" # such as 200GiB, to keep the other layers only in the bucket; default: keep all
 

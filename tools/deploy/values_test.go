@@ -34,6 +34,7 @@ var changes = map[string]change{
 	"backup.schedule":              {value: "1 2 * * *", effect: `schedule: "1 2 * * *"`},
 	"backup.size":                  {value: "7Gi", effect: "storage: 7Gi"},
 	"backup.storageClassName":      {value: "slow", effect: "storageClassName: slow"},
+	"bucket.askowner":              {value: "true", effect: "askowner: true", needs: "bucket.url"},
 	"bucket.credentials":           {value: "aws", effect: "credentials: aws", needs: "bucket.url"},
 	"bucket.endpoint":              {value: "https://s3.example.com", effect: "endpoint: https://s3.example.com", needs: "bucket.url"},
 	"bucket.existingSecret":        {value: "keys", effect: `{"secretRef":{"name":"keys"}}`, needs: "bucket.url"},

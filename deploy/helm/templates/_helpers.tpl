@@ -70,6 +70,7 @@ templates therefore read such sections as in ($v.bucket).url, which tolerates a 
 {{- if $value -}}{{- $_ := set $bucket $key $value -}}{{- end -}}
 {{- end -}}
 {{- if $v.bucket.restore -}}{{- $_ := set $bucket "restore" true -}}{{- end -}}
+{{- if $v.bucket.askowner -}}{{- $_ := set $bucket "askowner" true -}}{{- end -}}
 {{- /* Without a volume, a push that the last round has not uploaded is lost. */ -}}
 {{- if not (include "registry.persistence" . | fromJson).enabled -}}{{- $_ := set $bucket "stoptimeout" "4m" -}}{{- end -}}
 {{- $_ := set $config "bucket" $bucket -}}
