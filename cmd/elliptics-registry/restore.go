@@ -159,6 +159,9 @@ func (f *restoreFlags) restore(t *bucketTool, b *layout.Bucket) error {
 		return err
 	}
 	f.printNextStep(t.text(), b, report)
+	if f.tokens && f.options.Choice != (restore.Choice{}) {
+		warnOfLaterTokens(t.cmd, tokenStore, report.Time)
+	}
 	if err := groups.CheckComplete(); err != nil {
 		fmt.Fprintf(t.cmd.ErrOrStderr(), "warning: %v; run \"scrub\" once all nodes answer\n", err)
 	}
@@ -166,6 +169,22 @@ func (f *restoreFlags) restore(t *bucketTool, b *layout.Bucket) error {
 		return cli.ProblemsError{Err: fmt.Errorf("the registry can be served, but %s could not be restored for the reasons above", cli.Plural(n, "item"))}
 	}
 	return nil
+}
+
+// warnOfLaterTokens names the tokens that are newer than the restored snapshot. They come from the
+// newest snapshot, so an intruder may have created them.
+func warnOfLaterTokens(cmd *cobra.Command, store *tokens.Store, taken time.Time) {
+	w := cli.PrintableLines(cmd.ErrOrStderr())
+	all, err := store.List(cmd.Context())
+	if err != nil {
+		fmt.Fprintf(w, "warning: cannot list the restored tokens: %v\n", err)
+	}
+	for _, t := range all {
+		// A token records only the second of its creation, so that second counts as later.
+		if !t.Created.Before(taken.Truncate(time.Second)) {
+			fmt.Fprintf(w, "warning: the token %s of %s was created after the snapshot, and stays valid; \"token revoke %[1]s\" revokes it\n", t.ID, t.For.Name)
+		}
+	}
 }
 
 // runRestore runs a restore with a progress bar.
