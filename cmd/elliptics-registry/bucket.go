@@ -118,8 +118,8 @@ func (t *bucketTool) backup() (*bucket.Backup, error) {
 	}
 	evict.Attach(t.store, b, nil)
 	return bucket.New(t.store, b, bucket.Options{
-		KeepInPlace: true,
-		Tokens:      tokens.New(t.storage.Store(), tokens.Options{}).Save, Exclusive: t.isAlone(), Logger: slog.Default(),
+		KeepInPlace: true, Command: true,
+		Tokens: tokens.New(t.storage.Store(), tokens.Options{}).Save, Exclusive: t.isAlone(), Logger: slog.Default(),
 	}), nil
 }
 
@@ -178,6 +178,12 @@ func (t *bucketTool) finish(s bucket.Status, good bool) error {
 // if another copy of the registry also writes to the bucket. It does not require the state "in
 // sync", because images that were pushed during a long sync may not be backed up yet.
 func (t *bucketTool) finishSync(s bucket.Status, err error) error {
+	if s.IsRolledBack() {
+		return t.finish(s, false)
+	}
+	if s.Standing == bucket.Behind {
+		printBucketStatus(t.text(), s)
+	}
 	if err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/crypto/bcrypt"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
@@ -51,7 +52,6 @@ func TestOlderDiskIsNotReady(t *testing.T) {
 	status := problemtest.Registry{URL: older.base}
 	status.Rehearse(t, "registry-outdated", func(found problem.Problem) {
 		require.Contains(t, found.Remedy, "--restore")
-		require.Contains(t, found.Remedy, "repeat any revocation")
 		require.Contains(t, older.run(0, "bucket claim"), "lacks: the images shop/app:2.0\n")
 	})
 	older.requireStatus("/readyz", http.StatusOK)
@@ -64,6 +64,74 @@ func TestOlderDiskIsNotReady(t *testing.T) {
 	older.requireImage("shop/app:2.0", second, "the second app")
 	older.requireImage("shop/app:1.0", fixed, "the fixed app")
 	older.requireStatus("/v2/shop/app/manifests/leak", http.StatusNotFound)
+}
+
+// loginStatus returns the HTTP status of a request with a token.
+func (s *bucketSite) loginStatus(token string) int {
+	r, err := http.NewRequestWithContext(s.t.Context(), http.MethodGet, s.base+"/v2/", nil)
+	require.NoError(s.t, err)
+	r.SetBasicAuth("robot", token)
+	resp, err := http.DefaultClient.Do(r)
+	require.NoError(s.t, err)
+	require.NoError(s.t, resp.Body.Close())
+	return resp.StatusCode
+}
+
+func TestOlderDiskLosesNoDecision(t *testing.T) {
+	t.Parallel()
+	fake := s3test.NewServer(t)
+	live, older, next := newBucketSite(t, fake), newBucketSite(t, fake), newRecoveringSite(t, fake)
+	leak := live.serve().image("shop/app", "leak", "anna", "a password", nil)
+	create := func(name string) string {
+		return strings.TrimSpace(runIn(t, live.dir, "token", "create", "--for", name).out)
+	}
+	revokedLater, revokedOnDisk, kept := create("robot:later"), create("robot:disk"), create("robot:kept")
+	live.run(0, "bucket sync")
+	live.stop()
+	require.NoError(t, os.CopyFS(filepath.Join(older.dir, "data"), os.DirFS(filepath.Join(live.dir, "data"))))
+	live.run(0, "token revoke "+revokedLater)
+	live.run(0, "bucket sync")
+
+	older.run(0, "token revoke "+revokedOnDisk)
+	older.run(0, "purge --yes shop/app@"+string(leak.Digest))
+	advice := older.run(cli.StatusProblems, "bucket sync")
+	commands := regexp.MustCompile(`"((?:token revoke|purge) [^"]+)"`).FindAllStringSubmatch(advice, -1)
+	require.Len(t, commands, 2, advice)
+
+	users := filepath.Join(older.dir, "htpasswd")
+	hash, err := bcrypt.GenerateFromPassword([]byte("secret"), bcrypt.MinCost)
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(users, append([]byte("anna:"), hash...), 0o600))
+	older.configure("bucket: {", "auth: {htpasswd: {realm: r, path: "+users+"}}\nbucket: {")
+	older.serve()
+	require.Equal(t, http.StatusUnauthorized, older.loginStatus(revokedLater))
+	require.Equal(t, http.StatusOK, older.loginStatus(kept))
+	older.stop()
+
+	next.serve() // This fails if the older disk has opened a second branch.
+	for _, command := range commands {
+		next.run(0, command[1])
+	}
+	next.requireStatus("/v2/shop/app/manifests/leak", http.StatusNotFound)
+	require.Equal(t, []string{"robot:kept"}, regexp.MustCompile(`robot:\w+`).FindAllString(next.run(0, "token list"), -1))
+}
+
+func TestGoingBackNamesLaterTokens(t *testing.T) {
+	t.Parallel()
+	fake := s3test.NewServer(t)
+	live := newBucketSite(t, fake)
+	live.serve().image("shop/app", "1.0", "anna", "the app", nil)
+	live.run(0, "token create --for robot:ci")
+	time.Sleep(time.Second) // A token records only the second of its creation.
+	var earlier bucket.Status
+	live.json(0, "bucket sync", &earlier)
+	live.stop()
+	live.run(0, "token create --for robot:intruder")
+	live.run(0, "bucket sync")
+
+	out := newBucketSite(t, fake).run(0, "restore s3://images/production --drill --tokens --snapshot "+earlier.Snapshot)
+	require.Contains(t, out, "of robot:intruder was created after the snapshot")
+	require.NotContains(t, out, "robot:ci")
 }
 
 func TestStagingCopyDoesNotTakeOver(t *testing.T) {

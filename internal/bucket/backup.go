@@ -55,6 +55,9 @@ type Options struct {
 	// Server means that this process serves the registry. It then checks at its start whether the
 	// registry is Behind, answers roll calls, and marks its orderly stop.
 	Server bool
+	// Command means that a command runs the backup in place of a server. It makes the same check at
+	// its start.
+	Command bool
 	// Tasks receives the outcome of each round and sweep, and Logger receives other messages. Both
 	// may be nil.
 	Tasks  *task.Runner
@@ -75,7 +78,7 @@ type Backup struct {
 	stopping chan struct{} // closed by Finish
 	status   atomic.Pointer[Status]
 
-	created      time.Time
+	created      time.Time   // zero if the process makes no check at its start
 	startChecked atomic.Bool // CheckStart has succeeded
 	wasBackedUp  atomic.Bool // Refresh has seen a complete snapshot
 	peersStop    atomic.Bool // another member has stopped together with this one
@@ -106,7 +109,7 @@ func New(store *images.Store, bucket *layout.Bucket, opt Options) *Backup {
 	}
 	b := &Backup{store: store, bucket: bucket, opt: opt, stopping: make(chan struct{}), partSize: defaultPartSize, maxResident: evict.MaxResident}
 	b.lease = lease.New(lease.Options{Duration: leaseDuration, Exclusive: opt.Exclusive, Holder: bucket.NewID(), Now: opt.Now})
-	if opt.Server {
+	if opt.Server || opt.Command {
 		b.created = opt.Now()
 	}
 	b.status.Store(&Status{URL: bucket.String(), State: StateStopped, Standing: Current})
@@ -120,9 +123,13 @@ func (b *Backup) Status() Status { return *b.status.Load() }
 func (b *Backup) Refresh(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, renewInterval)
 	defer cancel()
-	s, err := readStatus(ctx, b.store, b.opt.Now())
-	if err == nil {
-		err = b.noteEmptied(ctx, &s)
+	var hasBackup func() (bool, error)
+	if b.wasBackedUp.Load() {
+		hasBackup = backupIsKnown
+	}
+	s, err := readStatusWith(ctx, b.store, b.opt.Now(), hasBackup)
+	if s.Snapshot != "" {
+		b.wasBackedUp.Store(true)
 	}
 	if err != nil && s.Standing != Unfinished { // Keep the last figures, but report the failure.
 		s = b.Status()

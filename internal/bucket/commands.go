@@ -28,10 +28,12 @@ func Sync(ctx context.Context, store *images.Store, progress func(Status)) (Stat
 		if err != nil {
 			return s, err
 		}
-		if done, err := s.answers(s.sync, request); done {
+		// A registry that is Behind uploads nothing, but its round compares it with the bucket.
+		isComparing := s.Standing == Behind && s.sync.attempted < request
+		if done, err := s.answers(s.sync, request); done && !isComparing {
 			return s, err
 		}
-		if s.State != StateStopped {
+		if s.Running {
 			running = time.Now()
 		} else if time.Since(running) > 2*renewInterval {
 			// No process has run the backup for two lease renewal intervals. Any running process

@@ -40,6 +40,10 @@ type Difference struct {
 	// OwnTags are the tags that this registry has set since it was last backed up. They are listed
 	// only if the registry can no longer back them up.
 	OwnTags Sample `json:"own_tags"`
+	// Repeat holds the commands that repeat this registry's revocations, purges, and blocks, which
+	// a recovery from the branch would undo. Like OwnTags, it is listed only if the registry can no
+	// longer back them up.
+	Repeat Sample `json:"repeat"`
 	// Error is the reason why the branch cannot be compared.
 	Error string `json:"error,omitempty"`
 }
@@ -52,6 +56,10 @@ type Sample struct {
 
 func sampleOf(names []string, limit int) Sample {
 	slices.Sort(names)
+	return firstOf(names, limit)
+}
+
+func firstOf(names []string, limit int) Sample {
 	return Sample{Count: len(names), Names: slices.Clone(names[:min(len(names), limit)])}
 }
 
@@ -76,8 +84,20 @@ func (d Difference) String() string {
 		lacking = append(lacking, d.Decisions.String())
 	}
 	text := fmt.Sprintf("the branch %s has changes that this registry lacks: %s", d.Branch, strings.Join(lacking, "; "))
+	if len(lacking) == 0 {
+		text = fmt.Sprintf("the branch %s lacks changes of this registry", d.Branch)
+	}
 	if d.OwnTags.Count > 0 {
 		text += "; only this registry has the tags " + d.OwnTags.String()
+	}
+	return text
+}
+
+// quoteRepeat lists the commands in d.Repeat for a message.
+func (d Difference) quoteRepeat() string {
+	text := `"` + strings.Join(d.Repeat.Names, `", "`) + `"`
+	if more := d.Repeat.Count - len(d.Repeat.Names); more > 0 {
+		text += fmt.Sprintf(", and %d more that the log lists", more)
 	}
 	return text
 }
@@ -104,10 +124,15 @@ type comparison struct {
 	tags      []*statefile.Tag
 	manifests []*statefile.Manifest // without their contents
 	decisions []kinds.Decision
-	ownTags   []string
 	err       error
+
+	// ownTags and repeat hold what the rival lacks of the registry, as of ownVersion. They are set
+	// only if the rival would replace the registry.
+	ownTags, repeat []string
+	ownVersion      string
 }
 
+// isEmpty reports whether the registry lacks nothing.
 func (c *comparison) isEmpty() bool {
 	return c.err == nil && len(c.tags)+len(c.manifests)+len(c.decisions) == 0
 }
@@ -115,9 +140,10 @@ func (c *comparison) isEmpty() bool {
 // compare finds what the registry, whose state is s, lacks of a rival.
 func (b *Backup) compare(ctx context.Context, s *state.State, rival layout.Name) *comparison {
 	c := &comparison{rival: rival, read: b.opt.Now()}
-	c.err = b.readRival(ctx, c)
-	if c.err == nil && !s.MayWrite() {
-		c.ownTags, c.err = b.tagsSince(ctx, s.Synced.Time, c.tags)
+	if s.IsReplacedBy(rival) {
+		c.err = b.readBothWays(ctx, c, s.Synced.Time)
+	} else {
+		c.err = b.readRival(ctx, c, func(*layout.Line) {})
 	}
 	if c.err == nil {
 		c.err = b.keepLacking(ctx, c)
@@ -125,16 +151,50 @@ func (b *Backup) compare(ctx context.Context, s *state.State, rival layout.Name)
 	return c
 }
 
-// readRival fills c with all tags of its rival, and with the lacking manifests and decisions.
-func (b *Backup) readRival(ctx context.Context, c *comparison) error {
+// readBothWays is like readRival, but also finds what the rival lacks of a registry that is backed
+// up until the given time.
+func (b *Backup) readBothWays(ctx context.Context, c *comparison, backedUp time.Time) (err error) {
+	c.ownVersion, err = b.ownVersion(ctx)
+	if err != nil {
+		return err
+	}
+	undone, err := kinds.NewUndone(ctx, b.store, backedUp)
+	if err != nil {
+		return err
+	}
+	if err := b.readRival(ctx, c, undone.See); err != nil {
+		return err
+	}
+	c.repeat = undone.Commands()
+	c.ownTags, err = b.tagsSince(ctx, backedUp, c.tags)
+	return err
+}
+
+// ownVersion returns a text that changes with the registry's images, tokens, and blocks. Commands
+// can change them even while the registry is read-only.
+func (b *Backup) ownVersion(ctx context.Context) (string, error) {
+	fingerprint, err := b.fingerprint(ctx)
+	if err != nil {
+		return "", err
+	}
+	blocks, err := b.store.Blocks(ctx)
+	return fmt.Sprint(fingerprint, blocks), err
+}
+
+// readRival fills c with all tags of its rival, and with the lacking manifests and decisions. It
+// calls see concurrently for the lines that it reads, which include the tokens.
+func (b *Backup) readRival(ctx context.Context, c *comparison, see func(*layout.Line)) error {
 	snapshot, err := b.bucket.ReadSnapshot(ctx, c.rival)
 	if err != nil {
 		return err
 	}
-	parts := slices.DeleteFunc(snapshot.Parts, func(p layout.Part) bool { return p.Kind != "" && !kinds.HoldsDecisions(p.Kind) })
+	parts := slices.DeleteFunc(snapshot.Parts, func(p layout.Part) bool {
+		return p.Kind != "" && p.Kind != kinds.Tokens.Name && !kinds.HoldsDecisions(p.Kind)
+	})
 	var mu sync.Mutex
 	return b.bucket.Each(ctx, len(parts), func(ctx context.Context, i int) error {
 		return b.bucket.ReadPart(ctx, parts[i].Key, func(l *layout.Line) error {
+			see(l)
 			if d := kinds.DecisionOf(l); d != nil {
 				// Check a decision at once, because all findings together may not fit in memory.
 				lacking, err := d.IsLacking(ctx, b.store)
@@ -300,6 +360,7 @@ func (c *comparison) difference(s *state.State, limit int) Difference {
 	d.Tags = sampleOf(append(tags, c.untagged()...), limit)
 	d.Decisions = sampleOf(decisions, limit)
 	d.OwnTags = sampleOf(c.ownTags, limit)
+	d.Repeat = firstOf(c.repeat, limit)
 	return d
 }
 
@@ -313,19 +374,41 @@ func (p *publisher) compareRivals(ctx context.Context) {
 	p.comparisons = make(map[string]*comparison)
 	p.differences = nil
 	for _, rival := range s.Rivals(p.history) {
-		c := earlier[rival.Branch]
-		if c == nil || c.err != nil || c.rival != rival && p.opt.Now().Sub(c.read).Abs() >= rereadAfter {
-			c = p.compare(ctx, s, rival)
-		} else {
-			c.err = p.keepLacking(ctx, c)
-		}
-		p.comparisons[rival.Branch] = c
 		limit := maxSample
 		if len(p.differences) >= maxDetailed {
 			limit = 1
 		}
-		if !c.isEmpty() {
+		c := earlier[rival.Branch]
+		if p.isReusable(ctx, c, rival) {
+			c.err = p.keepLacking(ctx, c)
+		} else {
+			c = p.compare(ctx, s, rival)
+			for _, command := range c.repeat[min(len(c.repeat), limit):] {
+				p.opt.Logger.Warn("repeat a decision of this copy on the registry that replaces it", "command", command)
+			}
+		}
+		p.comparisons[rival.Branch] = c
+		if !c.isEmpty() || len(c.ownTags)+len(c.repeat) > 0 {
 			p.differences = append(p.differences, c.difference(s, limit))
 		}
+		if !s.Behind {
+			continue
+		}
+		// After a failure, the next round tries again.
+		if changed, _ := p.withholdTokens(ctx, s, c); changed {
+			_ = p.save(ctx)
+		}
 	}
+}
+
+// isReusable reports whether an earlier comparison, which may be nil, can stand for a new one.
+func (p *publisher) isReusable(ctx context.Context, c *comparison, rival layout.Name) bool {
+	if c == nil || c.err != nil || c.rival != rival && p.opt.Now().Sub(c.read).Abs() >= rereadAfter {
+		return false
+	}
+	if !p.state.Value.IsReplacedBy(rival) {
+		return c.ownVersion == ""
+	}
+	version, err := p.ownVersion(ctx)
+	return err == nil && version == c.ownVersion
 }

@@ -102,7 +102,7 @@ var plantedBugs = []struct{ name, file, old, new string }{
 	{"a recovery counts as a survey despite a sweep", "recovery.go", "!slices.Equal(sweeps, loaded.Sweeps)", "!BUG && OLD"},
 	{"a recovery accepts a lost blob", "restore/recover.go", "source.absent[d] {", "!BUG && OLD"},
 	{"a recovery accepts a damaged part", "restore/recover.go", "source.unreadable != nil", "!BUG && OLD"},
-	{"an empty registry is served in place of its backup", "restoring.go", "err != nil || len(entries) == 0", "OLD || BUG"},
+	{"an empty registry is served in place of its backup", "restoring.go", "len(entries) > 0", "!BUG && OLD"},
 }
 
 // Without -sim.planted, this test only checks that the planted bugs still apply to the source code.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
@@ -38,7 +39,7 @@ func (b *Backup) Problems(started time.Time, isStarting bool) (list []problem.Pr
 	case s.Standing == Behind, s.Standing == Empty, s.Standing == Unfinished:
 		// StandingProblems has reported the cause.
 	case s.State == StateSuperseded:
-		list = append(list, backupSuperseded.New(subject+" belongs to another registry, so pushes fail"+describeDifferences(s), s.ReadOnly))
+		list = append(list, backupSuperseded.New(subject+" belongs to another registry, so pushes fail"+describeDifferences(s), s.ReadOnly+"."+repeatAdvice(s)))
 	case s.State == StateAttention:
 		list = append(list, backupAttention.New(subject+" needs attention: "+problem.Examples(s.Advice()),
 			`Fix these items. "bucket status" lists all of them, and "bucket sync" checks them again.`))
@@ -66,7 +67,7 @@ func (s Status) StandingProblems(recoveryAdvice string) (list []problem.Problem)
 			"Mount the old disks if they still exist. "+recoveryAdvice)}
 	case Behind:
 		cause := "The backup in " + s.URL + " is newer than this registry, so pushes fail" + describeDifferences(s)
-		remedy := recoveryAdvice + lostDecisions(s) + ` To keep this copy instead, run "bucket claim".`
+		remedy := recoveryAdvice + repeatAdvice(s) + ` To keep this copy instead, run "bucket claim".`
 		if slices.ContainsFunc(s.Differences, func(d Difference) bool { return d.OwnTags.Count > 0 }) {
 			remedy = `First save the images that only this registry has with "export", and import them after the recovery. ` + remedy
 		}
@@ -80,14 +81,35 @@ func (s Status) StandingProblems(recoveryAdvice string) (list []problem.Problem)
 	return list
 }
 
-// lostDecisions warns that a recovery undoes the decisions that this copy could not back up. The
-// comparison with the bucket does not list them.
-func lostDecisions(s Status) string {
+// maxQuoted limits the bytes of the commands in a remedy, which would otherwise be truncated.
+const maxQuoted = 350
+
+// repeatAdvice returns the sentences that keep a recovery from undoing the decisions that this copy
+// could not back up. Each begins with a space.
+func repeatAdvice(s Status) (advice string) {
+	isCompared := len(s.Differences) > 0 || s.Standing != Behind
+	var quoted []string
+	for _, d := range s.Differences {
+		isCompared = isCompared && d.Error == ""
+		if d.Repeat.Count > 0 {
+			quoted = append(quoted, d.quoteRepeat())
+		}
+	}
+	commands := strings.Join(quoted, ", ")
+	if len(commands) > maxQuoted {
+		commands = `first save the commands that "bucket status" lists here`
+	}
+	if commands != "" {
+		advice = " The backup lacks decisions of this copy, so repeat them on the registry that replaces it: " + commands + "."
+	}
+	if isCompared {
+		return advice
+	}
 	since := "since its last backup"
 	if !s.Synced.IsZero() {
 		since = "since " + s.Synced.UTC().Format(time.RFC3339)
 	}
-	return " Afterwards, repeat any revocation, purge, or block that you have made on this copy " + since + "."
+	return advice + " Afterwards, repeat any revocation, purge, or block that you have made on this copy " + since + "."
 }
 
 // describeDifferences returns the end of a sentence that says what each copy has that the other

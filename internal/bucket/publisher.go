@@ -326,7 +326,7 @@ func (p *publisher) observe(ctx context.Context) error {
 		p.forget()
 		return errBehind
 	case s.Behind: // The registry has moved to another prefix, or the newer snapshots are gone.
-		s.Behind = false
+		s.CatchUp()
 	case s.IsShared(h):
 		p.opt.Logger.Warn("another copy of this registry has written to the bucket; continuing on a new branch", "branch", s.Branch)
 		s.StartBranch(newBranch(p.bucket), h)

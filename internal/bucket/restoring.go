@@ -43,31 +43,31 @@ var ErrUnchecked = errors.New("cannot check whether the bucket holds a backup")
 // s3.ErrUnavailable if a retry may help, and with ErrUnchecked otherwise. The bucket may be nil.
 func CheckUnused(ctx context.Context, store *images.Store, b *layout.Bucket) error {
 	saved, err := state.Load(ctx, store)
-	if err == nil && saved.Value.Restore != nil {
-		err = unfinishedRestore(&saved.Value)
-	}
-	if err != nil || b == nil {
+	if err != nil {
 		return err
 	}
-	if s := &saved.Value; s.ID != "" && s.URL != b.String() {
-		return checkChangedURL(ctx, store, b, s)
+	e := evidence{State: &saved.Value}
+	if b != nil {
+		e.hasBackup = func() (bool, error) { return holdsBackup(ctx, b) }
 	}
-	if isNew, err := IsNew(ctx, store); err != nil || !isNew {
-		return err
+	standing, err := judge(ctx, store, e)
+	switch {
+	case standing == Unfinished:
+		return unfinishedRestore(e.State)
+	case standing == Empty:
+		return ErrUsed
+	case err == nil && b != nil && e.ID != "" && e.URL != b.String():
+		return checkChangedURL(ctx, store, b, e.State)
 	}
+	return err
+}
+
+func holdsBackup(ctx context.Context, b *layout.Bucket) (bool, error) {
 	entries, err := b.Entries(ctx)
 	if err != nil && !errors.Is(err, s3.ErrUnavailable) {
-		return fmt.Errorf("this registry is empty, and %w: %w", ErrUnchecked, err)
+		err = fmt.Errorf("this registry is empty, and %w: %w", ErrUnchecked, err)
 	}
-	if err != nil || len(entries) == 0 {
-		return err
-	}
-	// Check the store again, because the snapshots may be this registry's own: another member of
-	// its cluster may have written the first snapshot since the check above.
-	if isNew, err := IsNew(ctx, store); err != nil || !isNew {
-		return err
-	}
-	return ErrUsed
+	return len(entries) > 0, err
 }
 
 // checkChangedURL fails if a registry without repositories has been switched to a bucket URL that
@@ -93,14 +93,14 @@ func checkChangedURL(ctx context.Context, store *images.Store, b *layout.Bucket,
 // store is new. It fails with ErrNotEmpty for any other store.
 func (b *Backup) Restoring(ctx context.Context) (*state.Restore, error) {
 	saved, err := state.Load(ctx, b.store)
-	if err != nil || saved.Value.Restore != nil {
-		return saved.Value.Restore, err
+	if err != nil {
+		return nil, err
 	}
-	isNew, err := IsNew(ctx, b.store)
-	if err == nil && !isNew {
+	standing, err := judge(ctx, b.store, evidence{State: &saved.Value, hasBackup: backupIsKnown})
+	if err == nil && standing != Empty && standing != Unfinished {
 		err = ErrNotEmpty
 	}
-	return nil, err
+	return saved.Value.Restore, err
 }
 
 // BeginRestore marks the store as incomplete, until FinishRestore or FinishRecovery succeeds. The

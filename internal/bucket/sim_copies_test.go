@@ -4,18 +4,23 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/restore"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 )
@@ -33,6 +38,9 @@ func init() {
 	add("an older disk claims", scenario.olderDiskClaims)
 	add("an older disk lacks nothing", scenario.olderDiskLacksNothing)
 	add("an older disk lacks an untagged image", scenario.olderDiskLacksUntagged)
+	add("a command runs on an older disk", scenario.commandOnOlderDisk)
+	add("a replaced server has purged a layer", scenario.replacedServerPurgedLayer)
+	add("a replaced server withholds tokens", scenario.replacedServerWithholds)
 	add("a restore chooses between two registries", scenario.restoreChooses)
 	add("a later unblock counts", scenario.laterUnblockCounts)
 	add("a staging copy takes over", scenario.stagingTakesOver)
@@ -56,8 +64,17 @@ func init() {
 		{"an outdated tag counts as current", "compare.go", "case own[0].Set.Before(theirs.Set):", "case own[0].Set.Before(theirs.Set): if BUG { return false, nil };"},
 		{"an untagged image is hidden", "compare.go", "m := l.Manifest; m != nil", "OLD && !BUG"},
 		{"a restore hides the other registry", "commands.go", "len(open) > 1", "!BUG && OLD"},
-		{"the advice ignores the last pushes", "compare.go", "c.err == nil && !s.MayWrite()", "!BUG && OLD"},
-		{"an emptied store is served", "standing.go", "if isNew {", "if isNew && !BUG {"},
+		{"the advice ignores the last pushes", "compare.go", "b.tagsSince(ctx, backedUp, c.tags)", "OLD; if BUG { c.ownTags = nil }"},
+		{"the advice ignores the last revocations", "../images/kinds/undone.go", "u.revoked[id]; ok", "OLD && !BUG"},
+		{"the advice ignores the last purges", "../images/kinds/undone.go", "!ok || when.Before(pushed)", "BUG || OLD"},
+		{"the advice ignores a purged layer", "../images/kinds/undone.go", "range m.Blobs {", "OLD if BUG { break };"},
+		{"the advice ignores the last blocks", "../images/kinds/undone.go", "!b.Since.Before(backedUp)", "!BUG && OLD"},
+		{"the advice ignores a decision after the start", "compare.go", "version == c.ownVersion", "(BUG || OLD)"},
+		{"an outdated copy accepts a revoked token", "standing.go", "s.Withheld.With(ids)", "OLD; if BUG { s.Withheld = state.Withheld{} }"},
+		{"an outdated copy accepts a token that is revoked later", "compare.go", "if !s.Behind {", "if BUG || !s.Behind {"},
+		{"a claim keeps refusing tokens", "state/state.go", "s.Withheld = Withheld{}", "if !BUG { OLD }"},
+		{"a command opens a second branch", "backup.go", "|| opt.Command", "|| !BUG && opt.Command"},
+		{"an emptied store is served", "backup.go", "if b.wasBackedUp.Load() {", "if !BUG && b.wasBackedUp.Load() {"},
 		{"the owner ignores a roll call", "presence.go", "!p.opt.Server ||", "BUG || OLD"},
 		{"an answer is forgotten", "presence.go", "saved.Value.AnsweredFrom != b.bucket.String()", "BUG || OLD"},
 		{"an orderly stop leaves no mark", "presence.go", "!l.isStopping() ||", "BUG || OLD"},
@@ -135,24 +152,86 @@ func (s simServer) claimAgain(apply bool) bucket.Status {
 	return s.backUp()
 }
 
-// decide revokes a token, purges an image, and blocks another one.
-func (s simServer) decide(token string, secret *simImage) {
-	s.advance(time.Minute)
-	require.NoError(s.t, s.revoke(s.t.Context(), token))
-	s.purgeImage(secret)
-	require.NoError(s.t, s.r.clients.Block(s.t.Context(), fixtureBlock))
+// decision names a token to revoke, an image to purge, and an image to block.
+type decision struct {
+	token  string
+	secret *simImage
+	block  string
 }
 
-// decisions counts how many of the three decisions of decide are in force.
-func (s simServer) decisions(token string, secret *simImage) (n int) {
+// prepare creates the token and the secret image of a decision.
+func (s simServer) prepare(secret *simImage, tags ...string) decision {
+	s.push(s.r, "app", secret, tags...)
+	token := s.createToken()
+	return decision{token, secret, "docker.io/library/alpine:" + token}
+}
+
+func (s simServer) decide(d decision) {
+	s.advance(time.Minute)
+	require.NoError(s.t, s.revoke(s.t.Context(), d.token))
+	s.purgeImage(d.secret)
+	require.NoError(s.t, s.r.clients.Block(s.t.Context(), images.Block{Image: d.block}))
+}
+
+// inForce counts how many of the three parts of a decision hold.
+func (s simServer) inForce(d decision) (n int) {
 	blocks, err := s.r.clients.Blocks(s.t.Context())
 	require.NoError(s.t, err)
-	for _, holds := range []bool{!s.hasToken(token), !s.has(s.r.clients, secret.Digest) && s.isPurged(s.r.clients, secret.Digest), len(blocks) > 0} {
+	isBlocked := slices.ContainsFunc(blocks, func(b images.Block) bool { return b.Image == d.block })
+	isPurged := !s.has(s.r.clients, d.secret.Digest) && s.isPurged(s.r.clients, d.secret.Digest)
+	for _, holds := range []bool{!s.hasToken(d.token), isPurged, isBlocked} {
 		if holds {
 			n++
 		}
 	}
 	return n
+}
+
+func (s simServer) refresh() bucket.Status {
+	require.NoError(s.t, s.p.backup.Refresh(s.t.Context()))
+	return s.p.backup.Status()
+}
+
+// accepts reports whether a client can log in with a token.
+func (s simServer) accepts(token string) bool {
+	s.refresh()
+	return s.hasToken(token) && !s.p.backup.Withholds(token)
+}
+
+// remedy returns the advice for an outdated or empty copy.
+func (s simServer) remedy() string {
+	problems := s.refresh().StandingProblems("Recover.")
+	s.check(len(problems) == 1, "an outdated or empty copy presents itself as current")
+	return problems[0].Remedy
+}
+
+var advisedCommand = regexp.MustCompile(`"(token revoke|purge --yes|mirror block) ([^"]+)"`)
+
+// repeat runs the commands of a remedy that repeat decisions. Each of them must succeed.
+func (s simServer) repeat(remedy string) {
+	ctx := s.clientContext(s.r)
+	for _, m := range advisedCommand.FindAllStringSubmatch(remedy, -1) {
+		var err error
+		switch m[1] {
+		case "token revoke":
+			_, err = s.tokens.Revoke(ctx, m[2])
+		case "purge --yes":
+			repository, d, _ := strings.Cut(m[2], "@")
+			_, err = gc.New(s.r.clients, gc.Options{}).Purge(ctx, gc.Purge{Repository: repository, Digest: digest.Digest(d), By: images.ByPurge})
+		default:
+			err = s.r.clients.Block(ctx, images.Block{Image: m[2]})
+		}
+		if err != nil {
+			s.failf("the advised command %s fails: %v", m[0], err)
+		}
+	}
+}
+
+// mount replaces the storage under the running server.
+func (s simServer) mount(disk simDisk) {
+	s.r.Mu.Lock()
+	defer s.r.Mu.Unlock()
+	s.r.Records[1] = disk.Records[1]
 }
 
 // recoverServer starts a server with --restore on a new disk.
@@ -174,50 +253,97 @@ func lackingTags(status bucket.Status) (names []string) {
 	return names
 }
 
-// simulateCopies lets an older disk, or a server that was replaced, return after a random history.
-// The operator then takes one of the two remedies of the advice.
-func simulateCopies(c scenario) {
-	live, secret := c.serve(c.r), c.images[4]
-	changes := func(s simServer, most int) {
-		for range c.rand.IntN(most + 1) {
-			c.advance(time.Second)
-			c.push(s.r, pick(c.sim, simRepositories), pick(c.sim, c.images[:4]), pick(c.sim, simTags))
-			if c.chance(25) {
-				c.deleteImage(s.r, pick(c.sim, simRepositories), pick(c.sim, c.images[:4]).Digest)
-			}
+// changeRandomly makes up to most pushes, and some deletions. It spares the secret images.
+func (s simServer) changeRandomly(most int) {
+	for range s.rand.IntN(most + 1) {
+		s.advance(time.Second)
+		s.push(s.r, pick(s.sim, simRepositories), pick(s.sim, s.images[:4]), pick(s.sim, simTags))
+		if s.chance(25) {
+			s.deleteImage(s.r, pick(s.sim, simRepositories), pick(s.sim, s.images[:4]).Digest)
 		}
 	}
-	changes(live, 4)
-	c.push(live.r, "app", secret)
-	token := live.createToken()
+}
+
+// meetAccident may start a staging copy, or empty the storage of a server that is backed up. It
+// follows the advice, and returns the server that then is the registry.
+func (s simServer) meetAccident() simServer {
+	want, next := s.read(s.r.clients), s
+	switch s.rand.IntN(5) {
+	case 0:
+		staging := s.askingRecovery(func() { s.rounds(s.begin("round", s.p)) })
+		_, err := staging.attempt()
+		s.check(errors.Is(err, bucket.ErrOwnerRuns), "a staging copy takes over from a running registry")
+	case 1:
+		staging := s.recoverServer()
+		staging.changeRandomly(3)
+		staging.backUp()
+		s.check(s.backUp().Standing == bucket.Superseded, "a running server does not stay ready")
+		if len(s.claimAgain(false).Differences) > 0 {
+			_, err := s.p.backup.Drop(s.begin("drop", s.p), bucket.Drop{Branch: staging.refresh().Branch, AfterFork: true})
+			require.NoError(s.t, err)
+		}
+		s.stop(staging.r)
+	case 2:
+		s.refresh()
+		s.mount(s.newDisk())
+		s.rounds(s.begin("round", s.p))
+		s.check(strings.Contains(s.remedy(), "Recover."), "an emptied store is not told to recover")
+		s.stop(s.r)
+		next = s.recoverServer()
+	}
+	s.check(next.backUp().Standing == bucket.Current && maps.Equal(s.read(next.r.clients), want), "an accident changes the registry")
+	return next
+}
+
+// simulateCopies lets an older disk, or a server that was replaced, return after a random history.
+// That copy may have made decisions of its own. The operator then takes one of the two remedies of
+// the advice.
+func simulateCopies(c scenario) {
+	live := c.serve(c.r)
+	live.changeRandomly(4)
+	later, own := live.prepare(c.images[4]), live.prepare(c.images[5])
 	live.backUp()
+	live = live.meetAccident()
 	disk, wasReplaced := live.r.clone(), c.chance(50)
+	decidesBeforeCrash := wasReplaced && c.chance(60)
 	if wasReplaced {
-		changes(live, 2) // The server crashes before it has backed up these changes.
+		live.changeRandomly(2) // The server crashes before it has backed up these changes.
+		if decidesBeforeCrash {
+			live.decide(own)
+		}
 		disk = live.r.clone()
 		c.stop(live.r)
 		live = c.recoverServer()
 	}
-	changes(live, 4)
-	live.decide(token, secret)
+	live.changeRandomly(4)
+	live.decide(later)
 	live.backUp()
 	backedUp := c.read(live.r.clients)
 	c.stop(live.r)
 
 	old := c.serve(c.start(disk))
+	c.check(!old.accepts(later.token), "an outdated copy accepts a token that the bucket has revoked")
 	c.check(old.backUp().Standing == bucket.Behind, "an outdated copy presents itself as current")
+	if !decidesBeforeCrash {
+		c.check(old.accepts(own.token), "an outdated copy refuses a valid token")
+		old.decide(own)
+		old.rounds(c.begin("round", old.p))
+	}
 	if c.chance(50) {
+		remedy := old.remedy()
 		c.stop(old.r)
 		recovered := c.recoverServer()
 		c.check(maps.Equal(c.read(recovered.r.clients), backedUp), "the advised recovery loses images")
-		c.check(recovered.decisions(token, secret) == 3, "the advised recovery undoes a decision")
+		recovered.repeat(remedy)
+		c.check(recovered.inForce(later) == 3, "the advised recovery undoes a decision")
+		c.check(recovered.inForce(own) == 3, "the advised recovery undoes a decision of the outdated copy")
 		return
 	}
 	status := old.claimAgain(false)
 	if strings.Contains(strings.Join(status.Advice(), " "), `"bucket claim --apply"`) {
 		status = old.claimAgain(true)
 	}
-	c.check(old.decisions(token, secret) == 3, "a decision is undone although the advice was followed")
+	c.check(old.inForce(later) == 3 && old.inForce(own) == 3, "a decision is undone although the advice was followed")
 	served := c.read(old.r.clients)
 	for name, d := range backedUp {
 		repository, _, isTag := strings.Cut(name, ":")
@@ -232,16 +358,15 @@ func simulateCopies(c scenario) {
 }
 
 func (c scenario) olderDiskClaims() {
-	live, secret := c.serve(c.r), c.images[4]
+	live := c.serve(c.r)
 	c.push(c.r, "app", c.images[0], "stable")
-	c.push(c.r, "app", secret, "leak")
-	token := live.createToken()
+	leak := live.prepare(c.images[4], "leak")
 	live.backUp()
 	c.advance(time.Minute)
 	disk := c.start(c.r.clone())
 	c.push(disk, "team/web", c.images[1], "latest")
 	c.push(c.r, "app", c.images[2], "stable")
-	live.decide(token, secret)
+	live.decide(leak)
 	live.backUp()
 	c.stop(c.r)
 
@@ -253,13 +378,13 @@ func (c scenario) olderDiskClaims() {
 	c.check(slices.Equal(status.Differences[0].OwnTags.Names, []string{"team/web:latest"}), "the advice omits a tag that only the disk has")
 
 	status = old.claimAgain(false)
-	c.check(status.Standing == bucket.Current && old.decisions(token, secret) == 3, "a claim on an older disk undoes a decision")
+	c.check(status.Standing == bucket.Current && old.inForce(leak) == 3, "a claim on an older disk undoes a decision")
 	c.check(slices.Equal(lackingTags(status), []string{"app:stable"}), "a claim hides a tag")
 	require.Zero(c.t, status.Differences[0].Decisions.Count, status.Advice())
 	c.stop(old.r)
 
 	next := c.recoverServer()
-	c.check(next.decisions(token, secret) == 3, "a recovery after a claim undoes a decision")
+	c.check(next.inForce(leak) == 3, "a recovery after a claim undoes a decision")
 	c.check(len(lackingTags(next.backUp())) == 1, "a recovery hides a tag that a claim has left behind")
 	c.push(next.r, "app", c.images[2], "stable")
 	require.Empty(c.t, next.backUp().Differences)
@@ -294,17 +419,63 @@ func (c scenario) olderDiskLacksUntagged() {
 	require.Empty(c.t, old.backUp().Differences, "a later deletion counts")
 }
 
-func (c scenario) restoreChooses() {
-	first, secret := c.serve(c.r), c.images[4]
-	c.push(c.r, "app", secret, "leak")
+func (c scenario) commandOnOlderDisk() {
+	live := c.serve(c.r)
+	live.backUp()
+	disk := c.r.clone()
+	c.push(c.r, "app", c.images[0], "stable")
+	live.backUp()
+	c.stop(c.r)
+
+	r := c.start(disk)
+	command := bucket.NewProcess(bucket.New(r.clients, c.layout(r), bucket.Options{Command: true, Now: c.clock}))
+	status, err := command.Round(c.begin("round", r.processes[0]), true)
+	require.NoError(c.t, err)
+	c.check(status.IsRolledBack() && len(c.history().Open()) == 1, "a command on an older disk opens a second branch")
+}
+
+func (c scenario) replacedServerPurgedLayer() {
+	old, im := c.serve(c.r), c.images[0]
+	c.push(c.r, "app", im, "stable")
+	old.backUp()
+	c.deleteImage(c.r, "app", im.Digest)
+	command := fmt.Sprintf(`"purge --yes app@%s"`, im.needs[1])
+	old.repeat(command)
+
+	c.recoverServer().backUp()
+	advice := strings.Join(old.backUp().Advice(), "\n")
+	c.check(strings.Contains(advice, command), "the advice omits the purge of a layer")
+}
+
+func (c scenario) replacedServerWithholds() {
+	first := c.serve(c.r)
 	token := first.createToken()
+	first.backUp()
+	second := c.recoverServer()
+	c.push(second.r, "app", c.images[0], "stable")
+	second.backUp()
+
+	old := c.serve(c.r)
+	old.backUp()
+	require.True(c.t, old.accepts(token))
+	require.NoError(c.t, second.revoke(c.t.Context(), token))
+	second.backUp()
+	old.backUp()
+	c.check(!c.serve(c.r).accepts(token), "an outdated copy accepts a token that was revoked after its start")
+	old.claimAgain(false)
+	c.check(old.accepts(token), "a claim applies the revocation of a staging copy")
+}
+
+func (c scenario) restoreChooses() {
+	first := c.serve(c.r)
+	leak := first.prepare(c.images[4], "leak")
 	first.backUp()
 	disk := c.r.clone()
 	first.backUp()
 	second := c.serve(c.start(disk))
 	chosen := second.backUp().Branch
 	c.push(first.r, "app", c.images[0], "stable")
-	first.decide(token, secret)
+	first.decide(leak)
 	first.backUp()
 	c.stop(first.r)
 	c.stop(second.r)
@@ -317,7 +488,7 @@ func (c scenario) restoreChooses() {
 	restored := c.serve(c.start(rec.loader.clone()))
 	c.check(slices.Equal(lackingTags(restored.backUp()), []string{"app:stable"}), "a restore hides the tags of the other registry")
 	restored.claimAgain(true)
-	c.check(restored.decisions(token, secret) == 3, "a restore hides the decisions of the other registry")
+	c.check(restored.inForce(leak) == 3, "a restore hides the decisions of the other registry")
 }
 
 func (c scenario) laterUnblockCounts() {
@@ -336,22 +507,21 @@ func (c scenario) laterUnblockCounts() {
 }
 
 func (c scenario) stagingTakesOver() {
-	production, secret := c.serve(c.r), c.images[4]
-	c.push(c.r, "app", secret, "stable")
-	token := production.createToken()
+	production := c.serve(c.r)
+	leak := production.prepare(c.images[4], "stable")
 	production.backUp()
 	staging := c.recoverServer()
-	staging.decide(token, secret)
+	staging.decide(leak)
 	staging.backUp()
 
 	c.check(production.backUp().Standing == bucket.Superseded, "a running server does not stay ready")
 	production = c.serve(c.r)
 	c.check(production.backUp().Standing == bucket.Superseded, "a superseded server does not stay ready across a restart")
 	status := production.claimAgain(false)
-	c.check(production.decisions(token, secret) == 0, "the decisions of a staging copy are applied silently")
+	c.check(production.inForce(leak) == 0, "the decisions of a staging copy are applied silently")
 	c.check(len(status.Differences) == 1 && status.Differences[0].LeftBehind, "the decisions of another branch are hidden")
 	status = production.claimAgain(true)
-	require.Equal(c.t, 3, production.decisions(token, secret))
+	require.Equal(c.t, 3, production.inForce(leak))
 	require.Empty(c.t, status.Differences)
 }
 
@@ -422,21 +592,12 @@ func (c scenario) emptiedStore() {
 	server := c.serve(c.r)
 	c.push(c.r, "app", c.images[0], "stable")
 	server.backUp()
-	standing := func() bucket.Standing {
-		require.NoError(c.t, server.p.backup.Refresh(c.t.Context()))
-		return server.p.backup.Status().Standing
-	}
-	require.Equal(c.t, bucket.Current, standing())
+	require.Equal(c.t, bucket.Current, server.refresh().Standing)
 	disk := c.r.clone()
-	mount := func(from simDisk) {
-		c.r.Mu.Lock()
-		defer c.r.Mu.Unlock()
-		c.r.Records[1] = from.Records[1]
-	}
-	mount(c.newDisk())
-	c.check(standing() == bucket.Empty, "an emptied store is served")
-	mount(disk)
-	require.Equal(c.t, bucket.Current, standing())
+	server.mount(c.newDisk())
+	c.check(server.refresh().Standing == bucket.Empty, "an emptied store is served")
+	server.mount(disk)
+	require.Equal(c.t, bucket.Current, server.refresh().Standing)
 }
 
 func (c scenario) findingsMoveForward() {
@@ -506,4 +667,30 @@ func TestDifferenceCountsWhatItOmits(t *testing.T) {
 	require.Len(t, status.Differences, 1)
 	require.Equal(t, 12, status.Differences[0].Tags.Count)
 	require.Contains(t, status.Differences[0].String(), "app:build7, and 2 more")
+}
+
+func TestLogListsTheCommandsThatTheAdviceOmits(t *testing.T) {
+	c := newScenario(t)
+	old := c.serve(c.r)
+	var ids []string
+	for range 12 {
+		ids = append(ids, old.createToken())
+	}
+	old.backUp()
+	c.recoverServer().backUp()
+	for _, id := range append(ids, old.createToken()) { // The backup lacks the last token.
+		c.advance(time.Second)
+		require.NoError(t, old.revoke(t.Context(), id))
+	}
+	var log strings.Builder
+	opt := bucket.Options{Logger: slog.New(slog.NewTextHandler(&log, nil)), Now: c.clock}
+	status, err := bucket.NewProcess(bucket.New(c.r.clients, c.layout(c.r), opt)).Round(c.begin("round", old.p), true)
+	require.NoError(t, err)
+	advice := strings.Join(status.Advice(), "\n")
+	require.Contains(t, advice, ids[9]+`", and 2 more that the log lists`)
+	for _, id := range ids {
+		require.Contains(t, advice+log.String(), "token revoke "+id)
+	}
+	status.Standing = bucket.Behind
+	require.Contains(t, status.StandingProblems("Recover.")[0].Remedy, `the commands that "bucket status" lists`)
 }

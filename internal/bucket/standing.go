@@ -28,28 +28,63 @@ const (
 	// Behind means that the registry found changes in the bucket that it lacked when it started. It
 	// is read-only and not ready.
 	Behind Standing = "behind"
-	// Empty means that the storage was emptied under a process that had seen it backed up.
+	// Empty means that the storage is new or was emptied, although the bucket holds a backup.
 	// Unfinished means that a restore has begun to fill the storage. The registry serves nothing in
 	// either case.
 	Empty      Standing = "empty"
 	Unfinished Standing = "unfinished"
 )
 
-// standingOf returns the standing that a registry's records show. Only a running process can know
-// that the standing is Empty; see Backup.Refresh.
-func standingOf(s *state.State, r *report) Standing {
-	switch {
-	case s.Restore != nil:
-		return Unfinished
-	case s.Behind:
-		return Behind
-	case s.SupersededBy != "":
-		return Superseded
-	case len(r.Open) > 0:
-		return Diverged
-	}
-	return Current
+// evidence is what is known about the other copies of a registry.
+type evidence struct {
+	*state.State
+	// open lists the branches on which other copies write.
+	open []string
+	// hasBackup reports whether the bucket holds a backup. It is called only for an empty store,
+	// and is nil if that cannot be known.
+	hasBackup func() (bool, error)
 }
+
+// judge returns the standing of a store. Startup, readiness, the status, and restores all decide
+// by it, and differ only in their evidence.
+func judge(ctx context.Context, store *images.Store, e evidence) (Standing, error) {
+	if e.Restore != nil {
+		return Unfinished, nil
+	}
+	isEmpty, err := e.isEmpty(ctx, store)
+	switch {
+	case err != nil:
+		return "", err
+	case isEmpty:
+		return Empty, nil
+	case e.Behind:
+		return Behind, nil
+	case e.SupersededBy != "":
+		return Superseded, nil
+	case len(e.open) > 0:
+		return Diverged, nil
+	}
+	return Current, nil
+}
+
+// isEmpty reports whether the store is new although the bucket holds a backup.
+func (e evidence) isEmpty(ctx context.Context, store *images.Store) (bool, error) {
+	if e.ID != "" || e.hasBackup == nil {
+		return false, nil
+	}
+	if isNew, err := IsNew(ctx, store); err != nil || !isNew {
+		return false, err
+	}
+	if hasBackup, err := e.hasBackup(); err != nil || !hasBackup {
+		return false, err
+	}
+	// Check the store again, because the backup may be this registry's own: another member of its
+	// cluster may have written the first snapshot since the check above.
+	return IsNew(ctx, store)
+}
+
+// backupIsKnown is an evidence.hasBackup for a caller that has seen the backup.
+func backupIsKnown() (bool, error) { return true, nil }
 
 var (
 	errBehind = errors.New(`this registry is read-only, because its bucket has changes that it lacks; ` +
@@ -57,31 +92,14 @@ var (
 	errEmptied = errors.New("the storage of this registry was emptied, but its bucket holds a backup")
 )
 
-// noteEmptied changes a status that was just read if the storage has been emptied since this
-// process saw it backed up.
-func (b *Backup) noteEmptied(ctx context.Context, s *Status) error {
-	if s.Snapshot != "" {
-		b.wasBackedUp.Store(true)
-	}
-	if s.Branch != "" || !b.wasBackedUp.Load() {
-		return nil
-	}
-	isNew, err := IsNew(ctx, b.store)
-	if isNew {
-		s.Standing = Empty
-		s.ReadOnly = errEmptied.Error()
-	}
-	return err
-}
-
 // startupPeriod is how long after the start of a server a newer bucket still makes the registry
 // Behind. A registry that has served for longer may have pushes that only it knows.
 const startupPeriod = time.Minute
 
-// CheckStart calls CheckBehind for a starting server, unless an earlier call has succeeded. Run
-// repeats a failed check during the first minute.
+// CheckStart calls CheckBehind for a starting server or command, unless an earlier call has
+// succeeded. Run repeats a failed check during the first minute.
 func (b *Backup) CheckStart(ctx context.Context, timeout time.Duration) error {
-	if !b.opt.Server || b.startChecked.Load() || b.opt.Now().Sub(b.created).Abs() > startupPeriod {
+	if b.created.IsZero() || b.startChecked.Load() || b.opt.Now().Sub(b.created).Abs() > startupPeriod {
 		return nil
 	}
 	err := b.CheckBehind(ctx, timeout)
@@ -116,11 +134,28 @@ func (b *Backup) CheckBehind(ctx context.Context, timeout time.Duration) error {
 			s.Behind = true
 			s.SupersededBy = s.Successor(h)
 			b.opt.Logger.Warn(errBehind.Error(), "difference", c.difference(s, maxSample).String())
-			return saved.Save(ctx)
+			if _, err := b.withholdTokens(ctx, s, c); err != nil {
+				return err
+			}
 		}
 	}
-	return nil
+	if !s.Behind {
+		return nil
+	}
+	return saved.Save(ctx)
 }
+
+// withholdTokens adds the tokens that a rival has revoked to s.Withheld. It does not revoke them,
+// because the rival may be a staging copy.
+func (b *Backup) withholdTokens(ctx context.Context, s *state.State, c *comparison) (changed bool, err error) {
+	ids, err := kinds.TokensRevokedBy(ctx, b.store, c.decisions)
+	s.Withheld, changed = s.Withheld.With(ids)
+	return changed, err
+}
+
+// Withholds reports whether the registry must refuse the token with the given ID, because it is
+// Behind a copy that has revoked the token. The answer is as of the last Refresh.
+func (b *Backup) Withholds(id string) bool { return b.status.Load().withheld.Has(id) }
 
 // listAndLoad lists the snapshots, and then loads the state. In this order, the state names every
 // listed snapshot that this registry has written, even if another of its processes runs the backup.

@@ -98,7 +98,12 @@ type Status struct {
 	ReadOnly string `json:"read_only,omitempty"`
 
 	sync, stop progress
+	withheld   state.Withheld
+	isClaimed  bool // another registry has claimed the bucket
 }
+
+// IsRolledBack reports whether the registry is Behind its own history, as on an older disk.
+func (s Status) IsRolledBack() bool { return s.Standing == Behind && !s.isClaimed }
 
 // progress tracks one kind of numbered request: either sync requests, or stop requests (for a final
 // backup). attempted is the last request for which a round has run, and served is the last request
@@ -167,6 +172,11 @@ func ReadStatus(ctx context.Context, store *images.Store) (Status, error) {
 }
 
 func readStatus(ctx context.Context, store *images.Store, now time.Time) (Status, error) {
+	return readStatusWith(ctx, store, now, nil)
+}
+
+// readStatusWith passes hasBackup to judge, as evidence.hasBackup.
+func readStatusWith(ctx context.Context, store *images.Store, now time.Time, hasBackup func() (bool, error)) (Status, error) {
 	// Read the leader's report before the backup's state. A round saves the state first and the
 	// report afterwards, so this order never combines the report of a finished round with the state
 	// from before that round.
@@ -186,7 +196,15 @@ func readStatus(ctx context.Context, store *images.Store, now time.Time) (Status
 		Counted: r.Counted, Blobs: r.Blobs, Bytes: r.Bytes, PendingBlobs: r.PendingBlobs, PendingBytes: r.PendingBytes,
 		Error: r.Error, CleanupError: r.CleanupError, OpenBranches: r.Open, SupersededBranches: r.Superseded,
 	}
-	s.Standing = standingOf(st, r)
+	s.Standing, err = judge(ctx, store, evidence{State: st, open: r.Open, hasBackup: hasBackup})
+	if err != nil {
+		return Status{}, err
+	}
+	if s.Standing == Empty {
+		s.ReadOnly = errEmptied.Error()
+	}
+	s.withheld = st.Withheld
+	s.isClaimed = st.SupersededBy != ""
 	s.Differences = r.Differences
 	s.Recovery = st.Recovery
 	s.Evicts = st.Evicts
@@ -243,6 +261,9 @@ func (s Status) Advice() (lines []string) {
 		lines = append(lines, d.String())
 		if d.LeftBehind && s.ReadOnly == "" {
 			lines = append(lines, d.Remedy(s.URL))
+		}
+		if d.Repeat.Count > 0 {
+			lines = append(lines, "the branch lacks decisions of this copy; repeat them on the registry that replaces it: "+d.quoteRepeat())
 		}
 	}
 	if s.ReadOnly != "" {

@@ -82,6 +82,7 @@ func (s *Server) newBackup(ctx context.Context, b *layout.Bucket) error {
 		History: options.BucketHistory(s.config), Tokens: h.tokens.Save, Exclusive: standalone, Member: s.storage.Cluster != nil, KeepInPlace: s.storage.Node == nil,
 		HasPeers: s.hasPeers, Server: !options.ReadOnly(s.config), Tasks: h.records.Tasks(), Logger: s.log,
 	})
+	h.tokens.Withhold(h.backup.Withholds)
 	if c := s.storage.Cluster; c != nil {
 		c.ReportEviction(func() (bool, int64) { return resident > 0, h.backup.Status().EvictedBytes })
 	}

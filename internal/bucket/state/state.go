@@ -48,6 +48,8 @@ type State struct {
 	// writes no snapshots until it claims the bucket, so that an empty registry can still recover
 	// from the newer ones.
 	Behind bool `json:"behind,omitempty"`
+	// Withheld holds the tokens that a registry refuses while it is Behind.
+	Withheld Withheld `json:"withheld,omitzero"`
 	// EvictedProtected records that this registry has written its final snapshot. A superseded
 	// registry writes that snapshot to keep its evicted blobs in the bucket. If an operator later
 	// drops the snapshot, the flag keeps the registry from writing it again.
@@ -138,7 +140,7 @@ func (s *State) StartBranch(branch string, h *layout.History) {
 	}
 	s.Branch = branch
 	s.SupersededBy = ""
-	s.Behind = false
+	s.CatchUp()
 	s.EvictedProtected = false
 	s.Sequence = max(s.Sequence, h.LastSequence())
 	s.Reserved = nil
@@ -183,6 +185,18 @@ func (s *State) Successor(h *layout.History) string {
 // MayWrite reports whether the registry may change the bucket.
 func (s *State) MayWrite() bool {
 	return s.Restore == nil && !s.Drill && s.SupersededBy == "" && !s.Behind
+}
+
+// CatchUp records that the registry is no longer Behind.
+func (s *State) CatchUp() {
+	s.Behind = false
+	s.Withheld = Withheld{}
+}
+
+// IsReplacedBy reports whether a rival takes the place of this registry, whose own last changes
+// can then no longer reach the bucket.
+func (s *State) IsReplacedBy(rival layout.Name) bool {
+	return !s.MayWrite() && !slices.Contains(s.LeftBehind, rival.Branch)
 }
 
 // Rivals returns the snapshots that may have changes that this registry lacks: the newest one that

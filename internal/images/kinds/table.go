@@ -14,13 +14,16 @@ var (
 		InMixedParts: func(l *statefile.Line) bool { return l.Blocked != nil },
 	}
 	Tokens = &Kind{
-		Keys: []string{"token:", "tokens:"}, Treatment: AsFacts, Name: "tokens", Codec: tokenCodec, FromNewest: true,
+		Keys: []string{"token:", tokensList}, Treatment: AsFacts, Name: "tokens", Codec: tokenCodec, FromNewest: true,
 		InMixedParts: func(l *statefile.Line) bool { return l.Token != nil },
 	}
 	Findings = &Kind{Keys: []string{"scan:", "scans:"}, Treatment: AsFacts, Name: "findings", Codec: findingCodec, Hourly: true, OfScans: true, FromNewest: true}
 )
 
-const revocationsList = "token-revocations:"
+const (
+	tokensList      = "tokens:"
+	revocationsList = "token-revocations:"
+)
 
 var revocations = &Kind{Keys: []string{revocationsList}, Treatment: AsFacts, Name: "token-revocations", Codec: copyLists(once), FromNewest: true}
 

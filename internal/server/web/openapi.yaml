@@ -1367,15 +1367,17 @@ components:
     BucketDifference:
       description: >-
         The tags and the decisions (revocations, purges, blocks, and findings) that another copy of the registry has backed up,
-        and that this registry lacks. own_tags are the tags that this registry can no longer back up.
+        and that this registry lacks. own_tags are the tags that this registry can no longer back up, and repeat holds
+        the commands that repeat its own decisions after a recovery.
       type: object
-      required: [branch, tags, decisions, own_tags]
+      required: [branch, tags, decisions, own_tags, repeat]
       properties:
         branch: {type: string}
         left_behind: {type: boolean, description: Whether this registry has superseded the branch with a claim.}
         tags: {$ref: "#/components/schemas/BucketSample"}
         decisions: {$ref: "#/components/schemas/BucketSample"}
         own_tags: {$ref: "#/components/schemas/BucketSample"}
+        repeat: {$ref: "#/components/schemas/BucketSample"}
         error: {type: string, description: Why the branch cannot be compared.}
     BucketSample:
       description: The size of a set, with its first few names.

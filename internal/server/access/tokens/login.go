@@ -68,6 +68,10 @@ func (s *Store) Check(ctx context.Context, id access.Identity) error {
 	return err
 }
 
+// Withhold makes the Store refuse each token for which isRevoked reports that a newer copy of the
+// registry has revoked it. It must be called before the first Login or Check.
+func (s *Store) Withhold(isRevoked func(id string) bool) { s.withheld = isRevoked }
+
 // identity returns the owner of the token with the given ID, and fails if the token is no longer
 // valid. hash is the hash of the secret that the client has sent, or "" if the secret was verified
 // earlier.
@@ -82,6 +86,9 @@ func (s *Store) identity(ctx context.Context, id, hash string) (access.Identity,
 	t := c.token
 	if t == nil || hash != "" && subtle.ConstantTimeCompare([]byte(t.hash), []byte(hash)) == 0 {
 		return refused("was revoked, expired more than a week ago, or belongs to another registry")
+	}
+	if s.withheld != nil && s.withheld(id) {
+		return refused("was revoked according to the backup, which is newer than this registry")
 	}
 	why, err := s.whyInvalid(ctx, &t.Token)
 	if err != nil {

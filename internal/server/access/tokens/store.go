@@ -108,6 +108,7 @@ type Store struct {
 	cleanup cleanup
 	// presented holds the IDs of the tokens that clients have sent after their expiry.
 	presented sync.Map
+	withheld  func(id string) bool // may be nil; see Withhold
 }
 
 // New returns a Store that keeps its tokens in the given record store.

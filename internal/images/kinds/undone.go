@@ -1,0 +1,115 @@
+package kinds
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
+)
+
+// tokenIDLength is how many characters of a token's hash form its ID.
+const tokenIDLength = 16
+
+// Undone finds the revocations, purges, and blocks of a registry that would be undone if it were
+// replaced with another copy's snapshot. It is safe for concurrent use.
+type Undone struct {
+	// These maps hold the time of each decision, by token ID and by REPOSITORY@DIGEST.
+	revoked, purged map[string]time.Time
+
+	mu       sync.Mutex
+	commands map[string]time.Time // the time of the decision that each command repeats
+}
+
+// NewUndone reads the decisions of a registry whose changes up to backedUp are in its backup. Pass
+// the snapshot's manifests, tokens, and blocks to See, and then call Commands.
+func NewUndone(ctx context.Context, store *images.Store, backedUp time.Time) (*Undone, error) {
+	u := &Undone{revoked: make(map[string]time.Time), purged: make(map[string]time.Time), commands: make(map[string]time.Time)}
+	list, err := store.DB().Records().List(ctx, revocationsList)
+	if err != nil {
+		return nil, err
+	}
+	for e := range list.All() {
+		u.revoked[e.Name] = e.Timestamp.Time()
+	}
+	blocks, err := store.Blocks(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, b := range blocks {
+		// If the snapshot lacks an earlier block, the other copy has lifted it.
+		if !b.Since.Before(backedUp) {
+			u.commands[blockCommand(b.Image)] = b.Since
+		}
+	}
+	return u, store.EachPurge(ctx, func(m images.PurgeMarker) error {
+		u.purged[images.Name(m.Repository, "", m.Digest)] = m.Erased
+		return nil
+	})
+}
+
+func blockCommand(image string) string { return "mirror block " + image }
+
+// See examines a line of the snapshot.
+func (u *Undone) See(l *statefile.Line) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	switch {
+	case l.Blocked != nil:
+		delete(u.commands, blockCommand(l.Blocked.Image))
+	case l.Token != nil:
+		var token struct{ Hash string }
+		_ = json.Unmarshal(l.Token, &token) // A restore skips a damaged token.
+		id := token.Hash[:min(len(token.Hash), tokenIDLength)]
+		if when, ok := u.revoked[id]; ok {
+			u.commands["token revoke "+id] = when
+		}
+	case l.Manifest != nil:
+		m := l.Manifest
+		if u.repeatPurge(images.Name(m.Repository, "", m.Digest), m.Pushed) {
+			return // The purge of a manifest includes its blobs.
+		}
+		for _, blob := range m.Blobs {
+			u.repeatPurge(images.Name(m.Repository, "", blob), m.Pushed)
+		}
+	}
+}
+
+// repeatPurge adds a command if the named content was purged after the other copy received it.
+func (u *Undone) repeatPurge(name string, pushed time.Time) (added bool) {
+	when, ok := u.purged[name]
+	if !ok || when.Before(pushed) {
+		return false
+	}
+	u.commands["purge --yes "+name] = when
+	return true
+}
+
+// Commands returns the commands that repeat the undone decisions. They keep the original order,
+// because an index must be purged before its images.
+func (u *Undone) Commands() []string {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return slices.SortedFunc(maps.Keys(u.commands), func(a, b string) int {
+		return cmp.Or(u.commands[a].Compare(u.commands[b]), cmp.Compare(a, b))
+	})
+}
+
+// TokensRevokedBy returns the IDs of the registry's tokens that some of the decisions revoke.
+func TokensRevokedBy(ctx context.Context, store *images.Store, decisions []Decision) (ids []string, err error) {
+	list, err := store.DB().Records().List(ctx, tokensList)
+	if err != nil {
+		return nil, err
+	}
+	for _, d := range decisions {
+		if r, ok := d.(revocation); ok && list.Has(string(r.Entry.Name)) {
+			ids = append(ids, string(r.Entry.Name))
+		}
+	}
+	return ids, nil
+}
