@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"reflect"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"testing"
@@ -20,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
 var (
@@ -211,6 +213,9 @@ func startHealthySite(t *testing.T, storage string) *client {
 // The test knows no problem codes, so that it can find the missing ones.
 func TestStatusAgreesWithClients(t *testing.T) {
 	t.Parallel()
+	if *accidentSeeds > 8 {
+		debug.SetMemoryLimit(4 << 30) // Many sites at once would keep the garbage collector busy.
+	}
 	for seed := *accidentFirst; seed < *accidentFirst+*accidentSeeds; seed++ {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
@@ -246,6 +251,18 @@ func TestStatusAfterEachAccident(t *testing.T) {
 			})
 		}
 	}
+}
+
+// Without the recent failures, clients see a failure while the status claims health. So
+// TestStatusAgreesWithClients can fail.
+func TestClientsExposeABlindStatus(t *testing.T) {
+	t.Parallel()
+	c := startHealthySite(t, onOneServer)
+	server.WithoutRecentFailures(c.processes[0].Server)
+	c.edit("tags: 99999}", "tags: 1}", c.reload)
+	c.workUntil("the status is not blind", func(wrong error) bool {
+		return wrong != nil && strings.Contains(wrong.Error(), "a push has failed") && c.status.ClaimsHealth(t)
+	})
 }
 
 // keysWithoutAccidents says why the other keys that name a file or a server have no accidents.

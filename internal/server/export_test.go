@@ -64,3 +64,10 @@ func WithoutDirectChecks(s *Server) {
 	s.monitor.local = problem.NewMonitor(problem.Source{Name: "the recent failures", Check: s.failureProblems})
 	s.monitor.explainsFailures = func(context.Context) bool { return false }
 }
+
+// WithoutRecentFailures leaves only the direct checks in the status.
+func WithoutRecentFailures(s *Server) {
+	s.failures.requests.SetLimits(failure.Limits{})
+	s.failures.quotas.SetLimits(failure.Limits{})
+	s.failures.logged.SetLimits(failure.Limits{})
+}
