@@ -165,7 +165,8 @@ func (c *client) workUntil(message string, done func(wrong error) bool) {
 	c.t.Helper()
 	c.awaited = nil
 	deadline := time.Now().Add(accidentTimeout)
-	for pause := 50 * time.Millisecond; ; pause = min(2*pause, 2*time.Second) {
+	// Most of a round's effects take a second to arrive, so more rounds would only cost time.
+	for pause := 600 * time.Millisecond; ; pause = min(3*pause/2, 5*time.Second) {
 		wrong := c.work()
 		if done(wrong) {
 			return

@@ -65,7 +65,7 @@ auth:
 signatures: [{name: release, file: %q}]
 notifications: {endpoints: [{name: deploy, url: %q, backoff: 100ms}]}
 mirror: {registries: [{name: hub.test, url: %q, username: mirror, passwordfile: %q, private: [upstream]}]}
-follow: [{name: hq, url: %q, username: mirror, passwordfile: %q, repositories: [followed], check: 500ms}]
+follow: [{name: hq, url: %q, username: mirror, passwordfile: %q, repositories: [followed], check: 1s}]
 policy:
   access:
     - {name: all, repositories: ["**"], push: [alice, "robot:*"], delete: [alice], report: [alice], admin: ["robot:monitor"]}
@@ -225,7 +225,7 @@ func newClient(s *site) *client {
 		}
 		return leaf.VerifyHostname(siteName)
 	}
-	transport := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true, VerifyConnection: verify}}
+	transport := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true, VerifyConnection: verify, CurvePreferences: []tls.CurveID{tls.X25519}}}
 	s.t.Cleanup(transport.CloseIdleConnections)
 	c := &client{site: s, status: statusOverTLS(first), http: &http.Client{Transport: transport, Timeout: time.Minute}, pushed: map[string][]byte{}}
 	c.url = c.status.URL
