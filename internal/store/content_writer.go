@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash"
 	"io"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -68,13 +69,14 @@ type ContentWriter struct {
 
 // segment is a 64 KiB piece of a ContentWriter's buffer. It holds one checksummed block of a chunk.
 type segment struct {
-	b      [format.BlockSize]byte
+	// b is a separate allocation, because Go would round a segment that includes it up to 72 KiB.
+	b      *[format.BlockSize]byte
 	n      int
 	sum    uint32 // checksum of b[:n]
 	hashed int    // length of the prefix that is hashed or queued for hashing
 }
 
-var segments = sync.Pool{New: func() any { return new(segment) }}
+var segments = sync.Pool{New: func() any { return &segment{b: new([format.BlockSize]byte)} }}
 
 func (s *segment) data() []byte { return s.b[:s.n] }
 func (s *segment) free() []byte { return s.b[s.n:] }
@@ -249,18 +251,28 @@ func (w *ContentWriter) freeSpace() ([]byte, error) {
 	return w.segs[len(w.segs)-1].free(), nil
 }
 
-// awaitMemory waits until the previous chunk has released its buffer, so that the next chunk can
-// reuse the buffer. Reusing a buffer that is in the CPU cache is cheaper than the page faults of
-// newly allocated memory.
+// awaitMemory waits until the writer's earlier chunks have released their buffers, so that the next
+// chunk can reuse one. Reusing a buffer that is in the CPU cache is cheaper than the page faults of
+// newly allocated memory. A writer waits only for its own chunks, so no client can delay another.
 //
-// It waits only if both of these conditions hold:
+// It waits only if more chunks would not make the storage faster:
 //
-//   - The storage node runs in this process, so the wait is short.
-//   - All writers together already use at least two chunks' worth of memory.
+//   - The storage node runs in this process, and all writers together already use at least two
+//     chunks' worth of memory.
+//   - The storage is nearby, and all writers together have more than maxNearby chunks in flight.
 func (w *ContentWriter) awaitMemory() {
-	if s := w.store; s.local.Load() && s.writes.used.Load() >= int64(2*s.maxChunk()) {
+	s := w.store
+	localIsBusy := s.local.Load() && s.writes.used.Load() >= int64(2*s.maxChunk())
+	nearbyIsBusy := s.nearby.Load() && s.sending.Load() > s.maxNearby()
+	if localIsBusy || nearbyIsBusy {
 		w.starting.Wait() // cannot block forever: every chunk write has a timeout
 	}
+}
+
+// maxNearby returns how many chunks in flight keep the processors and nearby storage busy. A single
+// writer never exceeds that number.
+func (s *Records) maxNearby() int64 {
+	return int64(max(s.opt.ChunksInFlight, 2*runtime.GOMAXPROCS(0)))
 }
 
 // acquireSegment reserves memory for one segment, and waits if necessary. The caller must hold
@@ -312,16 +324,23 @@ func (w *ContentWriter) send() error {
 	w.hashing.add(w.Sum, segs)
 	hashing := w.hashing
 	defer w.awaitHashing()
-	// Release the segments once they have been both hashed and written.
+	// Release the segments once they have been both hashed and written. For an embedded node, that
+	// is before the disk has synced them.
 	release := onSecondCall(func() { w.releaseSegments(segs) })
+	w.pending.Go(func() {
+		hashing.wait()
+		release()
+	})
 	ts := w.store.clock.Next()
 	w.starting.Add(1)
+	w.store.sending.Add(1)
 	w.pending.Go(func() {
-		started := sync.OnceFunc(w.starting.Done)
+		started := sync.OnceFunc(func() {
+			w.store.sending.Add(-1)
+			w.starting.Done()
+		})
 		defer func() {
 			started() // must come after w.err is set, because this call unblocks Start, which then checks w.err
-			hashing.wait()
-			release()
 			<-w.slot
 		}()
 		parts := make([][]byte, 0, len(segs)+1)

@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -43,8 +44,12 @@ func (w *ContentWriter) logIntent(extent format.ContentID, chunks int) {
 		// The extent's real size is not known yet, but removing it requires only the number of
 		// chunks. So pretend that each chunk has one byte.
 		x := format.Extent{ID: extent, Chunk: 1, Size: uint64(chunks)}
+		begun := time.Now()
 		s.err = w.store.AddTrash(ctx, format.TrashEntry{
 			Timestamp: ts, Sent: ts, Content: format.Content{ID: w.base.ID, Extents: []format.Extent{x}}, Paths: []string{w.name},
 		})
+		if s.err == nil && time.Since(begun) < farLatency {
+			w.store.nearby.Store(true)
+		}
 	})
 }

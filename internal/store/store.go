@@ -120,6 +120,10 @@ type Records struct {
 	reads       *budget     // the memory budget of Readers, limited by Options.ReadMemory
 	writes      *budget     // the memory budget of ContentWriters, limited by Options.WriteMemory
 	local       atomic.Bool // true if chunks are written to an embedded node rather than over a network
+	// nearby is set once an intent has been stored in less than farLatency. Unlike the time for a
+	// chunk, the fastest such write shows the distance to the storage, even under load.
+	nearby  atomic.Bool
+	sending atomic.Int64 // number of chunks that all ContentWriters have in flight
 }
 
 // New returns a store on the groups of a kv.Store. It does no I/O.
