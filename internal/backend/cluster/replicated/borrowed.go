@@ -2,7 +2,6 @@ package replicated
 
 import (
 	"io"
-	"slices"
 	"sync"
 )
 
@@ -14,7 +13,8 @@ type borrowedBuffer struct {
 
 	mu      sync.RWMutex
 	parts   [][]byte
-	readers int // number of readers that are not closed and have not reached the end
+	copied  []byte // the pooled copy that end has made, which the last reader frees
+	readers int    // number of readers that are not closed and have not reached the end
 }
 
 func borrow(parts [][]byte) *borrowedBuffer {
@@ -38,9 +38,14 @@ func (l *borrowedBuffer) open() io.ReadCloser {
 func (l *borrowedBuffer) end() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.readers > 0 {
-		l.parts = [][]byte{slices.Concat(l.parts...)}
+	if l.readers == 0 {
+		return
 	}
+	l.copied = Buffer(int(l.size))[:0]
+	for _, p := range l.parts {
+		l.copied = append(l.copied, p...)
+	}
+	l.parts = [][]byte{l.copied}
 }
 
 // borrowedReader reads a borrowedBuffer. Close may be called at any time, even during a Read.
@@ -77,9 +82,13 @@ func (r *borrowedReader) read(b []byte) (n int, err error) {
 func (r *borrowedReader) Close() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.closed {
-		r.closed = true
-		r.readers--
+	if r.closed {
+		return nil
+	}
+	r.closed = true
+	r.readers--
+	if r.readers == 0 {
+		Free(r.copied)
 	}
 	return nil
 }

@@ -63,3 +63,17 @@ func TestBorrowedBufferThatWasReadIsNotCopied(t *testing.T) {
 	l.end()
 	require.Same(t, &data[0], &l.parts[0][0])
 }
+
+// The copy returns to the pool only after its last reader has finished.
+func TestBorrowedCopyOutlivesTheFirstReader(t *testing.T) {
+	want := bytes.Repeat([]byte("content"), 20_000)
+	l := borrow([][]byte{want})
+	first, second := l.open(), l.open()
+	l.end()
+	require.NoError(t, first.Close())
+	require.NoError(t, first.Close())
+	clear(Buffer(len(want)))
+	got, err := io.ReadAll(second)
+	require.NoError(t, err)
+	require.True(t, bytes.Equal(want, got))
+}
