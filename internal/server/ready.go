@@ -16,6 +16,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/lag"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/metrics"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -115,7 +116,7 @@ func (r *readiness) groups() []quorum.Probe {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.probes == nil || time.Since(r.asked) >= probeInterval {
-		ctx, cancel := context.WithTimeout(context.Background(), probeTimeout)
+		ctx, cancel := lag.WithTimeout(context.Background(), probeTimeout, context.DeadlineExceeded)
 		defer cancel()
 		r.probes = r.probeGroups(ctx)
 		r.storage.RetryRefused(ctx)

@@ -9,6 +9,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/lag"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -58,7 +59,7 @@ func (s *KV) begin(ctx context.Context, op, key string, id wire.ID) call {
 
 // limit applies Options.Timeout to a call that may block, and returns the context for that call.
 func (c *call) limit() context.Context {
-	c.ctx, c.cancel = context.WithTimeoutCause(c.ctx, c.store.opt.Timeout, c.store.late)
+	c.ctx, c.cancel = lag.WithTimeout(c.ctx, c.store.opt.Timeout, c.store.late)
 	return c.ctx
 }
 

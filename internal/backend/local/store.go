@@ -14,6 +14,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/lag"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -33,7 +34,8 @@ type KV struct {
 // Options configure a KV.
 type Options struct {
 	Namespace string // the Elliptics namespace of all keys
-	// Timeout is the time limit for each call to the node. The default is 5 s.
+	// Timeout is the time limit for each call to the node, without the time for which the process
+	// lags (see package lag). The default is 5 s.
 	Timeout time.Duration
 	// NoChecksum disables the checksums of the node.
 	NoChecksum bool
@@ -153,7 +155,7 @@ func (s *KV) WriteLocal(ctx context.Context, _ uint32, key string, w kv.Write, d
 		return nil, end(err)
 	}
 	return func(ctx context.Context) error {
-		ctx, cancel := context.WithTimeoutCause(ctx, s.opt.Timeout, s.late)
+		ctx, cancel := lag.WithTimeout(ctx, s.opt.Timeout, s.late)
 		defer cancel()
 		return end(stored(ctx))
 	}, nil
@@ -215,7 +217,7 @@ func (s *KV) put(ctx context.Context, flags wire.Flags, io wire.IOAttr, data ...
 }
 
 func (s *KV) tryWrite(ctx context.Context, _ uint32, size int64) error {
-	ctx, cancel := context.WithTimeout(ctx, s.opt.Timeout)
+	ctx, cancel := lag.WithTimeout(ctx, s.opt.Timeout, context.DeadlineExceeded)
 	defer cancel()
 	id := s.ID(kv.ProbeKey)
 	err := s.put(ctx, 0, wire.IOAttr{ID: id}, make([]byte, size))
