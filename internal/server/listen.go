@@ -12,6 +12,7 @@ import (
 
 	"github.com/distribution/distribution/v3/registry/listener"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/bulk"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/certs"
@@ -79,7 +80,7 @@ func newServerTLS(c *config.Config, log *slog.Logger) (_ *serverTLS, err error) 
 	if t.Certificate == "" && t.LetsEncrypt.CacheFile == "" {
 		return nil, nil
 	}
-	conf := &tls.Config{MinVersion: config.TLSVersions[t.MinimumTLS], NextProtos: applicationProtocols(c)}
+	conf := &tls.Config{MinVersion: config.TLSVersions[t.MinimumTLS], NextProtos: applicationProtocols(c), GetConfigForClient: awaitHandshake}
 	for _, name := range t.CipherSuites {
 		if id, ok := config.CipherSuite(name); ok {
 			conf.CipherSuites = append(conf.CipherSuites, id)
@@ -111,6 +112,14 @@ func newServerTLS(c *config.Config, log *slog.Logger) (_ *serverTLS, err error) 
 	}
 	conf.ClientAuth = config.ClientAuth[t.ClientAuth]
 	return s, nil
+}
+
+// awaitHandshake delays the expensive part of a TLS handshake until its turn, so that a burst of
+// new connections does not delay the requests on existing ones. It leaves the configuration as it
+// is.
+func awaitHandshake(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+	bulk.AwaitHandshake(hello.Context())
+	return nil, nil
 }
 
 // reload reads the certificate files again. With ACME, it instead retries the certificate orders

@@ -20,6 +20,7 @@ import (
 	"go.opentelemetry.io/otel"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/bulk"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
@@ -43,6 +44,7 @@ type Server struct {
 	handler   http.Handler // serves requests once Run has been called
 	proxies   trustedProxies
 	listener  net.Listener
+	scheduler *bulk.Scheduler // lets small requests go before the transfers and handshakes of s.http
 	starting  *starting
 	failed    chan error   // errors of the HTTP servers
 	debug     *debugServer // serves health, metrics, and profiles; nil without http.debug.addr
@@ -245,9 +247,13 @@ func (s *Server) listen(settings *config.Settings, checks *health.Registry) erro
 	if err != nil {
 		return err
 	}
+	if s.scheduler, err = bulk.New(); err != nil {
+		return err
+	}
 	s.starting = newStarting(settings.Storage.WithDefaults().Groups, s.log)
 	s.http = &http.Server{
 		Handler:           s.starting.before(func() http.Handler { return s.handler }),
+		ConnContext:       func(ctx context.Context, _ net.Conn) context.Context { return s.scheduler.Attach(ctx) },
 		Protocols:         protocols(settings.Config),
 		ReadHeaderTimeout: headerTimeout,
 		MaxHeaderBytes:    api.MaxHeaderBytes,
@@ -333,6 +339,9 @@ func (s *Server) close() error {
 	}
 	if s.listener != nil {
 		_ = s.listener.Close() // Serve has already closed it, if Serve was called.
+	}
+	if s.scheduler != nil {
+		s.scheduler.Close()
 	}
 	if s.announced != "" {
 		_ = os.Remove(s.announced) // If this fails, the next start replaces the file.

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/bulk"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
@@ -352,6 +353,11 @@ func (r *Reader) advance() error {
 	r.mu.Lock()
 	r.finishWindow()
 	r.delivered = time.Time{}
+	r.mu.Unlock()
+	if r.left > 0 {
+		bulk.Yield(r.ctx) // Yield between two windows, so that a waiting download holds no buffer.
+	}
+	r.mu.Lock()
 	if f := r.readLocal(); f != nil {
 		r.deliver(f)
 		r.mu.Unlock()

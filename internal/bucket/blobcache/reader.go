@@ -7,6 +7,8 @@ import (
 	"io"
 
 	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/bulk"
 )
 
 // Reader reads a range of a blob. It never returns a premature io.EOF, and it is not safe for
@@ -66,9 +68,8 @@ func (r *Reader) fill() error {
 	case r.offset == r.end:
 		r.err = io.EOF
 		return r.err
-	case r.buffer == nil:
-		r.buffer = blocks.Get().(*[blockSize]byte)
 	}
+	r.releaseBuffer() // A reader that waits for its block or for its turn needs no buffer.
 	var served []uint32
 	if e := r.entry; e != nil {
 		if r.rest, r.err = r.readEntry(); !errors.Is(r.err, errFile) {
@@ -83,11 +84,27 @@ func (r *Reader) fill() error {
 	return r.err
 }
 
+// beginBlock waits for the download's turn, and then provides r.buffer.
+func (r *Reader) beginBlock() {
+	bulk.Yield(r.ctx)
+	if r.buffer == nil {
+		r.buffer = blocks.Get().(*[blockSize]byte)
+	}
+}
+
+func (r *Reader) releaseBuffer() {
+	if r.buffer != nil {
+		blocks.Put(r.buffer)
+		r.buffer = nil
+	}
+}
+
 func (r *Reader) readEntry() ([]byte, error) {
 	e, i := r.entry, int(r.offset/blockSize)
 	if err := e.await(r.ctx, func() bool { return e.hashed > i }); err != nil {
 		return nil, err
 	}
+	r.beginBlock()
 	block, err := e.readBlock(i, r.buffer)
 	if err != nil {
 		e.update(func() { e.err = err })
@@ -104,6 +121,7 @@ func (r *Reader) readEntry() ([]byte, error) {
 // because it must verify the digest. The CRCs prove that the repeated blocks match those that it
 // has returned.
 func (r *Reader) readBody(served []uint32) (_ []byte, err error) {
+	r.beginBlock()
 	if r.body == nil {
 		if r.whole {
 			r.verifier = r.digest.Verifier()
@@ -153,9 +171,7 @@ func (r *Reader) Close() error {
 	if r.body != nil {
 		_ = r.body.Close() // An error from Close does not affect the bytes already read.
 	}
-	if r.buffer != nil {
-		blocks.Put(r.buffer)
-	}
+	r.releaseBuffer()
 	*r = Reader{err: io.ErrClosedPipe}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/bulk"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 )
@@ -120,7 +121,7 @@ func (m *Mirror) proxiedBlob(repository string, d digest.Digest, size int64) *im
 
 // direct reads from upstream without storing anything.
 func (m *Mirror) direct(ctx context.Context, repository string, d digest.Digest, size, offset, length int64) images.BlobReader {
-	p := &proxyReader{m: m, left: length}
+	p := &proxyReader{ctx: ctx, m: m, left: length}
 	if length == size {
 		p.verifier = d.Verifier()
 	}
@@ -134,6 +135,7 @@ func (m *Mirror) direct(ctx context.Context, repository string, d digest.Digest,
 
 // proxyReader streams a blob from upstream. It sends its request on the first Read.
 type proxyReader struct {
+	ctx      context.Context
 	open     func() (io.ReadCloser, error)
 	m        *Mirror
 	left     int64
@@ -145,6 +147,7 @@ func (p *proxyReader) Read(b []byte) (int, error) {
 	if p.left == 0 {
 		return 0, io.EOF
 	}
+	bulk.Yield(p.ctx)
 	if p.from == nil {
 		from, err := p.open()
 		if err != nil {

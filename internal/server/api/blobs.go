@@ -9,10 +9,15 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/bulk"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
 const blobType = "application/octet-stream"
+
+// smallTransfer is the number of bytes up to which the transfer of a blob, such as an image's
+// configuration, counts as a small request. Larger transfers take turns (see package bulk).
+const smallTransfer = 64 << 10
 
 // getBlob sends a blob or ranges of it (OCI distribution specification, "Pulling blobs"; RFC 9110,
 // 14).
@@ -45,6 +50,11 @@ func (c *call) getBlob() error {
 				with("Content-Range", fmt.Sprintf("bytes */%d", b.Size))
 		}
 	}
+	if !c.w.head && responseSize(spans, b.Size) > smallTransfer {
+		ctx, end := bulk.Begin(c.r.Context(), bulk.Download)
+		defer end()
+		c.r = c.r.WithContext(ctx) // The blob's reader yields.
+	}
 	switch len(spans) {
 	case 0:
 		err = c.sendSpan(b, span{0, b.Size}, http.StatusOK, false)
@@ -58,6 +68,17 @@ func (c *call) getBlob() error {
 		c.event(Event{Action: ActionPull, Digest: c.digest, Size: b.Size, MediaType: blobType, Blob: true})
 	}
 	return err
+}
+
+// responseSize returns the number of bytes in the ranges, or the blob's size if there are none.
+func responseSize(spans []span, blobSize int64) (size int64) {
+	if len(spans) == 0 {
+		return blobSize
+	}
+	for _, s := range spans {
+		size += s.length
+	}
+	return size
 }
 
 // sendSpan sends one range of a blob. open is true if the client has requested an open-ended range

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/bulk"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
@@ -30,7 +32,9 @@ func (c *call) startUpload() error {
 		// The request is a monolithic upload if it has a body, or if the digest is that of the
 		// empty blob. Otherwise the client will send the blob later with a PUT.
 		if c.r.ContentLength != 0 || c.digest == c.digest.Algorithm().FromBytes(nil) {
-			b, err := c.h.store.PutBlob(c.change(), c.route.name, c.read(-1), c.digest, c.grant.author())
+			body := c.readBlob(-1)
+			defer body.end()
+			b, err := c.h.store.PutBlob(c.change(), c.route.name, body, c.digest, c.grant.author())
 			if err != nil {
 				return err
 			}
@@ -154,7 +158,9 @@ func (c *call) appendUpload(id string, a digest.Algorithm) error {
 	if err != nil {
 		return err
 	}
-	u, err := c.h.store.Append(c.change(), c.route.name, id, offset, a, c.read(length))
+	body := c.readBlob(length)
+	defer body.end()
+	u, err := c.h.store.Append(c.change(), c.route.name, id, offset, a, body)
 	if err != nil {
 		return c.offset(id, a, err)
 	}
@@ -178,7 +184,9 @@ func (c *call) finishUpload(id string, a digest.Algorithm) error {
 			return err
 		}
 	}
-	b, err := c.h.store.Finish(c.change(), c.route.name, id, offset, c.read(length), c.digest, c.grant.author())
+	body := c.readBlob(length)
+	defer body.end()
+	b, err := c.h.store.Finish(c.change(), c.route.name, id, offset, body, c.digest, c.grant.author())
 	if err != nil {
 		return c.offset(id, a, err)
 	}
@@ -198,4 +206,25 @@ func (c *call) offset(id string, a digest.Algorithm, err error) error {
 	}
 	p := newProblem(http.StatusRequestedRangeNotSatisfiable, codeUploadInvalid, sentence(wrong), c.detail())
 	return p.with("Location", location).with("Range", uploadRange(wrong.Want)).with("Docker-Upload-UUID", id)
+}
+
+// blobBody is the body of an upload. After smallTransfer bytes, it is read in turns.
+type blobBody struct {
+	body *body
+	ctx  context.Context
+	end  func() // ends the transfer
+}
+
+// readBlob is like read, for the content of a blob. The caller must call end on the result.
+func (c *call) readBlob(requiredSize int64) *blobBody {
+	b := &blobBody{body: c.read(requiredSize)}
+	b.ctx, b.end = bulk.Begin(c.r.Context(), bulk.Upload)
+	return b
+}
+
+func (b *blobBody) Read(p []byte) (int, error) {
+	if b.body.n > smallTransfer {
+		bulk.Yield(b.ctx)
+	}
+	return b.body.Read(p)
 }

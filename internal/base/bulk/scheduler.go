@@ -1,0 +1,145 @@
+package bulk
+
+import (
+	"container/list"
+	"context"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// Lane is a kind of bulk work with its own queue.
+type Lane int
+
+// These are the lanes.
+const (
+	Download Lane = iota
+	Upload
+	Handshake
+	lanes
+)
+
+// rotation is the order in which the lanes get turns. Handshakes get the most, because they precede
+// small requests too, and because clients give up on them first.
+var rotation = [...]Lane{Handshake, Handshake, Handshake, Handshake, Download, Handshake, Handshake, Handshake, Handshake, Upload}
+
+const (
+	// quantum is the length of a turn. It is about the longest time for which bulk work delays one
+	// step of a small request.
+	quantum = 500 * time.Microsecond
+	// reservedShare is the reciprocal of the share of the processors that bulk work gets even if
+	// they are never idle.
+	reservedShare = 4
+	// maxBurst limits how many turns start at once for each processor.
+	maxBurst = 8
+)
+
+// Scheduler hands out turns. It is safe for concurrent use.
+type Scheduler struct {
+	idle      idleWaiter
+	transfers atomic.Int64 // the number of transfers that have begun and not ended
+
+	mu          sync.Mutex
+	queues      [lanes]list.List // of chan struct{}, which is closed to start the turn
+	position    int              // the index in rotation of the lane to try next
+	turns       [lanes]uint64
+	dispatching bool
+}
+
+// idleWaiter detects idle processors.
+type idleWaiter interface {
+	// wait returns when a processor is idle, or after a bounded time if none becomes idle. It is
+	// not safe for concurrent use.
+	wait()
+	// close frees the resources. Afterwards, wait returns without waiting for an idle processor.
+	close()
+}
+
+// New returns a Scheduler, which must be closed. It fails if the process cannot open more files.
+func New() (*Scheduler, error) {
+	idle, err := newIdleWaiter()
+	if err != nil {
+		return nil, err
+	}
+	return &Scheduler{idle: idle}, nil
+}
+
+// Close frees the scheduler's resources. Remaining work continues at normal priority.
+func (s *Scheduler) Close() { s.idle.close() }
+
+// Turns returns how many turns have started after waiting in a lane.
+func (s *Scheduler) Turns(lane Lane) uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.turns[lane]
+}
+
+// isContended reports whether the transfers could occupy all processors. A single transfer never
+// waits for a turn.
+func (s *Scheduler) isContended() bool {
+	n := s.transfers.Load()
+	return n > 1 && n >= int64(runtime.GOMAXPROCS(0))
+}
+
+// await waits for a turn, or until ctx ends.
+func (s *Scheduler) await(ctx context.Context, lane Lane) {
+	turn := make(chan struct{})
+	s.mu.Lock()
+	waiter := s.queues[lane].PushBack(turn)
+	if !s.dispatching {
+		s.dispatching = true
+		go s.dispatch()
+	}
+	s.mu.Unlock()
+	select {
+	case <-turn:
+	case <-ctx.Done():
+		s.mu.Lock()
+		s.queues[lane].Remove(waiter) // This does nothing if the turn has just started.
+		s.mu.Unlock()
+	}
+}
+
+// dispatch starts turns until all queues are empty.
+func (s *Scheduler) dispatch() {
+	for more := true; more; {
+		began := time.Now()
+		s.idle.wait()
+		more = s.start(turnsAfter(time.Since(began), runtime.GOMAXPROCS(0)))
+	}
+}
+
+// turnsAfter returns how many turns to start after waiting for an idle processor. A long wait earns
+// more turns, so that other work cannot starve the transfers.
+func turnsAfter(waited time.Duration, processors int) int {
+	earned := int(max(waited, quantum)/quantum) * processors / reservedShare
+	return min(max(earned, 1), maxBurst*processors)
+}
+
+// start starts up to n turns, and reports whether more work is waiting. If not, the dispatcher must
+// exit.
+func (s *Scheduler) start(n int) (more bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for n > 0 && s.waiting() > 0 {
+		lane := rotation[s.position]
+		queue := &s.queues[lane]
+		s.position = (s.position + 1) % len(rotation)
+		if first := queue.Front(); first != nil {
+			close(queue.Remove(first).(chan struct{}))
+			s.turns[lane]++
+			n--
+		}
+	}
+	s.dispatching = s.waiting() > 0
+	return s.dispatching
+}
+
+// waiting returns the total length of the queues. The caller must hold s.mu.
+func (s *Scheduler) waiting() (n int) {
+	for i := range s.queues {
+		n += s.queues[i].Len()
+	}
+	return n
+}

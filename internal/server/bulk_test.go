@@ -1,0 +1,67 @@
+package server_test
+
+import (
+	"bytes"
+	"crypto/tls"
+	"crypto/x509"
+	"io"
+	"net/http"
+	"runtime"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/bulk"
+)
+
+// In a busy registry, handshakes and the transfers of layers take turns, and small requests do not.
+func TestOnlyBulkWorkTakesTurns(t *testing.T) {
+	t.Parallel()
+	certFile, keyFile, pair := certificate(t)
+	r := run(t, configFile{http: "tls: {certificate: " + certFile + ", key: " + keyFile + "}", elliptics: "embedded: " + t.TempDir()}.load(t))
+	roots := x509.NewCertPool()
+	roots.AddCert(pair.Leaf)
+	scheduler := r.Scheduler()
+	for range runtime.GOMAXPROCS(0) {
+		_, end := bulk.Begin(scheduler.Attach(t.Context()), bulk.Download)
+		defer end()
+	}
+
+	for _, isHTTP2 := range []bool{false, true} {
+		transport := &http.Transport{Protocols: new(http.Protocols), TLSClientConfig: &tls.Config{RootCAs: roots}, MaxConnsPerHost: 1}
+		transport.Protocols.SetHTTP1(!isHTTP2)
+		transport.Protocols.SetHTTP2(isHTTP2)
+		defer transport.CloseIdleConnections()
+		// send returns the lanes in which a request has waited.
+		send := func(method, path string, body []byte) (lanes []bulk.Lane) {
+			all := []bulk.Lane{bulk.Download, bulk.Upload, bulk.Handshake}
+			var before []uint64
+			for _, lane := range all {
+				before = append(before, scheduler.Turns(lane))
+			}
+			req, err := http.NewRequest(method, "https://"+r.Addr().String()+path, bytes.NewReader(body))
+			require.NoError(t, err)
+			resp, err := transport.RoundTrip(req)
+			require.NoError(t, err)
+			defer resp.Body.Close()
+			_, err = io.Copy(io.Discard, resp.Body)
+			require.NoError(t, err)
+			require.Less(t, resp.StatusCode, 300)
+			for i, lane := range all {
+				if scheduler.Turns(lane) > before[i] {
+					lanes = append(lanes, lane)
+				}
+			}
+			return lanes
+		}
+		const upload, blobs = "/v2/app/blobs/uploads/?digest=", "/v2/app/blobs/"
+		config, layer := random(2000), random(1<<20)
+		require.Equal(t, []bulk.Lane{bulk.Handshake}, send("GET", "/v2/", nil))
+		require.Empty(t, send("GET", "/readyz", nil))
+		require.Empty(t, send("POST", upload+digestOf(config), config))
+		require.Empty(t, send("GET", blobs+digestOf(config), nil))
+		require.Equal(t, []bulk.Lane{bulk.Upload}, send("POST", upload+digestOf(layer), layer))
+		require.Empty(t, send("HEAD", blobs+digestOf(layer), nil))
+		require.Equal(t, []bulk.Lane{bulk.Download}, send("GET", blobs+digestOf(layer), nil))
+	}
+}
