@@ -29,7 +29,7 @@ type buckets struct {
 	proxy          *bucketProxy
 }
 
-// run prints the table that the flags -recovery, -evicted, and -images select.
+// run prints the table that the flags -storm, -recovery, -evicted, and -images select.
 func (b *buckets) run(ctx context.Context, o options, out io.Writer) (err error) {
 	u, err := url.Parse(o.bucket)
 	if err != nil || u.Scheme != "http" || len(u.Path) < 2 {
@@ -46,6 +46,8 @@ func (b *buckets) run(ctx context.Context, o options, out io.Writer) (err error)
 	defer func() { err = errors.Join(err, proxy.Close()) }()
 	b.name, b.endpoint = strings.Trim(u.Path, "/"), "http://"+proxy.Addr
 	switch {
+	case o.storm > 0:
+		return b.printStorm(ctx, o, out)
 	case o.recovery:
 		return b.printRecoveries(ctx, o, out)
 	case o.evicted && o.images > 0:
@@ -237,7 +239,7 @@ func runBuckets(ctx context.Context, o options, c comparison) error {
 			return err
 		}
 	}
-	if b.distribution == "" && o.images == 0 {
+	if b.distribution == "" && o.images == 0 && o.storm == 0 {
 		b.distribution = filepath.Join(c.dir, "distribution")
 		if err := build(ctx, ".", b.distribution, "-tags=s3", "./distribution"); err != nil {
 			return err

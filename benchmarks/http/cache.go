@@ -161,7 +161,7 @@ func (c *caches) one(ctx context.Context, k kind) (p pulls, err error) {
 			g.Go(func() error {
 				client := load.NewClient(server.url)
 				defer client.Close()
-				return pullParallel(ctx, client, repo, tag, i)
+				return client.PullParallel(ctx, repo, tag, i)
 			})
 		}
 		err := g.Wait()
@@ -186,20 +186,4 @@ func (c *caches) one(ctx context.Context, k kind) (p pulls, err error) {
 	p.together, err = pull("many", many, together)
 	p.sent = float64(upstream.sent.Load()-before) / float64(c.size)
 	return p, err
-}
-
-// pullParallel pulls an image as docker and containerd do: three layers at a time.
-func pullParallel(ctx context.Context, client *load.Client, repo, tag string, i *load.Image) error {
-	if err := client.HeadManifest(ctx, repo, tag, i); err != nil {
-		return err
-	}
-	if err := client.GetManifest(ctx, repo, i.Manifest.Digest, i); err != nil {
-		return err
-	}
-	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(3)
-	for _, b := range append([]*load.Blob{i.Config}, i.Layers...) {
-		g.Go(func() error { return client.PullBlob(ctx, repo, b) })
-	}
-	return g.Wait()
 }

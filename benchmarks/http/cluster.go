@@ -18,10 +18,11 @@ import (
 // and each read barrier.
 func clustered(name, binary string, members int, toLeader bool) kind {
 	return kind{name, func(ctx context.Context, with setup) (*server, error) {
-		if with != (setup{dir: with.dir}) {
+		if with.nodeRoundTrip > 0 {
 			return nil, errors.ErrUnsupported
 		}
-		c := cluster{binary: binary, dir: with.dir}
+		c := cluster{binary: binary, setup: with}
+		c.term = c.highestTerm
 		err := c.start(ctx, members)
 		if err == nil {
 			err = c.choose(ctx, toLeader)
@@ -35,7 +36,8 @@ func clustered(name, binary string, members int, toLeader bool) kind {
 
 type cluster struct {
 	server
-	binary, dir string
+	setup
+	binary string
 	// names holds the address at which each member listens for the other members, and urls holds
 	// each member's URL for clients.
 	names, urls []string
@@ -65,44 +67,68 @@ func (c *cluster) start(ctx context.Context, members int) error {
 	for i, addr := range addresses[members:] {
 		storage := fmt.Sprintf("elliptics:\n    embedded: %s\n    cluster: [%s]\n    clusterlisten: %s\n    secret: %s\n",
 			filepath.Join(c.dir, fmt.Sprint("data-", i)), strings.Join(c.names, ", "), c.names[i], file)
-		if err := os.WriteFile(c.config(i), setup{}.configuration(addr, storage), 0o600); err != nil {
+		if err := os.WriteFile(c.config(i), c.configuration(addr, storage), 0o600); err != nil {
 			return err
 		}
-		p, err := startProcess(c.dir, fmt.Sprint("member-", i), nil, c.binary, "serve", "--config", c.config(i))
+		p, err := startProcess(c.dir, fmt.Sprint("member-", i), c.cert.trustEnv(), c.binary, "serve", "--config", c.config(i))
 		if err != nil {
 			return err
 		}
-		c.urls, c.processes = append(c.urls, "http://"+addr), append(c.processes, p)
+		url := "http://" + addr
+		if c.cert != nil {
+			url = "https://" + addr
+		}
+		c.urls = append(c.urls, url)
+		c.processes = append(c.processes, p)
 	}
 	for i, p := range c.processes {
-		if err := p.await(ctx, c.urls[i], nil, 0); err != nil {
+		if err := p.await(ctx, c.urls[i], c.cert, 0); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
+// member is a machine in the output of "cluster status".
+type member struct {
+	Name  string
+	Leads bool
+	Term  uint64
+}
+
+func (c *cluster) members(ctx context.Context) ([]member, error) {
+	text, err := exec.CommandContext(ctx, c.binary, "cluster", "status", "--json", "--config", c.config(0)).Output()
+	if err != nil {
+		return nil, fmt.Errorf("cluster status: %w", err)
+	}
+	var status struct{ Machines []member }
+	if err := json.Unmarshal(text, &status); err != nil {
+		return nil, fmt.Errorf("cluster status: %w", err)
+	}
+	return status.Machines, nil
+}
+
+// highestTerm returns the Raft term, which increases with each election.
+func (c *cluster) highestTerm(ctx context.Context) (term uint64, err error) {
+	members, err := c.members(ctx)
+	for _, m := range members {
+		term = max(term, m.Term)
+	}
+	return term, err
+}
+
 // choose selects the member that receives the requests: the leader if wantLeader is true, and
 // otherwise a follower.
 func (c *cluster) choose(ctx context.Context, wantLeader bool) error {
-	text, err := exec.CommandContext(ctx, c.binary, "cluster", "status", "--json", "--config", c.config(0)).Output()
+	members, err := c.members(ctx)
 	if err != nil {
-		return fmt.Errorf("cluster status: %w", err)
+		return err
 	}
-	var status struct {
-		Machines []struct {
-			Name  string
-			Leads bool
-		}
-	}
-	if err := json.Unmarshal(text, &status); err != nil {
-		return fmt.Errorf("cluster status: %w", err)
-	}
-	for _, m := range status.Machines {
+	for _, m := range members {
 		if i := slices.Index(c.names, m.Name); i >= 0 && m.Leads == wantLeader {
 			c.url = c.urls[i]
 			return nil
 		}
 	}
-	return fmt.Errorf("\"cluster status\" lists no member with the wanted role (leader or follower): %s", text)
+	return fmt.Errorf("\"cluster status\" lists no member with the wanted role (leader or follower): %+v", members)
 }

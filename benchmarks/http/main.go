@@ -5,17 +5,22 @@
 // Each benchmark runs for several rounds. In each round, the registries take turns running it once,
 // each with an empty store. All transferred data is verified.
 //
-//	go -C benchmarks/http run . [-rounds 3] [-rows push] [-servers elliptics] [-size 512MiB] [-zot PROGRAM]
-//	go -C benchmarks/http run . -growth tags=100000,repositories=100000,blobs=1000000 [-store DIR]
-//	go -C benchmarks/http run . -reports -store DIR [-old PROGRAM] [-rows 'du|ls']
-//	go -C benchmarks/http run . -links [-rows 'oras|40ms'] [-size 128MiB] [-zot PROGRAM]
-//	go -C benchmarks/http run . -stall
-//	go -C benchmarks/http run . -crowd 1000 -servers elliptics
-//	go -C benchmarks/http run . -old PROGRAM     (make bench-compare OLD=PROGRAM)
-//	go -C benchmarks/http run . -cache 127.0.0.1:5555 [-rounds 3] [-size 512MiB] [-url zot=http://127.0.0.1:5001]
-//	go -C benchmarks/http run . -bucket http://127.0.0.1:9000/BUCKET [-size 1GiB] [-images 100000]
-//	go -C benchmarks/http run . -bucket http://127.0.0.1:9000/BUCKET -evicted [-size 1GiB] [-images 100000 [-layer 2MiB]]
-//	go -C benchmarks/http run . -bucket http://127.0.0.1:9000/BUCKET -recovery -images 10000 [-layer 2MiB] [-period 5m] [-old PROGRAM]
+// Run it with "go -C benchmarks/http run . FLAGS", where FLAGS is one of these lines. URL is the
+// address of a bucket, such as http://127.0.0.1:9000/BUCKET.
+//
+//	[-rounds 3] [-rows push] [-servers elliptics] [-size 512MiB] [-zot PROGRAM]
+//	-growth tags=100000,repositories=100000,blobs=1000000 [-store DIR]
+//	-reports -store DIR [-old PROGRAM] [-rows 'du|ls']
+//	-links [-rows 'oras|40ms'] [-size 128MiB] [-zot PROGRAM]
+//	-stall
+//	-crowd 1000 -servers elliptics
+//	-storm 1200 -layer 4MiB [-login] [-slow 100] [-cluster 3] [-zot PROGRAM] [-old PROGRAM]
+//	-storm 1200 -layer 4MiB [-cache 127.0.0.1:5555 | -bucket URL]
+//	-old PROGRAM     (make bench-compare OLD=PROGRAM)
+//	-cache 127.0.0.1:5555 [-rounds 3] [-size 512MiB] [-url zot=http://127.0.0.1:5001]
+//	-bucket URL [-size 1GiB] [-images 100000]
+//	-bucket URL -evicted [-size 1GiB] [-images 100000 [-layer 2MiB]]
+//	-bucket URL -recovery -images 10000 [-layer 2MiB] [-period 5m] [-old PROGRAM]
 package main
 
 import (
@@ -41,6 +46,7 @@ import (
 
 func main() {
 	serveMemory()
+	runNodes()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if err := run(ctx); err != nil {
@@ -52,9 +58,9 @@ func main() {
 // options are the values of the flags.
 type options struct {
 	ours, old, distribution, rows, servers, dir, json, growth, store, cache, bucket string
-	rounds, groups, cluster, crowd, images                                          int
+	rounds, groups, cluster, crowd, images, storm, slow                             int
 	counts                                                                          float64
-	stall, links, reports, reuse, evicted, recovery                                 bool
+	stall, links, reports, reuse, evicted, recovery, login                          bool
 	settle, limit, period                                                           time.Duration
 	size, layer                                                                     byteSize
 	others                                                                          others
@@ -64,7 +70,7 @@ func parse() options {
 	o := options{size: byteSize(load.FullScale.Size), layer: smallLayer}
 	flag.StringVar(&o.ours, "ours", "", "elliptics-registry `program` to measure (default: built from this repository)")
 	flag.StringVar(&o.distribution, "distribution", "", "CNCF Distribution `program` to measure (default: built from ./distribution)")
-	flag.StringVar(&o.old, "old", "", "fails if this registry is slower in any row than this older `program`")
+	flag.StringVar(&o.old, "old", "", "fails if this registry is slower in any row than this older `program`; with -storm: also measures it, as the leader if -cluster is set")
 	flag.DurationVar(&o.limit, "limit", 9*time.Minute, "with -old: `time` for all rounds")
 	flag.IntVar(&o.groups, "groups", 1, "also measures this registry with this `number` of groups, each in a node process")
 	flag.IntVar(&o.cluster, "cluster", 0, "also measures this registry as a cluster of this `number` of members, through a follower and through the leader; with -old: a follower of each")
@@ -87,11 +93,14 @@ func parse() options {
 	flag.BoolVar(&o.evicted, "evicted", false, "with -bucket: measures pulls of evicted layers instead or, with -images, a restore with bucket.local")
 	flag.BoolVar(&o.recovery, "recovery", false, "with -bucket and -images: measures the recovery from an empty disk instead; -old then names a program that needs the restore command")
 	flag.DurationVar(&o.period, "period", 0, "with -recovery: also measures the backup's lag, and each of its rates of requests for this `time`")
-	flag.Var(&o.layer, "layer", "with -images, and -evicted or -recovery: `size` of the layer of each image")
+	flag.Var(&o.layer, "layer", "with -storm, or with -images and -evicted or -recovery: `size` of the layer of each image")
 	flag.BoolVar(&o.stall, "stall", false, "shows the memory that 600 stalled pushes and 800 stalled pulls take")
 	flag.DurationVar(&o.settle, "settle", 10*time.Second, "with -stall, -crowd and -images: `time` to wait before memory is measured")
 	flag.BoolVar(&o.links, "links", false, "measures pushes and pulls over TLS and long links, with real clients; see links.go for the keys of -rows")
 	flag.IntVar(&o.crowd, "crowd", 0, "measures the peak memory with this `number` of concurrent pushes over TLS, which stall or outrun the disk")
+	flag.IntVar(&o.storm, "storm", 0, "measures small requests while this `number` of nodes pull an image at once over TLS; -cache mirrors the image, and -bucket evicts it")
+	flag.IntVar(&o.slow, "slow", 0, "with -storm: `number` of further clients that read 10 kB/s")
+	flag.BoolVar(&o.login, "login", false, "with -storm: the registries require a password")
 	flag.Parse()
 	return o
 }
@@ -139,8 +148,8 @@ func run(ctx context.Context) error {
 		return err
 	}
 	if o.reuse {
-		if o.links {
-			return errors.New("-reuse cannot be combined with -links, which starts each registry with TLS")
+		if o.links || o.storm > 0 {
+			return errors.New("-reuse cannot be combined with -links or -storm, which start each registry with TLS")
 		}
 		var stop func() error
 		kinds, stop = reuse(kinds, dir)
@@ -155,6 +164,8 @@ func run(ctx context.Context) error {
 	var all []measurement
 	var slow []load.Row
 	switch {
+	case o.storm > 0:
+		return newStorm(c, o).run(ctx, os.Stdout)
 	case o.links:
 		return (&links{comparison: c, routes: routes}).run(ctx, os.Stdout)
 	case o.crowd > 0:
@@ -244,12 +255,18 @@ func selectKinds(ctx context.Context, o options, dir string) ([]kind, error) {
 		if err != nil {
 			return nil, err
 		}
-		all = []kind{ours("old", old, o.groups), ours("new", binary, o.groups)}
-		if o.cluster > 1 {
+		switch {
+		case o.storm > 0 && o.cluster > 1:
+			all = append(all, clustered("old", old, o.cluster, true))
+		case o.storm > 0:
+			all = append(all, ours("old", old, o.groups))
+		case o.cluster > 1:
 			all = []kind{clustered("old", old, o.cluster, false), clustered("new", binary, o.cluster, false)}
+		default:
+			all = []kind{ours("old", old, o.groups), ours("new", binary, o.groups)}
 		}
 	}
-	if o.cache != "" {
+	if o.cache != "" && o.storm == 0 {
 		all = []kind{ours("elliptics", binary, 1), distribution(other)}
 	}
 	if o.growth != "" {

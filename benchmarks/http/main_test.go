@@ -17,6 +17,7 @@ import (
 
 func TestMain(m *testing.M) {
 	serveMemory()
+	runNodes()
 	os.Exit(m.Run())
 }
 

@@ -42,6 +42,7 @@ func names(kinds []kind) (all []string) {
 type setup struct {
 	dir           string        // the data directory, which is empty or holds the data of an earlier run
 	cert          *certificate  // the TLS certificate that the registry serves; nil for plain HTTP
+	users         string        // the htpasswd file with load.User; "" if clients need no login
 	upstream      string        // URL of the registry to cache; "" for none
 	nodeRoundTrip time.Duration // latency between the registry and its Elliptics nodes
 }
@@ -51,6 +52,7 @@ type server struct {
 	url       string
 	processes []*process // empty if this program has not started the registry
 	links     []*delay.Link
+	term      func(context.Context) (uint64, error) // returns the Raft term; nil without a cluster
 	// shared is true if several measurements reuse the processes, so that the method stop leaves
 	// them running. See the function reuse.
 	shared bool
@@ -157,6 +159,9 @@ func zot(binary string) kind {
 			if with.cert != nil {
 				listener["tls"] = map[string]any{"cert": with.cert.file, "key": with.cert.keyFile}
 			}
+			if with.users != "" {
+				listener["auth"] = map[string]any{"htpasswd": map[string]any{"path": with.users}}
+			}
 			config, err := json.Marshal(map[string]any{
 				"distSpecVersion": "1.1.1",
 				"storage":         map[string]any{"rootDirectory": filepath.Join(with.dir, "data"), "commit": true},
@@ -183,7 +188,7 @@ const ceiling = "memory"
 func inMemory() (kind, error) {
 	self, err := os.Executable()
 	return kind{ceiling, func(ctx context.Context, with setup) (*server, error) {
-		if with.nodeRoundTrip > 0 || with.upstream != "" {
+		if with.nodeRoundTrip > 0 || with.upstream != "" || with.users != "" {
 			return nil, errors.ErrUnsupported
 		}
 		s := &server{}
@@ -218,19 +223,22 @@ func serveMemory() {
 
 // configuration returns a configuration file in Distribution's format.
 func (s setup) configuration(addr, driverSection string) []byte {
-	var tls, proxy string
+	var tls, proxy, auth string
 	if s.cert != nil {
 		tls = fmt.Sprintf(", tls: {certificate: %q, key: %q}", s.cert.file, s.cert.keyFile)
 	}
 	if s.upstream != "" {
 		proxy = fmt.Sprintf("proxy: {remoteurl: %q}\n", s.upstream)
 	}
+	if s.users != "" {
+		auth = fmt.Sprintf("auth: {htpasswd: {realm: benchmark, path: %q}}\n", s.users)
+	}
 	return fmt.Appendf(nil, `version: 0.1
 log: {level: warn, accesslog: {disabled: true}}
 http: {addr: %q, secret: benchmark%s}
 storage:
   delete: {enabled: true}
-  %s%s`, addr, tls, driverSection, proxy)
+  %s%s%s`, addr, tls, driverSection, proxy, auth)
 }
 
 // serve writes a configuration file, and starts the registry binary with args followed by the path
@@ -279,6 +287,9 @@ func (p *process) await(ctx context.Context, url string, cert *certificate, time
 		_, err := c.HasBlob(ctx, "bench/none", none)
 		if err == nil {
 			return nil
+		}
+		if refused, ok := errors.AsType[*load.StatusError](err); ok && refused.Status == http.StatusUnauthorized {
+			c.LogIn()
 		}
 		select {
 		case <-p.ended:

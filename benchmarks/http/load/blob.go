@@ -102,10 +102,22 @@ func (r *Reader) WriteTo(w io.Writer) (total int64, err error) {
 	return total, nil
 }
 
+// These are the sizes of the buffers for verifying content. A read from a TLS connection returns at
+// most one record.
+const (
+	largeBuffer = 256 << 10
+	tlsRecord   = 16 << 10
+)
+
 // Check reads length bytes from r, and compares them with the part of the blob that begins at
 // offset. If wantEOF is set, r must end after those bytes.
 func (b *Blob) Check(r io.Reader, offset, length int64, wantEOF bool) error {
-	buffer := make([]byte, min(length, 256<<10)+1)
+	return b.check(r, offset, length, wantEOF, largeBuffer)
+}
+
+// check is like Check, with a buffer of at most bufferSize+1 bytes.
+func (b *Blob) check(r io.Reader, offset, length int64, wantEOF bool, bufferSize int64) error {
+	buffer := make([]byte, min(length, bufferSize)+1)
 	for at, end := offset, offset+length; ; {
 		want := buffer
 		if left := end - at; left == 0 && !wantEOF {

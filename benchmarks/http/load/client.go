@@ -30,9 +30,11 @@ const (
 
 // Client is an OCI distribution client for one registry. It is safe for concurrent use.
 type Client struct {
-	base  string
-	http  *http.Client
-	meter meter
+	base       string
+	http       *http.Client
+	meter      meter
+	bufferSize int64 // of the buffer with which PullBlob verifies a blob
+	login      bool  // send User and Password with each request
 }
 
 // NewClient returns a client for the registry at base, such as http://127.0.0.1:5000.
@@ -50,7 +52,7 @@ const (
 // NewTLSClient is like NewClient, with a TLS configuration for an https URL. The client offers only
 // the given protocol.
 func NewTLSClient(base string, conf *tls.Config, protocol Protocol) *Client {
-	c := &Client{base: strings.TrimSuffix(base, "/")}
+	c := &Client{base: strings.TrimSuffix(base, "/"), bufferSize: largeBuffer}
 	protocols := new(http.Protocols)
 	protocols.SetHTTP1(protocol == HTTP1)
 	protocols.SetHTTP2(protocol == HTTP2)
@@ -65,6 +67,15 @@ func NewTLSClient(base string, conf *tls.Config, protocol Protocol) *Client {
 	}}
 	return c
 }
+
+// These are the credentials with which a client logs in.
+const (
+	User     = "benchmark"
+	Password = "benchmark-password"
+)
+
+// LogIn makes the client send its credentials. It must not be called during a request.
+func (c *Client) LogIn() { c.login = true }
 
 // Close closes idle connections.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
@@ -120,6 +131,9 @@ func (c *Client) do(ctx context.Context, r request) (*http.Response, error) {
 	}
 	for name, value := range r.header {
 		req.Header.Set(name, value)
+	}
+	if c.login {
+		req.SetBasicAuth(User, Password)
 	}
 	resp, err := c.http.Do(req)
 	if err != nil {
@@ -278,7 +292,7 @@ func (c *Client) PullBlob(ctx context.Context, repo string, b *Blob) error {
 		return err
 	}
 	defer resp.Body.Close()
-	return wrap(resp, b.Check(resp.Body, 0, b.Size, true))
+	return wrap(resp, b.check(resp.Body, 0, b.Size, true, c.bufferSize))
 }
 
 // PullRange pulls and verifies the given number of bytes, starting at an offset.
