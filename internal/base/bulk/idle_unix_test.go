@@ -79,7 +79,7 @@ func TestMessagesGoFirst(t *testing.T) {
 		delays[i] = turns.Load() - sentAt.Load()
 	}
 	slices.Sort(delays)
-	require.LessOrEqual(t, delays[len(delays)/2], int64(4*maxBurst))
+	require.LessOrEqual(t, delays[len(delays)/2], int64(8*maxBurst))
 }
 
 func TestStalledTransfersHoldNothing(t *testing.T) {

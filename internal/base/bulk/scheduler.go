@@ -29,10 +29,14 @@ const (
 	// step of a small request.
 	quantum = 500 * time.Microsecond
 	// reservedShare is the reciprocal of the share of the processors that bulk work gets even if
-	// they are never idle.
-	reservedShare = 4
+	// they are never idle. The share is small because a turn can last several quanta, as in a
+	// throttled container. Long turns must not earn more turns than they have used.
+	reservedShare = 16
+	// processorsPerTurn sets the least number of turns that start at once, so that one dispatcher
+	// can keep many processors busy.
+	processorsPerTurn = 4
 	// maxBurst limits how many turns start at once for each processor.
-	maxBurst = 8
+	maxBurst = 4
 )
 
 // Scheduler hands out turns. It is safe for concurrent use.
@@ -113,8 +117,8 @@ func (s *Scheduler) dispatch() {
 // turnsAfter returns how many turns to start after waiting for an idle processor. A long wait earns
 // more turns, so that other work cannot starve the transfers.
 func turnsAfter(waited time.Duration, processors int) int {
-	earned := int(max(waited, quantum)/quantum) * processors / reservedShare
-	return min(max(earned, 1), maxBurst*processors)
+	earned := int(waited/quantum) * processors / reservedShare
+	return min(max(earned, processors/processorsPerTurn, 1), maxBurst*processors)
 }
 
 // start starts up to n turns, and reports whether more work is waiting. If not, the dispatcher must

@@ -132,7 +132,7 @@ func TestWhenTransfersWait(t *testing.T) {
 func TestBusyProcessorsEarnTurns(t *testing.T) {
 	require.Equal(t, 1, turnsAfter(0, 1))
 	require.Equal(t, 16, turnsAfter(0, 64), "one dispatcher keeps up with many processors")
-	require.Equal(t, 10, turnsAfter(20*quantum, 2), "transfers get their share")
+	require.Equal(t, 5, turnsAfter(40*quantum, 2), "transfers get their share")
 	require.Equal(t, 2*maxBurst, turnsAfter(time.Hour, 2), "a suspended process starts no stampede")
 }
 
@@ -142,4 +142,17 @@ func TestWithoutScheduler(t *testing.T) {
 	require.Equal(t, t.Context(), ctx)
 	Yield(ctx)
 	AwaitHandshake(ctx)
+}
+
+// If the dispatcher waits only for the turns that it has started, a burst dies down, even if each
+// turn is much longer than it should be.
+func TestBurstsDoNotSustainThemselves(t *testing.T) {
+	const turn = 10 * quantum
+	for _, processors := range []int{1, 2, 8, 64} {
+		n := maxBurst * processors
+		for range 20 {
+			n = turnsAfter(time.Duration(n)*turn/time.Duration(processors), processors)
+		}
+		require.Equal(t, turnsAfter(0, processors), n)
+	}
 }
