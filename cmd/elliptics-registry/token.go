@@ -256,7 +256,8 @@ func tokenListCommand() *cobra.Command {
 		Short:   "List tokens, with the day of their last use",
 		Long: `List the tokens of robots and users, with their owner, restrictions, expiry, and the day
 of their last use. If any token was created on the web page, the list also names the
-creators. Secrets are not stored. Expired tokens stay in the list for a week.
+creators. Secrets are not stored. Expired tokens stay in the list for a week, or for as long
+as "status" reports them.
 "ended" marks a token that is invalid because its owner was removed or changed their
 password. A warning follows for each token that expires within 14 days, or that does not
 agree with the access rules.

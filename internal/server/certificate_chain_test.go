@@ -71,7 +71,8 @@ func TestMissingIntermediateIsAProblem(t *testing.T) {
 	direct, leaf := issueLink(t, root, siteName), issueLink(t, intermediate, siteName)
 	file := filepath.Join(t.TempDir(), "tls.pem")
 	writeChain(t, file, direct, root)
-	r := run(t, configFile{http: fmt.Sprintf("tls: {certificate: %q, key: %[1]q}", file), elliptics: "embedded: " + t.TempDir()}.load(t))
+	config := configFile{http: fmt.Sprintf("tls: {certificate: %q, key: %[1]q}", file), elliptics: "embedded: " + t.TempDir()}.write(t)
+	r := runFile(t, config)
 	status := statusOverTLS(r)
 
 	// serve loads a chain, and returns how the status reports it.
@@ -104,6 +105,9 @@ func TestMissingIntermediateIsAProblem(t *testing.T) {
 	require.Empty(t, serve(issueLink(t, nil, siteName)))
 
 	require.Equal(t, problem.Warning, serve(leaf))
+	r.end(t)()
+	r = runFile(t, config)
+	status = statusOverTLS(r)
 	require.Error(t, connect())
 	status.Rehearse(t, "certificate-chain-incomplete", func(problem.Problem) { serve(leaf, intermediate) })
 	require.NoError(t, connect())

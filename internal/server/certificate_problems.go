@@ -9,16 +9,50 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/certs"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
-func (s *Server) certificateProblems(context.Context) ([]problem.Problem, error) {
+func (s *Server) certificateProblems(ctx context.Context) ([]problem.Problem, error) {
 	switch {
 	case s.tls == nil:
 		return nil, nil
 	case s.tls.files != nil:
+		s.syncIntermediates(ctx)
 		return s.tls.files.Problems(), nil
 	}
 	return s.tls.acme.Problems(), nil
+}
+
+// intermediatesKey names the record with the intermediate certificates that a registry last served.
+const intermediatesKey = "elliptics-registry:intermediates"
+
+// intermediatesMemory implements certs.Memory.
+type intermediatesMemory struct {
+	records  *store.Records
+	readOnly bool
+}
+
+func (m intermediatesMemory) Load(ctx context.Context) ([]byte, error) {
+	return readInline(m.records)(ctx, intermediatesKey)
+}
+
+func (m intermediatesMemory) Save(ctx context.Context, value []byte) error {
+	if m.readOnly {
+		return nil
+	}
+	return m.records.Save(ctx, intermediatesKey, value)
+}
+
+// syncIntermediates ignores errors, because other checks report the storage, and the next call
+// tries again.
+func (s *Server) syncIntermediates(ctx context.Context) {
+	if s.tls == nil || s.tls.files == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	_ = s.tls.files.SyncIntermediates(ctx, intermediatesMemory{s.host.records, options.ReadOnly(s.config)})
 }
 
 // newClientCACheck returns a check of the CAs that verify the certificates of clients.

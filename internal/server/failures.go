@@ -180,7 +180,7 @@ func (s *Server) hasOutage(ctx context.Context) bool {
 	return c.Status == statusUnavailable || c.noQuorum || refusesWrites || err != nil
 }
 
-// watchFailures updates the failures and the losses regularly, even if nobody asks for the
+// watchFailures regularly updates the evidence of problems, even if nobody asks for the
 // status. It first discards the errors of the startup.
 func (s *Server) watchFailures(ctx context.Context) (stop func()) {
 	s.failures.logged.Clear()
@@ -189,6 +189,7 @@ func (s *Server) watchFailures(ctx context.Context) (stop func()) {
 	loop.Go(func() {
 		for sleep.For(ctx, sweepInterval) == nil {
 			s.saveLosses(ctx)
+			s.syncIntermediates(ctx)
 			s.sweepFailures(ctx)
 		}
 	})

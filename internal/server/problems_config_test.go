@@ -189,7 +189,7 @@ func TestExpiredTokenIsAProblem(t *testing.T) {
 	r := runWithScanner(t, "")
 	status := r.statusFor("root")
 	expired := func(owner string, lifetime time.Duration) (tokens.Token, string) {
-		return r.createToken(t, tokens.Token{For: policy.User{Name: owner}, Expires: time.Now().Add(-day)}, day+lifetime)
+		return r.createToken(t, tokens.Token{For: policy.User{Name: owner}, Expires: time.Now().Add(-30 * day)}, 30*day+lifetime)
 	}
 	useBeforeExpiry := func(token tokens.Token, secret string) {
 		store := tokens.New(r.Storage().Store(), tokens.Options{Now: func() time.Time { return token.Expires.Add(-time.Minute) }})

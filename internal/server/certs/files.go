@@ -31,6 +31,7 @@ type Files struct {
 	// that has kept a name of its predecessor. A later certificate is compared with both.
 	trusted *tls.Certificate
 	named   *x509.Certificate
+	synced  *tls.Certificate // the certificate at the last success of SyncIntermediates
 }
 
 // certificateCheckInterval is the minimum time between two checks of the certificate and key files

@@ -3,6 +3,7 @@ package tokens
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -19,8 +20,8 @@ const (
 	cleanupTimeout = 10 * time.Minute
 )
 
-// pastRetention reports whether a token expired so long ago that it no longer appears in the list
-// of tokens.
+// pastRetention reports whether a token expired so long ago that it is kept only while a client
+// needs it.
 func (t *Token) pastRetention(now time.Time) bool {
 	return !t.Expires.IsZero() && now.Sub(t.Expires) >= expiredRetention
 }
@@ -52,12 +53,16 @@ func (s *Store) scheduleCleanup() {
 	})
 }
 
-// removeExpired removes the tokens that expired at least expiredRetention ago, and revokes the
-// tokens of removed users. It also drops obsolete list entries, such as those of tokens that do not
-// exist.
+// removeExpired removes the tokens that expired at least expiredRetention ago, unless the
+// status still reports them. It revokes the tokens of removed users. It also drops obsolete list
+// entries, such as those of tokens that do not exist.
 func (s *Store) removeExpired(ctx context.Context) error {
 	list, err := s.records.List(ctx, tokensList)
 	if err != nil {
+		return err
+	}
+	reported, err := s.ExpiredInUse(ctx)
+	if err != nil && !errors.Is(err, errUnreadable) {
 		return err
 	}
 	now := s.opt.Now()
@@ -74,6 +79,7 @@ func (s *Store) removeExpired(ctx context.Context) error {
 		case err != nil:
 		case t == nil: // The token's creation or revocation was interrupted.
 			err = s.records.Append(ctx, tokensList, format.Drop(e.Name, s.records.Now()))
+		case slices.ContainsFunc(reported, func(r Token) bool { return r.ID == e.Name }):
 		case t.pastRetention(now):
 			_, err = s.remove(ctx, e.Name)
 		}

@@ -44,19 +44,21 @@ func (s *Store) ExpiredInUse(ctx context.Context) (needed []Token, err error) {
 	if len(expired) == 0 {
 		return nil, nil
 	}
-	all, err := s.List(ctx)
+	all, err := s.listAll(ctx)
 	for _, t := range all {
-		if !expired[t.ID] {
-			continue
-		}
-		_, isPresented := s.presented.Load(t.ID)
-		wasInUse := t.Expires.Sub(t.Created) > shortLifetime && t.Expires.Sub(t.Used) <= recentUse
-		isSuccessor := func(other Token) bool {
-			return other.For.Name == t.For.Name && !other.Ended && other.Created.After(t.Created)
-		}
-		if isPresented || wasInUse && !slices.ContainsFunc(all, isSuccessor) {
+		if expired[t.ID] && s.isNeeded(t, all) {
 			needed = append(needed, t)
 		}
 	}
 	return needed, err
+}
+
+// isNeeded reports whether a client probably still needs an expired token; see ExpiredInUse.
+func (s *Store) isNeeded(t Token, all []Token) bool {
+	_, isPresented := s.presented.Load(t.ID)
+	wasInUse := t.Expires.Sub(t.Created) > shortLifetime && t.Expires.Sub(t.Used) <= recentUse
+	isSuccessor := func(other Token) bool {
+		return other.For.Name == t.For.Name && !other.Ended && other.Created.After(t.Created)
+	}
+	return isReplacedManually(t.For.Name) && (isPresented || wasInUse && !slices.ContainsFunc(all, isSuccessor))
 }

@@ -220,8 +220,16 @@ func (s *Store) Create(ctx context.Context, t Token) (Token, string, error) {
 const maxConcurrentReads = 16
 
 // List returns all tokens, sorted by owner and age. It omits tokens that expired more than a week
-// ago. If some tokens cannot be read, it returns the remaining tokens and an error.
+// ago, unless ExpiredInUse returns them. If some tokens cannot be read, it returns the remaining
+// tokens and an error.
 func (s *Store) List(ctx context.Context) ([]Token, error) {
+	all, err := s.listAll(ctx)
+	isForgotten := func(t Token) bool { return t.pastRetention(s.opt.Now()) && !s.isNeeded(t, all) }
+	return slices.DeleteFunc(slices.Clone(all), isForgotten), err
+}
+
+// listAll is like List, but omits no token.
+func (s *Store) listAll(ctx context.Context) ([]Token, error) {
 	list, err := s.records.List(ctx, tokensList)
 	if err != nil {
 		return nil, err
@@ -244,7 +252,7 @@ func (s *Store) List(ctx context.Context) ([]Token, error) {
 				unreadable[i] = err
 				return nil
 			}
-			if err != nil || t == nil || t.pastRetention(s.opt.Now()) {
+			if err != nil || t == nil {
 				return err
 			}
 			// If the owner cannot be checked, for example because the htpasswd file is unreadable,

@@ -165,10 +165,20 @@ func TestTokenLifecycle(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, all, 1)
 	require.True(t, all[0].Ended)
+
+	// Since it was in use, it stays longer: until it has a successor, and is no longer presented.
 	now.advance(time.Second)
+	require.NoError(t, b.removeExpired(t.Context()))
 	all, err = b.List(t.Context())
 	require.NoError(t, err)
-	require.Empty(t, all)
+	require.Len(t, all, 1)
+	b.presented.Clear()
+	successor, _, err := b.Create(t.Context(), Token{For: made.For})
+	require.NoError(t, err)
+	all, err = b.List(t.Context())
+	require.NoError(t, err)
+	require.Len(t, all, 1)
+	require.Equal(t, successor.ID, all[0].ID)
 }
 
 // A token that is revoked on one registry is refused by the other registry within ten seconds.
