@@ -21,8 +21,9 @@ func (c *Files) usageProblems() (problems []problem.Problem) {
 	if len(leaf.ExtKeyUsage) > 0 && !slices.ContainsFunc(leaf.ExtKeyUsage, isForServers) {
 		problems = append(problems, certificateInvalid.New("The certificate in "+c.file+" lacks the extended key usage serverAuth.", remedy))
 	}
-	// A chain may hold several versions of the issuer, and one valid version suffices.
-	if issuers := issuersOf(leaf, intermediatesOf(c.current)); len(issuers) > 0 {
+	// A chain may hold several versions of the issuer, and one valid version suffices. An issuer
+	// that outlives the certificate is replaced together with it.
+	if issuers := issuersOf(leaf, intermediatesOf(c.current)); len(issuers) > 0 && lastToExpire(issuers).NotAfter.Before(leaf.NotAfter) {
 		problems = append(problems, expiryProblems("The intermediate certificate in "+c.file, lastToExpire(issuers), remedy)...)
 	}
 	if c.current != c.trusted {
