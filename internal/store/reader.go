@@ -223,6 +223,11 @@ func (r *Reader) grow() {
 	if r.latency >= farLatency {
 		limit = farWindow
 	}
+	if r.local.present {
+		// The latency comes from a busy disk or processor, which more read-ahead cannot hide, so
+		// the Readers share the large windows.
+		limit = max(window, limit/max(1, r.memory.streams.Load()))
+	}
 	most := max(smallWindow, int(min(limit, r.pace/2))/format.BlockSize*format.BlockSize)
 	r.window = min(2*r.window, most)
 }

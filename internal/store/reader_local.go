@@ -1,6 +1,7 @@
 package store
 
 import (
+	"errors"
 	"sync"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -26,6 +27,7 @@ func newPieces(size int) *sync.Pool {
 // (see readLocal).
 type localReader struct {
 	disabled bool // the reader has fallen back to normal requests
+	present  bool // the content is on this machine, although it may not be in the page cache
 	at       span // identifies the chunk that is currently opened for reading
 	chunk    *quorum.LocalChunk
 	piece    fetched // the part of the content that readLocal has returned most recently
@@ -81,7 +83,9 @@ func (n *localReader) read(r *Reader, s span, p []byte) (err error) {
 	// yet, a different chunk is open, or the open chunk can no longer be read because the node's
 	// compaction has moved it on disk.
 	n.at = s
-	if n.chunk, err = r.store.groups.OpenLocalChunk(r.ctx, s.extent.ID, s.chunk, s.size); err != nil {
+	n.chunk, err = r.store.groups.OpenLocalChunk(r.ctx, s.extent.ID, s.chunk, s.size)
+	n.present = !errors.Is(err, kv.ErrNotLocal)
+	if err != nil {
 		return err
 	}
 	return n.chunk.ReadBlocks(p, s.from)

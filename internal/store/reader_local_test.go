@@ -8,6 +8,8 @@ import (
 	"io"
 	"math/rand/v2"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -104,4 +106,32 @@ func TestLocalContentIsVerified(t *testing.T) {
 		require.True(t, s.reads.try(s.opt.ReadMemory), "all of the budget is back")
 		s.reads.release(s.opt.ReadMemory)
 	}
+}
+
+// Readers of a slow local disk share the large windows, which a single reader gets for itself.
+func TestLocalReadersShareReadAhead(t *testing.T) {
+	data := randomBytes(28<<20, 1)
+	mostHeld := func(readers int) (most int64) {
+		synctest.Test(t, func(t *testing.T) {
+			store := &nearby{Mem: kvtest.NewMem(1), spoil: func([]byte) error { return errors.New("not in the page cache") }}
+			s := newTestStore(t, store, Options{ChunkSize: 4 << 20, ReadMemory: 128 << 20})
+			rec := write(t, s, "big", data)
+			store.SetFaults(nil, func() time.Duration { return farLatency })
+			for range readers - 1 {
+				defer s.Reader(t.Context(), rec, 0, -1).Close()
+			}
+			r := s.Reader(t.Context(), rec, 0, -1)
+			defer r.Close()
+			got := make([]byte, format.BlockSize)
+			for at := 0; at < len(data); at += len(got) {
+				_, err := io.ReadFull(r, got)
+				require.NoError(t, err)
+				require.True(t, bytes.Equal(data[at:at+len(got)], got))
+				most = max(most, s.reads.used.Load())
+			}
+		})
+		return most
+	}
+	require.Greater(t, mostHeld(1), int64(2*farWindow))
+	require.LessOrEqual(t, mostHeld(4), int64((windowAhead+1)*window))
 }
