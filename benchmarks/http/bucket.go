@@ -29,7 +29,8 @@ type buckets struct {
 	proxy          *bucketProxy
 }
 
-// run prints the table that the flags -storm, -recovery, -evicted, and -images select.
+// run prints the table that the flags -storm, -lifecycle, -recovery, -evicted, and -images
+// select.
 func (b *buckets) run(ctx context.Context, o options, out io.Writer) (err error) {
 	u, err := url.Parse(o.bucket)
 	if err != nil || u.Scheme != "http" || len(u.Path) < 2 {
@@ -48,12 +49,14 @@ func (b *buckets) run(ctx context.Context, o options, out io.Writer) (err error)
 	switch {
 	case o.storm > 0:
 		return b.printStorm(ctx, o, out)
+	case o.lifecycle:
+		return b.printLifecycle(ctx, out)
 	case o.recovery:
 		return b.printRecoveries(ctx, o, out)
 	case o.evicted && o.images > 0:
 		return b.printRestores(ctx, o.images, int64(o.layer), out)
 	case o.evicted:
-		return b.printPulls(ctx, out)
+		return b.printPulls(ctx, o.rows, out)
 	case o.images > 0:
 		return b.printCosts(ctx, o.images, out)
 	}
@@ -239,7 +242,7 @@ func runBuckets(ctx context.Context, o options, c comparison) error {
 			return err
 		}
 	}
-	if b.distribution == "" && o.images == 0 && o.storm == 0 {
+	if b.distribution == "" && o.images == 0 && o.storm == 0 && !o.lifecycle {
 		b.distribution = filepath.Join(c.dir, "distribution")
 		if err := build(ctx, ".", b.distribution, "-tags=s3", "./distribution"); err != nil {
 			return err

@@ -40,9 +40,11 @@ func session(start func() (*server, error), use func(*server, *load.Client) erro
 // pullRow is one scenario in the table that printPulls prints. Several clients pull concurrently,
 // and each client pulls one of the scenario's images.
 type pullRow struct {
+	key     string // selects the row in -rows; rows that belong together share a key
 	title   string
 	images  []*load.Image
 	clients int
+	ranges  int // if positive, a client pulls only this many ranges of the image's first layer
 	result  func(pullCosts) float64
 }
 
@@ -55,14 +57,18 @@ func pullRows(size int64) []pullRow {
 		many[i] = load.NewImage(fmt.Sprint("many", i), 1, max(2<<20, size/128))
 	}
 	duration := func(c pullCosts) float64 { return c.milliseconds }
+	whole := []*load.Image{load.NewImage("whole", 1, 64<<20)}
+	partial := []*load.Image{load.NewImage("partial", 1, 64<<20)}
 	return []pullRow{
-		{fmt.Sprintf("first pull of a layer of %d MiB, ms", size>>20), large, 1, duration},
-		{"second pull of that layer, ms", large, 1, duration},
-		{"first pull of ten layers of 2 MiB, ms", small, 1, duration},
-		{"second pull of those layers, ms", small, 1, duration},
-		{"50 clients pull one image: bytes from the bucket, relative to its size", shared, 50,
+		{"large", fmt.Sprintf("first pull of a layer of %d MiB, ms", size>>20), large, 1, 0, duration},
+		{"large", "second pull of that layer, ms", large, 1, 0, duration},
+		{"small", "first pull of ten layers of 2 MiB, ms", small, 1, 0, duration},
+		{"small", "second pull of those layers, ms", small, 1, 0, duration},
+		{"partial", "first pull of a layer of 64 MiB, ms", whole, 1, 0, duration},
+		{"partial", "first partial pull of such a layer, 8 MiB in 500 ranges, ms", partial, 1, 500, duration},
+		{"shared", "50 clients pull one image: bytes from the bucket, relative to its size", shared, 50, 0,
 			func(c pullCosts) float64 { return c.downloadedBytes / (10 * 2 << 20) }},
-		{fmt.Sprintf("200 clients pull different layers of %d MiB: peak RSS, MiB", many[0].Layers[0].Size>>20), many, len(many),
+		{"many", fmt.Sprintf("200 clients pull different layers of %d MiB: peak RSS, MiB", many[0].Layers[0].Size>>20), many, len(many), 0,
 			func(c pullCosts) float64 { return c.peakBytes / (1 << 20) }},
 	}
 }
@@ -73,7 +79,11 @@ func tagOf(image *load.Image) string { return image.Manifest.Digest[len("sha256:
 // printPulls compares pulls from three registries: this project's registry with all layers evicted
 // to the bucket, the same registry without a bucket, and Distribution with its S3 driver. Each
 // round restarts the registries, which empties their caches.
-func (b *buckets) printPulls(ctx context.Context, out io.Writer) error {
+func (b *buckets) printPulls(ctx context.Context, which string, out io.Writer) error {
+	rows, err := selectByKey(pullRows(b.scale.Size), func(r pullRow) string { return r.key }, which)
+	if err != nil {
+		return err
+	}
 	columns, prefix := []string{"evicted", "never evicted", "registry:3"}, unique()
 	evictedDir := filepath.Join(b.dir, "evicted")
 	plainDir := filepath.Join(b.dir, "plain")
@@ -86,7 +96,6 @@ func (b *buckets) printPulls(ctx context.Context, out io.Writer) error {
 		func() (*server, error) { return b.start(ctx, plainDir, "always", "", 0) },
 		func() (*server, error) { return b.startDistribution(ctx, b.dir, prefix+"-distribution") },
 	}
-	rows := pullRows(b.scale.Size)
 	var images []*load.Image
 	for _, row := range rows {
 		images = slices.Compact(append(images, row.images...))
@@ -176,6 +185,9 @@ func (b *buckets) pull(ctx context.Context, s *server, c *load.Client, row pullR
 	began, downloaded := time.Now(), b.proxy.downloaded.Load()
 	err := concurrently(ctx, row.clients, row.clients, func(ctx context.Context, n int) error {
 		image := row.images[n%len(row.images)]
+		if row.ranges > 0 {
+			return c.PullPartial(ctx, pulledRepository, image.Layers[0], row.ranges)
+		}
 		return c.PullImage(ctx, pulledRepository, tagOf(image), image)
 	})
 	elapsed := time.Since(began)

@@ -13,13 +13,15 @@
 //	-reports -store DIR [-old PROGRAM] [-rows 'du|ls']
 //	-links [-rows 'oras|40ms'] [-size 128MiB] [-zot PROGRAM]
 //	-stall
+//	-failover [-cluster 5]
 //	-crowd 1000 -servers elliptics
 //	-storm 1200 -layer 4MiB [-login] [-slow 100] [-cluster 3] [-zot PROGRAM] [-old PROGRAM]
 //	-storm 1200 -layer 4MiB [-cache 127.0.0.1:5555 | -bucket URL]
 //	-old PROGRAM     (make bench-compare OLD=PROGRAM)
 //	-cache 127.0.0.1:5555 [-rounds 3] [-size 512MiB] [-url zot=http://127.0.0.1:5001]
 //	-bucket URL [-size 1GiB] [-images 100000]
-//	-bucket URL -evicted [-size 1GiB] [-images 100000 [-layer 2MiB]]
+//	-bucket URL -evicted [-size 1GiB] [-rows partial] [-images 100000 [-layer 2MiB]]
+//	-bucket URL -lifecycle -size 16GiB
 //	-bucket URL -recovery -images 10000 [-layer 2MiB] [-period 5m] [-old PROGRAM]
 package main
 
@@ -60,7 +62,7 @@ type options struct {
 	ours, old, distribution, rows, servers, dir, json, growth, store, cache, bucket string
 	rounds, groups, cluster, crowd, images, storm, slow                             int
 	counts                                                                          float64
-	stall, links, reports, reuse, evicted, recovery, login                          bool
+	stall, links, reports, reuse, evicted, recovery, login, failover, lifecycle     bool
 	settle, limit, period                                                           time.Duration
 	size, layer                                                                     byteSize
 	others                                                                          others
@@ -90,10 +92,12 @@ func parse() options {
 	flag.StringVar(&o.cache, "cache", "", "compares caches of a slow registry, which it serves at this `address`; registries given with -url must already be configured as its caches")
 	flag.StringVar(&o.bucket, "bucket", "", "compares the backup with Distribution's s3 driver, on the bucket at this `URL`, with the AWS_* variables")
 	flag.IntVar(&o.images, "images", 0, "with -bucket: measures memory and the catalog's size instead, with this `number` of images")
-	flag.BoolVar(&o.evicted, "evicted", false, "with -bucket: measures pulls of evicted layers instead or, with -images, a restore with bucket.local")
+	flag.BoolVar(&o.evicted, "evicted", false, "with -bucket: measures pulls of evicted layers instead (see evicted.go for the keys of -rows) or, with -images, a restore with bucket.local")
+	flag.BoolVar(&o.lifecycle, "lifecycle", false, "with -bucket: interrupts, resumes, backs up, evicts, and pulls one layer of -size instead")
 	flag.BoolVar(&o.recovery, "recovery", false, "with -bucket and -images: measures the recovery from an empty disk instead; -old then names a program that needs the restore command")
 	flag.DurationVar(&o.period, "period", 0, "with -recovery: also measures the backup's lag, and each of its rates of requests for this `time`")
 	flag.Var(&o.layer, "layer", "with -storm, or with -images and -evicted or -recovery: `size` of the layer of each image")
+	flag.BoolVar(&o.failover, "failover", false, "measures the longest wait of a client when the leader of a -cluster (default 3) gets a signal")
 	flag.BoolVar(&o.stall, "stall", false, "shows the memory that 600 stalled pushes and 800 stalled pulls take")
 	flag.DurationVar(&o.settle, "settle", 10*time.Second, "with -stall, -crowd and -images: `time` to wait before memory is measured")
 	flag.BoolVar(&o.links, "links", false, "measures pushes and pulls over TLS and long links, with real clients; see links.go for the keys of -rows")
@@ -121,7 +125,7 @@ func run(ctx context.Context) error {
 		routes, err = selectRoutes(o.rows)
 	case o.reports:
 		reports, err = selectByKey(allReports, func(r report) string { return r.key }, o.rows)
-	default:
+	case o.bucket == "":
 		rows, err = selectRows(o.rows)
 	}
 	if err != nil {
@@ -142,6 +146,9 @@ func run(ctx context.Context) error {
 	}
 	if o.reports {
 		return runReports(ctx, o, reports, dir)
+	}
+	if o.failover {
+		return runFailovers(ctx, o, dir)
 	}
 	kinds, err := selectKinds(ctx, o, dir)
 	if err != nil {
