@@ -86,7 +86,7 @@ func remoteStatus(ctx context.Context, api *apiFlags, address string) (problem.S
 	status, err := client.Problems(ctx)
 	status, err = completeStatus(ctx, api, client, status, err, `Read its log, or run "status" without a URL on its machine.`)
 	if err != nil {
-		return status, err
+		return status, explainSilence(err, "")
 	}
 	return certs.WithServedCertificate(status, client.Certificate()), nil
 }
@@ -94,6 +94,9 @@ func remoteStatus(ctx context.Context, api *apiFlags, address string) (problem.S
 func localStatus(ctx context.Context, flags *settingsFlags, api *apiFlags) (status problem.Status, err error) {
 	flags.findInstalled()
 	settings, err := flags.load()
+	if err != nil && flags.config != "" && !flags.given("data") {
+		return status, cli.Usagef("%w\nto check a running registry without this file, give its URL, or its data directory with --data", err)
+	}
 	if err != nil {
 		return status, err
 	}
@@ -121,11 +124,14 @@ func localStatus(ctx context.Context, flags *settingsFlags, api *apiFlags) (stat
 	}, network, address)
 	defer client.Close()
 	if key != "" {
-		err = client.GetRoot(ctx, server.LocalStatusPath, &status)
+		limited, cancel := context.WithTimeout(ctx, localStatusTimeout)
+		defer cancel()
+		err = client.GetRoot(limited, server.LocalStatusPath, &status)
 	} else {
 		status, err = client.Problems(ctx)
 	}
-	return completeStatus(ctx, api, client, status, err, "Read its log.")
+	status, err = completeStatus(ctx, api, client, status, err, "Read its log.")
+	return status, explainSilence(err, settings.Storage.Embedded)
 }
 
 // statusKey reads the secret that a running registry stores in its data directory. With that
