@@ -107,7 +107,7 @@ func (r *repository) isUnsettled() bool { return r.err != nil || r.behind != nil
 
 var (
 	errVanished = errors.New(`the source no longer offers it, or it is no longer selected; nothing was deleted; ` +
-		`"follow promote" makes it an ordinary repository`)
+		`check that the login may still pull it there; otherwise, "follow promote" makes it an ordinary repository`)
 	errSelf = errors.New("the URL leads to this registry itself; check the URL and its DNS name")
 )
 
