@@ -8,6 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
@@ -45,7 +47,10 @@ func TestMoveToAnotherBucket(t *testing.T) {
 			s.serve()
 			if !complete {
 				require.Contains(t, s.run(cli.StatusProblems, "bucket sync"), `copy the object back, and run "bucket sync"`)
-				copyObjects(t, from, to)
+				problemtest.Registry{URL: s.base}.Rehearse(t, "backup-layers-lost", func(problem.Problem) {
+					copyObjects(t, from, to)
+					s.run(0, "bucket sync")
+				})
 			}
 			s.fake.Refuse(http.StatusNotFound, "NoSuchBucket")
 			require.Contains(t, s.run(0, "bucket sync"), next.Options.URL)

@@ -91,6 +91,7 @@ Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configurati
 			if err != nil {
 				return err
 			}
+			server.SetLogOutput(cmd.ErrOrStderr())
 			settings.Version, settings.Commit = programVersion(), programCommit()
 			var running atomic.Pointer[server.Server]
 			defer onHangup(func() {

@@ -9,12 +9,14 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/contents"
 )
 
 var (
 	backupBehind       = problem.Define("backup-behind", problem.Warning)
 	backupAttention    = problem.Define("backup-needs-attention", problem.Warning)
 	backupSuperseded   = problem.Define("backup-superseded", problem.Critical)
+	backupLayersLost   = problem.Define("backup-layers-lost", problem.Critical)
 	backupDropped      = problem.Define("backup-dropped", problem.Warning)
 	backupLeftBehind   = problem.Define("backup-left-behind", problem.Warning)
 	registryOutdated   = problem.Define("registry-outdated", problem.Critical)
@@ -35,6 +37,10 @@ func (b *Backup) Problems(started time.Time, isStarting bool) (list []problem.Pr
 	if lagsSince.IsZero() {
 		lagsSince = started
 	}
+	if slices.ContainsFunc(s.Problems, lacksEvictedLayer) {
+		list = append(list, backupLayersLost.New("Evicted layers are missing or damaged in "+s.URL+", so pulls of their images fail.",
+			`Copy the objects back, or push the images that "bucket status" lists again. Then run "bucket sync". Check that no lifecycle rule deletes objects.`))
+	}
 	switch {
 	case s.Standing == Behind, s.Standing == Empty, s.Standing == Unfinished:
 		// StandingProblems has reported the cause.
@@ -53,6 +59,11 @@ func (b *Backup) Problems(started time.Time, isStarting bool) (list []problem.Pr
 			`Watch its progress with "bucket status". If it does not catch up, check the bandwidth to the bucket.`))
 	}
 	return list
+}
+
+// lacksEvictedLayer inspects the reason's text, because that is all that a stored status keeps.
+func lacksEvictedLayer(p images.Problem) bool {
+	return strings.Contains(p.Reason, contents.ErrObjectLost.Error())
 }
 
 // StandingProblems reports that this copy is outdated or incomplete, and what a claim has left

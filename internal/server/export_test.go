@@ -54,6 +54,7 @@ func WithFailureLimits(limits failure.Limits) func(*Server) {
 		s.failures.requests.SetLimits(limits)
 		s.failures.logged.SetLimits(limits)
 		s.publicHost.abandoned.SetLimits(limits)
+		s.realm.challenges.SetLimits(limits)
 	}
 }
 

@@ -2,6 +2,7 @@ package server
 
 import (
 	"fmt"
+	"io"
 	"log"
 	"log/slog"
 	"os"
@@ -51,10 +52,10 @@ func formatter(section LogSection) logrus.Formatter {
 }
 
 // accessLogger returns the logger for the access log. It has the format and fields of the main log,
-// but writes to standard output and ignores log.level. It records failed writes in failures.
-func accessLogger(section LogSection, failures *failure.Table) *slog.Logger {
+// but writes to out and ignores log.level.
+func accessLogger(section LogSection, out io.Writer) *slog.Logger {
 	l := logrus.New()
-	l.SetOutput(stdout{failures})
+	l.SetOutput(out)
 	l.SetFormatter(formatter(section))
 	if len(section.Fields) > 0 {
 		l.AddHook(fieldsHook(section.Fields))
@@ -63,7 +64,7 @@ func accessLogger(section LogSection, failures *failure.Table) *slog.Logger {
 }
 
 // stdout is a writer for standard output. It looks up os.Stdout on every write, so that it keeps
-// working if that variable is replaced.
+// working if that variable is replaced. It records failed writes in failures.
 type stdout struct{ failures *failure.Table }
 
 func (s stdout) Write(p []byte) (int, error) {

@@ -21,6 +21,7 @@ func (s *Server) problemSources() []problem.Source {
 		{Name: "the configuration file", Check: s.configFileProblems, Interval: 5 * time.Second},
 		{Name: "the files of keys and CAs", Check: s.startFileProblems, Interval: 5 * time.Second},
 		{Name: "the public address", Check: s.publicHostProblems},
+		{Name: "the address for logins", Check: s.realm.problems, Interval: 30 * time.Second},
 		{Name: "the token server", Check: s.tokenServerProblems, Interval: time.Minute},
 		{Name: "the CAs of clients", Check: s.newClientCACheck()},
 		{Name: "the upstream registries", Check: s.upstreamProblems, Interval: 30 * time.Second},
@@ -28,6 +29,7 @@ func (s *Server) problemSources() []problem.Source {
 		{Name: "the bucket", Check: s.stalledBucketProblems, Shared: true, Interval: time.Minute},
 		{Name: "the blocked pulls", Check: s.blockedPullProblems, Interval: 30 * time.Second},
 		{Name: "the settings", Check: s.configNotices},
+		{Name: "the unused rules", Check: s.unusedRuleProblems, Shared: true, Interval: checksInterval},
 		{Name: "the recent failures", Check: s.failureProblems},
 		{Name: "the data directory", Check: s.newDirectoryCheck(), Interval: 5 * time.Second},
 		{Name: "the password file", Check: s.newPasswordCheck(), Interval: 5 * time.Second},
@@ -35,6 +37,8 @@ func (s *Server) problemSources() []problem.Source {
 		{Name: "the signing keys", Check: s.unknownKeyNotices},
 		{Name: "the administrators", Check: s.administratorProblems, Shared: true, Interval: checksInterval},
 		{Name: "the expired tokens", Check: s.expiredTokenProblems, Shared: true, Interval: checksInterval},
+		{Name: "the refused tokens", Check: s.host.tokens.PasswordChangeProblems, Interval: 30 * time.Second},
+		{Name: "the outputs of the logs", Check: s.logProblems},
 		{Name: "the audit log", Check: s.auditProblems},
 		{Name: "the former backup", Check: s.droppedBackupProblems, Shared: true, Interval: checksInterval},
 		{Name: "the certificate's name", Check: s.certificateNameProblems},
@@ -97,6 +101,8 @@ type monitor struct {
 	members       atomic.Pointer[[]problem.Machine] // the cluster's members, as clusterProblems last saw them
 	// explainsFailures reports whether a critical problem accounts for the recent failures.
 	explainsFailures func(context.Context) bool
+	// settings returns the settings that the members of a cluster compare.
+	settings func(context.Context) map[string]cluster.Setting
 	// readiness returns the response of /readyz.
 	readiness func(context.Context) Condition
 	// dismissals returns the IDs of the dismissed problems.
@@ -115,7 +121,7 @@ func (s *Server) newMonitor() *monitor {
 	}
 	return &monitor{
 		version: s.version, cluster: s.storage.Cluster, local: problem.NewMonitor(local...), shared: problem.NewMonitor(shared...),
-		started: time.Now(), grace: defaultGrace,
+		started: time.Now(), grace: defaultGrace, settings: s.agreedSettings,
 		explainsFailures: s.hasOutage, readiness: s.ready.condition, dismissals: s.storage.Dismissals,
 	}
 }
@@ -180,8 +186,9 @@ func (m *monitor) dismiss(ctx context.Context, problems []problem.Problem) {
 // report returns this machine's version and its own problems, for another cluster member that is
 // computing the status of the whole cluster.
 func (m *monitor) report(ctx context.Context) cluster.Report {
+	settings := m.settings(ctx)
 	problems, notices := problem.SplitNotices(m.local.Check(ctx))
-	return cluster.Report{Version: m.version, Problems: problems, Notices: notices}
+	return cluster.Report{Version: m.version, Problems: problems, Notices: notices, Settings: settings}
 }
 
 func (m *monitor) close() {
@@ -195,7 +202,8 @@ func (s *Server) clusterProblems(ctx context.Context) ([]problem.Problem, error)
 	if s.storage.Cluster == nil {
 		return nil, nil
 	}
-	problems, members := s.storage.Cluster.Check(ctx, s.version, s.monitor.isStarting())
+	own := cluster.Report{Version: s.version, Settings: s.agreedSettings(ctx)}
+	problems, members := s.storage.Cluster.Check(ctx, own, s.monitor.isStarting())
 	s.monitor.members.Store(&members)
 	return problems, nil
 }

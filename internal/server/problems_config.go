@@ -111,8 +111,9 @@ func (s *Server) configNotices(context.Context) (list []problem.Problem, _ error
 			`Correct what "check-config" lists, and reload the registry.`))
 	}
 	if options.ReadOnly(s.config) {
-		list = append(list, configReadOnly.New("The registry is read-only, and refuses pushes.",
-			"To accept pushes, turn off storage.maintenance.readonly, and restart the registry."))
+		origin := s.settings.InFile(errors.New("storage.maintenance.readonly.enabled"))
+		list = append(list, configReadOnly.New("The registry is read-only, and refuses pushes, because of "+origin.Error(),
+			"To accept pushes, turn that setting off, and restart the registry."))
 	}
 	for _, r := range s.config.Mirror.Registries {
 		if r.Delay > 0 && s.host.authorizer != nil {

@@ -25,7 +25,7 @@ func (s *Server) runningOptions(parts hostParts) web.RunningOptions {
 	}
 	if s.storage.Cluster != nil {
 		opt.MixedVersions = func(ctx context.Context) bool {
-			problems, _ := s.storage.Cluster.Check(ctx, s.version, false)
+			problems, _ := s.storage.Cluster.Check(ctx, cluster.Report{Version: s.version}, false)
 			return slices.ContainsFunc(problems, cluster.IsAboutVersions)
 		}
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/bulk"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/stall"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
@@ -66,10 +67,14 @@ type Server struct {
 	losses     losses
 	unlinked   unlinked
 	publicHost *publicHost
+	realm      *realm
 	startFiles []startFile
 	pages      *web.Handler
 	search     *search.Index
 	flush      func() error // sends the last traces; nil without tracing
+
+	accessGuard *stall.Writer // queues the access log; nil unless that goes to a pipe or a socket
+	auditGuard  *stall.Writer // queues the audit log; nil without one
 
 	reloading     sync.Mutex // serializes Reload
 	reloaders     []reloader
@@ -116,6 +121,8 @@ func New(ctx context.Context, s *config.Settings, log *slog.Logger) (_ *Server, 
 	if err != nil {
 		return nil, err
 	}
+	server.auditGuard = parts.audit.Guard()
+	server.realm = newRealm(s, parts.url)
 	checks := health.NewRegistry()
 	if err := server.listen(s, checks); err != nil {
 		return nil, err
@@ -193,7 +200,7 @@ func New(ctx context.Context, s *config.Settings, log *slog.Logger) (_ *Server, 
 		server.debug.metrics, server.debug.ready = server.metrics.metrics.Handler(), server.ready
 	}
 	if !s.Config.Log.AccessLog.Disabled {
-		server.requestLog = accessLog{accessLogger(s.Config.Log, failures.logged)}
+		server.requestLog = accessLog{accessLogger(s.Config.Log, server.accessOutput())}
 	}
 	if c := server.storage.Cluster; c != nil {
 		c.ServeReport(server.monitor.report)
@@ -282,7 +289,7 @@ func (s *Server) ShowPushes(out io.Writer) {
 
 // observers returns the observers that are notified of all requests.
 func (s *Server) observers() []observer {
-	list := []observer{&s.requests, s.metrics, s.failures, s.publicHost}
+	list := []observer{&s.requests, s.metrics, s.failures, s.publicHost, s.realm}
 	if s.requestLog != nil {
 		list = append(list, s.requestLog)
 	}
@@ -374,5 +381,6 @@ func (s *Server) close() error {
 	if s.flush != nil {
 		s.logWarning(s.flush())
 	}
+	s.logLostLines()
 	return errors.Join(errs...)
 }

@@ -35,6 +35,8 @@ type Report struct {
 	Problems []problem.Problem `json:"problems"`
 	// Notices has its own field, because older versions would take them for problems.
 	Notices []problem.Problem `json:"notices,omitempty"`
+	// Settings holds the values to compare, by their configuration keys.
+	Settings map[string]Setting `json:"settings,omitempty"`
 }
 
 // ServeReport sets the function that produces this member's Report when another member asks for it.
@@ -54,16 +56,16 @@ func (c *Cluster) serveReport(w http.ResponseWriter, r *http.Request) {
 
 // Check returns the problems of the cluster, followed by the problems that the other members report
 // about themselves. It also returns the name and the version of each member; the caller supplies
-// this member's own version. If starting is true, Check omits the transient problems that every
-// healthy cluster has while it starts.
-func (c *Cluster) Check(ctx context.Context, version string, starting bool) ([]problem.Problem, []problem.Machine) {
+// this member's own version and settings. If starting is true, Check omits the transient problems
+// that every healthy cluster has while it starts.
+func (c *Cluster) Check(ctx context.Context, own Report, starting bool) ([]problem.Problem, []problem.Machine) {
 	s := c.Status(ctx)
 	reports := make([]Report, len(s.Machines))
 	var calls sync.WaitGroup
 	for i, m := range s.Machines {
 		switch {
 		case m.ID == s.Self:
-			reports[i].Version = version
+			reports[i] = own
 		case m.Error == "":
 			calls.Go(func() { reports[i] = c.reportOf(ctx, m.ID, starting) })
 		}
@@ -80,10 +82,10 @@ func (c *Cluster) Check(ctx context.Context, version string, starting bool) ([]p
 			problems = append(problems, p)
 		}
 	}
-	if slices.ContainsFunc(reports, func(r Report) bool { return r.Version != "" && r.Version != version }) {
+	if slices.ContainsFunc(reports, func(r Report) bool { return r.Version != "" && r.Version != own.Version }) {
 		problems = append(problems, versionsProblem.New("The machines run different versions.", upgradeAdvice))
 	}
-	return problems, machines
+	return append(problems, disagreements(machines, reports)...), machines
 }
 
 // IsAboutVersions reports whether a problem says that the members run different versions.

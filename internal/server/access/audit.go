@@ -15,6 +15,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/stall"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/jsonescape"
 )
 
@@ -67,6 +68,8 @@ type Audit struct {
 	path string
 	out  io.Writer // if not nil, records go here instead of to path
 	log  *slog.Logger
+	// guard is nil until Guard is called.
+	guard *stall.Writer
 
 	mu         sync.Mutex
 	lastLogged time.Time // when a write error was last logged
@@ -97,6 +100,25 @@ func OpenAudit(path string, log *slog.Logger) (*Audit, error) {
 // AuditTo returns a log that is written to out.
 func AuditTo(out io.Writer, log *slog.Logger) *Audit { return &Audit{out: out, log: log} }
 
+// Guard makes Write queue its records while the output blocks, and returns the queue. It is for a
+// server, and must be called before the first Write. It returns nil for a nil *Audit.
+func (a *Audit) Guard() *stall.Writer {
+	if a == nil {
+		return nil
+	}
+	a.guard = stall.NewWriter(auditOutput{a})
+	return a.guard
+}
+
+type auditOutput struct{ audit *Audit }
+
+func (o auditOutput) Write(line []byte) (int, error) {
+	if err := o.audit.append(line); err != nil {
+		return 0, err
+	}
+	return len(line), nil
+}
+
 // Write appends a record. Write errors are logged at most once a minute.
 func (a *Audit) Write(r Record) {
 	if a == nil {
@@ -108,7 +130,11 @@ func (a *Audit) Write(r Record) {
 	r.Time = r.Time.UTC()
 	line, err := json.Marshal(r)
 	if err == nil {
-		err = a.append(append(jsonescape.Controls(line), '\n'))
+		var out io.Writer = auditOutput{a}
+		if a.guard != nil {
+			out = a.guard
+		}
+		_, err = out.Write(append(jsonescape.Controls(line), '\n'))
 	}
 	const message = "log.audit: cannot write a record"
 	a.mu.Lock()

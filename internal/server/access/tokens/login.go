@@ -98,6 +98,9 @@ func (s *Store) identity(ctx context.Context, id, hash string) (access.Identity,
 		if owner := t.For.Name; !t.Expires.IsZero() && !s.opt.Now().Before(t.Expires) && isReplacedManually(owner) {
 			s.presented.Store(id, true)
 		}
+		if isReplacedManually(t.For.Name) {
+			s.refused.Store(id, true)
+		}
 		s.revokeIfOwnerRemoved(ctx, id, t.For.Name, t.Created)
 		return refused(why)
 	}

@@ -108,7 +108,9 @@ type Store struct {
 	cleanup cleanup
 	// presented holds the IDs of the tokens that clients have sent after their expiry.
 	presented sync.Map
-	withheld  func(id string) bool // may be nil; see Withhold
+	// refused holds the IDs of the existing tokens that were invalid when a client sent them.
+	refused  sync.Map
+	withheld func(id string) bool // may be nil; see Withhold
 }
 
 // New returns a Store that keeps its tokens in the given record store.

@@ -1,0 +1,62 @@
+package server
+
+import (
+	"context"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
+)
+
+// agreedSettings returns the settings in effect that should be the same on all members of a
+// cluster. Add new keys here: commonSettings cannot gain any, because earlier versions would take
+// them for differences.
+func (s *Server) agreedSettings(ctx context.Context) map[string]cluster.Setting {
+	c := s.config
+	settings := map[string]cluster.Setting{
+		"storage.elliptics.namespace":       {Value: s.settings.Storage.WithDefaults().Namespace, IsRequired: true},
+		"http.prefix":                       {Value: c.HTTP.Prefix},
+		"storage.delete":                    {Value: fmt.Sprint(c.Storage.Delete.Enabled)},
+		"storage.maintenance.readonly":      {Value: fmt.Sprint(options.ReadOnly(c))},
+		"storage.maintenance.uploadpurging": {Value: fmt.Sprint(c.Storage.Maintenance.UploadPurging.Enabled, c.Storage.Maintenance.UploadPurging.Age)},
+		"notifications.endpoints":           {Value: fmt.Sprint(len(c.Notifications.Endpoints))},
+		"log.audit":                         {Value: fmt.Sprint(c.Log.Audit != "")},
+	}
+	if options.ReadOnly(c) {
+		return settings // This machine takes no uploads, so its http.secret does not matter.
+	}
+	// Without a quorum, the hash is unavailable, and the status has a more urgent problem.
+	if hash, err := s.hashSecret(ctx, c.HTTP.Secret); err == nil {
+		settings["http.secret"] = cluster.Setting{Value: hash, IsRequired: true}
+	}
+	return settings
+}
+
+// hashSecret returns a hash that is keyed with the registry's random secret, so that it is useless
+// for guessing. It returns "" for an empty secret.
+func (s *Server) hashSecret(ctx context.Context, secret string) (string, error) {
+	if secret == "" {
+		return "", nil
+	}
+	type result struct {
+		key []byte
+		err error
+	}
+	read := make(chan result, 1)
+	go func() { // SharedSecret has its own deadline, which is too long for a report.
+		key, err := s.host.store.SharedSecret(ctx)
+		read <- result{key, err}
+	}()
+	select {
+	case r := <-read:
+		mac := hmac.New(sha256.New, r.key)
+		mac.Write([]byte("compared setting\x00" + secret))
+		return hex.EncodeToString(mac.Sum(nil)), r.err
+	case <-time.After(time.Second):
+		return "", context.DeadlineExceeded
+	}
+}

@@ -1,0 +1,149 @@
+package server_test
+
+import (
+	"fmt"
+	"io"
+	"log/slog"
+	"net/http"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+)
+
+// The test is not parallel, because it replaces standard output.
+func TestStalledLogIsAProblem(t *testing.T) {
+	reader, pipe, err := os.Pipe()
+	require.NoError(t, err)
+	original := os.Stdout
+	t.Cleanup(func() {
+		os.Stdout = original
+		pipe.Close()
+		reader.Close()
+	})
+	os.Stdout = pipe
+	settings := configFile{elliptics: "embedded: " + t.TempDir()}.load(t)
+	settings.Config.Log.Audit = "stdout"
+	r := run(t, settings)
+
+	// Once a byte has arrived, this write holds the pipe, and cannot finish.
+	go func() { _, _ = pipe.Write(make([]byte, 4<<20)) }()
+	_, err = reader.Read(make([]byte, 1))
+	require.NoError(t, err)
+	pushImage(t, r.url, "", "app", "queued")
+	shipped := new(output)
+	r.status().Rehearse(t, "log-stalled", func(problem.Problem) {
+		go func() { _, _ = io.Copy(shipped, reader) }()
+	})
+	requireSoon(t, func() bool { return strings.Contains(shipped.String(), `"tags":["queued"]`) }, "the audit record is lost")
+}
+
+func TestUnreachableRealmIsAProblem(t *testing.T) {
+	t.Parallel()
+	wrong := "host: http://" + porttest.Address(t) + "\n"
+	address := porttest.Address(t)
+	right := "host: http://" + address + "\n"
+	rules := fmt.Sprintf(monitoredRules, passwords(t, "alice"))
+	file := configFile{http: "addr: " + address + "\n" + wrong, elliptics: "embedded: " + t.TempDir(), more: rules}.write(t)
+	r := runFile(t, file, afterFailures(1))
+	status := r.statusForRobot(t)
+	challenge := func() {
+		resp, _ := request(t, "GET", r.url+"/v2/", nil)
+		require.Equal(t, http.StatusUnauthorized, resp.StatusCode)
+	}
+	restart := func(old, replacement string) {
+		r.end(t)()
+		editFile(t, file, old, replacement)
+		r = runFile(t, file, afterFailures(1))
+		challenge()
+	}
+	challenge()
+	requireSoon(t, func() bool { return hasCode(status.Status(t).Notices, "config-host-unreachable") }, "no notice")
+	status.RequireHealthy(t) // A health check could have caused the challenge.
+
+	restart(wrong, right)
+	restart(right, wrong)
+	status.Rehearse(t, "config-host-unreachable", func(p problem.Problem) {
+		require.Contains(t, p.Cause, "last worked at "+address)
+		restart(wrong, right)
+	})
+}
+
+func TestTokenOfARehashedPasswordIsAProblem(t *testing.T) {
+	t.Parallel()
+	file := passwords(t, "alice", "bob")
+	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: fmt.Sprintf(monitoredRules, file)}.load(t))
+	status := r.statusForRobot(t)
+	users, err := access.NewPasswords(file, slog.New(slog.DiscardHandler))
+	require.NoError(t, err)
+	create := func(user string) (tokens.Token, string) {
+		owner, err := users.Login(t.Context(), user, secrettest.Password(user))
+		require.NoError(t, err)
+		return r.createToken(t, tokens.Token{For: owner.User, OwnerCredential: owner.Credential}, 0)
+	}
+	awaitRefusal := func(secret string) {
+		requireSoon(t, func() bool {
+			resp, _ := request(t, "GET", r.url+"/v2/token", nil, loginWith(secret)...)
+			return resp.StatusCode == http.StatusUnauthorized
+		}, "the token still works")
+	}
+	token, ofAlice := create("alice")
+	_, ofBob := create("bob")
+	require.NoError(t, os.Rename(passwords(t, "alice"), file))
+	awaitRefusal(ofBob)
+	status.RequireHealthy(t) // Bob was removed, and Alice's token is not in use.
+
+	awaitRefusal(ofAlice)
+	status.Rehearse(t, "token-password-changed", func(p problem.Problem) {
+		require.Contains(t, p.Cause, token.ID)
+		require.NotEmpty(t, p.ID)
+		_, err := tokens.New(r.Storage().Store(), tokens.Options{}).Revoke(t.Context(), token.ID)
+		require.NoError(t, err)
+	})
+}
+
+func TestRuleWithoutRepositoriesIsReported(t *testing.T) {
+	t.Parallel()
+	const rules = `policy:
+  quotas: [{name: team, prefix: registry.example.test/team, tags: 5}]
+  immutable: [{name: future, repositories: ["shop/**"], tags: ["v*"]}]
+`
+	file := configFile{elliptics: "embedded: " + t.TempDir() + "\nhosts: [registry.example.test]", more: rules}.write(t)
+	r := runFile(t, file)
+	status := r.status()
+	pushImage(t, r.url, "", "team", "1")
+	status.Rehearse(t, "config-rule-unused", func(p problem.Problem) {
+		require.Contains(t, p.Cause, `quota "team"`)
+		editFile(t, file, "registry.example.test/team", "team")
+		require.NoError(t, r.Reload())
+	})
+	require.Contains(t, fmt.Sprint(status.Status(t).Notices), `no repository: the immutability rule "future".`)
+	pushImage(t, r.url, "", "shop/app", "1")
+	requireSoon(t, func() bool { return !hasCode(status.Status(t).Notices, "config-rule-unused") }, "the notice remains")
+}
+
+func TestDifferentUploadSecretIsAProblem(t *testing.T) {
+	t.Parallel()
+	c := startTrio(t, "")
+	restart := func(machine int, secret string) {
+		c.machines[machine].end(t)()
+		settings := *c.settings[machine]
+		settings.Config = new(*settings.Config)
+		settings.Config.HTTP.Secret = secret
+		c.machines[machine] = run(t, &settings)
+	}
+	original := c.settings[2].Config.HTTP.Secret
+	restart(2, "left-over")
+	c.machines[0].status().Rehearse(t, "cluster-settings-differ", func(p problem.Problem) {
+		require.Contains(t, p.Cause, "http.secret")
+		require.NotContains(t, p.Cause, "left-over")
+		restart(2, original)
+	})
+}

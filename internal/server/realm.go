@@ -1,0 +1,90 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+)
+
+// realmFile is the file in the data directory that holds the last http.host that clients reached.
+const realmFile = "reached-host"
+
+// realm is an observer that notices when clients cannot reach the token endpoint at http.host. They
+// get a challenge and then stay away, as health checks and crawlers do too.
+type realm struct {
+	public     *url.URL // http.host; nil unless clients are sent there to log in
+	file       string   // the path of realmFile; "" without a data directory
+	former     string   // the content of that file at the start
+	isReached  atomic.Bool
+	challenges *failure.Table // the challenges that were sent until public was reached
+}
+
+func newRealm(s *config.Settings, public *url.URL) *realm {
+	r := &realm{challenges: failure.NewTable(persistence)}
+	if public == nil || s.Policy.Access == nil || s.Config.Auth.Token != nil {
+		r.isReached.Store(true)
+		return r
+	}
+	r.public = public
+	if dir := s.Storage.Embedded; dir != "" {
+		r.file = filepath.Join(dir, realmFile)
+		former, _ := os.ReadFile(r.file) // The file is missing until the first login.
+		r.former = string(former)
+	}
+	r.isReached.Store(r.former == public.Host)
+	return r
+}
+
+func (r *realm) begun(x *exchange) {
+	if r.isReached.Load() {
+		return
+	}
+	// A proxy may rewrite the host, so any request for a token counts too.
+	hasArrived := x.request.Host == r.public.Host || strings.HasSuffix(x.request.URL.Path, access.TokenPath)
+	if hasArrived && r.isReached.CompareAndSwap(false, true) && r.file != "" {
+		_ = os.WriteFile(r.file, []byte(r.public.Host), 0o644) // Without it, the problem is a notice.
+	}
+}
+
+func (r *realm) ended(x *exchange) {
+	if !r.isReached.Load() && x.status == http.StatusUnauthorized {
+		r.challenges.Fail(failure.Failure{})
+	}
+}
+
+// problems reports challenges that no client follows. Anybody can cause those, so they are only a
+// notice, unless http.host has changed and the registry cannot connect to it either.
+func (r *realm) problems(ctx context.Context) ([]problem.Problem, error) {
+	entries := r.challenges.Entries()
+	if r.isReached.Load() || len(entries) == 0 || !entries[0].IsPersistent {
+		return nil, nil
+	}
+	cause := "Clients are sent to " + r.public.Host + " to log in, but none has arrived there" + entries[0].DescribeCount()
+	const remedy = "Make that address lead to this registry, or correct http.host and restart the registry."
+	if r.former == "" || canConnect(ctx, r.public) {
+		return []problem.Problem{hostUnused.New(cause, remedy).AsNotice()}, nil
+	}
+	cause += ". The registry cannot connect to it either. Logins last worked at " + r.former
+	return []problem.Problem{hostUnused.New(cause, remedy).Dismissible(r.public.Host)}, nil
+}
+
+func canConnect(ctx context.Context, to *url.URL) bool {
+	dialer := net.Dialer{Timeout: tokenServerTimeout}
+	conn, err := dialer.DialContext(ctx, "tcp", net.JoinHostPort(to.Hostname(), cmp.Or(to.Port(), to.Scheme)))
+	if err != nil {
+		return false
+	}
+	_ = conn.Close()
+	return true
+}
