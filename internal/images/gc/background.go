@@ -101,6 +101,8 @@ func (c *Collector) Start() (stop func()) {
 		defer c.storeLastPulls()
 		l := c.newLease("")
 		var retained, handled, reviewed time.Time
+		var retry time.Duration // the pause after a failure; 0 after a success
+		var hasLeaseFailed bool
 		if !c.opt.ReadOnly {
 			c.InitCursors(ctx)
 			// Create the shared secret now, before the disks can fill up. A failure is ignored,
@@ -111,7 +113,7 @@ func (c *Collector) Start() (stop func()) {
 		pause := firstPause(c.opt.Now().Sub(c.Stats().Completed))
 		for {
 			full := c.waitForNextRun(ctx, pause, handled)
-			pause = nextPause()
+			pause = cmp.Or(retry, nextPause())
 			if ctx.Err() != nil {
 				return
 			}
@@ -132,22 +134,35 @@ func (c *Collector) Start() (stop func()) {
 				continue
 			}
 			retention := c.records.Tasks().Task("retention")
-			if ours, err := c.takeLease(ctx, l); err != nil {
+			ours, err := c.takeLease(ctx, l)
+			if err != nil {
 				c.task().Report(ctx, err)
+				retry, pause = firstRetry, firstRetry
+				hasLeaseFailed = true
 				continue
-			} else if !ours {
+			}
+			if !ours || hasLeaseFailed {
 				c.task().Skip()
+				hasLeaseFailed = false
+			}
+			if !ours {
 				retention.Skip()
+				retry, pause = 0, nextPause()
 				continue
 			}
 			if now := c.opt.Now(); now.Sub(retained) >= retentionInterval {
-				err := c.runRetention(ctx)
+				err = c.runRetention(ctx)
 				retention.Report(ctx, err)
 				if err == nil {
 					retained = now
 				}
 			}
-			c.runOnce(ctx)
+			if hasFailed := c.runOnce(ctx); hasFailed || err != nil {
+				retry = min(max(2*retry, firstRetry), runInterval)
+			} else {
+				retry = 0
+			}
+			pause = cmp.Or(retry, nextPause())
 			c.measureGarbage(ctx)
 		}
 	}()
@@ -167,6 +182,9 @@ const (
 	// minRunInterval is the minimum time between two garbage collection runs that are triggered by
 	// a full disk.
 	minRunInterval = timescale.Hour / 12
+	// firstRetry is the pause after a failure, which the status reports until the next success. It
+	// doubles with each failed run.
+	firstRetry = timescale.Hour / 240
 )
 
 // waitForNextRun waits for the given pause. If a write is refused for lack of space, it returns
@@ -265,12 +283,12 @@ var errWindowOver = errors.New("the garbage collection window is over; will cont
 
 func (c *Collector) task() *task.Task { return c.records.Tasks().Task("garbage-collection") }
 
-// runOnce collects garbage once and logs the result.
-func (c *Collector) runOnce(ctx context.Context) {
+// runOnce collects garbage once and logs the result. An interrupted run has not failed.
+func (c *Collector) runOnce(ctx context.Context) (hasFailed bool) {
 	if window := c.background.Window; window != nil {
 		left := window(c.opt.Now())
 		if left <= 0 {
-			return
+			return false
 		}
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeoutCause(ctx, left, errWindowOver)
@@ -309,6 +327,7 @@ func (c *Collector) runOnce(ctx context.Context) {
 		"manifests", r.Manifests, "forgotten", r.Erased, "uploads", r.Uploads, "chunks", chunks, "condemned", r.Condemned, "young", r.Postponed,
 		"took", c.opt.Now().Sub(begun).Round(time.Millisecond),
 	}, how...)...)
+	return err != nil && ctx.Err() == nil
 }
 
 // leaseDuration is how long the garbage collection lease lasts. It is twice the average interval

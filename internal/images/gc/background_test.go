@@ -122,7 +122,7 @@ func TestShortSessions(t *testing.T) {
 	})
 }
 
-// Garbage collection and retention report both an outage of the storage and its end.
+// Garbage collection and retention report an outage of the storage, and soon its end.
 func TestBackgroundFailuresAreReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
@@ -152,7 +152,7 @@ func TestBackgroundFailuresAreReported(t *testing.T) {
 		require.NotContains(t, states(), "retention", "it needs the lease")
 
 		groups.Start(1)
-		time.Sleep(time.Hour)
+		time.Sleep(time.Minute)
 		require.Subset(t, states(), map[string]string{"garbage-collection": "ok", "retention": "ok"})
 	})
 }
