@@ -95,7 +95,7 @@ func TestOlderDiskLosesNoDecision(t *testing.T) {
 	older.run(0, "token revoke "+revokedOnDisk)
 	older.run(0, "purge --yes shop/app@"+string(leak.Digest))
 	advice := older.run(cli.StatusProblems, "bucket sync")
-	commands := regexp.MustCompile(`"((?:token revoke|purge) [^"]+)"`).FindAllStringSubmatch(advice, -1)
+	commands := regexp.MustCompile(`"((?:token revoke|purge --yes) [^"]+)"`).FindAllStringSubmatch(advice, -1)
 	require.Len(t, commands, 2, advice)
 
 	users := filepath.Join(older.dir, "htpasswd")

@@ -93,7 +93,7 @@ func (s Status) StandingProblems(recoveryAdvice string) (list []problem.Problem)
 }
 
 // maxQuoted limits the bytes of the commands in a remedy, which would otherwise be truncated.
-const maxQuoted = 350
+const maxQuoted = 240
 
 // repeatAdvice returns the sentences that keep a recovery from undoing the decisions that this copy
 // could not back up. Each begins with a space.
@@ -113,12 +113,13 @@ func repeatAdvice(s Status) (advice string) {
 	if commands != "" {
 		advice = " The backup lacks decisions of this copy, so repeat them on the registry that replaces it: " + commands + "."
 	}
-	if isCompared {
-		return advice
-	}
 	since := "since its last backup"
 	if !s.Synced.IsZero() {
 		since = "since " + s.Synced.UTC().Format(time.RFC3339)
+	}
+	if isCompared {
+		// The comparison finds only the purges of content that the newest snapshot has.
+		return advice + ` If you have purged any other image here ` + since + `, repeat that with "purge --backups".`
 	}
 	return advice + " Afterwards, repeat any revocation, purge, or block that you have made on this copy " + since + "."
 }

@@ -134,15 +134,14 @@ func (b *Backup) CheckBehind(ctx context.Context, timeout time.Duration) error {
 			s.Behind = true
 			s.SupersededBy = s.Successor(h)
 			b.opt.Logger.Warn(errBehind.Error(), "difference", c.difference(s, maxSample).String())
-			if _, err := b.withholdTokens(ctx, s, c); err != nil {
+			// Save the result at once, so that a later failure cannot discard it.
+			_, err := b.withholdTokens(ctx, s, c)
+			if err := errors.Join(err, saved.Save(ctx)); err != nil {
 				return err
 			}
 		}
 	}
-	if !s.Behind {
-		return nil
-	}
-	return saved.Save(ctx)
+	return nil
 }
 
 // withholdTokens adds the tokens that a rival has revoked to s.Withheld. It does not revoke them,
