@@ -31,10 +31,14 @@ type Report struct {
 // SaveLastRun stores the summary of a run in the storage.
 func SaveLastRun(ctx context.Context, s *backend.Storage, r *Report) error {
 	return s.SaveLastRun(ctx, backend.LastRun{
-		Command: r.Command, Ended: r.Ended, Took: r.Ended.Sub(r.Begun), Repaired: r.Repaired, Left: r.Left,
+		Command: r.Command, Ended: r.Ended, Took: r.Ended.Sub(r.Begun), Repaired: r.Repaired, Left: r.damageLeft(),
 		Complete: r.Complete && len(r.Unreachable) == 0 && r.Evicted.Error == "" && r.Problems[check.ProblemUnlistable] == 0,
 	})
 }
+
+// damageLeft counts the unrepaired findings, except unreachable groups, which the status of a
+// registry reports only while they last.
+func (r *Report) damageLeft() int { return r.Left - r.Problems[problemUnreachable] }
 
 // report adds findings to the report.
 func (r *run) report(findings ...check.Finding) {

@@ -46,6 +46,7 @@ func TestUnreachableGroup(t *testing.T) {
 	require.Equal(t, map[string]int{"unreachable group": 1, "missing chunk": 1, "suspected lost content": 1, "suspected damaged record": 1}, r.Problems)
 	require.Equal(t, 1, r.Repaired)
 	require.Equal(t, []uint32{3}, r.Findings[0].Groups)
+	require.Equal(t, 2, r.damageLeft())
 	saved, err := os.ReadFile(file)
 	require.NoError(t, err)
 	require.Equal(t, checkpoint, string(saved))
