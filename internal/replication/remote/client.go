@@ -126,6 +126,7 @@ func (c *Client) list(ctx context.Context, repository, path string, parse func([
 	var at cursor // A retry continues with the page that failed.
 	err = c.call(ctx, listTimeout, func(ctx context.Context) error {
 		return c.up.resumePages(ctx, repository, path, &at, func(_ http.Header, content []byte) error {
+			c.waiting.Store(nil) // A resumed listing is making progress.
 			page, err := parse(content)
 			all = append(all, page...)
 			if len(all) > maxNames {
