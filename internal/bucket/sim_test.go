@@ -91,7 +91,11 @@ func TestSimulation(t *testing.T) {
 			race.run(newScenario(t))
 		})
 	}
-	for seed := *simFirst; seed < *simFirst+*simSeeds; seed++ {
+	seeds := *simSeeds
+	if testing.Short() {
+		seeds = min(seeds, 3)
+	}
+	for seed := *simFirst; seed < *simFirst+seeds; seed++ {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 			s := newSim(t, seed)
 			defer reportViolation(t)
