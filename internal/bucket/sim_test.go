@@ -82,6 +82,20 @@ type sim struct {
 	needs    memo[catalogVersion, []string]
 }
 
+func simulateFaults(t *testing.T, seed int) {
+	s := newSim(t, seed)
+	defer reportViolation(t)
+	first := s.newDisk()
+	first.mayWrite = true
+	s.sync(s.start(first))
+	s.faulty, s.interleave = true, true
+	for range simSteps {
+		s.step()
+	}
+	s.faulty, s.interleave = false, false
+	s.heal()
+}
+
 // TestSimulation checks the guarantees of the backup with faults and a careless operator, and then
 // checks that following the advice of the status leads to a clean state.
 func TestSimulation(t *testing.T) {
@@ -91,24 +105,13 @@ func TestSimulation(t *testing.T) {
 			race.run(newScenario(t))
 		})
 	}
+	t.Run("the successor's snapshots expire after a listing", func(t *testing.T) { simulateFaults(t, 806) })
 	seeds := *simSeeds
 	if testing.Short() {
 		seeds = min(seeds, 3)
 	}
 	for seed := *simFirst; seed < *simFirst+seeds; seed++ {
-		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
-			s := newSim(t, seed)
-			defer reportViolation(t)
-			first := s.newDisk()
-			first.mayWrite = true
-			s.sync(s.start(first))
-			s.faulty, s.interleave = true, true
-			for range simSteps {
-				s.step()
-			}
-			s.faulty, s.interleave = false, false
-			s.heal()
-		})
+		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) { simulateFaults(t, seed) })
 		t.Run(fmt.Sprint("copies", seed), func(t *testing.T) {
 			defer reportViolation(t)
 			c := newScenario(t)

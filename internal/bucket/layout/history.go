@@ -27,11 +27,21 @@ type head struct {
 // snapshot of each branch. It skips that read if the snapshot is cached, or if a later branch
 // already provides the information (see inheritedHead).
 func (b *Bucket) History(ctx context.Context) (*History, error) {
+	h, isOutdated, err := b.readHistory(ctx)
+	if isOutdated {
+		// Newer snapshots have replaced the listed one, and they may reveal a takeover.
+		h, _, err = b.readHistory(ctx)
+	}
+	return h, err
+}
+
+// readHistory also reports whether a listed snapshot was gone when its head was read.
+func (b *Bucket) readHistory(ctx context.Context) (h *History, isOutdated bool, err error) {
 	entries, rollCalls, err := b.listSnapshots(ctx)
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
-	h := &History{Entries: entries, RollCalls: rollCalls, heads: make(map[string]*head)}
+	h = &History{Entries: entries, RollCalls: rollCalls, heads: make(map[string]*head)}
 	var read []*head
 	for _, e := range slices.Backward(entries) {
 		if known := h.heads[e.Branch]; known != nil && !known.name.IsZero() {
@@ -47,14 +57,15 @@ func (b *Bucket) History(ctx context.Context) (*History, error) {
 			// for now. The loop goes on to the branch's older snapshots, and the first readable one
 			// replaces the empty head.
 			h.heads[e.Branch] = &head{}
+			isOutdated = isOutdated || errors.Is(err, ErrExpired)
 		case err != nil:
-			return nil, err
+			return nil, false, err
 		default:
 			h.heads[e.Branch] = found
 			read = append(read, found)
 		}
 	}
-	return h, nil
+	return h, isOutdated, nil
 }
 
 // inheritedHead derives the head of an old branch from the head of a newer branch, which saves a
