@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// patience is how long a write may take before the output counts as stalled.
-	patience = 5 * time.Second
+	// timeout is how long a write may take before the output counts as stalled.
+	timeout = 5 * time.Second
 	// maxQueued limits the lines that wait for the output, in bytes.
 	maxQueued = 4 << 20
 )
@@ -80,7 +80,7 @@ func (w *Writer) await(l *line) error {
 	select {
 	case err := <-l.result:
 		return err
-	case <-time.After(patience):
+	case <-time.After(timeout):
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -124,7 +124,7 @@ func (w *Writer) countLoss() {
 	w.lost++
 }
 
-func (w *Writer) isStalled() bool { return len(w.queue) > 0 && time.Since(w.began) >= patience }
+func (w *Writer) isStalled() bool { return len(w.queue) > 0 && time.Since(w.began) >= timeout }
 
 // State returns the current state. For a nil Writer, it returns the zero State.
 func (w *Writer) State() State {

@@ -18,7 +18,7 @@ type writerFunc func([]byte) (int, error)
 
 func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
-// However the output pauses, no write waits longer than patience, and each line either arrives in
+// However the output pauses, no write waits longer than timeout, and each line either arrives in
 // order or is counted as lost.
 func TestLinesArriveOrAreCounted(t *testing.T) {
 	const writers, lines = 4, 50
@@ -30,7 +30,7 @@ func TestLinesArriveOrAreCounted(t *testing.T) {
 			arrived := 0
 			w := NewWriter(writerFunc(func(p []byte) (int, error) {
 				if random.IntN(50) == 0 {
-					time.Sleep(time.Duration(random.Int64N(int64(3 * patience))))
+					time.Sleep(time.Duration(random.Int64N(int64(3 * timeout))))
 				}
 				assert.Greater(t, int(p[1]), last[p[0]], "seed %d", seed)
 				last[p[0]] = int(p[1])
@@ -44,7 +44,7 @@ func TestLinesArriveOrAreCounted(t *testing.T) {
 						began := time.Now() // The clock is simulated.
 						_, err := fmt.Fprintf(w, "%c%c%s", writer, n, padding)
 						assert.NoError(t, err)
-						assert.LessOrEqual(t, time.Since(began), patience)
+						assert.LessOrEqual(t, time.Since(began), timeout)
 					}
 				})
 			}
