@@ -2,6 +2,7 @@ package layout
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -23,21 +24,37 @@ const maxLine = 32 << 20
 
 const zstdWindow = 1 << 20
 
-// All buckets share the encoder and the decoders, because each allocates megabytes.
-var (
-	encoder = sync.OnceValues(func() (*zstd.Encoder, error) {
-		return zstd.NewWriter(nil, zstd.WithWindowSize(zstdWindow), zstd.WithEncoderConcurrency(2))
-	})
-	decoders sync.Pool // of *zstd.Decoder
-)
+// encoders holds unused *zstd.Encoder values, because each allocates megabytes. Decoders and
+// EncodeAll use channels, which testing/synctest ties to one test, so they must not be shared.
+var encoders sync.Pool
+
+// compress returns the content as one Zstandard frame.
+func compress(content []byte) (_ []byte, err error) {
+	e, _ := encoders.Get().(*zstd.Encoder)
+	if e == nil {
+		e, err = zstd.NewWriter(nil, zstd.WithWindowSize(zstdWindow), zstd.WithEncoderConcurrency(1))
+		if err != nil {
+			return nil, err
+		}
+	}
+	defer encoders.Put(e)
+	var frame bytes.Buffer
+	e.ResetContentSize(&frame, int64(len(content)))
+	if _, err := e.Write(content); err != nil {
+		return nil, err
+	}
+	if err := e.Close(); err != nil {
+		return nil, err
+	}
+	return frame.Bytes(), nil
+}
 
 // writeLines stores lines that each end with a newline, and returns the object's size in bytes.
 func (b *Bucket) writeLines(ctx context.Context, key string, lines []byte) (int64, error) {
-	e, err := encoder()
+	content, err := compress(append(fmt.Appendf(nil, "{\"version\":%d}\n", Version), lines...))
 	if err != nil {
 		return 0, err
 	}
-	content := e.EncodeAll(append(fmt.Appendf(nil, "{\"version\":%d}\n", Version), lines...), nil)
 	return int64(len(content)), b.Put(ctx, key, content)
 }
 
@@ -50,16 +67,11 @@ func readLines[T any](ctx context.Context, b *Bucket, key string, f func(*T) err
 		return b.damaged(ctx, key, err)
 	}
 	defer body.Close()
-	d, _ := decoders.Get().(*zstd.Decoder)
-	if d == nil {
-		if d, err = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(8*zstdWindow)); err != nil {
-			return err
-		}
-	}
-	defer decoders.Put(d)
-	if err := d.Reset(body); err != nil {
+	d, err := zstd.NewReader(body, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(8*zstdWindow))
+	if err != nil {
 		return b.damaged(ctx, key, err)
 	}
+	defer d.Close()
 	lines := bufio.NewScanner(d)
 	lines.Buffer(nil, maxLine)
 	// After a read error, the scanner yields a truncated line. Report the read error instead of the
