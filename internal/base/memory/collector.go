@@ -95,6 +95,7 @@ func (t *tuner) apply() {
 type heap struct {
 	live     int64 // the objects that the cycle found reachable
 	scanned  int64 // the memory with pointers, which each cycle has to read
+	stacks   int64 // the used part of the goroutines' stacks
 	overhead int64 // stacks, fragmentation, and the runtime's own data, which no cycle frees
 }
 
@@ -102,6 +103,7 @@ func readHeap() heap {
 	return heap{
 		live:    sum("/gc/heap/live:bytes"),
 		scanned: sum("/gc/scan/total:bytes"),
+		stacks:  sum("/gc/scan/stack:bytes"),
 		overhead: sum("/memory/classes/total:bytes") -
 			sum("/memory/classes/heap/objects:bytes", "/memory/classes/heap/free:bytes", "/memory/classes/heap/released:bytes"),
 	}
@@ -139,7 +141,7 @@ const (
 // poor measure, because most of a large heap is buffers and cached blocks, which have no pointers.
 func (h heap) garbagePercent() int {
 	garbage := max(usualGarbage, h.scanned)
-	percent := 100 * garbage / max(h.live, 1)
+	percent := 100 * garbage / max(h.live+h.stacks, 1) // The runtime applies GOGC to this sum.
 	return int(min(max(percent, minPercent), maxPercent))
 }
 
