@@ -94,6 +94,9 @@ a pull is refused, or will be within 14 days. That needs access to the storage.`
 			for _, note := range overridingSettings(settings.Config, repository, list) {
 				fmt.Fprintln(cmd.ErrOrStderr(), "warning:", note)
 			}
+			if why := whyNoHome(settings.Policy.Access, user.Name); why != "" {
+				fmt.Fprintln(cmd.ErrOrStderr(), "warning:", cli.Printable(why))
+			}
 			verdict := ""
 			if pull := &list[0]; isImage && pull.Allowed {
 				image.Repository = repository
@@ -166,6 +169,21 @@ func overridingSettings(c *config.Config, repository string, list []permission) 
 		}
 	}
 	return notes
+}
+
+// whyNoHome returns "" unless a rule has homes for the user's issuer, but cannot give one to a user
+// with this name.
+func whyNoHome(rules *policy.Access, user string) string {
+	if rules == nil {
+		return ""
+	}
+	for _, r := range rules.Rules {
+		_, hasHome := r.HomeName(user)
+		if r.UserFrom != "" && strings.HasPrefix(user, r.UserFrom+":") && !hasHome {
+			return fmt.Sprintf("{user} in the rule %q never matches %s, because it needs a name of lower-case letters and digits, with . _ - between them", r.Name, user)
+		}
+	}
+	return ""
 }
 
 // refuseGroup returns an error if the argument that should name a user names a group instead.

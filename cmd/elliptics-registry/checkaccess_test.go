@@ -55,6 +55,10 @@ admin   no       -
 	require.Contains(t, check(rules, "group:leads", "shop/app"), "group:leads is a group, not a user; give one of its members: bob")
 	require.Contains(t, check(rules, "group:lead", "shop/app"), "did you mean leads?")
 	require.Contains(t, check(rules, "group:keycloak:shop", "shop/app"), "give a user of its issuer, and --group keycloak:shop")
+	const homes = logins + "\npolicy: {access: [{name: people, userfrom: company, repositories: ['people/{user}/**'], push: [users]}]}"
+	require.Regexp(t, `push +yes +people`, check(homes, "company:ann", "people/ann/app"))
+	require.NotContains(t, check(homes, "company:Ann", "people/ann/app"), "yes")
+	require.Contains(t, runCommand(t, "check-access", "--config", file, "company:Ann", "people/ann/app").errOut, `{user} in the rule "people" never matches company:Ann`)
 	const hub = `
 mirror: {registries: [{name: docker.io}]}
 policy: {access: [{name: hub, repositories: ["docker.io/library/*"], pull: [users]}]}

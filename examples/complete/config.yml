@@ -158,6 +158,7 @@ policy:
   #access:                # who may do what; without the section, everybody who logs in may do everything
   #  - name: shop
   #    repositories: ["shop/**", "home/{user}/**"]
+  #    userfrom: ""                    # the issuer for whose users {user} stands; default: local users
   #    pull: [anonymous]
   #    push: [alice, "robot:shop-*"]   # includes pull
   #    delete: [alice]
@@ -189,7 +190,7 @@ policy:
   #  except: ["*-dev"]
   quotas: []              # limits for the bytes of distinct blobs, and for tags:
   #- name: team
-  #  prefix: team         # total of team and all repositories below it; or repositories: ["team/*"] for each
+  #  prefix: team         # total of team and all repositories below it; "home/{user}" for each home; or repositories: ["team/*"] for each
   #  bytes: 100GiB
   #  tags: 1000
   # Retention also deletes the images of running containers, unless they are reported: see docs/running.md.

@@ -133,9 +133,8 @@ func (k *rulesChecker) mayBeLocal(entry string) bool {
 	return !strings.Contains(entry, ":") && (k.clients.file != "" || k.clients.foreign)
 }
 
-// checkUserPatterns warns if an access rule uses the placeholder {user} for clients that cannot use
-// it. {user} works only for users of auth.htpasswd or auth.token, called local users. The names of
-// robots and OIDC users contain a colon, which is not valid in a repository name.
+// checkUserPatterns warns if an access rule without userfrom uses {user} for clients that cannot
+// use it. There, {user} works only for users of auth.htpasswd or auth.token, called local users.
 //
 // It warns in two cases:
 //
@@ -143,8 +142,7 @@ func (k *rulesChecker) mayBeLocal(entry string) bool {
 //   - The rule names a robot or an OIDC user, but all of its repository patterns contain {user}.
 func (k *rulesChecker) checkUserPatterns(repositories []string, clients map[string][]string) {
 	const why = "{user} matches only users of auth.htpasswd or auth.token"
-	hasUser := func(pattern string) bool { return strings.Contains(pattern, "{user}") }
-	if !slices.ContainsFunc(repositories, hasUser) {
+	if !slices.ContainsFunc(repositories, policy.IsHome) {
 		return
 	}
 	var entries []string
@@ -156,8 +154,8 @@ func (k *rulesChecker) checkUserPatterns(repositories []string, clients map[stri
 	foreign := slices.IndexFunc(entries, func(entry string) bool { return !k.mayBeLocal(entry) })
 	switch {
 	case !slices.ContainsFunc(entries, k.mayBeLocal):
-		k.warn(k.at+"repositories", why+", and the rule names none")
-	case foreign >= 0 && !slices.ContainsFunc(repositories, func(pattern string) bool { return !hasUser(pattern) }):
+		k.warn(k.at+"repositories", why+", and the rule names none; for the users of an issuer, set userfrom to its name")
+	case foreign >= 0 && !slices.ContainsFunc(repositories, func(pattern string) bool { return !policy.IsHome(pattern) }):
 		k.warn(k.at+"repositories", fmt.Sprintf("%s, so the rule gives nothing to %s", why, entries[foreign]))
 	}
 }

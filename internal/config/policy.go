@@ -59,8 +59,8 @@ func (d *decoder) rules(c *Config) *policy.Rules {
 			d.bad(k.at+"prefix", t.Prefix, "either prefix or repositories")
 		case t.Prefix == "" && len(t.Repositories) == 0:
 			d.missing(k.at+"repositories", "; give repositories for a quota of each, or prefix for a quota of all below it")
-		case t.Prefix != "" && (strings.ContainsAny(t.Prefix, `*?[]{}\`) || strings.Trim(t.Prefix, "/") != t.Prefix || policy.CheckRepositories(t.Prefix) != nil):
-			d.bad(k.at+"prefix", t.Prefix, "the first part of repository names, such as team or team/apps, without a pattern")
+		case t.Prefix != "" && !policy.IsQuotaPrefix(t.Prefix):
+			d.bad(k.at+"prefix", t.Prefix, "the first part of repository names, such as team, team/apps, or home/{user}, without wildcards")
 		case k.withoutHost(t.Prefix) != t.Prefix:
 			d.tolerate(k.at+"prefix", fmt.Sprintf("bad value %q: no repository here has this name; write %s", t.Prefix, k.withoutHost(t.Prefix)))
 		}
@@ -187,15 +187,22 @@ func (k *rulesChecker) access(c *Config) *policy.Access {
 			k.checkGroups(k.at+key, clients[key])
 		}
 		k.noEffect(!c.Storage.Delete.Enabled, "without storage.delete.enabled", k.at, "delete")
-		k.checkUserPatterns(t.Repositories, clients)
+		rule := policy.AccessRule{
+			Name: t.Name, Repositories: t.Repositories, UserFrom: t.UserFrom,
+			Pull: t.Pull, Push: t.Push, Delete: t.Delete, Admin: t.Admin, Scan: t.Scan, Report: t.Report,
+		}
+		if rule.UserFrom == "" {
+			k.checkUserPatterns(t.Repositories, clients)
+		} else {
+			k.checkUserFrom(&rule)
+		}
+		k.checkSharedHomes(&rule, access.Rules)
 		for _, key := range []string{"admin", "scan", "report"} {
 			if slices.Contains(clients[key], "anonymous") {
 				k.bad(k.at+key, "anonymous", "users who log in")
 			}
 		}
-		access.Rules = append(access.Rules, policy.AccessRule{
-			Name: t.Name, Repositories: t.Repositories, Pull: t.Pull, Push: t.Push, Delete: t.Delete, Admin: t.Admin, Scan: t.Scan, Report: t.Report,
-		})
+		access.Rules = append(access.Rules, rule)
 	}
 	access.Robots = k.robots(p)
 	return access

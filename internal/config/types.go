@@ -373,6 +373,7 @@ type Policy struct {
 		Admin        []string `is:"clients"`
 		Scan         []string `is:"clients" json:",omitempty"`
 		Report       []string `is:"clients" json:",omitempty"`
+		UserFrom     string   `json:",omitempty"`
 	}
 	Groups map[string][]string `is:"clients"`
 	Robots []struct {

@@ -25,10 +25,7 @@ func protectionsOf(rules *policy.Rules) (list []protection) {
 		list = append(list, protection{fmt.Sprintf("the %s %q", kind, name), patterns})
 	}
 	for _, r := range rules.Quotas {
-		if r.Prefix != "" {
-			r.Repositories = policy.Patterns{r.Prefix + "/**"}
-		}
-		add("quota", r.Name, r.Repositories)
+		add("quota", r.Name, r.Patterns())
 	}
 	for _, r := range rules.Immutable {
 		add("immutability rule", r.Name, r.Repositories)

@@ -76,7 +76,10 @@ type AccessRule struct {
 	Name string
 	// Repositories are patterns for the repositories that the rule applies to. The path component
 	// {user} in a pattern stands for the user's name.
-	Repositories       Patterns
+	Repositories Patterns
+	// UserFrom is the OIDC issuer for whose users {user} stands, without the issuer's prefix. If it
+	// is empty, {user} stands for local users.
+	UserFrom           string
 	Pull, Push, Delete []string
 	Scan, Report       []string
 	Admin              []string // admins of the entire registry, regardless of Repositories
@@ -87,7 +90,6 @@ const (
 	users       = "users"
 	groupPrefix = "group:"
 	robotPrefix = "robot:"
-	userInPath  = "{user}"
 )
 
 // Permits returns the names of the rules that permit an action. The result is empty if the action
@@ -153,18 +155,15 @@ func (a *Access) permits(r *AccessRule, u User, repository string, action Action
 	return false
 }
 
-// component matches one path component of a repository name. A string that matches contains no glob
-// metacharacters, so it can be inserted into a glob pattern without escaping.
-var component = regexp.MustCompile(`^[a-z0-9]+(?:(?:\.|_|__|-+)[a-z0-9]+)*$`)
-
 // covers reports whether the rule applies to a repository.
 func (r *AccessRule) covers(repository, user string) bool {
 	return slices.ContainsFunc(r.Repositories, func(pattern string) bool {
-		if strings.Contains(pattern, userInPath) {
-			if !component.MatchString(user) {
+		if IsHome(pattern) {
+			name, ok := r.HomeName(user)
+			if !ok {
 				return false
 			}
-			pattern = strings.ReplaceAll(pattern, userInPath, user)
+			pattern = strings.ReplaceAll(pattern, userInPath, name)
 		}
 		ok, err := doublestar.Match(pattern, repository)
 		return ok && err == nil

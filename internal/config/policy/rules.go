@@ -30,11 +30,49 @@ type Quota struct {
 	Name string
 	// A quota has one of two scopes. With Repositories, it limits each matching repository
 	// separately. With Prefix, it limits the total of all repositories at or below that prefix. For
-	// example, the prefix "team" includes team and team/app.
+	// example, the prefix "team" includes team and team/app. A prefix whose last component is
+	// {user} stands for many prefixes, such as home/ann and home/bob, and limits each separately.
 	Repositories Patterns
 	Prefix       string
 	Bytes        int64 // limit on the total size of distinct blobs and manifests; 0 means no limit
 	Tags         int64 // 0 means no limit
+}
+
+// IsQuotaPrefix reports whether a text is valid as Quota.Prefix.
+func IsQuotaPrefix(prefix string) bool {
+	if parent, isHome := homesBelow(prefix); isHome {
+		prefix = parent + "user"
+	}
+	return !strings.ContainsAny(prefix, `*?[]{}\`) && strings.Trim(prefix, "/") == prefix && CheckRepositories(prefix) == nil
+}
+
+// homesBelow returns "home/" for the prefix home/{user}, or false unless its last component is
+// {user}.
+func homesBelow(prefix string) (parent string, ok bool) {
+	parent, ok = strings.CutSuffix(prefix, userInPath)
+	return parent, ok && (parent == "" || strings.HasSuffix(parent, "/"))
+}
+
+// Patterns returns the patterns for the repositories that count towards the quota.
+func (q *Quota) Patterns() Patterns {
+	if q.Prefix == "" {
+		return q.Repositories
+	}
+	return Patterns{strings.Replace(q.Prefix, userInPath, "*", 1) + "/**"}
+}
+
+// scope returns the quota's scope for a repository, or false if the quota does not apply to it.
+func (q *Quota) scope(repository string) (s Scope, ok bool) {
+	if q.Prefix == "" {
+		return Scope{Name: repository}, q.Repositories.Match(repository)
+	}
+	if parent, isHome := homesBelow(q.Prefix); isHome {
+		rest, isBelow := strings.CutPrefix(repository, parent)
+		name, _, _ := strings.Cut(rest, "/")
+		return Scope{Name: parent + name, Prefix: true}, isBelow && component.MatchString(name)
+	}
+	s = Scope{Name: q.Prefix, Prefix: true}
+	return s, s.Has(repository)
 }
 
 // Retention is a retention rule. A tag is deleted only if at least one rule applies to it, and none
@@ -123,11 +161,8 @@ func (r *Rules) Scopes(repository string) (scopes []Scope) {
 	}
 	for i := range r.Quotas {
 		q := &r.Quotas[i]
-		s := Scope{Name: q.Prefix, Prefix: q.Prefix != ""}
-		if !s.Prefix {
-			s.Name = repository
-		}
-		if s.Prefix && !s.Has(repository) || !s.Prefix && !q.Repositories.Match(repository) {
+		s, ok := q.scope(repository)
+		if !ok {
 			continue
 		}
 		at := slices.IndexFunc(scopes, func(o Scope) bool { return o.Name == s.Name && o.Prefix == s.Prefix })
