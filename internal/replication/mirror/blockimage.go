@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/opencontainers/go-digest"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
@@ -35,11 +37,9 @@ func BlockImage(ctx context.Context, store *images.Store, request BlockRequest) 
 	}
 	block := images.Block{Image: image.String(), Reason: request.Reason, By: request.By}
 	if image.Tag != "" {
-		t, err := store.Tag(ctx, image.Repository, image.Tag)
-		if err != nil && !errors.Is(err, images.ErrTagUnknown) {
+		if block.Digest, err = digestToBlock(ctx, store, image); err != nil {
 			return done, err
 		}
-		block.Digest = t.Digest
 	}
 	if err := store.Block(ctx, block); err != nil {
 		return done, err
@@ -77,4 +77,20 @@ func BlockImage(ctx context.Context, store *images.Store, request BlockRequest) 
 	}
 	done.Removed = true
 	return done, nil
+}
+
+// digestToBlock returns the digest that the block of a tag includes, or "" if none is known. An
+// earlier block has removed the tag, so a repeated block takes the digest from that block.
+func digestToBlock(ctx context.Context, store *images.Store, image images.ImageRef) (digest.Digest, error) {
+	t, err := store.Tag(ctx, image.Repository, image.Tag)
+	if !errors.Is(err, images.ErrTagUnknown) {
+		return t.Digest, err
+	}
+	blocks, err := store.Blocks(ctx)
+	for _, b := range blocks {
+		if b.Image == image.String() {
+			return b.Digest, nil
+		}
+	}
+	return "", err
 }
