@@ -83,6 +83,7 @@ var libraries = map[string][]string{
 	"internal/backend/cluster":               {"go.etcd.io/raft/v3", "golang.org/x/sys"},
 	"internal/admin/htpasswd":                {"golang.org/x/crypto"},
 	"internal/admin/apiclient":               {"github.com/opencontainers/go-digest"},
+	"internal/admin/mirroradmin":             {"github.com/opencontainers/go-digest"},
 	"internal/admin/scanner":                 {"github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec"},
 	"internal/admin/containerd":              {"github.com/BurntSushi/toml", "github.com/distribution/reference", "oras.land/oras-go/v2"},
 	"internal/replication/mirror":            {"github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec", "golang.org/x/sync"},

@@ -15,6 +15,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
@@ -82,6 +83,8 @@ func TestMirror(t *testing.T) {
 	require.Equal(t, "blocked docker.io/library/app:1.0\nblocked "+string(app)+", which it points to\nremoved it from this registry\n",
 		run("mirror block docker.io/app:1.0 --reason CVE-2026-1234"))
 	require.NotContains(t, run("ls"), "docker.io/library/app")
+	// A repeated block keeps the digest, although the tag is no longer cached.
+	require.Contains(t, run("mirror block docker.io/app:1.0 --reason CVE-2026-1234"), string(app))
 	for _, name := range []string{"docker.io/app:1.0", "docker.io/app:latest", "docker.io/app@" + string(app)} {
 		r := runIn(t, dir, "undelete", name)
 		require.Equal(t, cli.StatusProblems, r.status, name)
@@ -94,14 +97,14 @@ func TestMirror(t *testing.T) {
 	}
 	require.Equal(t, "blocked docker.io/team/app\nremoved it from this registry\n", run("mirror block docker.io/team/app"))
 	require.Equal(t, "blocked docker.io/team/none\n", run("mirror block docker.io/team/none"))
-	require.Equal(t, 3, waits)
+	require.Equal(t, 4, waits)
 	require.Regexp(t, `^IMAGE +SINCE +BY +REASON\ndocker.io/library/app:1.0 +\S+Z +\(\S+\) +CVE-2026-1234\ndocker.io/team/app .*\ndocker.io/team/none .*\n$`, run("mirror blocked"))
 	for _, check := range []string{"fsck", "scrub"} {
 		run(check)
 	}
 	require.Equal(t, "unblocked docker.io/library/app:1.0\n", run("mirror unblock docker.io/app:1.0"))
 	run("mirror pull docker.io/app:1.0")
-	var list blockList
+	var list mirroradmin.BlockList
 	require.NoError(t, json.Unmarshal([]byte(run("mirror blocked --json")), &list))
 	require.Len(t, list.Blocked, 2)
 	require.NotContains(t, run("mirror blocked --json"), "removed")
@@ -156,7 +159,7 @@ func TestMirrorRelease(t *testing.T) {
 	fix := string(hub.image("library/app", "1", "", "the fix", nil).Digest)
 	require.Contains(t, run(0, "mirror pull docker.io/app:1"), first)
 	require.Regexp(t, `^TAG +SERVED +WAITING +UNTIL\ndocker.io/library/app:1 .*`+first[7:19]+`.*`+fix[7:19]+`.*Z\n$`, run(0, "mirror waiting"))
-	var list waitingList
+	var list mirroradmin.WaitingList
 	require.NoError(t, json.Unmarshal([]byte(run(0, "mirror waiting --json")), &list))
 	require.Equal(t, 72*time.Hour, list.Images[0].Until.Sub(list.Images[0].Since))
 

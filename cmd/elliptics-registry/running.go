@@ -254,18 +254,6 @@ func withRelease(cmd *cobra.Command, release func(*apiclient.Client, context.Con
 // neither a tag nor a digest, any image of a repository. It serves commands that leave no record
 // from which the running images could be resolved afterwards.
 func warnBeforeRemoval(cmd *cobra.Command, store *images.Store, image images.ImageRef) {
-	ctx := cmd.Context()
-	list, err := running.Read(ctx, store)
-	var environments []string
-	switch {
-	case err != nil:
-	case image.Digest != "":
-		environments, err = list.Affected(ctx, image.Repository, nil, image.Digest)
-	case image.Tag != "":
-		t, _ := store.Tag(ctx, image.Repository, image.Tag) // A tag that is not cached may still run.
-		environments, err = list.Affected(ctx, image.Repository, []string{image.Tag}, t.Digest)
-	default:
-		environments = list.WhereAny(image.Repository)
-	}
+	environments, err := running.WhereRuns(cmd.Context(), store, image)
 	warnOfEnvironments(cmd, image.String(), environments, err)
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/export"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/importv1"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/scanner"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
@@ -98,7 +99,7 @@ var jsonDocuments = map[string]struct {
 	"import":                         {"", importer.Report{}}, // TestImport runs it
 	"import-v1":                      {"", importv1.Report{}}, // TestImportV1 runs it
 	"merge":                          {"merge --dry-run", fsck.MergeReport{}},
-	"mirror block":                   {"", blockEntry{}}, // TestMirror runs this command and the next two
+	"mirror block":                   {"", mirroradmin.BlockResult{}}, // TestMirror runs this command and the next two
 	"follow acknowledge":             {"", followChangeReport{}},
 	"follow unacknowledge":           {"", followChangeReport{}},
 	"follow compare":                 {"", follow.Diff{}},
@@ -108,10 +109,10 @@ var jsonDocuments = map[string]struct {
 	"follow resume":                  {"", followChangeReport{}},
 	"follow status":                  {"", followStatusReport{}},
 	"mirror pull":                    {"", mirrorPullReport{}},
-	"mirror release":                 {"", releaseReport{}},
-	"mirror waiting":                 {"", waitingList{}},
-	"mirror unblock":                 {"", blockEntry{}},
-	"mirror blocked":                 {"mirror blocked", blockList{}},
+	"mirror release":                 {"", mirroradmin.ReleasedImage{}},
+	"mirror waiting":                 {"", mirroradmin.WaitingList{}},
+	"mirror unblock":                 {"", mirroradmin.BlockEntry{}},
+	"mirror blocked":                 {"mirror blocked", mirroradmin.BlockList{}},
 	"purge":                          {"purge --yes shop/app@DIGEST", purgeReport{}},
 	"repository rm":                  {"repository rm shop/old", removalReport{}},
 	"running confirm":                {"", running.Release{}}, // TestRunningImages runs these four

@@ -74,8 +74,14 @@ func (b *Block) Refusal() *PolicyError {
 	return &PolicyError{Rule: "mirror block", Message: text}
 }
 
-// ErrNotBlocked means that the denylist has no entry for an image.
-var ErrNotBlocked = errors.New("the image is not blocked")
+var (
+	// ErrNotBlocked means that the denylist has no entry for an image.
+	ErrNotBlocked = errors.New("the image is not blocked")
+	// ErrReasonInvalid means that the reason of a block is too long, or is not UTF-8.
+	ErrReasonInvalid = errors.New("invalid reason")
+	// ErrTooManyBlocks means that the denylist is full.
+	ErrTooManyBlocks = fmt.Errorf("%d images are blocked, which is the maximum; block entire repositories instead", maxBlocks)
+)
 
 // blockEntry holds the details of a denylist entry. It is stored as JSON in the Value field of the
 // entry in db.BlocksList.
@@ -90,7 +96,7 @@ type blockEntry struct {
 // image is an index that is stored in this registry, the index's children are added to Parts.
 func (s *Store) Block(ctx context.Context, b Block) error {
 	if len(b.Reason) > MaxReason || !utf8.ValidString(b.Reason) {
-		return fmt.Errorf("the reason has %d bytes, and the limit is %d", len(b.Reason), MaxReason)
+		return fmt.Errorf("%w: it has %d bytes, and must be UTF-8 text of at most %d bytes", ErrReasonInvalid, len(b.Reason), MaxReason)
 	}
 	ctx, cancel := s.db.Detach(ctx)
 	defer cancel()
@@ -99,7 +105,7 @@ func (s *Store) Block(ctx context.Context, b Block) error {
 		return err
 	}
 	if list.Len() >= maxBlocks && !list.Has(b.Image) {
-		return fmt.Errorf("%d images are blocked, which is the maximum; block entire repositories instead", maxBlocks)
+		return ErrTooManyBlocks
 	}
 	e := format.Add(b.Image, s.records.Now())
 	if _, replaces := list.Get(b.Image); !replaces && !b.Since.IsZero() {
@@ -109,7 +115,7 @@ func (s *Store) Block(ctx context.Context, b Block) error {
 		return err
 	}
 	if len(e.Value) > format.MaxEntryValue { // JSON escaping can make the reason exceed the size limit of a list entry
-		return errors.New("the reason is too long")
+		return fmt.Errorf("%w: it is too long, because its special characters need more space", ErrReasonInvalid)
 	}
 	entries := []format.ListEntry{e}
 	err = s.addParts(ctx, &b)

@@ -41,6 +41,7 @@ func (s *Server) newPages(parts hostParts) *web.Handler {
 		PublicPath:  logins.publicPath, SharedStorage: s.storage.Cluster != nil || s.storage.Node == nil,
 		Version: s.version, Cluster: s.cluster, Trust: s.host.pullRules.Trust, PullRules: s.host.pullRules, Logger: s.log,
 		Status: s.monitor.check, RecentStatus: s.monitor.recent, Running: s.runningOptions(parts), Waiting: s.host.waiting,
+		Mirror: s.host.mirrorOperator(),
 		Done: func(r *http.Request, done web.Change) {
 			record := access.Record{Action: done.Action, User: done.User, Repository: done.Repository, Digest: done.Digest, Denied: done.Denied != "", Reason: cmp.Or(done.Denied, done.Failure)}
 			if done.Tag != "" {

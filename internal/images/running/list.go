@@ -32,6 +32,17 @@ const (
 	departed    state = 2
 )
 
+func (s state) String() string {
+	switch s {
+	case unconfirmed:
+		return "unconfirmed"
+	case departed:
+		return "departed"
+	default:
+		return "running"
+	}
+}
+
 // separator joins the repository, the reference, and the environment in the name of an entry. It
 // occurs in none of them, and sorts before all of their characters, so entries are sorted by
 // repository first.
@@ -228,5 +239,20 @@ func (l *List) Environments() []Environment {
 		}
 	}
 	slices.SortFunc(all, func(a, b Environment) int { return strings.Compare(a.Name, b.Name) })
+	return all
+}
+
+// EnvironmentImage is a tag or a digest that an environment protects.
+type EnvironmentImage struct {
+	Repository string `json:"repository"`
+	Image      string `json:"image"` // REPOSITORY:TAG or REPOSITORY@DIGEST
+	State      string `json:"state"` // "running", "unconfirmed", or "departed"
+}
+
+// ImagesOf returns the tags and digests of an environment, sorted by repository. It does no I/O.
+func (l *List) ImagesOf(environment string) (all []EnvironmentImage) {
+	for _, e := range l.entriesOf(environment) {
+		all = append(all, EnvironmentImage{Repository: e.repository, Image: e.image().String(), State: e.state.String()})
+	}
 	return all
 }

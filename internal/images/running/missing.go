@@ -7,6 +7,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
@@ -124,4 +125,20 @@ func (l *List) Affected(ctx context.Context, repository string, tags []string, d
 	}
 	slices.Sort(environments)
 	return slices.Compact(environments), nil
+}
+
+// WhereRuns returns the sorted environments that run an image or, if the reference has neither a
+// tag nor a digest, any image of a repository.
+func WhereRuns(ctx context.Context, s *images.Store, image images.ImageRef) ([]string, error) {
+	l, err := Read(ctx, s)
+	switch {
+	case err != nil:
+		return nil, err
+	case image.Digest != "":
+		return l.Affected(ctx, image.Repository, nil, image.Digest)
+	case image.Tag != "":
+		t, _ := s.Tag(ctx, image.Repository, image.Tag) // A tag that is not cached may still run.
+		return l.Affected(ctx, image.Repository, []string{image.Tag}, t.Digest)
+	}
+	return l.WhereAny(image.Repository), nil
 }

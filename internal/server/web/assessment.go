@@ -72,6 +72,7 @@ func (h *Handler) newAssessor(ctx context.Context, viewer *Viewer) (a *assessor,
 	if a.running, err = h.opt.ReadRunning(ctx); err != nil {
 		return nil, err
 	}
+	h.seenEnvironments.Store(!a.running.Empty())
 	return a, nil
 }
 

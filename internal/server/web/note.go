@@ -30,6 +30,7 @@ const (
 	doneRestored = "restored"
 	doneMoved    = "moved"
 	doneRevoked  = "revoked"
+	doneMessage  = "message" // the parameter "text" holds the whole message
 )
 
 // maxNote is the maximum length in bytes of the query string that carries a flash message, so that
@@ -79,6 +80,8 @@ func (h *Handler) note(ctx context.Context, q url.Values) (n note) {
 		return undo
 	}
 	switch q.Get("done") {
+	case doneMessage:
+		n.Text = q.Get("text")
 	case doneRevoked:
 		n.Text = "The token was revoked."
 	case doneMoved:

@@ -290,6 +290,64 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/WaitingImages"}}}
         default: {$ref: "#/components/responses/Error"}
 
+  /ui/blocked:
+    get:
+      operationId: listBlockedImages
+      summary: List the blocked images of the mirror
+      description: An administrator sees all blocks, and any other client sees those in the repositories that it may pull.
+      parameters:
+        - {name: image, in: query, schema: {type: string}, description: Fills in the form of the HTML page.}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/BlockedImages"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/mirror/block:
+    post:
+      operationId: blockImage
+      summary: Remove a mirrored image, and never fetch it again
+      description: It requires the permission admin. It takes a few seconds, after which every machine refuses the image.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/BlockRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/BlockResult"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/mirror/unblock:
+    post:
+      operationId: unblockImage
+      summary: Lift a block
+      description: It requires the permission admin. The status is 409 if the image is not blocked.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/MirroredImageRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/BlockEntry"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/mirror/release:
+    post:
+      operationId: releaseImage
+      summary: Serve the waiting image of a delayed tag at once
+      description: It requires the permission admin. The status is 409 if no such image waits, or if upstream fails.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/MirroredImageRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/ReleasedImage"}}}
+        default: {$ref: "#/components/responses/Error"}
+
   /ui/undelete:
     get:
       operationId: previewMove
@@ -374,6 +432,8 @@ paths:
       operationId: listEnvironments
       summary: List the environments that report running images
       description: An administrator sees all environments, and a reporter sees its own.
+      parameters:
+        - {name: environment, in: query, schema: {type: string}, description: "Selects one environment, and adds its images."}
       responses:
         "200":
           description: Success.
@@ -797,6 +857,57 @@ components:
         since: {type: string, format: date-time, description: When this registry first saw the tag with this digest.}
         until: {type: string, format: date-time, description: When the delay ends. The image waits longer if upstream cannot confirm it then.}
         skipped: {type: boolean, description: "Upstream has replaced the image within minlifetime, so it will not be served when the delay ends."}
+    BlockRequest:
+      type: object
+      additionalProperties: false
+      required: [image]
+      properties:
+        image: {type: string, minLength: 1, description: "REPOSITORY, REPOSITORY:TAG, or REPOSITORY@DIGEST."}
+        reason: {type: string, minLength: 1, maxLength: 200, description: Up to 200 bytes of text for clients that ask for the image.}
+    MirroredImageRequest:
+      type: object
+      additionalProperties: false
+      required: [image]
+      properties:
+        image: {type: string, minLength: 1, description: "The image of a block, or REPOSITORY:TAG or REPOSITORY:TAG@DIGEST for a release."}
+    BlockedImages:
+      type: object
+      required: [blocked]
+      properties:
+        blocked: {type: array, items: {$ref: "#/components/schemas/BlockEntry"}}
+    BlockEntry:
+      description: A block of a mirrored image.
+      type: object
+      required: [image]
+      properties:
+        image: {type: string, description: "REPOSITORY, REPOSITORY:TAG, or REPOSITORY@DIGEST."}
+        digest: {type: string, description: "The cached image of a blocked tag, which is blocked too."}
+        reason: {type: string}
+        by: {type: string}
+        since: {type: string, format: date-time, description: Only in the list of blocks.}
+        removed: {type: boolean, description: Whether the request has removed the cached image.}
+        needed_by: {type: string, description: "A manifest that refers to the blocked content, which therefore stays but is not served."}
+    BlockResult:
+      description: The outcome of a block.
+      type: object
+      required: [image]
+      properties:
+        image: {type: string, description: "REPOSITORY, REPOSITORY:TAG, or REPOSITORY@DIGEST."}
+        digest: {type: string, description: "The cached image of a blocked tag, which is blocked too."}
+        reason: {type: string}
+        by: {type: string}
+        since: {type: string, format: date-time, description: Only in the list of blocks.}
+        removed: {type: boolean, description: Whether the request has removed the cached image.}
+        needed_by: {type: string, description: "A manifest that refers to the blocked content, which therefore stays but is not served."}
+        running: {type: array, items: {type: string}, description: The environments that run the image.}
+        notices: {type: array, items: {type: string}}
+    ReleasedImage:
+      type: object
+      required: [image, digest]
+      properties:
+        image: {type: string, description: "REPOSITORY:TAG."}
+        digest: {type: string}
+        downloading: {type: boolean, description: "The image is released, but its download has not finished yet."}
     Violation:
       description: A reason why an image does not satisfy a pull rule, for a client that is not exempt.
       type: object
@@ -1535,6 +1646,15 @@ components:
       required: [environments]
       properties:
         environments: {type: array, items: {$ref: "#/components/schemas/Environment"}}
+        images: {type: array, items: {$ref: "#/components/schemas/EnvironmentImage"}, description: The images of the selected environment that the client may pull.}
+        notices: {type: array, items: {type: string}}
+    EnvironmentImage:
+      type: object
+      required: [repository, image, state]
+      properties:
+        repository: {type: string}
+        image: {type: string, description: "REPOSITORY:TAG or REPOSITORY@DIGEST."}
+        state: {type: string, enum: [running, unconfirmed, departed]}
     Receipt:
       description: The outcome of a report.
       type: object

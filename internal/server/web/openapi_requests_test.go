@@ -73,6 +73,10 @@ func TestAPIRefusesWhatOpenAPIForbids(t *testing.T) {
 		"/ui/login":         {`{"name": "alice", "password": "secret"}`},
 		"/ui/logout":        {`{}`},
 
+		"/ui/mirror/block":   {`{"image": "docker.io/library/app:1", "reason": "CVE-1"}`},
+		"/ui/mirror/unblock": {`{"image": "docker.io/library/app:1"}`},
+		"/ui/mirror/release": {`{"image": "docker.io/library/app:1"}`},
+
 		"/ui/running/report":  {`{"environment": "production", "images": ["r.test/team/app:1"], "hosts": ["r.test"], "coverage": "partial"}`},
 		"/ui/running/confirm": {`{"environment": "production"}`},
 		"/ui/running/remove":  {`{"environment": "production"}`},
@@ -82,7 +86,7 @@ func TestAPIRefusesWhatOpenAPIForbids(t *testing.T) {
 		if !hasBody {
 			continue
 		}
-		c := newAPIClient(t, func(o *Options) { o.Tokens = new(clerk) }) // Some operations change the viewer.
+		c := newAPIClient(t, hub{}.configure, func(o *Options) { o.Tokens = new(clerk) }) // Some operations change the viewer.
 		image := c.image("team/app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("one")}, "1").Digest
 		schema, err := c.compiler.Compile("file:///openapi.yaml" + operation.RequestBody.Content[jsonType].Schema.Ref)
 		require.NoError(t, err)

@@ -248,7 +248,7 @@ func (c *apiClient) checkQueries() {
 }
 
 func TestResponsesMatchOpenAPI(t *testing.T) {
-	c := newAPIClient(t, func(o *Options) {
+	c := newAPIClient(t, hub{}.configure, func(o *Options) {
 		o.Tokens = new(clerk)
 		o.Waiting = func(context.Context, string) ([]delay.Image, error) {
 			return []delay.Image{{Repository: "docker.io/library/alpine", Tag: "3", Since: time.Now(), Until: time.Now(), Skipped: true}}, nil
@@ -303,9 +303,15 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 	require.Contains(t, c.call(200, "/ui/refusals", ""), "not signed by release")
 	c.call(200, "/ui/running/report", `{"environment": "007", "images": ["r.test/team/app:1", "r.test/team/app:0", "alpine"], "hosts": "r.test"}`)
 	require.Contains(t, c.call(200, "/ui/running", ""), `"name": "007"`)
+	require.Contains(t, c.call(200, "/ui/running?environment=007", ""), `"state": "running"`)
 	c.call(200, "/ui/running/confirm", `{"environment": "007"}`)
 	c.call(200, "/ui/running/remove", `{"environment": "007"}`)
+	c.call(200, "/ui/running", "")
 	c.call(200, "/ui/waiting", "")
+	c.call(200, "/ui/mirror/release", `{"image": "docker.io/library/app:1"}`)
+	c.call(200, "/ui/mirror/block", `{"image": "docker.io/library/app:1", "reason": "CVE-1"}`)
+	require.Contains(t, c.call(200, "/ui/blocked", ""), `"by": "alice"`)
+	c.call(200, "/ui/mirror/unblock", `{"image": "docker.io/library/app:1"}`)
 	c.checkQueries()
 	c.checkRequiredQueries()
 	c.call(200, "/ui/undelete", fmt.Sprintf(`{"repository": "team/app", "tag": "latest", "version": %q, "now": %q}`, first.Digest, second.Digest))

@@ -15,7 +15,7 @@ import (
 )
 
 // This file has the routes through which clients report and list the images that run in each
-// environment. Only the list of environments has an HTML page.
+// environment, and through which administrators confirm or remove an environment.
 
 // RunningOptions configure the routes for running images.
 type RunningOptions struct {
@@ -53,8 +53,8 @@ func (h *Handler) addRunningRoutes() {
 	// The report route does not use h.action, which would parse the body before onlyJSON has
 	// checked the login. Its parameters must therefore be registered here.
 	h.routes[reportRoute] = reportParameters
-	h.action("/ui/running/confirm", environmentParameters, onlyJSON(h.release("running-confirm", running.Confirm)))
-	h.action("/ui/running/remove", environmentParameters, onlyJSON(h.release("running-remove", running.Remove)))
+	h.action("/ui/running/confirm", environmentParameters, h.release("running-confirm", running.Confirm, "%s keeps %s for seven more days."))
+	h.action("/ui/running/remove", environmentParameters, h.release("running-remove", running.Remove, "Removed %s, which protected %s."))
 }
 
 var errNoLogin = &Problem{http.StatusUnauthorized, "This route requires a login."}
@@ -74,6 +74,15 @@ func onlyJSON(serve func(*request) (any, error)) func(*request) (*page, error) {
 	}
 }
 
+// EnvironmentList is the page of environments.
+type EnvironmentList struct {
+	Environments []running.Environment `json:"environments"`
+	// Selected is the environment that the request names, or nil. Images are its tags and digests.
+	Selected *running.Environment       `json:"-"`
+	Images   []running.EnvironmentImage `json:"images,omitempty"`
+	Notices  Notices                    `json:"notices,omitempty"`
+}
+
 // environments lists the environments that the viewer may see. An administrator sees all of them.
 // Any other user sees only the environments whose Reporter is that user.
 func (h *Handler) environments(r *request) (*page, error) {
@@ -85,8 +94,30 @@ func (h *Handler) environments(r *request) (*page, error) {
 		return nil, err
 	}
 	isHidden := func(e running.Environment) bool { return !r.viewer.Admin && e.Reporter != r.viewer.Name }
-	v := &running.EnvironmentList{Environments: slices.DeleteFunc(list.Environments(), isHidden)}
-	return &page{Title: "Environments", Section: "repositories", template: "running.html", view: v}, nil
+	v := &EnvironmentList{Environments: slices.DeleteFunc(list.Environments(), isHidden)}
+	if name := r.query("environment"); name != "" {
+		if err := v.selectOne(r.viewer, list, name); err != nil {
+			return nil, err
+		}
+	}
+	return &page{Title: "Environments", Section: "running", template: "running.html", view: v}, nil
+}
+
+// selectOne narrows the page to one environment, and adds the images that the viewer may pull.
+func (v *EnvironmentList) selectOne(viewer *Viewer, list *running.List, name string) error {
+	v.Environments = slices.DeleteFunc(v.Environments, func(e running.Environment) bool { return e.Name != name })
+	if len(v.Environments) == 0 {
+		return notFound("There is no environment of this name, or you may not see it.")
+	}
+	v.Selected = &v.Environments[0]
+	all := list.ImagesOf(name)
+	v.Images = slices.DeleteFunc(all, func(i running.EnvironmentImage) bool {
+		return !viewer.mayPull(i.Repository)
+	})
+	if hidden := len(all) - len(v.Images); hidden > 0 {
+		v.Notices.add("The list omits %s that you may not pull.", many(hidden, "reference"))
+	}
+	return nil
 }
 
 // report replaces the list of images that run in an environment with the list in the request.
@@ -219,20 +250,20 @@ func withoutPort(host string) string {
 // report could protect an image indefinitely.
 //
 // The handler calls apply (running.Confirm or running.Remove), and records the change in the audit
-// log under the given action name.
-func (h *Handler) release(action string, apply func(context.Context, *images.Store, string) (int, error)) func(*request) (any, error) {
-	return func(r *request) (any, error) {
+// log under the given action name. message formats the environment's name and its number of
+// affected references for a browser.
+func (h *Handler) release(action string, apply func(context.Context, *images.Store, string) (int, error), message string) func(*request) (*page, error) {
+	return func(r *request) (*page, error) {
+		if r.viewer.isVisitor() {
+			return nil, errNoLogin
+		}
 		name := r.PostForm.Get("environment")
 		if err := running.CheckName(name); err != nil {
 			return nil, badRequest("%v.", err)
 		}
-		change := Change{Action: action, User: r.viewer.Name, Environment: name, Denied: r.viewer.WhyNoRelease}
-		if !r.viewer.Admin {
-			change.Denied = "This action requires the admin permission."
-		}
-		if change.Denied != "" {
-			h.opt.Done(r.Request, change)
-			return nil, &Problem{http.StatusForbidden, change.Denied}
+		change := Change{Action: action, User: r.viewer.Name, Environment: name}
+		if err := h.requireAdmin(r, change); err != nil {
+			return nil, err
 		}
 		n, err := apply(r.Context(), h.opt.Running.Store, name)
 		if errors.Is(err, running.ErrUnknown) {
@@ -242,6 +273,6 @@ func (h *Handler) release(action string, apply func(context.Context, *images.Sto
 			return nil, err
 		}
 		h.opt.Done(r.Request, change)
-		return &running.Release{Environment: name, Images: n}, nil
+		return h.confirmed(r, "running", fmt.Sprintf(message, name, many(n, "reference")), &running.Release{Environment: name, Images: n}), nil
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"reflect"
 	"testing"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
@@ -22,7 +23,9 @@ var documentTypes = map[string]any{
 	"/ui/waiting":         WaitingImages{},
 	"POST /ui/delete":     DeleteResult{}, "POST /ui/undelete": RestoreResult{}, "POST /ui/tokens/create": NewToken{}, "POST /ui/tokens/revoke": RevokedToken{}, "POST /ui/login": Session{},
 
-	"/ui/running": running.EnvironmentList{}, "POST /ui/running/report": running.Receipt{}, "POST /ui/running/confirm": running.Release{},
+	"/ui/running": EnvironmentList{}, "POST /ui/running/report": running.Receipt{}, "POST /ui/running/confirm": running.Release{},
+
+	"/ui/blocked": BlockedImages{}, "POST /ui/mirror/block": mirroradmin.BlockResult{}, "POST /ui/mirror/unblock": mirroradmin.BlockEntry{}, "POST /ui/mirror/release": mirroradmin.ReleasedImage{},
 }
 
 // For compatibility with scripts, no JSON field of a page is removed or changes its type.

@@ -39,8 +39,9 @@ type Viewer struct {
 	Manages []policy.RobotRule
 	// Why is a sentence that explains why the pages are read-only, or "" if they are not.
 	Why string
-	// WhyNoRelease explains why no environment can be confirmed or removed, or is "". It differs
-	// from Why in a cache in proxy mode, which accepts reports but no pushes.
+	// WhyNoRelease explains why no administrator can change environments, blocks, or delayed tags,
+	// or is "". It differs from Why in a cache in proxy mode, which accepts these changes but no
+	// pushes.
 	WhyNoRelease string
 	// DeletionDisabled is true if the configuration lets nobody delete or restore images.
 	DeletionDisabled bool

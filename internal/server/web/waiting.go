@@ -12,6 +12,8 @@ import (
 type WaitingImages struct {
 	Images  []delay.Image `json:"images"`
 	Notices Notices       `json:"notices,omitempty"`
+	// Base is the path of /ui/ for the buttons, or "" if the viewer may not use them.
+	Base string `json:"-"`
 }
 
 func (h *Handler) waiting(r *request) (*page, error) {
@@ -32,8 +34,14 @@ func (h *Handler) waitingIn(r *request, repository string) (v WaitingImages, err
 	if h.opt.Waiting == nil {
 		return v, nil
 	}
-	v.Images, err = h.opt.Waiting(r.Context(), repository)
-	v.Images = slices.DeleteFunc(v.Images, func(i delay.Image) bool { return !r.viewer.mayPull(i.Repository) })
+	all, err := h.opt.Waiting(r.Context(), repository)
+	v.Images = slices.DeleteFunc(all, func(i delay.Image) bool { return !r.viewer.mayPull(i.Repository) })
+	if hidden := len(all) - len(v.Images); hidden > 0 && r.viewer.Admin {
+		v.Notices.add("The list omits %s that you may not pull.", many(hidden, "waiting image"))
+	}
+	if r.viewer.MayAdminister() {
+		v.Base = h.Base(r.Request)
+	}
 	if !r.wantsJSON() {
 		v.Images = firstRows(v.Images, maxRows, "waiting images", &v.Notices)
 	}

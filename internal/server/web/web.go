@@ -21,6 +21,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/memo"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
@@ -33,6 +34,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirrorcache"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
@@ -112,6 +114,9 @@ type Options struct {
 	// yet, because the configured delay has not passed. If repository is "", it covers all
 	// repositories. Waiting is nil if no delay is configured.
 	Waiting func(ctx context.Context, repository string) ([]delay.Image, error)
+	// Mirror blocks and releases the images of the pull-through cache. Its Store is required, and
+	// the Handler sets By and Audit for each request.
+	Mirror mirroradmin.Operator
 	// Trust returns the keys and CAs that currently verify signatures. By default, there are none.
 	Trust func() *signature.TrustStore
 	// PullRules checks images against the pull rules. It may be nil if the registry has no pull
@@ -179,6 +184,8 @@ type Handler struct {
 	// seenScans is set once the registry is known to have stored a vulnerability scan. The menu
 	// uses it to decide whether to link to the vulnerabilities, without reading the storage.
 	seenScans atomic.Bool
+	// seenEnvironments is like seenScans, for the link to the environments.
+	seenEnvironments atomic.Bool
 }
 
 // New returns a Handler. The caller must call Close.
@@ -229,6 +236,7 @@ func New(opt Options) *Handler {
 	h.page("GET /ui/deleted", h.deletedImages)
 	h.page("GET /ui/refusals", h.refusals)
 	h.page("GET /ui/waiting", h.waiting)
+	h.addMirrorRoutes()
 	h.page("GET /ui/space", h.spacePage)
 	h.page("GET /ui/free", h.confirmFree)
 	h.action("/ui/free", parameters{"repository": listField}, h.free)
@@ -472,6 +480,8 @@ type frame struct {
 	PullRules bool            // the registry has pull rules
 	Scans     bool            // at least one image has been scanned for vulnerabilities
 	Delays    bool            // the pull-through cache waits before it serves an upstream tag's new image
+	Running   bool            // the registry has environments
+	Mirror    mirror.Cache    // nil if the registry is not a mirror
 	Assets    string          // the hash that versions the URLs of static files, such as the style sheet
 }
 
@@ -480,6 +490,7 @@ func (h *Handler) frame(r *request, p *page) *frame {
 		page: p, View: p.view, Base: h.Base(r.Request), Host: h.host(r.Request), Version: h.opt.Version,
 		Viewer: r.viewer, Path: h.opt.PublicPath(r.Request) + r.URL.RequestURI(), SignIn: h.canSignIn(r), Assets: assetsVersion(),
 		PullRules: h.hasPullRules(), Scans: h.seenScans.Load(), Delays: h.opt.Waiting != nil,
+		Running: h.seenEnvironments.Load(), Mirror: h.opt.Mirror.Cache,
 	}
 	f.Note = h.note(r.Context(), r.URL.Query())
 	switch {

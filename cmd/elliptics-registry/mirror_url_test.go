@@ -1,0 +1,145 @@
+package main
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+)
+
+// mirror runs a subcommand of "mirror" through the URL, with the token of a user.
+func (s *runningSite) mirror(user, command string, args ...string) result {
+	s.t.Helper()
+	return runCommand(s.t, append([]string{"mirror", command, s.base, "--token-file", filepath.Join(s.dir, user)}, args...)...)
+}
+
+// restartWith restarts the registry with a replacement in its configuration.
+func (s *runningSite) restartWith(old, replacement string) {
+	s.stop()
+	s.client.CloseIdleConnections()
+	s.config = strings.Replace(s.config, old, replacement, 1)
+	s.write("registry.yml", s.config)
+	require.NoError(s.t, s.start())
+}
+
+// requireSameByURL requires a command to end and print the same with a URL as with --config.
+func (s *runningSite) requireSameByURL(status int, args string) {
+	s.t.Helper()
+	words := strings.Fields(args)
+	local := runIn(s.t, s.dir, append([]string{"mirror"}, words...)...)
+	require.Equal(s.t, status, local.status, "%s: %s", args, local.errOut)
+	require.Equal(s.t, local, s.mirror("root", words[0], words[1:]...), args)
+}
+
+// The test follows "If an upstream image is hijacked" in docs/mirror.md.
+func TestHijackedImageManual(t *testing.T) {
+	t.Parallel()
+	var hub *pusher
+	s := newRunningSite(t, upstream(t, func(p *pusher) { hub = p }))
+	for _, args := range []string{"waiting", "release docker.io/alpine:3"} {
+		s.requireSameByURL(cli.StatusUsage, args) // No tag is delayed.
+	}
+	s.restartWith("check: 1s", "check: 0s, delay: 3d")
+	const manifests = "/v2/docker.io/library/alpine/manifests/"
+	served := func() digest.Digest { return digest.FromBytes(s.get("ci", manifests+"3")) }
+	hijacked := hub.image("library/alpine", "3", "", "a backdoor", nil).Digest
+	require.Equal(t, hijacked, served())
+	s.report(0, "k8s", "alpine:3")
+	fix := hub.image("library/alpine", "3", "", "the fix", nil).Digest
+	require.Equal(t, hijacked, served())
+	s.requireSameByURL(0, "waiting")
+	s.requireSameByURL(0, "waiting --json")
+
+	text, err := os.ReadFile("../../docs/mirror.md")
+	require.NoError(t, err)
+	_, section, _ := strings.Cut(string(text), "## If an upstream image is hijacked")
+	section, _, _ = strings.Cut(section, "\n## ")
+	section = strings.NewReplacer("\n   ", "\n", "https://mirror.example.com", s.base, "sha256:9b2a…", string(hijacked), "sha256:47c1…", string(fix)).Replace(section)
+	steps := regexp.MustCompile("(?m)^\\$ elliptics-registry (.*)\n((?:[^$`].*\n)*)").FindAllStringSubmatch(section, -1)
+	require.Len(t, steps, 4)
+	normalize := func(output string) []string {
+		return strings.Fields(regexp.MustCompile(`\d{4}-\S+Z`).ReplaceAllString(output, "TIME"))
+	}
+	for _, step := range steps {
+		r := runCommand(t, append(strings.Fields(step[1]), "--token-file", filepath.Join(s.dir, "root"))...)
+		require.Zero(t, r.status, "%s: %s", step[1], r.errOut)
+		require.Equal(t, normalize(step[2]), normalize(r.errOut+r.out), step[1])
+	}
+	require.Eventually(t, func() bool {
+		status, body := s.do("ci", "GET", manifests+string(hijacked), "", nil)
+		return status == http.StatusForbidden && strings.Contains(string(body), "CVE-2026-1234")
+	}, time.Minute, 100*time.Millisecond)
+	require.Equal(t, fix, served())
+
+	for args, status := range map[string]int{
+		"blocked": 0, "blocked --json": 0, "release docker.io/alpine:3 --json": 0,
+		"block shop/app": cli.StatusUsage, "release docker.io/alpine": cli.StatusUsage,
+		"block docker.io/app --reason " + strings.Repeat("<", 200): cli.StatusUsage,
+		"unblock docker.io/app": cli.StatusProblems, "release docker.io/alpine:4": cli.StatusProblems,
+	} {
+		s.requireSameByURL(status, args)
+	}
+
+	blocked := "docker.io/library/alpine@" + string(hijacked)
+	for name, limit := range map[string]string{"puller": "--actions pull", "narrow": "--repositories docker.io/**", "outsider": "--repositories prod/**"} {
+		var token newToken
+		s.json(0, "token create --for root "+limit, &token)
+		s.write(name, token.Secret)
+	}
+	for _, user := range []string{"ci", "puller", "narrow"} {
+		r := s.mirror(user, "unblock", blocked)
+		require.Equal(t, cli.StatusUsage, r.status, user)
+		require.Contains(t, r.message(t), "requires the admin permission", user)
+	}
+	require.Contains(t, s.mirror("narrow", "blocked").out, blocked)
+	require.JSONEq(t, `{"blocked": []}`, s.mirror("outsider", "blocked", "--json").out)
+	require.Equal(t, result{out: "unblocked " + blocked + "\n"}, s.mirror("root", "unblock", "docker.io/alpine@"+string(hijacked)))
+
+	s.restartWith("storage: {", "storage: {maintenance: {readonly: {enabled: true}}, ")
+	require.Contains(t, s.mirror("root", "block", blocked).message(t), "This registry is read-only; ")
+	s.requireSameByURL(0, "blocked")
+
+	audit, err := os.ReadFile(filepath.Join(s.dir, "audit.log"))
+	require.NoError(t, err)
+	for _, action := range []string{"block", "release", "unblock"} {
+		require.Contains(t, string(audit), `"action":"mirror `+action+`","user":"root","client":"127.0.0.1","repository":"docker.io/library/alpine"`)
+	}
+	require.Contains(t, string(audit), `"action":"mirror unblock","denied":true,"user":"ci"`)
+}
+
+func TestMirrorURLMistakes(t *testing.T) {
+	t.Parallel()
+	older := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusNotFound)
+		fmt.Fprint(w, `{"error": "There is no such page."}`)
+	}))
+	defer older.Close()
+	token := filepath.Join(t.TempDir(), "token")
+	require.NoError(t, os.WriteFile(token, []byte("s3cr3t"), 0o600))
+	for _, c := range []struct {
+		args   string
+		status int
+		want   string
+	}{
+		{"block URL docker.io/app", cli.StatusIncomplete, `too old for "mirror block URL"`},
+		{"blocked URL", cli.StatusIncomplete, `too old for "mirror blocked URL"`},
+		{"unblock URL", cli.StatusUsage, "name the image after the URL"},
+		{"release docker.io/app:1", cli.StatusUsage, "need the registry's URL"},
+		{"waiting URL --data dir", cli.StatusUsage, "cannot be combined"},
+		{"block mirror.example.com docker.io/app", cli.StatusUsage, "must be the URL"},
+	} {
+		r := runCommand(t, append(strings.Fields("mirror "+strings.Replace(c.args, "URL", older.URL, 1)), "--token-file", token)...)
+		require.Equal(t, c.status, r.status, c.args)
+		require.Contains(t, r.message(t), c.want, c.args)
+	}
+}

@@ -1,0 +1,71 @@
+package mirroradmin
+
+import (
+	"strings"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
+)
+
+// This file has the JSON documents that the server and the commands share.
+
+// BlockEntry describes a block.
+type BlockEntry struct {
+	Image string `json:"image"`
+	// Digest is set if a tag was blocked. It identifies the cached image that the tag pointed to,
+	// which is blocked along with the tag.
+	Digest   digest.Digest `json:"digest,omitempty"`
+	Reason   string        `json:"reason,omitempty"`
+	By       string        `json:"by,omitempty"`
+	Since    time.Time     `json:"since,omitzero"`
+	Removed  bool          `json:"removed,omitempty"`   // Operator.Block has removed the cached image
+	NeededBy string        `json:"needed_by,omitempty"` // a manifest that still refers to the blocked content
+}
+
+func entryOf(b images.Block) BlockEntry {
+	return BlockEntry{Image: b.Image, Digest: b.Digest, Reason: b.Reason, By: b.By, Since: b.Since.UTC().Truncate(time.Second)}
+}
+
+// Repository returns the repository that the block names.
+func (e BlockEntry) Repository() string {
+	name, _, _ := strings.Cut(e.Image, "@")
+	name, _, _ = strings.Cut(name, ":")
+	return name
+}
+
+// BlockResult is the result of Operator.Block.
+type BlockResult struct {
+	BlockEntry
+	Running []string `json:"running,omitempty"` // the environments that run the image
+	Notices []string `json:"notices,omitempty"` // says why Running is unknown
+}
+
+// BlockList lists blocks, sorted by image.
+type BlockList struct {
+	Blocked []BlockEntry `json:"blocked"`
+}
+
+// WaitingList lists the images that delayed tags do not serve yet.
+type WaitingList struct {
+	Images  []delay.Image `json:"images"`
+	Notices []string      `json:"notices,omitempty"` // says how many images are hidden from the client
+}
+
+// ReleasedImage is the result of Operator.Release.
+type ReleasedImage struct {
+	Image  string        `json:"image"` // REPOSITORY:TAG
+	Digest digest.Digest `json:"digest"`
+	// Downloading means that the image is released, but that its download has not finished yet.
+	Downloading bool `json:"downloading,omitempty"`
+}
+
+// String describes the result in words.
+func (r *ReleasedImage) String() string {
+	if r.Downloading {
+		return r.Image + " will serve " + string(r.Digest) + " as soon as it is downloaded"
+	}
+	return r.Image + " now serves " + string(r.Digest)
+}

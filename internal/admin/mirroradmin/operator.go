@@ -1,0 +1,166 @@
+// Package mirroradmin blocks, unblocks, and releases the images of a pull-through cache. The
+// commands and the server's routes share it, so that a command does the same with a configuration
+// file as with a URL.
+package mirroradmin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
+)
+
+// Operator acts on a cache on behalf of one user. It checks no permission.
+type Operator struct {
+	Store   *images.Store
+	Cache   mirror.Cache // nil if the registry is not a mirror
+	Delayed DelayedTags  // nil if no upstream has a delay
+	// Await is passed on as mirror.BlockRequest.Await.
+	Await func(context.Context) error
+	// By names the user in the list of blocks.
+	By string
+	// Audit is called after each attempt to change something, with the image's full name. It is not
+	// called if the image is not mirrored.
+	Audit func(image images.ImageRef, failed bool)
+}
+
+// DelayedTags is the part of mirror.Registries that handles delayed tags.
+type DelayedTags interface {
+	Waiting(ctx context.Context, repository string) ([]delay.Image, error)
+	Release(ctx context.Context, image images.ImageRef) (digest.Digest, error)
+}
+
+// InvalidError means that a request is malformed, or does not fit the registry's configuration.
+type InvalidError struct{ Err error }
+
+func (e InvalidError) Error() string { return e.Err.Error() }
+func (e InvalidError) Unwrap() error { return e.Err }
+
+// ConflictError means that the state of the cache, or of its upstream, prevents a valid request.
+type ConflictError struct{ Err error }
+
+func (e ConflictError) Error() string { return e.Err.Error() }
+func (e ConflictError) Unwrap() error { return e.Err }
+
+var (
+	// ErrNoDelay is returned by Waiting and Release if Operator.Delayed is nil.
+	ErrNoDelay error = InvalidError{errors.New("no tag is delayed; set delay in an entry of mirror.registries")}
+
+	errNoMirror error = InvalidError{errors.New("this registry is not a mirror; if it follows another registry, use the URL of that source")}
+)
+
+// resolve returns an image under the name that it has in the storage.
+func (o Operator) resolve(image images.ImageRef) (images.ImageRef, error) {
+	if o.Cache == nil {
+		return image, errNoMirror
+	}
+	name, err := o.Cache.Mirrored(image.Repository)
+	if err != nil {
+		return image, InvalidError{err}
+	}
+	image.Repository = name
+	return image, nil
+}
+
+// Block blocks an image and removes it from the cache, as mirror.BlockImage describes. If only the
+// removal fails, Block returns both the result and the error.
+func (o Operator) Block(ctx context.Context, image images.ImageRef, reason string) (*BlockResult, error) {
+	image, err := o.resolve(image)
+	if err != nil {
+		return nil, err
+	}
+	result := new(BlockResult)
+	// Look first, because a removed tag can no longer be resolved.
+	if result.Running, err = running.WhereRuns(ctx, o.Store, image); err != nil {
+		result.Notices = []string{fmt.Sprintf("cannot check whether %s runs: %v", image, err)}
+	}
+	blocked, err := mirror.BlockImage(ctx, o.Store, mirror.BlockRequest{Image: image, Reason: reason, By: o.By, Await: o.Await})
+	o.Audit(image, err != nil)
+	switch {
+	case errors.Is(err, images.ErrReasonInvalid):
+		err = InvalidError{err}
+	case errors.Is(err, images.ErrTooManyBlocks), errors.Is(err, images.ErrDenied), errors.Is(err, images.ErrPrecondition):
+		err = ConflictError{err}
+	}
+	if blocked.Image == "" {
+		return nil, err
+	}
+	result.BlockEntry = entryOf(blocked.Block)
+	result.Removed = blocked.Removed
+	result.NeededBy = blocked.NeededBy
+	return result, err
+}
+
+// Unblock lifts a block. Only the field Image of the result is set.
+func (o Operator) Unblock(ctx context.Context, image images.ImageRef) (*BlockEntry, error) {
+	// Ignore the error, so that a repository that is no longer mirrored can still be unblocked.
+	image, _ = o.resolve(image)
+	if image.Digest != "" {
+		image.Tag = "" // Block ignores the tag too.
+	}
+	err := o.Store.Unblock(ctx, image.String())
+	o.Audit(image, err != nil)
+	switch {
+	case errors.Is(err, images.ErrNotBlocked):
+		return nil, ConflictError{err}
+	case err != nil:
+		return nil, err
+	}
+	return &BlockEntry{Image: image.String()}, nil
+}
+
+// Blocked lists all blocks.
+func (o Operator) Blocked(ctx context.Context) (*BlockList, error) {
+	all, err := o.Store.Blocks(ctx)
+	if err != nil {
+		return nil, err
+	}
+	list := &BlockList{Blocked: make([]BlockEntry, len(all))}
+	for i, b := range all {
+		list.Blocked[i] = entryOf(b)
+	}
+	return list, nil
+}
+
+// Waiting lists all waiting images.
+func (o Operator) Waiting(ctx context.Context) (*WaitingList, error) {
+	if o.Delayed == nil {
+		return nil, ErrNoDelay
+	}
+	list, err := o.Delayed.Waiting(ctx, "")
+	return &WaitingList{Images: list}, err
+}
+
+// Release lets a delayed tag serve its waiting image at once, as mirror.Registries.Release
+// describes. It waits for the image's download until the deadline of ctx.
+func (o Operator) Release(ctx context.Context, image images.ImageRef) (*ReleasedImage, error) {
+	if image.Tag == "" {
+		return nil, InvalidError{fmt.Errorf("%s: name the tag, as in %s:latest", image, image.Repository)}
+	}
+	if o.Delayed == nil {
+		return nil, ErrNoDelay
+	}
+	image, err := o.resolve(image)
+	if err != nil {
+		return nil, err
+	}
+	d, err := o.Delayed.Release(ctx, image)
+	o.Audit(images.ImageRef{Repository: image.Repository, Tag: image.Tag, Digest: cmp.Or(d, image.Digest)}, d == "")
+	released := &ReleasedImage{Image: image.Repository + ":" + image.Tag, Digest: d}
+	switch {
+	case d == "":
+		return nil, ConflictError{fmt.Errorf("cannot release %s: %w", image, err)}
+	case err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded):
+		released.Downloading = true // The cache continues the download in the background.
+	case err != nil:
+		return nil, ConflictError{fmt.Errorf("%s is released, but cannot be fetched; the next pull tries again: %w", d, err)}
+	}
+	return released, nil
+}

@@ -1,0 +1,125 @@
+package web
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
+)
+
+// This file has the routes that block, unblock, and release the images of the pull-through cache.
+
+const (
+	// blockTimeout bounds a block, including the removal of the cached content. It is shorter than
+	// the timeout of the commands.
+	blockTimeout = 50 * time.Second
+	// releaseTimeout bounds a release. It leaves time to render the response.
+	releaseTimeout = pageTimeout - 2*time.Second
+)
+
+func (h *Handler) addMirrorRoutes() {
+	h.page("GET /ui/blocked", h.blocked)
+	h.action("/ui/mirror/block", parameters{"image": textField.required(), "reason": textField.orBlank()}, h.changeMirror("mirror block", h.block))
+	h.action("/ui/mirror/unblock", parameters{"image": textField.required()}, h.changeMirror("mirror unblock", h.unblock))
+	h.action("/ui/mirror/release", parameters{"image": textField.required()}, h.changeMirror("mirror release", h.releaseWaiting))
+}
+
+// BlockedImages is the page that lists the blocks.
+type BlockedImages struct {
+	mirroradmin.BlockList
+	Draft string `json:"-"` // the image with which the form is filled in
+}
+
+// blocked lists the blocks. An administrator sees all of them, and any other viewer sees those in
+// the repositories that the viewer may pull.
+func (h *Handler) blocked(r *request) (*page, error) {
+	list, err := h.opt.Mirror.Blocked(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	list.Blocked = slices.DeleteFunc(list.Blocked, func(e mirroradmin.BlockEntry) bool { return !r.viewer.Admin && !r.viewer.mayPull(e.Repository()) })
+	return &page{Title: "Blocked", Section: "blocked", template: "blocked.html", view: &BlockedImages{*list, r.query("image")}}, nil
+}
+
+// changeMirror returns the handler of an administrator's action on the image that the request
+// names. The audit log records the action under the given name.
+func (h *Handler) changeMirror(action string, serve func(*request, mirroradmin.Operator, images.ImageRef) (*page, error)) func(*request) (*page, error) {
+	return func(r *request) (*page, error) {
+		if r.viewer.isVisitor() {
+			return nil, errNoLogin
+		}
+		image, err := mirror.ParseImage(strings.TrimSpace(r.PostForm.Get("image")))
+		if err != nil {
+			return nil, badRequest("%.600s", err)
+		}
+		changeOf := func(image images.ImageRef) Change {
+			return Change{Action: action, User: r.viewer.Name, Repository: image.Repository, Tag: image.Tag, Digest: image.Digest}
+		}
+		if err := h.requireAdmin(r, changeOf(image)); err != nil {
+			return nil, err
+		}
+		operator := h.opt.Mirror
+		operator.By = images.Author(r.viewer.Name)
+		operator.Audit = func(image images.ImageRef, failed bool) {
+			change := changeOf(image)
+			if failed {
+				change.Failure = "failed"
+			}
+			h.opt.Done(r.Request, change)
+			h.Changed(image.Repository)
+			h.deletionsChanged()
+		}
+		p, err := serve(r, operator, image)
+		switch {
+		case errors.As(err, new(mirroradmin.InvalidError)):
+			return nil, badRequest("%v", err)
+		case errors.As(err, new(mirroradmin.ConflictError)):
+			return nil, &Problem{http.StatusConflict, err.Error()}
+		}
+		return p, err
+	}
+}
+
+func (h *Handler) block(r *request, operator mirroradmin.Operator, image images.ImageRef) (*page, error) {
+	// Finish the removal even if the client disconnects while the other machines are awaited.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), blockTimeout)
+	defer cancel()
+	done, err := operator.Block(ctx, image, r.PostForm.Get("reason"))
+	if err != nil && done != nil && !errors.As(err, new(mirroradmin.ConflictError)) {
+		h.opt.Logger.Error("cannot remove a blocked image", "image", done.Image, "error", err)
+		return nil, &Problem{http.StatusServiceUnavailable, done.Image + " is blocked, but is not removed yet. Block it again; the registry's log has the reason."}
+	}
+	if err != nil {
+		return nil, err
+	}
+	message := "Blocked " + done.Image + "."
+	if n := len(done.Running); n > 0 {
+		message += fmt.Sprintf(" It runs in %s, such as %s. Its containers will not start on another node.", many(n, "environment"), done.Running[0])
+	}
+	return h.confirmed(r, "blocked", message, done), nil
+}
+
+func (h *Handler) unblock(r *request, operator mirroradmin.Operator, image images.ImageRef) (*page, error) {
+	done, err := operator.Unblock(r.Context(), image)
+	if err != nil {
+		return nil, err
+	}
+	return h.confirmed(r, "blocked", "Unblocked "+done.Image+".", done), nil
+}
+
+func (h *Handler) releaseWaiting(r *request, operator mirroradmin.Operator, image images.ImageRef) (*page, error) {
+	ctx, cancel := context.WithTimeout(r.Context(), releaseTimeout)
+	defer cancel()
+	done, err := operator.Release(ctx, image)
+	if err != nil {
+		return nil, err
+	}
+	return h.confirmed(r, "waiting", done.String()+".", done), nil
+}

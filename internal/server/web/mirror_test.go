@@ -1,0 +1,200 @@
+package web
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/opencontainers/go-digest"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
+)
+
+const mirroredApp = "docker.io/library/app"
+
+var waitingDigest = digest.FromString("waiting")
+
+// hub is a cache of docker.io in which one image waits for the tag 1.
+type hub struct {
+	mirror.Cache
+	slow bool // the download of a released image never finishes
+}
+
+func (hub) Mirrored(repository string) (string, error) {
+	if !strings.HasPrefix(repository, "docker.io/") {
+		return "", errors.New(repository + " is not mirrored")
+	}
+	return repository, nil
+}
+
+func (hub) Waiting(context.Context, string) ([]delay.Image, error) {
+	return []delay.Image{{Repository: mirroredApp, Tag: "1", Digest: waitingDigest}}, nil
+}
+
+func (h hub) Release(ctx context.Context, image images.ImageRef) (digest.Digest, error) {
+	if image.Tag != "1" {
+		return "", mirror.ErrNotWaiting
+	}
+	if h.slow {
+		<-ctx.Done()
+	}
+	return waitingDigest, ctx.Err()
+}
+
+func (h hub) configure(o *Options) {
+	o.Mirror.Cache = h
+	o.Mirror.Delayed = h
+	o.Mirror.Await = func(context.Context) error { return nil }
+	o.Waiting = h.Waiting
+}
+
+// submit posts a form, and returns the page to which the browser is sent.
+func (s *site) submit(path string, form url.Values) string {
+	s.t.Helper()
+	status, location, body := s.post(path, form)
+	require.Equal(s.t, http.StatusSeeOther, status, body)
+	status, body = s.get(location)
+	require.Equal(s.t, http.StatusOK, status, body)
+	return body
+}
+
+func TestMirrorButtons(t *testing.T) {
+	var changes []Change
+	s := newSite(t, hub{}.configure, func(o *Options) { o.Done = func(_ *http.Request, c Change) { changes = append(changes, c) } })
+	d := s.image(mirroredApp, "", amd64, nil, nil, "1").Digest
+	s.image("shop/app", "ci", amd64, nil, nil, "1")
+	s.run("production", mirroredApp+":1")
+	image := mirroredApp + "@" + string(d)
+
+	_, html := s.get("/ui/blocked?image=" + image)
+	require.Contains(t, html, `name="image" value="`+image+`"`)
+
+	html = s.submit("/ui/mirror/block", url.Values{"image": {image + " "}, "reason": {"<script>"}})
+	require.Contains(t, html, "Blocked "+image+". It runs in 1 environment, such as production.")
+	require.Contains(t, html, "&lt;script&gt;")
+	require.NotContains(t, html, "<script>")
+	_, err := s.images.Manifest(t.Context(), mirroredApp, d)
+	require.ErrorIs(t, err, images.ErrManifestUnknown)
+	require.Contains(t, s.submit("/ui/mirror/unblock", url.Values{"image": {image}}), "No image is blocked.")
+
+	waiting := mirroredApp + ":1@" + string(waitingDigest)
+	_, html = s.get("/ui/waiting")
+	require.Contains(t, html, `action="/ui/mirror/release"><input type="hidden" name="image" value="`+waiting+`">`)
+	require.Contains(t, s.submit("/ui/mirror/release", url.Values{"image": {waiting}}), "now serves "+string(waitingDigest))
+	require.Equal(t, []Change{
+		{Action: "mirror block", User: "alice", Repository: mirroredApp, Digest: d},
+		{Action: "mirror unblock", User: "alice", Repository: mirroredApp, Digest: d},
+		{Action: "mirror release", User: "alice", Repository: mirroredApp, Tag: "1", Digest: waitingDigest},
+	}, changes)
+}
+
+func TestOnlyAdministratorsChangeMirrorAndEnvironments(t *testing.T) {
+	denials := 0
+	s := newSite(t, hub{}.configure, func(o *Options) {
+		o.Done = func(_ *http.Request, c Change) {
+			require.NotEmpty(t, c.Denied)
+			denials++
+		}
+	})
+	s.image(mirroredApp, "", amd64, nil, nil, "1")
+	s.run("production", mirroredApp+":1")
+	require.NoError(t, s.images.Block(t.Context(), images.Block{Image: mirroredApp + ":2"}))
+	user := everything("bob")
+	user.Admin = false
+	readOnly := everything("alice")
+	readOnly.WhyNoRelease = "This registry is read-only"
+	image, environment := url.Values{"image": {mirroredApp + ":1"}}, url.Values{"environment": {"production"}}
+	for path, form := range map[string]url.Values{
+		"/ui/mirror/block": image, "/ui/mirror/unblock": image, "/ui/mirror/release": image,
+		"/ui/running/confirm": environment, "/ui/running/remove": environment,
+	} {
+		requireRefused := func(viewer Viewer, want int, message string, header ...string) {
+			s.people.viewer = viewer
+			status, _, body := s.post(path, form, header...)
+			require.Equal(t, want, status, path)
+			require.Contains(t, body, message, path)
+		}
+		requireRefused(everything("alice"), http.StatusForbidden, "another site", "Sec-Fetch-Site", "cross-site")
+		requireRefused(Viewer{Users: true, May: user.May}, http.StatusUnauthorized, "requires a login")
+		requireRefused(user, http.StatusForbidden, "requires the admin permission")
+		requireRefused(readOnly, http.StatusForbidden, "read-only")
+	}
+	require.Equal(t, 10, denials)
+	for _, s.people.viewer = range []Viewer{user, readOnly} {
+		for _, path := range []string{"/ui/blocked", "/ui/waiting", "/ui/image/" + mirroredApp + ":1", "/ui/running?environment=production"} {
+			_, html := s.get(path)
+			require.NotRegexp(t, `action="/ui/(mirror|running|blocked)`, html, path)
+		}
+	}
+}
+
+func TestMirrorListsShowOnlyWhatTheViewerMaySee(t *testing.T) {
+	s := newSite(t, hub{}.configure)
+	for _, image := range []string{mirroredApp + ":2", mirroredApp + "@" + string(waitingDigest), "docker.io/public/app:1"} {
+		require.NoError(t, s.images.Block(t.Context(), images.Block{Image: image}))
+	}
+	s.people.viewer = Viewer{Name: "bob", May: func(_, repository string) bool { return repository == "docker.io/public/app" }}
+	var blocks mirroradmin.BlockList
+	s.view("/ui/blocked", &blocks)
+	require.Len(t, blocks.Blocked, 1)
+	require.Equal(t, "docker.io/public/app:1", blocks.Blocked[0].Image)
+	var waiting WaitingImages
+	s.view("/ui/waiting", &waiting)
+	require.Empty(t, waiting.Images)
+	require.Empty(t, waiting.Notices)
+
+	s.people.viewer.Admin = true
+	s.view("/ui/blocked", &blocks)
+	require.Len(t, blocks.Blocked, 3)
+	s.view("/ui/waiting", &waiting)
+	require.Empty(t, waiting.Images)
+	require.Equal(t, Notices{"The list omits 1 waiting image that you may not pull."}, waiting.Notices)
+}
+
+func TestMirrorRefusesBadRequests(t *testing.T) {
+	c := newAPIClient(t, hub{}.configure)
+	for _, action := range []string{"block", "unblock", "release"} {
+		for _, image := range []string{"docker.io/App:1", "https://docker.io/app:1", "docker.io/app:1@sha256:0", "docker.io/app:a b", strings.Repeat("a", 5000)} {
+			c.call(400, "/ui/mirror/"+action, `{"image": "`+image+`"}`)
+		}
+		c.call(400, "/ui/mirror/"+action, "&", asForm...)
+	}
+	for _, reason := range []string{strings.Repeat("x", images.MaxReason+1), strings.Repeat("<", images.MaxReason), "%ff"} {
+		c.call(400, "/ui/mirror/block", "image=docker.io/app&reason="+reason, asForm...)
+	}
+	c.call(400, "/ui/mirror/block", `{"image": "shop/app"}`)
+	c.call(400, "/ui/mirror/release", `{"image": "docker.io/app"}`)
+	c.call(409, "/ui/mirror/release", `{"image": "docker.io/app:2"}`)
+	c.call(409, "/ui/mirror/unblock", `{"image": "docker.io/app"}`)
+	require.JSONEq(t, `{"blocked": []}`, c.call(200, "/ui/blocked", ""))
+
+	c = newAPIClient(t)
+	require.Contains(t, c.call(400, "/ui/mirror/block", `{"image": "docker.io/app"}`), "not a mirror")
+	require.Contains(t, c.call(400, "/ui/mirror/release", `{"image": "docker.io/app:1"}`), "no tag is delayed")
+}
+
+func TestUnfinishedBlockSaysThatItApplies(t *testing.T) {
+	c := newAPIClient(t, hub{}.configure, func(o *Options) { o.Mirror.Await = func(context.Context) error { return context.DeadlineExceeded } })
+	require.Contains(t, c.call(503, "/ui/mirror/block", `{"image": "docker.io/app"}`), "docker.io/app is blocked, but is not removed yet")
+}
+
+func TestReleaseOutlastsItsRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var opt Options
+		hub{slow: true}.configure(&opt)
+		opt.Mirror.Audit = func(_ images.ImageRef, failed bool) { require.False(t, failed) }
+		ctx, cancel := context.WithTimeout(t.Context(), releaseTimeout)
+		defer cancel()
+		done, err := opt.Mirror.Release(ctx, images.ImageRef{Repository: mirroredApp, Tag: "1"})
+		require.NoError(t, err)
+		require.Contains(t, done.String(), "as soon as it is downloaded")
+	})
+}
