@@ -30,7 +30,7 @@ func newCertificate(dir string) (*certificate, error) {
 		return nil, err
 	}
 	template := &x509.Certificate{
-		Subject: pkix.Name{CommonName: "benchmark"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1), net.ParseIP(delay.Host)},
+		Subject: pkix.Name{CommonName: "benchmark"}, DNSNames: []string{registryName}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1), net.ParseIP(delay.Host)},
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(24 * time.Hour),
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
@@ -47,6 +47,9 @@ func newCertificate(dir string) (*certificate, error) {
 	return c, errors.Join(os.WriteFile(c.file, text, 0o600),
 		os.WriteFile(c.keyFile, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}), 0o600))
 }
+
+// registryName is a host name in the certificate. Clients ask for it in TLS, but never resolve it.
+const registryName = "registry.test"
 
 // clientConfig returns a TLS configuration that trusts c, or nil if c is nil.
 func (c *certificate) clientConfig() *tls.Config {

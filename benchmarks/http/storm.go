@@ -246,7 +246,7 @@ func (s *storm) measure(ctx context.Context, busy, idle *server) (r *stormResult
 		return nil, err
 	}
 	r.ready = &probe{interval: s.interval(2), send: func(ctx context.Context, _ int) error {
-		c := f.client(busy.url, s.with.cert)
+		c := f.clientWith(busy.url, s.with.cert.clientConfig()) // Like a kubelet, it names no host.
 		defer c.Close()
 		return c.Ready(ctx)
 	}}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
 	"errors"
@@ -64,8 +65,15 @@ func (f fleet) image() *load.Image { return load.NewImage("storm", stormLayers, 
 // the buffers of a socket, so the registry's writes block.
 func (f fleet) slowImage() *load.Image { return load.NewImage("slow", 1, stormLayers*f.Layer) }
 
+// client returns a client that asks for a host name, as real nodes do.
 func (f fleet) client(url string, cert *certificate) *load.Client {
-	c := load.NewNode(url, cert.clientConfig())
+	conf := cert.clientConfig()
+	conf.ServerName = registryName
+	return f.clientWith(url, conf)
+}
+
+func (f fleet) clientWith(url string, conf *tls.Config) *load.Client {
+	c := load.NewNode(url, conf)
 	if f.Login {
 		c.LogIn()
 	}

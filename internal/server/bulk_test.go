@@ -3,7 +3,6 @@ package server_test
 import (
 	"bytes"
 	"crypto/tls"
-	"crypto/x509"
 	"io"
 	"net/http"
 	"runtime"
@@ -17,24 +16,27 @@ import (
 // In a busy registry, handshakes and the transfers of layers take turns, and small requests do not.
 func TestOnlyBulkWorkTakesTurns(t *testing.T) {
 	t.Parallel()
-	certFile, keyFile, pair := certificate(t)
+	certFile, keyFile, _ := certificate(t)
 	r := run(t, configFile{http: "tls: {certificate: " + certFile + ", key: " + keyFile + "}", elliptics: "embedded: " + t.TempDir()}.load(t))
-	roots := x509.NewCertPool()
-	roots.AddCert(pair.Leaf)
 	scheduler := r.Scheduler()
 	for range runtime.GOMAXPROCS(0) {
 		_, end := bulk.Begin(scheduler.Attach(t.Context()), bulk.Download)
 		defer end()
 	}
 
-	for _, isHTTP2 := range []bool{false, true} {
-		transport := &http.Transport{Protocols: new(http.Protocols), TLSClientConfig: &tls.Config{RootCAs: roots}, MaxConnsPerHost: 1}
-		transport.Protocols.SetHTTP1(!isHTTP2)
-		transport.Protocols.SetHTTP2(isHTTP2)
+	for _, client := range []struct {
+		isHTTP2    bool
+		serverName string
+		handshake  bulk.Lane
+	}{{false, "", bulk.Nameless}, {true, "localhost", bulk.Handshake}} {
+		conf := &tls.Config{ServerName: client.serverName, InsecureSkipVerify: true} // The certificate has no host name.
+		transport := &http.Transport{Protocols: new(http.Protocols), TLSClientConfig: conf, MaxConnsPerHost: 1}
+		transport.Protocols.SetHTTP1(!client.isHTTP2)
+		transport.Protocols.SetHTTP2(client.isHTTP2)
 		defer transport.CloseIdleConnections()
 		// send returns the lanes in which a request has waited.
 		send := func(method, path string, body []byte) (lanes []bulk.Lane) {
-			all := []bulk.Lane{bulk.Download, bulk.Upload, bulk.Handshake}
+			all := []bulk.Lane{bulk.Download, bulk.Upload, bulk.Handshake, bulk.Nameless}
 			var before []uint64
 			for _, lane := range all {
 				before = append(before, scheduler.Turns(lane))
@@ -56,7 +58,7 @@ func TestOnlyBulkWorkTakesTurns(t *testing.T) {
 		}
 		const upload, blobs = "/v2/app/blobs/uploads/?digest=", "/v2/app/blobs/"
 		config, layer := random(2000), random(1<<20)
-		require.Equal(t, []bulk.Lane{bulk.Handshake}, send("GET", "/v2/", nil))
+		require.Equal(t, []bulk.Lane{client.handshake}, send("GET", "/v2/", nil))
 		require.Empty(t, send("GET", "/readyz", nil))
 		require.Empty(t, send("POST", upload+digestOf(config), config))
 		require.Empty(t, send("GET", blobs+digestOf(config), nil))

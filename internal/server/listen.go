@@ -118,7 +118,7 @@ func newServerTLS(c *config.Config, log *slog.Logger) (_ *serverTLS, err error) 
 // new connections does not delay the requests on existing ones. It leaves the configuration as it
 // is.
 func awaitHandshake(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-	bulk.AwaitHandshake(hello.Context())
+	bulk.AwaitHandshake(hello.Context(), hello.ServerName)
 	return nil, nil
 }
 

@@ -114,6 +114,6 @@ func TestTransfersAdvanceAfterClose(t *testing.T) {
 	awaitTurns(t, s, 10)
 	s.Close()
 	awaitTurns(t, s, 10)
-	AwaitHandshake(s.Attach(context.Background()))
+	AwaitHandshake(s.Attach(context.Background()), "registry.test")
 	require.EqualValues(t, 1, s.Turns(Handshake))
 }

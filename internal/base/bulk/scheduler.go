@@ -16,13 +16,20 @@ type Lane int
 const (
 	Download Lane = iota
 	Upload
+	// Handshake is for the TLS handshakes of clients that connect to a host name.
 	Handshake
+	// Nameless is for those of clients that connect to an IP address, as the probes of Kubernetes
+	// and of load balancers do. A probe therefore does not wait for thousands of nodes.
+	Nameless
 	lanes
 )
 
 // rotation is the order in which the lanes get turns. Handshakes get the most, because they precede
 // small requests too, and because clients give up on them first.
-var rotation = [...]Lane{Handshake, Handshake, Handshake, Handshake, Download, Handshake, Handshake, Handshake, Handshake, Upload}
+var rotation = [...]Lane{
+	Handshake, Nameless, Handshake, Nameless, Handshake, Nameless, Handshake, Nameless, Download,
+	Handshake, Nameless, Handshake, Nameless, Handshake, Nameless, Handshake, Nameless, Upload,
+}
 
 const (
 	// quantum is the length of a turn. It is about the longest time for which bulk work delays one

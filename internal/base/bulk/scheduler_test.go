@@ -141,7 +141,7 @@ func TestWithoutScheduler(t *testing.T) {
 	defer end()
 	require.Equal(t, t.Context(), ctx)
 	Yield(ctx)
-	AwaitHandshake(ctx)
+	AwaitHandshake(ctx, "")
 }
 
 // If the dispatcher waits only for the turns that it has started, a burst dies down, even if each

@@ -16,10 +16,15 @@ func (s *Scheduler) Attach(ctx context.Context) context.Context {
 	return context.WithValue(ctx, schedulerKey{}, s)
 }
 
-// AwaitHandshake waits for a turn to compute a TLS Handshake, or until ctx ends.
-func AwaitHandshake(ctx context.Context) {
+// AwaitHandshake waits for a turn to compute a TLS handshake, or until ctx ends. serverName is the
+// host name that the client has asked for (SNI), or "".
+func AwaitHandshake(ctx context.Context, serverName string) {
+	lane := Handshake
+	if serverName == "" {
+		lane = Nameless
+	}
 	if s, ok := ctx.Value(schedulerKey{}).(*Scheduler); ok {
-		s.await(ctx, Handshake)
+		s.await(ctx, lane)
 	}
 }
 
