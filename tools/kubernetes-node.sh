@@ -4,7 +4,8 @@
 # Starts a Kubernetes cluster of one node, runs COMMAND on that node, and removes the cluster.
 # Each NAME=PROGRAM becomes a container image NAME that contains only that static program.
 # COMMAND finds the cluster in KUBECONFIG, and the node's address in NODE_ADDRESS. The node pulls
-# from NODE_ADDRESS:30500 without TLS. If COMMAND fails, the node's logs are kept.
+# from NODE_ADDRESS:30500 without TLS. The program in RESTART_KUBELET restarts the kubelet with its
+# arguments as additional flags. The node's logs are in /var/log, and are kept if COMMAND fails.
 #
 # The node has its own namespaces and no route out, and cannot change the host's kernel settings.
 # The script needs root and the programs that step_kubernetes in .ci/run installs.
@@ -115,21 +116,33 @@ isolate() {
   echo 1 >/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_syn_sent
 }
 
-start_control_plane() {
+# add_user NAME GROUP KUBECONFIG
+add_user() {
   local token
   token=$(openssl rand -hex 16)
-  echo "$token,admin,admin,system:masters" >tokens.csv
-  openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=node -addext "subjectAltName=IP:$address,IP:${services%.*}.1" -keyout key.pem -out cert.pem 2>/dev/null
-  cat >"$KUBECONFIG" <<END
-{apiVersion: v1, kind: Config, current-context: node, contexts: [{name: node, context: {cluster: node, user: admin}}],
+  echo "$token,$1,$1,$2" >>tokens.csv
+  # Without its first line, the file would be parsed as JSON.
+  cat >"$3" <<END
+---
+{apiVersion: v1, kind: Config, current-context: node, contexts: [{name: node, context: {cluster: node, user: user}}],
  clusters: [{name: node, cluster: {server: "https://$address:6443", certificate-authority: $work/cert.pem}}],
- users: [{name: admin, user: {token: "$token"}}]}
+ users: [{name: user, user: {token: "$token"}}]}
 END
-  sed -i '1i ---' "$KUBECONFIG" # Without this line, the file would be parsed as JSON.
+}
+
+# As with kubeadm, the kubelet has only the rights of a node, and the API server issues tokens
+# under the name of its Service.
+start_control_plane() {
+  local name=kubernetes.default.svc.cluster.local
+  add_user admin system:masters "$KUBECONFIG"
+  add_user system:node:node system:nodes kubelet.kubeconfig
+  openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=node -addext "subjectAltName=IP:$address,IP:${services%.*}.1,DNS:$name" \
+    -keyout key.pem -out cert.pem 2>/dev/null
   daemon etcd --data-dir /run/etcd
   daemon kube-apiserver --etcd-servers http://127.0.0.1:2379 --advertise-address "$address" --service-cluster-ip-range "$services" \
-    --tls-cert-file cert.pem --tls-private-key-file key.pem --token-auth-file tokens.csv --authorization-mode RBAC \
-    --service-account-issuer https://kubernetes.default.svc --service-account-key-file key.pem --service-account-signing-key-file key.pem \
+    --tls-cert-file cert.pem --tls-private-key-file key.pem --token-auth-file tokens.csv \
+    --authorization-mode Node,RBAC --enable-admission-plugins NodeRestriction \
+    --service-account-issuer "https://$name" --service-account-key-file key.pem --service-account-signing-key-file key.pem \
     --kubelet-preferred-address-types InternalIP
   await kube-apiserver kubectl get --raw /readyz
   daemon kube-controller-manager --kubeconfig "$KUBECONFIG" --leader-elect=false --secure-port 0 --root-ca-file cert.pem \
@@ -209,8 +222,18 @@ imageGCHighThresholdPercent: 100
 syncFrequency: 10s
 volumePluginDir: $work/plugins
 END
-  # The kubelet would use the logins in the home directory for every pull.
-  HOME=$work daemon kubelet --config kubelet.yml --kubeconfig "$KUBECONFIG" --node-ip "$address"
+  # The kubelet would use the logins in the home directory for every pull. The lock makes a new
+  # kubelet wait until the previous one has ended.
+  cat >"$RESTART_KUBELET" <<END
+#!/bin/sh
+cd "$work"
+[ ! -e kubelet.pid ] || kill -KILL "\$(cat kubelet.pid)"
+HOME=$work flock --no-fork kubelet.lock \\
+  kubelet --config kubelet.yml --kubeconfig kubelet.kubeconfig --node-ip $address "\$@" >>log/kubelet.log 2>&1 &
+echo \$! >kubelet.pid
+END
+  chmod +x "$RESTART_KUBELET"
+  "$RESTART_KUBELET"
   # Nothing provisions volumes here, so there are enough for each claim to get a new one.
   {
     cat <<END
@@ -258,7 +281,7 @@ fi
 
 work=$1
 shift
-export KUBECONFIG=$work/kubeconfig KUBECACHEDIR=$work/cache NODE_ADDRESS=$address
+export KUBECONFIG=$work/kubeconfig KUBECACHEDIR=$work/cache NODE_ADDRESS=$address RESTART_KUBELET=$work/restart-kubelet
 isolate
 pushd "$work" >/dev/null
 start_control_plane

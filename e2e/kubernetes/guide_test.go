@@ -22,6 +22,8 @@ const (
 	createCA = "kubectl create configmap ca --from-file ca.crt"
 	upgrade  = "helm upgrade registry deploy/helm -f values.yaml "
 	podIDs   = "kubectl get pods -l app.kubernetes.io/component=registry -o jsonpath='{..metadata.uid} {..restartCount}'"
+
+	adminPassword = "kubectl get secret registry-users -o jsonpath='{.data.password}' | base64 -d"
 )
 
 // install follows the guide's installation, with additional values.
@@ -90,6 +92,9 @@ func TestGuide(t *testing.T) {
 	})
 	l.restoreBackup()
 	delete(s.blocks, "render") // TestRenderedManifests runs it.
+	for _, name := range identityBlocks {
+		delete(s.blocks, name)
+	}
 	require.Empty(t, s.blocks, "these parts of the guide have not run")
 }
 
@@ -267,7 +272,7 @@ func (l *load) changeVolumes() {
 }
 
 func (l *load) loseQuorum() {
-	admin := client{"admin", l.run("kubectl get secret registry-users -o jsonpath='{.data.password}' | base64 -d")}
+	admin := client{"admin", l.run(adminPassword), "app"}
 	l.run("kubectl delete pvc/data-registry-{1,2} pod/registry-{1,2}; kubectl wait pod/registry-0 --for condition=Ready=false --timeout 1m")
 	l.follow("survivor")
 	byDigest := l.images[0]

@@ -28,8 +28,8 @@ var httpClient = &http.Client{
 	Transport: &http.Transport{DisableKeepAlives: true, DialContext: (&net.Dialer{Timeout: 2 * time.Second}).DialContext},
 }
 
-// client uses the repository "app" with one user's password.
-type client struct{ user, password string }
+// client uses one repository with one user's password.
+type client struct{ user, password, repository string }
 
 type statusError struct {
 	status int
@@ -44,7 +44,7 @@ type session struct{ authorization string }
 func (c client) login() (session, error) {
 	basic := &http.Request{Header: http.Header{}}
 	basic.SetBasicAuth(c.user, c.password)
-	body, _, err := session{basic.Header.Get("Authorization")}.do(http.MethodGet, "/v2/token?scope=repository:app:pull,push,delete", nil)
+	body, _, err := session{basic.Header.Get("Authorization")}.do(http.MethodGet, "/v2/token?scope=repository:"+c.repository+":pull,push,delete", nil)
 	if err != nil {
 		return session{}, err
 	}
@@ -96,7 +96,7 @@ func (c client) push(tag string, layer []byte) (pushed, error) {
 	}
 	config := fmt.Appendf(nil, `{"os": "linux", "architecture": %q, "rootfs": {"type": "layers", "diff_ids": [%q]}}`, runtime.GOARCH, digest(layer))
 	for _, blob := range [][]byte{config, layer} {
-		_, started, err := s.do(http.MethodPost, "/v2/app/blobs/uploads/", nil)
+		_, started, err := s.do(http.MethodPost, "/v2/"+c.repository+"/blobs/uploads/", nil)
 		if err != nil {
 			return pushed{}, err
 		}
@@ -114,7 +114,7 @@ func (c client) push(tag string, layer []byte) (pushed, error) {
 		"config": {"mediaType": "application/vnd.oci.image.config.v1+json", "digest": %q, "size": %d},
 		"layers": [{"mediaType": "application/vnd.oci.image.layer.v1.tar", "digest": %q, "size": %d}]}`,
 		manifestType, digest(config), len(config), digest(layer), len(layer))
-	_, _, err = s.do(http.MethodPut, "/v2/app/manifests/"+tag, manifest)
+	_, _, err = s.do(http.MethodPut, "/v2/"+c.repository+"/manifests/"+tag, manifest)
 	return pushed{tag, digest(manifest), digest(layer)}, err
 }
 
@@ -126,7 +126,7 @@ func (c client) pull(images ...pushed) error {
 	}
 	for _, image := range images {
 		for path, want := range map[string]string{"manifests/" + image.tag: image.manifest, "blobs/" + image.layer: image.layer} {
-			body, _, err := s.do(http.MethodGet, "/v2/app/"+path, nil)
+			body, _, err := s.do(http.MethodGet, "/v2/"+c.repository+"/"+path, nil)
 			if err != nil {
 				return err
 			}
@@ -260,7 +260,7 @@ func (l *load) eventually(request func() error) {
 // newLoad creates a robot in a running pod, and pushes the first image.
 func newLoad(s *shell, pod string) *load {
 	token := s.run("kubectl exec " + pod + " -- elliptics-registry token create --for robot:load 2>/dev/null")
-	l := &load{shell: s, client: client{"robot", token}}
+	l := &load{shell: s, client: client{"robot", token, "app"}}
 	l.eventually(l.pushOne)
 	return l
 }

@@ -88,16 +88,16 @@ func TestRunningImages(t *testing.T) {
 	}
 }
 
-// pushPrograms pushes an image with programs of this machine and their libraries. Each tag gets a
-// different layer.
+// pushPrograms pushes an image with programs of this machine and their libraries. Each image gets
+// a different layer.
 func (l *load) pushPrograms(tag, programs string) pushed {
-	l.run(fmt.Sprintf(`rm -rf root; mkdir root; echo %s > root/tag
+	l.run(fmt.Sprintf(`rm -rf root; mkdir root; echo %s:%s > root/name
 		for name in %s; do
 			program=$(type -P "$name")
 			install -D "$program" "root/usr/bin/$name"
 			{ ldd "$program" || true; } | awk '$2 == "=>" {print $3, "root/lib/" $1} $1 ~ /^\// {print $1, "root" $1}' | xargs -rn 2 install -D
 		done
-		chmod -R a+rX root; tar -C root -cf layer.tar .`, tag, programs))
+		chmod -R a+rX root; tar -C root -cf layer.tar .`, l.client.repository, tag, programs))
 	layer, err := os.ReadFile(filepath.Join(l.dir, "layer.tar"))
 	require.NoError(l, err)
 	image, err := l.client.push(tag, layer)

@@ -92,5 +92,5 @@ func (i *issuer) employee(s *shell, name, group string) client {
 	hash := sha256.Sum256([]byte(token))
 	signature, err := rsa.SignPKCS1v15(nil, i.key, crypto.SHA256, hash[:])
 	require.NoError(s, err)
-	return client{name, token + "." + encode(signature)}
+	return client{name, token + "." + encode(signature), "app"}
 }
