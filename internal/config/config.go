@@ -238,21 +238,26 @@ func read(root *yaml.Node, environ []string, complete func(*yaml.Node)) (*Settin
 	d.checkEffects(c)
 	c.LogLevel = ""
 	rules := d.rules(c)
+	d.addCacheRules(c, rules)
 	if len(d.wrong) > 0 {
 		return nil, d.wrong
-	}
-	if c.Proxy.RemoteURL != "" {
-		if len(rules.Immutable)+len(rules.Quotas)+len(rules.Retention) > 0 {
-			d.refuse("policy", "a pull-through cache has no policies other than proxy.ttl; remove proxy or policy")
-			return nil, d.wrong
-		}
-		rules.Retention = cacheRules(MirrorTTL(c)).Retention
 	}
 	d.storage.DiskBudget = int64(c.Bucket.Local)
 	return &Settings{
 		Config: c, Storage: d.storage, Policy: rules, Unsupported: d.unsupported,
 		root: root, places: d.places, tolerated: d.tolerated, warnings: d.warnings,
 	}, nil
+}
+
+// addCacheRules adds the retention rule of the proxy section to otherwise valid rules.
+func (d *decoder) addCacheRules(c *Config, rules *policy.Rules) {
+	if c.Proxy.RemoteURL == "" || len(d.wrong) > 0 {
+		return
+	}
+	if len(rules.Immutable)+len(rules.Quotas)+len(rules.Retention) > 0 {
+		d.refuse("policy", "a pull-through cache has no policies other than proxy.ttl; remove proxy or policy")
+	}
+	rules.Retention = cacheRules(MirrorTTL(c)).Retention
 }
 
 // errZot is the error for a configuration file of the zot registry (config.json). Such a file

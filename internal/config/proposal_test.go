@@ -1,0 +1,60 @@
+package config_test
+
+import (
+	"os"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+)
+
+// A proposal gives the same policy as loading the file.
+func TestProposalMeansTheSameAsTheFile(t *testing.T) {
+	const base = "version: 0.1\nstorage: {elliptics: {embedded: /data}}\n"
+	for _, text := range []string{
+		"", "policy:", "policy: {access: }", "proxy: {remoteurl: 'https://example.com'}",
+		"policy: {immutable: [{name: True, repositories: a b, tags: [1.10, 007, 20260101.1, \"null\", 2026-01-01]}]}",
+		"log: {fields: &base {repositories: [a]}}\npolicy: {quotas: [{<<: *base, name: a, bytes: 1GiB}]}",
+		"signatures: [{name: a, file: /a.pub}]\npolicy:\n  access: []\n  pull:\n    - name: a\n      repositories: a\n      signers: a\n      mode: report",
+	} {
+		name := file(t, base+text)
+		settings, err := config.Load(name)
+		require.NoError(t, err)
+		proposal, err := config.ReadProposal(name)
+		require.NoError(t, err)
+		proposed, err := settings.Propose(proposal.Text)
+		require.NoError(t, err, proposal.Text)
+		require.Equal(t, settings.Policy, proposed.Policy, proposal.Text)
+		require.Equal(t, settings.Config.Signatures, proposed.Signatures, proposal.Text)
+	}
+}
+
+func TestProposalHasOnlyThePolicy(t *testing.T) {
+	t.Setenv("REGISTRY_HTTP_ADR", "a mistake of this machine")
+	name := file(t, `
+http: {secret: s3cr3t, draintimeout: "${DRAIN}"}
+policy: # s3cr3t
+  # s3cr3t
+  groups:
+    leads: [alice] # s3cr3t
+`)
+	proposal, err := config.ReadProposal(name)
+	require.NoError(t, err)
+	require.Equal(t, `policy: {"groups": {"leads": ["alice"]}}`+"\n", proposal.Text)
+	require.Equal(t, name+":6: policy.groups.leads: wrong", proposal.InFile("policy.groups.leads: wrong"))
+
+	require.NoError(t, os.WriteFile(name, []byte("version: 0.1\npolcy: {}"), 0o600))
+	_, err = config.ReadProposal(name)
+	require.ErrorContains(t, err, name+":2: polcy: unknown key")
+}
+
+func TestProposalGetsTheVariablesOfTheRegistry(t *testing.T) {
+	t.Setenv("REGISTRY_POLICY_QUOTAS_0_TAGS", "7")
+	settings, err := config.Load(file(t, "version: 0.1\nstorage: {elliptics: {embedded: /data}}\npolicy: {quotas: [{name: a, prefix: a}]}"))
+	require.NoError(t, err)
+	proposed, err := settings.Propose("policy: {quotas: [{name: b, prefix: b, tags: 1}]}")
+	require.NoError(t, err)
+	require.Equal(t, int64(7), proposed.Policy.Quotas[0].Tags)
+	require.Equal(t, "a", settings.Config.Policy.Quotas[0].Name)
+}
