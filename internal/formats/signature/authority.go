@@ -43,6 +43,7 @@ type authority struct {
 	Source
 	fileName string          // the base name of Source.File
 	contents []digest.Digest // the digests of the files that were read
+	texts    Contents        // the files as they were read
 	keys     []crypto.PublicKey
 	cas      []*certificateAuthority
 	tsas     []*certificateAuthority    // timestamp authorities
@@ -71,7 +72,7 @@ type Mistake struct {
 func New(sources []Source) (*TrustStore, error) {
 	s := new(TrustStore)
 	for _, source := range sources {
-		a, err := load(source)
+		a, err := load(source, credentials.ReadText)
 		if err != nil {
 			return nil, err
 		}
@@ -98,14 +99,15 @@ func (a *authority) mistake(field, format string, args ...any) {
 // match "v1.*", which is a common glob.
 var regexpSyntax = regexp.MustCompile(`^\^|\$$|(^|[/@])\.[*+]|\(.*\|.*\)|\][+]|\\[dws]`)
 
-func load(source Source) (*authority, error) {
+func load(source Source, read func(path string) ([]byte, error)) (*authority, error) {
 	a := &authority{Source: source, fileName: filepath.Base(source.File)}
-	content, err := credentials.ReadText(source.File)
+	content, err := read(source.File)
 	if err != nil {
 		return nil, err
 	}
 	a.contents = append(a.contents, digest.FromBytes(content))
-	if bytes.HasPrefix(bytes.TrimSpace(content), []byte("{")) {
+	a.texts.File = content
+	if isTrustedRoot(content) {
 		err = a.loadTrustedRoot(content)
 	} else {
 		err = a.loadPEM(content)
@@ -114,7 +116,7 @@ func load(source Source) (*authority, error) {
 		return nil, fmt.Errorf("%s: %w", source.File, err)
 	}
 	if source.Timestamps != "" {
-		if err := a.loadTimestampAuthorities(); err != nil {
+		if err := a.loadTimestampAuthorities(read); err != nil {
 			return nil, err
 		}
 	}
@@ -139,6 +141,10 @@ func load(source Source) (*authority, error) {
 		}
 	}
 	return a, nil
+}
+
+func isTrustedRoot(content []byte) bool {
+	return bytes.HasPrefix(bytes.TrimSpace(content), []byte("{"))
 }
 
 var indentation = regexp.MustCompile(`(?m)^[ \t]+`)
@@ -185,11 +191,12 @@ func (a *authority) loadPEM(content []byte) error {
 	return nil
 }
 
-func (a *authority) loadTimestampAuthorities() error {
-	content, err := credentials.ReadText(a.Timestamps)
+func (a *authority) loadTimestampAuthorities(read func(path string) ([]byte, error)) error {
+	content, err := read(a.Timestamps)
 	if err != nil {
 		return err
 	}
+	a.texts.Timestamps = content
 	a.contents = append(a.contents, digest.FromBytes(content))
 	tsa := new(certificateAuthority)
 	for _, block := range a.decodePEM("timestamps", content) {
