@@ -69,6 +69,7 @@ var libraries = map[string][]string{
 	"internal/server":                        {"github.com/distribution/distribution/v3", "github.com/dustin/go-humanize", "github.com/go-jose/go-jose/v4", "github.com/google/uuid", "github.com/opencontainers/go-digest", "github.com/sirupsen/logrus", "go.opentelemetry.io/contrib", "go.opentelemetry.io/otel", "golang.org/x/crypto", "golang.org/x/sync"},
 	"internal/distribution/upgrade":          {"github.com/opencontainers/go-digest", "golang.org/x/sync"},
 	"internal/server/access":                 {"github.com/go-jose/go-jose/v4", "github.com/opencontainers/go-digest", "golang.org/x/crypto"},
+	"internal/server/plan":                   {"github.com/dustin/go-humanize", "github.com/opencontainers/go-digest"},
 	"internal/server/web":                    {"github.com/dustin/go-humanize", "github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec", "golang.org/x/sync"},
 	"internal/formats/signature":             {"github.com/bmatcuk/doublestar/v4", "github.com/notaryproject/notation-core-go", "github.com/notaryproject/tspclient-go", "github.com/opencontainers/go-digest", "github.com/veraison/go-cose"},
 	"internal/formats/sbom":                  {"github.com/go-json-experiment/json", "golang.org/x/text"},

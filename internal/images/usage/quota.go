@@ -87,6 +87,12 @@ func (c *Reporter) Quotas(ctx context.Context, within string) ([]QuotaUsage, err
 	return list, nil
 }
 
+// QuotaUsed returns the usage of one scope of the store's quotas.
+func (c *Reporter) QuotaUsed(ctx context.Context, scope *policy.Scope) (bytes, tags int64, err error) {
+	used, err := c.db.QuotaUsed(ctx, scope)
+	return used.Bytes, used.Tags, err
+}
+
 // isWithin reports whether a repository has the name within, or is nested below that name, as
 // team/app is below team. If within is empty, every repository matches.
 func isWithin(repository, within string) bool {

@@ -105,9 +105,14 @@ func (s *Store) identity(ctx context.Context, id, hash string) (access.Identity,
 		return refused(why)
 	}
 	s.recordUse(c, s.opt.Now())
+	return t.Identity(), nil
+}
+
+// Identity returns the identity of a client that logs in with the token.
+func (t *Token) Identity() access.Identity {
 	user := t.For
 	user.Delegated = t.Creator == Manager
-	return access.Identity{User: user, Limits: t.Limits, Credential: t.Credential(), Expires: t.Expires}, nil
+	return access.Identity{User: user, Limits: t.Limits, Credential: t.Credential(), Expires: t.Expires}
 }
 
 // whyInvalid returns why a stored token no longer works, or "" if it works.

@@ -1,0 +1,8 @@
+// Package plan predicts what a proposed policy would change in a running registry.
+//
+// A plan lists the differences between the decisions of the current policy and those of the
+// proposed one. This package makes no decisions itself. It asks the code that enforces each kind of
+// rule, once for each policy, and only about the repositories whose rules differ.
+//
+// A loss is a change that refuses something that works today, deletes data, or ends a protection.
+package plan

@@ -1,0 +1,198 @@
+package plan
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+)
+
+// Plan lists what a proposed policy would change.
+type Plan struct {
+	// Changes has the losses first. It is limited to maxChanges entries.
+	Changes []Change `json:"changes"`
+	// Losses is the number of changes that are losses, including omitted ones.
+	Losses int `json:"losses"`
+	// Omitted is the number of changes that exceed the limit.
+	Omitted int `json:"omitted"`
+	// NotChecked describes what the policy may affect beyond Changes, in noun phrases.
+	NotChecked []string `json:"not_checked"`
+	// Complete is false if a missing key or an unreadable record has left a gap in the plan.
+	Complete bool `json:"complete"`
+	// Warnings are questionable settings in the proposal. Most begin with their key.
+	Warnings []string `json:"warnings"`
+}
+
+// Change is one effect of a rule, or one effect on a client, with everything that it affects.
+type Change struct {
+	Subject
+	Kind    string `json:"kind"` // "access", "retention", "pull", "quota", or "immutable"
+	Loss    bool   `json:"loss"`
+	Summary string `json:"summary"` // one line for people
+	// Count is the number of affected units. Hidden of them are in repositories that the caller may
+	// not pull. Items names the others, up to a limit.
+	Count  int    `json:"count"`
+	Hidden int    `json:"hidden"`
+	Items  []Item `json:"items"`
+	// Tokens lists the IDs of the client's affected tokens. TokenUsed is the last day, in UTC, on
+	// which one of them was used.
+	Tokens    []string  `json:"tokens,omitempty"`
+	TokenUsed time.Time `json:"token_used,omitzero"`
+}
+
+// Subject identifies a Change.
+type Subject struct {
+	Effect Effect `json:"effect"`
+	Rule   string `json:"rule,omitempty"`
+	// Client is a user, a robot, or "anonymous". A change of a pull rule without a client concerns
+	// all clients that are not exempt.
+	Client  string `json:"client,omitempty"`
+	Action  string `json:"action,omitempty"`  // the permission, in a change of access
+	Running bool   `json:"running,omitempty"` // the images run in an environment
+	Unit    Unit   `json:"unit"`
+}
+
+// Item is an affected repository, prefix, tag, or image.
+type Item struct {
+	Name         string        `json:"name"` // such as team/app, team/, or team/app:1.0
+	Digest       digest.Digest `json:"digest,omitempty"`
+	Reason       string        `json:"reason,omitempty"`
+	Environments []string      `json:"environments,omitempty"`
+}
+
+// Unit is what a Change counts.
+type Unit string
+
+// The values of Unit appear in JSON.
+const (
+	Registry   Unit = "registry"
+	Prefix     Unit = "prefix"
+	Repository Unit = "repository"
+	Tag        Unit = "tag"
+	Manifest   Unit = "manifest" // an untagged manifest
+	Image      Unit = "image"
+)
+
+// Effect says how a decision changes.
+type Effect string
+
+// The values of Effect appear in JSON.
+const (
+	Denies     Effect = "denies"      // a client loses a permission
+	Grants     Effect = "grants"      // a client gains a permission
+	Deletes    Effect = "deletes"     // retention deletes what it keeps today
+	Keeps      Effect = "keeps"       // retention keeps what it is about to delete
+	Refuses    Effect = "refuses"     // pulls fail
+	WillRefuse Effect = "will-refuse" // pulls will fail within pullrules.Notice
+	Reports    Effect = "reports"     // pulls would fail if the rule were enforced
+	Accepts    Effect = "accepts"     // pulls no longer fail
+	Fills      Effect = "fills"       // a quota is full
+	Frees      Effect = "frees"       // a quota is no longer full
+	Locks      Effect = "locks"       // tags become immutable
+	Unlocks    Effect = "unlocks"     // tags are no longer immutable
+)
+
+type meaning struct {
+	effect Effect
+	kind   string
+	loss   bool
+	verb   string // for Change.Summary
+}
+
+// meanings describes the effects, in the order in which a plan lists them.
+var meanings = []meaning{
+	{Denies, "access", true, "loses"},
+	{Deletes, "retention", true, "deletes"},
+	{Refuses, "pull", true, "refuses"},
+	{WillRefuse, "pull", true, "will refuse"},
+	{Fills, "quota", true, "refuses pushes to"},
+	{Unlocks, "immutable", true, "no longer protects"},
+	{Locks, "immutable", true, "refuses to move or delete"},
+	{Grants, "access", false, "gains"},
+	{Keeps, "retention", false, "no longer deletes"},
+	{Reports, "pull", false, "reports"},
+	{Accepts, "pull", false, "no longer refuses"},
+	{Frees, "quota", false, "no longer refuses pushes to"},
+}
+
+func (e Effect) rank() int {
+	return slices.IndexFunc(meanings, func(m meaning) bool { return m.effect == e })
+}
+
+// These limits keep a response to a few megabytes. Every change may name at least one item.
+const (
+	maxChanges      = 5000
+	maxItems        = 1000 // for each change
+	maxItemsOverall = 20_000
+)
+
+// builder collects the changes of a plan.
+type builder struct {
+	plan    Plan
+	mayPull func(repository string) bool
+	changes map[Subject]*Change
+	items   int
+}
+
+// add records an item of a repository, and returns its change. The repository is "" for an item
+// that every administrator may see.
+func (b *builder) add(s Subject, repository string, item Item) *Change {
+	c := b.changes[s]
+	if c == nil {
+		m := meanings[s.Effect.rank()]
+		c = &Change{Subject: s, Kind: m.kind, Loss: m.loss, Items: []Item{}}
+		b.changes[s] = c
+	}
+	c.Count++
+	hasRoom := len(c.Items) == 0 || len(c.Items) < maxItems && b.items < maxItemsOverall
+	switch {
+	case repository != "" && !b.mayPull(repository):
+		c.Hidden++
+	case hasRoom && item.Name != "":
+		c.Items = append(c.Items, item)
+		b.items++
+	}
+	return c
+}
+
+// notChecked records a limit that plans always have.
+func (b *builder) notChecked(what string) {
+	if !slices.Contains(b.plan.NotChecked, what) {
+		b.plan.NotChecked = append(b.plan.NotChecked, what)
+	}
+}
+
+// gap records something that a plan normally covers, but this one does not.
+func (b *builder) gap(what string) {
+	b.notChecked(what)
+	b.plan.Complete = false
+}
+
+func (b *builder) finish(now time.Time) *Plan {
+	for _, s := range slices.SortedFunc(maps.Keys(b.changes), compareSubjects) {
+		c := b.changes[s]
+		if c.Loss {
+			b.plan.Losses++
+		}
+		if len(b.plan.Changes) == maxChanges {
+			b.plan.Omitted++
+			continue
+		}
+		c.Summary = c.summary(now)
+		b.plan.Changes = append(b.plan.Changes, *c)
+	}
+	return &b.plan
+}
+
+func compareSubjects(a, b Subject) int {
+	idle := func(s Subject) int {
+		if s.Running {
+			return 0
+		}
+		return 1
+	}
+	return cmp.Or(a.Effect.rank()-b.Effect.rank(), idle(a)-idle(b),
+		cmp.Compare(a.Client, b.Client), cmp.Compare(a.Rule, b.Rule), cmp.Compare(a.Action, b.Action), cmp.Compare(b.Unit, a.Unit))
+}
