@@ -25,6 +25,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/plan"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 )
@@ -53,6 +54,7 @@ func (s *Server) newPages(parts hostParts) *web.Handler {
 			parts.audit.Write(record)
 		},
 	}
+	opt.Plan = plan.New(plan.Options{Settings: s.settings, Images: s.host.store, PullRules: s.host.pullRules, Tokens: s.host.tokens}).Plan
 	if notifier := s.host.notifier; notifier != nil {
 		opt.FoundCritical = func(r *http.Request, user, repository string, d digest.Digest, findings []scan.Finding) {
 			notifier.Notify(r, api.Event{Action: api.ActionVulnerability, Repository: repository, Digest: d, User: user, Findings: findings})

@@ -42,6 +42,7 @@ var bodyRules = map[string]bodyRule{
 	reportRoute:                {maxReportBytes, hasPermission(Report), "the report permission"},
 	"POST /ui/running/confirm": adminBody,
 	"POST /ui/running/remove":  adminBody,
+	"POST /ui/plan":            adminBody,
 	"POST /ui/delete":          deleterBody,
 	"POST /ui/undelete":        deleterBody,
 	"POST /ui/free":            deleterBody,

@@ -485,6 +485,24 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/Release"}}}
         default: {$ref: "#/components/responses/Error"}
 
+  /ui/plan:
+    post:
+      operationId: planPolicy
+      summary: Show what a policy would change
+      description: |
+        It requires the permission admin, changes nothing, and can take ten minutes. An invalid
+        policy gets 422, with one line for each mistake. The status is 429 if another plan is still
+        running after 30 seconds, and 413 if the plan needs too much time or memory.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/PlanRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Plan"}}}
+        default: {$ref: "#/components/responses/Error"}
+
   /ui/cluster:
     get:
       operationId: getCluster
@@ -1623,6 +1641,57 @@ components:
           type: string
           enum: [complete, partial]
           description: The default is complete. The images that a partial report omits are kept until a confirmation.
+    PlanRequest:
+      type: object
+      additionalProperties: false
+      required: [configuration]
+      properties:
+        configuration: {type: string, minLength: 1, description: A YAML document with only the sections policy and signatures.}
+        files:
+          $ref: "#/components/schemas/Strings"
+          description: |
+            The public keys and certificates that the registry has not loaded. The first line of each
+            entry is a configuration key, such as signatures[0].file, and the rest is the file's content.
+    Plan:
+      type: object
+      required: [changes, losses, omitted, not_checked, complete, warnings]
+      properties:
+        changes: {type: array, items: {$ref: "#/components/schemas/PlanChange"}, description: The losses come first.}
+        losses: {type: integer, description: The number of changes that are losses.}
+        omitted: {type: integer, description: "The number of changes beyond the limit of 5,000."}
+        not_checked: {type: array, items: {type: string}, description: What else the policy may affect.}
+        complete: {type: boolean, description: It is false if a missing key or an unreadable record has left a gap.}
+        warnings: {type: array, items: {type: string}, description: Questionable settings in the policy.}
+    PlanChange:
+      type: object
+      required: [kind, effect, loss, summary, unit, count, hidden, items]
+      properties:
+        kind: {type: string, description: "It is access, retention, pull, quota, or immutable."}
+        effect:
+          type: string
+          description: |
+            The losses are denies, deletes, refuses, will-refuse, fills, unlocks, and locks. The other
+            effects are grants, keeps, reports, accepts, and frees.
+        loss: {type: boolean}
+        summary: {type: string, description: One line for people. Its wording can change.}
+        rule: {type: string}
+        client: {type: string, description: "A user, a robot, or anonymous. Without it, a pull rule's change concerns all clients that are not exempt."}
+        action: {type: string, description: The permission that the client loses or gains.}
+        running: {type: boolean, description: Whether the images run in an environment.}
+        unit: {type: string, description: "It is registry, prefix, repository, tag, manifest, or image."}
+        count: {type: integer, description: The number of affected units.}
+        hidden: {type: integer, description: How many of them are in repositories that you may not pull.}
+        items: {type: array, items: {$ref: "#/components/schemas/PlanItem"}, description: "The other units, up to a limit."}
+        tokens: {type: array, items: {type: string}, description: The IDs of the client's affected tokens.}
+        token_used: {type: string, format: date-time, description: The last day on which one of these tokens was used.}
+    PlanItem:
+      type: object
+      required: [name]
+      properties:
+        name: {type: string}
+        digest: {type: string}
+        reason: {type: string}
+        environments: {type: array, items: {type: string}}
     EnvironmentRequest:
       type: object
       additionalProperties: false

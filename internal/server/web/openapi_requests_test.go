@@ -65,6 +65,7 @@ func TestAPIRefusesWhatOpenAPIForbids(t *testing.T) {
 		"/ui/scans/{reference}": {`{"failure": "no memory"}`, `{"report": {"scanner": "s", "database": "2026-01-01T00:00:00Z",
 			"packages": [{"name": "zlib", "version": "1", "type": "deb"}],
 			"findings": [{"id": "CVE-1", "aliases": ["GHSA-1"], "severity": "critical", "package": "zlib", "version": "1", "fix": "2"}]}}`},
+		"/ui/plan":          {`{"configuration": "policy: {}", "files": ["signatures[0].file\nKEY"]}`},
 		"/ui/free":          {`{"repository": ["team/other"]}`},
 		"/ui/delete":        {`{"repository": "team/other", "tag": ["a"], "untag": ["b"], "digest": ["DIGEST"]}`},
 		"/ui/undelete":      {`{"repository": "team/other", "tag": ["a"], "digest": ["DIGEST"]}`, `{"repository": "team/other", "tag": "a", "version": "DIGEST", "now": "DIGEST"}`},

@@ -255,6 +255,7 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 		}
 		o.PullRules = pullrules.New(o.Images.(*images.Store), pullrules.Options{})
 		o.PullRules.Configure(&policy.Rules{Pull: []policy.PullRule{{Name: "signed", Repositories: policy.Patterns{"team/app"}, Signers: []string{"release"}}}}, nil)
+		o.Plan = newPlanner(t, o).Plan
 		o.Status = func(context.Context) problem.Status {
 			p := problem.Problem{Code: "storage-full", Severity: problem.Critical, Machines: []string{"reg1"}}
 			return problem.NewStatus([]problem.Problem{p.Dismissible(""), p.AsNotice()}, []problem.Machine{{Name: "reg1", Version: "1.0"}})
@@ -300,6 +301,7 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 		c.call(200, path, "")
 	}
 	c.images.Pulled("team/app", first.Digest)
+	require.Contains(t, c.call(200, "/ui/plan", `{"configuration": "policy: {immutable: [{name: a, repositories: ['**'], tags: ['*']}]}"}`), `"locks"`)
 	require.Contains(t, c.call(200, "/ui/refusals", ""), "not signed by release")
 	c.call(200, "/ui/running/report", `{"environment": "007", "images": ["r.test/team/app:1", "r.test/team/app:0", "alpine"], "hosts": "r.test"}`)
 	require.Contains(t, c.call(200, "/ui/running", ""), `"name": "007"`)

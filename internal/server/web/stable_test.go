@@ -8,6 +8,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/plan"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 )
 
@@ -18,6 +19,7 @@ var documentTypes = map[string]any{
 	"/ui/search": SearchPage{}, "/ui/findings": FindingsPage{}, "/ui/scans": search.DueImages{}, "POST /ui/scans": ScanStatus{},
 	"/ui/free": FreePlan{}, "POST /ui/free": Freed{}, "an error": Problem{}, "something deleted": Gone{},
 	"/ui/status":          problem.Status{},
+	"POST /ui/plan":       plan.Plan{},
 	"/ui/vulnerabilities": VulnerabilitiesPage{},
 	"/ui/refusals":        Refusals{},
 	"/ui/waiting":         WaitingImages{},

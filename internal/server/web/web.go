@@ -36,6 +36,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirrorcache"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/plan"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
@@ -127,6 +128,8 @@ type Options struct {
 	// Tokens provides the tokens and the audit log for the page that manages tokens. It is nil if
 	// the registry has no authentication.
 	Tokens Tokens
+	// Plan previews a policy. If it is nil, POST /ui/plan is not served.
+	Plan func(context.Context, plan.Request) (*plan.Plan, error)
 	// SharedStorage is true if other machines may serve the same registry. Each machine has its own
 	// audit log, so the pages then point out that the log they show is incomplete.
 	SharedStorage bool
@@ -242,6 +245,7 @@ func New(opt Options) *Handler {
 	h.action("/ui/free", parameters{"repository": listField}, h.free)
 	h.page("GET /ui/cluster", h.cluster)
 	h.page("GET /ui/status", h.status)
+	h.action("/ui/plan", planParameters, onlyJSON(h.plan))
 	h.page("GET /ui/delete", h.confirmDelete)
 	h.action("/ui/delete", parameters{"repository": textField.required(), "tag": listField, "untag": listField, "digest": listField}, h.deleteImages)
 	h.page("GET /ui/undelete", h.confirmMove)
@@ -294,6 +298,8 @@ type request struct {
 	w      http.ResponseWriter
 	viewer *Viewer
 	used   sync.Map // the names of the query parameters that had an effect
+	// untimed is the request's context without pageTimeout, for work that has its own timeout.
+	untimed context.Context
 }
 
 // maxWait returns how long a page waits for a value that is slow to compute. A browser waits only
@@ -362,7 +368,7 @@ func (h *Handler) handler(serve func(*request) (*page, error)) http.Handler {
 		ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
 		defer cancel()
 		r.Body = http.MaxBytesReader(w, r.Body, bodyLimit(r))
-		q := &request{Request: r.WithContext(ctx), w: w, viewer: h.opt.Sessions.Viewer(r)}
+		q := &request{Request: r.WithContext(ctx), w: w, viewer: h.opt.Sessions.Viewer(r), untimed: r.Context()}
 		var p *page
 		var err error
 		if q.viewer.Refused != "" && q.wantsJSON() { // A script must not silently get the anonymous view.
