@@ -42,7 +42,7 @@ func (f *apiFlags) add(flags *pflag.FlagSet) {
 func (f *apiFlags) connect(ctx context.Context, address string) (*apiclient.Client, remote.ClientOptions, error) {
 	opt := remote.ClientOptions{URL: address}
 	u, err := url.Parse(address)
-	if err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Host == "" || u.RawQuery != "" || u.User != nil {
+	if err != nil || !isAPIAddress(address) {
 		// Omit the address, which may contain a password.
 		return nil, opt, cli.Usagef("the first argument must be the URL of the registry without a login, such as https://registry.example.com")
 	}
@@ -60,6 +60,12 @@ func (f *apiFlags) connect(ctx context.Context, address string) (*apiclient.Clie
 	}
 	opt.Credentials = login.get
 	return apiclient.New(u, login.get, opt.RootCAs), opt, nil
+}
+
+// isAPIAddress reports whether an address can be the URL of a registry, without a login.
+func isAPIAddress(address string) bool {
+	u, err := url.Parse(address)
+	return err == nil && (u.Scheme == "https" || u.Scheme == "http") && u.Host != "" && u.RawQuery == "" && u.User == nil
 }
 
 func (f *apiFlags) readLogin(ctx context.Context, address string) (user, password string, err error) {

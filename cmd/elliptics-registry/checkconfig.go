@@ -50,29 +50,41 @@ const singleGroupWarning = "there is only one group; if it runs dnet_ioserv, a c
 type checkConfigFlags struct {
 	connect, strict bool
 	timeout         time.Duration
+	plan            string // the URL of a registry
+	json            bool
+	api             apiFlags
 }
 
 func checkConfigCommand() *cobra.Command {
 	var f checkConfigFlags
 	cmd := &cobra.Command{
 		Use:   "check-config [FILE]",
-		Short: "Check a configuration file",
-		Long:  checkConfigHelp,
+		Short: "Check a configuration file, or preview its policy",
+		Long:  checkConfigHelp + planHelp,
 		Args:  cobra.MaximumNArgs(1),
 		RunE:  f.run,
 	}
 	cmd.Flags().BoolVar(&f.connect, "connect", false, "also check the nodes or the data directory, and the bucket")
 	cmd.Flags().BoolVar(&f.strict, "strict", false, "also fail for questionable settings")
 	cmd.Flags().DurationVar(&f.timeout, "timeout", 10*time.Second, "how long --connect waits for nodes and the bucket")
+	cmd.Flags().StringVar(&f.plan, "plan", "", "show what the file's policy would change in the registry at this `URL`")
+	cmd.Flags().BoolVar(&f.json, "json", false, "print the plan as JSON")
+	f.api.add(cmd.Flags())
 	return cmd
 }
 
 func (f *checkConfigFlags) run(cmd *cobra.Command, args []string) error {
+	if err := f.checkPlanFlags(cmd); err != nil {
+		return err
+	}
 	file := findConfig()
 	if len(args) > 0 {
 		file = args[0]
 	} else if file == "" {
 		return cli.Usagef("%s does not exist; name the file to check: check-config FILE", installedConfig)
+	}
+	if cmd.Flags().Changed("plan") {
+		return cli.WithExitStatus(func(*cobra.Command, []string) error { return f.showPlan(cmd, file) })(cmd, args)
 	}
 	s, err := config.Load(file)
 	if err != nil {

@@ -116,6 +116,7 @@ func TestFollowOnEveryBackend(t *testing.T) {
 				(&client{t: t, base: m.base}).do("POST", "/v2/shop/app/blobs/uploads/", "", "", http.StatusForbidden)
 			}
 			last := members[len(members)-1]
+			last.requirePlan()
 			// Stop the first member, which usually holds the lease for following, so that another
 			// member has to take over.
 			if len(members) > 1 {

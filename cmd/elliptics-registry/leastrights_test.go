@@ -52,7 +52,7 @@ func TestTokensOfTheManualHaveTheLeastRights(t *testing.T) {
 			assert.Equal(t, isCI, may(http.MethodPost, "/v2/"+team+"/app/blobs/uploads/"), where)
 			assert.False(t, may(http.MethodPost, "/v2/other/app/blobs/uploads/"), where)
 			assert.False(t, may(http.MethodDelete, "/v2/"+team+"/app/manifests/1"), where)
-			assert.False(t, may(http.MethodGet, "/ui/status"), where)
+			assert.Equal(t, team == "planner", may(http.MethodGet, "/ui/status"), where)
 			assert.Equal(t, team == "scanner", slices.Contains(token.Actions, policy.Scan), where)
 		}
 	}

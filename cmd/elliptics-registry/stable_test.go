@@ -31,6 +31,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/plan"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 )
 
@@ -88,6 +89,7 @@ var jsonDocuments = map[string]struct {
 	"restore":                        {"", restore.Report{}},
 	"cluster status":                 {"", cluster.Status{}},
 	"check-access":                   {"check-access anna shop/app", permission{}},
+	"check-config":                   {"", plan.Plan{}}, // TestPlan runs it
 	"du":                             {"du", spaceReport{}},
 	"fsck":                           {"fsck", fsck.Report{}},
 	"garbage-collect":                {"garbage-collect", collectReport{}},

@@ -1,0 +1,173 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.yaml.in/yaml/v3"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/plan"
+)
+
+const currentPolicy = `
+policy:
+  access:
+    - {name: planner, repositories: ["**"], pull: ["robot:planner"], admin: ["robot:planner"]}
+    - {name: shop, repositories: ["shop/*"], pull: ["robot:shop-ci"], push: ["robot:shop-ci"]}
+`
+
+// proposedPolicy leads to the example in the manual. Only the key file exists on the machine that
+// asks for the plan.
+const proposedPolicy = `version: 0.1
+http: {secret: s3cr3t, tls: {certificate: /missing/cert.pem, key: /missing/key.pem}}
+signatures: [{name: release, file: KEY}]
+policy:
+  access:
+    - {name: planner, repositories: ["**"], pull: ["robot:planner"], admin: ["robot:planner"]}
+    - {name: shop, repositories: ["shop/*"], pull: ["robot:shop-ci"]}
+    - {name: public, repositories: ["ci/*"], pull: [anonymous]}
+  retention: [{name: nightly, repositories: ["ci/*"], tags: ["nightly-*"], newest: 1}]
+  pull: [{name: production, repositories: ["shop/*"], signers: [release], mode: enforce}]
+  quotas: [{name: shop, prefix: shop, tags: 1}]
+`
+
+type planSite struct {
+	bucketSite
+	manual, proposed string
+}
+
+func newPlanSite(t *testing.T) *planSite {
+	s := &planSite{bucketSite: bucketSite{t: t, dir: t.TempDir()}}
+	manual, err := os.ReadFile("../../docs/plan.md")
+	require.NoError(t, err)
+	s.manual = string(manual)
+	s.proposed = strings.Replace(proposedPolicy, "KEY", signaturetest.NewSigner(t).KeyFile, 1)
+	const base = "version: 0.1\nhttp: {addr: '127.0.0.1:0'}\nlog: {level: error, accesslog: {disabled: true}}\nstorage: {elliptics: {embedded: %s/data, sync: none}}"
+	s.write("registry.yml", fmt.Sprintf(base, s.dir)+currentPolicy)
+	p := s.serve()
+	for _, image := range []string{"ci/app:nightly-1", "ci/app:nightly-2", "ci/app:nightly-3", "shop/api:2.3.0", "shop/web:1"} {
+		repository, tag, _ := strings.Cut(image, ":")
+		p.image(repository, tag, "", image, nil)
+	}
+	report := running.Report{Environment: "production", Images: []running.Image{{Repository: "shop/api", Reference: "2.3.0"}}}
+	require.NoError(t, running.Replace(t.Context(), p.store, report))
+	for name, actions := range map[string]string{"planner": "admin,pull", "shop-ci": "push"} {
+		var token newToken
+		s.json(0, "token create --for robot:"+name+" --actions "+actions, &token)
+		s.write(name, token.Secret)
+	}
+	return s
+}
+
+func (s *planSite) write(name, content string) string {
+	require.NoError(s.t, os.WriteFile(filepath.Join(s.dir, name), []byte(content), 0o600))
+	return filepath.Join(s.dir, name)
+}
+
+// plan previews a configuration, and requires an exit status.
+func (s *planSite) plan(status int, text string, flags ...string) result {
+	s.t.Helper()
+	args := []string{"check-config", s.write("config.yml", text), "--plan", s.base, "--token-file", filepath.Join(s.dir, "planner")}
+	r := runCommand(s.t, append(args, flags...)...)
+	require.Equal(s.t, status, r.status, "%s%s", r.out, r.errOut)
+	return r
+}
+
+// workflow runs the script of the manual's GitHub workflow, and returns its exit status.
+func (s *planSite) workflow(text string, accepted bool) int {
+	var workflow struct {
+		Jobs map[string]struct{ Steps []struct{ Run string } }
+	}
+	require.NoError(s.t, yaml.Unmarshal([]byte(regexp.MustCompile("(?s)```yaml\n(.*?)```").FindStringSubmatch(s.manual)[1]), &workflow))
+	self, err := os.Executable()
+	require.NoError(s.t, err)
+	bin := s.t.TempDir()
+	require.NoError(s.t, os.Symlink(self, filepath.Join(bin, "elliptics-registry")))
+	token, err := os.ReadFile(filepath.Join(s.dir, "planner"))
+	require.NoError(s.t, err)
+	s.write("config.yml", text)
+	script := exec.CommandContext(s.t.Context(), "sh", "-ec", workflow.Jobs["plan"].Steps[1].Run)
+	script.Dir = s.dir
+	script.Env = append(environment(bin), "PATH="+bin+":"+os.Getenv("PATH"), "RUNNER_TEMP="+bin, "URL="+s.base, "TOKEN="+string(token), fmt.Sprint("ACCEPTED=", accepted))
+	out, err := script.CombinedOutput()
+	s.t.Logf("%s", out)
+	return status(s.t, err)
+}
+
+func TestPlan(t *testing.T) {
+	t.Parallel()
+	s := newPlanSite(t)
+	require.Equal(t, "No changes found.\n", s.plan(0, currentPolicy).out)
+	file := filepath.Join(s.dir, "config.yml")
+	refused := runCommand(t, "check-config", file, "--plan", s.base, "--token-file", filepath.Join(s.dir, "shop-ci"))
+	require.Equal(t, cli.StatusUsage, refused.status)
+	require.Contains(t, refused.message(t), "requires the admin permission")
+
+	// The registry records the use of the token in the background.
+	var p plan.Plan
+	for deadline := time.Now().Add(storeTimeout); len(p.Changes) == 0 || p.Changes[0].TokenUsed.IsZero(); time.Sleep(10 * time.Millisecond) {
+		require.True(t, time.Now().Before(deadline), "%+v", p)
+		out := json.NewDecoder(strings.NewReader(s.plan(cli.StatusProblems, s.proposed, "--json").out))
+		out.DisallowUnknownFields()
+		require.NoError(t, out.Decode(&p))
+	}
+	require.Equal(t, 4, p.Losses)
+	example := regexp.MustCompile("(?s)--plan https://registry.example.com\n(.*?)```").FindStringSubmatch(s.manual)[1]
+	got := strings.Replace(s.plan(cli.StatusProblems, s.proposed).out, "on "+p.Changes[0].TokenUsed.Format(time.DateOnly), "today", 1) // after midnight
+	require.Equal(t, example, got)
+
+	require.Equal(t, cli.StatusProblems, s.workflow(s.proposed, false))
+	require.Zero(t, s.workflow(s.proposed, true))
+	withoutKey := strings.Replace(s.proposed, "file: ", "file: /missing", 1)
+	require.Equal(t, cli.StatusIncomplete, s.workflow(withoutKey, true))
+
+	questionable := currentPolicy + "  quotas: [{name: a, prefix: a, bytes: 1GiB, tags: 0}]"
+	require.Contains(t, s.plan(0, questionable).out, "warning: "+file+":6: policy.quotas[0].tags: 0 means no limit")
+	s.plan(cli.StatusUsage, questionable, "--strict")
+	for text, want := range map[string]string{
+		currentPolicy + "  quotas: [{name: a, prefix: a}]":               file + ":6: policy.quotas[0].bytes: missing",
+		currentPolicy + "  retention: [{name: a, newest: many}]":         file + `:6: policy.retention[0].newest: bad value "many"`,
+		"policy: {quotas: [{name: " + strings.Repeat("a", 1<<20) + "}]}": "exceed the limit of 1 MiB",
+	} {
+		require.Contains(t, s.plan(cli.StatusUsage, text).message(t), want)
+	}
+	s.plan(cli.StatusUsage, currentPolicy, "--connect")
+	require.Equal(t, cli.StatusUsage, runCommand(t, "check-config", file, "--plan", "").status)
+	require.Equal(t, cli.StatusUsage, runCommand(t, "check-config", file, "--json").status)
+
+	older := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, `{"error": "There is no such page."}`, http.StatusNotFound)
+	}))
+	defer older.Close()
+	s.base = older.URL
+	require.Contains(t, s.plan(cli.StatusIncomplete, currentPolicy).message(t), "upgrade the registry")
+
+	s.stop()
+	editFile(t, filepath.Join(s.dir, "registry.yml"), "storage: {", "storage: {maintenance: {readonly: {enabled: true}}, ")
+	require.NoError(t, s.start())
+	require.Contains(t, s.plan(cli.StatusProblems, s.proposed).out, "deletes 2 more tags", "in a read-only registry")
+}
+
+// requirePlan checks that a member can preview a rule for the tag shop/app:v1.
+func (m *testMember) requirePlan() {
+	m.t.Helper()
+	file := filepath.Join(m.t.TempDir(), "config.yml")
+	const rules = "policy: {immutable: [{name: a, repositories: [shop/app], tags: [v1]}], retention: [{name: b, repositories: ['**'], tags: ['*'], newest: 1}]}"
+	require.NoError(m.t, os.WriteFile(file, []byte(rules), 0o600))
+	r := runProgram(m.t, nil, "check-config", file, "--plan", m.base)
+	require.Equal(m.t, cli.StatusProblems, r.status, r.errOut)
+	require.Contains(m.t, r.out, "refuses to move or delete shop/app:v1")
+}
