@@ -24,6 +24,9 @@ import (
 // nodeShutdownTimeout limits how long a stopping node takes to finish the requests in progress.
 const nodeShutdownTimeout = 8 * time.Second
 
+// nodeFilesInterval is how often a node checks that its data files still exist.
+const nodeFilesInterval = 2 * time.Second
+
 // nodeStartExtension keeps systemd from timing out a slow start. Each time a starting node reports
 // progress, it asks systemd for this much more time.
 const nodeStartExtension = 2 * time.Minute
@@ -120,7 +123,7 @@ any one.`,
 			if err := systemd.Ready("node at " + n.Remote()); err != nil {
 				log.Warn(err.Error())
 			}
-			<-cmd.Context().Done()
+			backend.GuardFiles(cmd.Context(), n, nodeFilesInterval, log) // It returns when the node must stop.
 			_ = systemd.Stopping("waiting for requests")
 			ctx, cancel := context.WithTimeout(context.Background(), nodeShutdownTimeout)
 			defer cancel()

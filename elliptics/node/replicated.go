@@ -37,6 +37,8 @@ func (n linkedNode) Unlinked() (paths []string) {
 	return paths
 }
 
+func (n linkedNode) SetReadOnly(readOnly bool) { n.readOnly.Store(readOnly) }
+
 // records implements nodelink.Records for a replicated group.
 type records struct {
 	node    *Node

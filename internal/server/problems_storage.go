@@ -68,7 +68,8 @@ func (s *Server) storageProblems(ctx context.Context) (list []problem.Problem, _
 			unreachable = append(unreachable, fmt.Sprintf("group %d does not answer for all of its data", g.Group))
 		case groupReadOnly:
 			list = append(list, storageReadOnly.New(fmt.Sprintf("Group %d is read-only, as after a disk error.", g.Group),
-				"Check that the disk works and still has its data files. Then restart the registry or storage node that uses it."))
+				`Read the log of the registry or storage node that uses the disk. If data files were removed, move them back, or run "export DIRECTORY", because a restart loses their content. `+
+					"Check that the disk works, and then restart that process."))
 		case groupFull:
 			list = append(list, storageFull.New(fmt.Sprintf("The disk of group %d is full.", g.Group), freeSpace))
 		case groupBackfilling:

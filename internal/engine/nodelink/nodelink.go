@@ -24,6 +24,8 @@ type Node interface {
 	Revision(group uint32, id wire.ID) uint64
 	// Unlinked returns the results of engine.DB.Unlinked for all open stores.
 	Unlinked() []string
+	// SetReadOnly makes the whole node refuse or accept writes, like the command STATUS.
+	SetReadOnly(readOnly bool)
 }
 
 // Link is embedded in node.Node. It exports no field or method, so other packages can get the Node
