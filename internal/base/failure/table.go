@@ -3,6 +3,8 @@
 //
 // A failure is transient at first. It is persistent once it has repeated for long enough, and it
 // ends with a success or after a quiet period. Limits defines these periods.
+//
+// A regression is the failure of a habit, that is, of something that clients have done before.
 package failure
 
 import (

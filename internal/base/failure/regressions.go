@@ -1,0 +1,140 @@
+package failure
+
+import (
+	"encoding/binary"
+	"hash/crc64"
+	"slices"
+	"strconv"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// maxHabits is the number of slots in Regressions. A habit replaces the one in its slot.
+	maxHabits = 8192
+	// habitDays is how many days after its last success a habit is forgotten.
+	habitDays = 7
+	// MaxSnapshot is the greatest size of a result of Regressions.Snapshot, in bytes.
+	MaxSnapshot = 8 * maxHabits
+)
+
+// A slot holds a Habit, the day of its last success, and two flags.
+const (
+	failingFlag = 1 << 0 // it has failed since its last success
+	suspectFlag = 1 << 1 // something may have broken it since its last success
+	dayShift    = 2
+	habitShift  = dayShift + 16
+	habitMask   = ^uint64(1<<habitShift - 1)
+)
+
+// Habit identifies something that clients do repeatedly, such as one user's pulls from one
+// repository. It is a hash that is the same in every process.
+type Habit uint64
+
+var crcTable = crc64.MakeTable(crc64.ECMA)
+
+// HabitOf returns the Habit that a list of texts describes. They must not contain a secret.
+func HabitOf(texts ...string) Habit {
+	var sum uint64
+	for _, text := range texts {
+		sum = crc64.Update(sum, crcTable, []byte(text))
+		sum = crc64.Update(sum, crcTable, []byte{0})
+	}
+	return Habit(sum & habitMask)
+}
+
+// Regressions counts the failures of habits that have worked before. It is for failures that look
+// like a client's mistake. It is safe for concurrent use, and its size is fixed.
+type Regressions struct {
+	slots     [maxHabits]atomic.Uint64
+	isUnsaved atomic.Bool
+	table     *Table // the Class of an entry is its Habit
+}
+
+// NewRegressions returns Regressions that know the habits in a snapshot, which may be empty or
+// damaged. These habits are suspect, because the restart may have broken them.
+func NewRegressions(limits Limits, snapshot []byte) *Regressions {
+	r := &Regressions{table: NewTable(limits)}
+	for ; len(snapshot) >= 8; snapshot = snapshot[8:] {
+		value := binary.BigEndian.Uint64(snapshot)
+		r.slot(Habit(value)).Store(value&^failingFlag | suspectFlag)
+	}
+	return r
+}
+
+// SetLimits replaces the limits.
+func (r *Regressions) SetLimits(limits Limits) { r.table.SetLimits(limits) }
+
+func (r *Regressions) slot(h Habit) *atomic.Uint64 { return &r.slots[h>>habitShift%maxHabits] }
+
+func dayOf(t time.Time) uint16 { return uint16(t.Unix() / (24 * 60 * 60)) }
+
+// lookUp returns the content of a habit's slot, and whether the habit has worked recently.
+func (r *Regressions) lookUp(h Habit) (value uint64, hasWorked bool) {
+	value = r.slot(h).Load()
+	age := dayOf(time.Now()) - uint16(value>>dayShift)
+	return value, Habit(value&habitMask) == h && age <= habitDays
+}
+
+// Succeed records a success at the time now, and ends the habit's failures. It takes no lock.
+func (r *Regressions) Succeed(h Habit, now time.Time) {
+	value := uint64(h) | uint64(dayOf(now))<<dayShift
+	if slot := r.slot(h); slot.Load() != value {
+		slot.Store(value)
+		r.isUnsaved.Store(true)
+	}
+}
+
+// Fail records a failure, unless the habit has not worked recently. The texts are those of Failure.
+func (r *Regressions) Fail(h Habit, cause, message string) {
+	value, hasWorked := r.lookUp(h)
+	if !hasWorked {
+		return
+	}
+	class := strconv.FormatUint(uint64(h), 10)
+	if value&failingFlag == 0 {
+		r.table.Succeed(class, 0) // A success has interrupted the earlier failures.
+		r.slot(h).CompareAndSwap(value, value|failingFlag)
+	}
+	r.table.Fail(Failure{Key: Key{Class: class, Cause: cause}, Message: message})
+}
+
+// Suspect records that something other than a client may have broken a habit; see FailIfSuspect.
+func (r *Regressions) Suspect(h Habit) {
+	if value, hasWorked := r.lookUp(h); hasWorked {
+		r.slot(h).CompareAndSwap(value, value|suspectFlag)
+	}
+}
+
+// FailIfSuspect is like Fail for a habit that clients can end themselves, as by deleting an image.
+// Unless the habit is suspect, it assumes that they did, and forgets the habit.
+func (r *Regressions) FailIfSuspect(h Habit, cause, message string) {
+	if value, hasWorked := r.lookUp(h); hasWorked && value&suspectFlag == 0 {
+		r.slot(h).CompareAndSwap(value, 0)
+		r.isUnsaved.Store(true)
+	}
+	r.Fail(h, cause, message)
+}
+
+// Persistent returns the persistent failures of the habits that have not worked since.
+func (r *Regressions) Persistent() []Entry {
+	return slices.DeleteFunc(r.table.Entries(), func(e Entry) bool {
+		h, _ := strconv.ParseUint(e.Class, 10, 64)
+		value, hasWorked := r.lookUp(Habit(h))
+		return !e.IsPersistent || !hasWorked || value&failingFlag == 0
+	})
+}
+
+// Snapshot returns the known habits for NewRegressions, unless they are unchanged since the last
+// call.
+func (r *Regressions) Snapshot() (snapshot []byte, hasChanged bool) {
+	if !r.isUnsaved.Swap(false) {
+		return nil, false
+	}
+	for i := range r.slots {
+		if value := r.slots[i].Load(); value != 0 {
+			snapshot = binary.BigEndian.AppendUint64(snapshot, value)
+		}
+	}
+	return snapshot, true
+}
