@@ -112,6 +112,16 @@ func accidents(storage string) (list []accident) {
 			require.Eventually(s.t, func() bool { return s.client.push("running", "release") == nil }, accidentTimeout, 100*time.Millisecond)
 		}
 	})
+	add("auth.htpasswd.path", "lacks a user", func(s *site) func() {
+		// Passwords that have worked are not stored, so the process must have seen this one.
+		_, _ = s.client.expect(http.StatusOK, "GET", "/v2/token", nil)
+		return replaceFile("auth.htpasswd.path", func(s *site, file string) { require.NoError(s.t, os.Rename(passwords(s.t, "bob"), file)) })(s)
+	})
+	add("mirror.registries[].url", "denies its layers", func(s *site) func() {
+		return s.servers["mirror.registries[].url"].failWith(withoutBlobs(s.t, s.source, http.StatusForbidden))
+	})
+	add(processes, "load a rule with a typo", func(s *site) func() { return s.edit("push: [alice,", "push: [alcie,", s.reload) })
+	add(processes, "restart with another audience", func(s *site) func() { return s.edit("audience: registry", "audience: other", s.restart) })
 	add(processes, "restart", func(s *site) func() {
 		s.restart()
 		return func() {}
@@ -359,6 +369,6 @@ func TestMistakesOfClientsAreNoProblems(t *testing.T) {
 	require.ErrorIs(t, err, context.Canceled)
 	status := r.statusFor("eve").Status(t)
 	for _, p := range slices.Concat(status.Problems, status.Notices) {
-		require.NotContains(t, []string{"requests-failing", "errors-logged", "quota-full"}, p.Code, p.Cause)
+		require.NotContains(t, []string{"requests-failing", "errors-logged", "quota-full", "requests-refused", "storage-empty"}, p.Code, p.Cause)
 	}
 }

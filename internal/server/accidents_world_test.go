@@ -295,8 +295,9 @@ func (c *client) work() error {
 	note(c.expect(http.StatusOK, "GET", "/v2/running/manifests/release", nil))
 	note(c.expect(http.StatusForbidden, "GET", "/v2/unsigned/manifests/release", nil))
 	note(c.putManifest(http.StatusForbidden, "app", "release"))
-	pushImage(c.t, c.source.url, "mirror", "upstream", tag)
+	layer := pushLayer(c.t, c.source.url, "mirror", "upstream", tag)
 	note(c.expect(http.StatusOK, "GET", "/v2/hub.test/upstream/manifests/"+tag, nil))
+	note(c.expect(http.StatusOK, "GET", "/v2/hub.test/upstream/blobs/"+layer, nil))
 
 	if c.awaited == nil {
 		c.awaited = c.pushAndAwait(tag)

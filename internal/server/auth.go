@@ -17,6 +17,7 @@ import (
 	"github.com/distribution/distribution/v3/registry/auth/token" // also registers the verifier for auth.token
 	"github.com/go-jose/go-jose/v4"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
@@ -43,6 +44,8 @@ type logins struct {
 	external func(*http.Request, []api.Access) (string, error)
 	// unknownKeys counts the tokens that issuers and external have refused for their signatures.
 	unknownKeys access.UnknownKeys
+	// issuerRefusals counts the tokens that each issuer has refused since it last accepted one.
+	issuerRefusals *failure.Table
 	// tokenServer implements external, and is nil if that is nil.
 	tokenServer *tokenServer
 }
@@ -54,8 +57,9 @@ type logins struct {
 // passwords, and the htpasswd check would otherwise count a valid token as a wrong password.
 func newLogins(c *config.Config, log *slog.Logger) (l logins, err error) {
 	l.unknownKeys = access.NewUnknownKeys(quietPeriod)
+	l.issuerRefusals = failure.NewTable(persistence)
 	if len(c.Auth.OIDC) > 0 {
-		if l.issuers, err = newIssuers(c.Auth.OIDC, l.unknownKeys, log); err != nil {
+		if l.issuers, err = newIssuers(c.Auth.OIDC, oidc.Options{Logger: log, UnknownKey: l.unknownKeys.OfIssuer, Refusals: l.issuerRefusals}); err != nil {
 			return l, err
 		}
 		l.sources = append(l.sources, l.issuers)
@@ -99,6 +103,11 @@ func (l *logins) tokens(s *config.Settings, records *store.Records, log *slog.Lo
 	return tokens.New(records, tokens.Options{Check: exists, Removed: removed, ReadOnly: options.ReadOnly(s.Config), Logger: log})
 }
 
+// areNeeded reports whether a client without a login lacks full access.
+func (l *logins) areNeeded(s *config.Settings) bool {
+	return s.Policy.Access != nil || len(l.sources) > 0 || l.external != nil
+}
+
 func (l *logins) close() {
 	if l.issuers != nil {
 		l.issuers.Close()
@@ -109,7 +118,7 @@ func (l *logins) close() {
 // tries robot tokens and personal tokens before the other login methods, because their format makes
 // them cheap to recognize.
 func newAuthorizer(s *config.Settings, parts hostParts, stored *tokens.Store, secret func(context.Context) ([]byte, error), log *slog.Logger) *access.Authorizer {
-	if s.Policy.Access == nil && len(parts.logins.sources) == 0 && parts.logins.external == nil {
+	if !parts.logins.areNeeded(s) {
 		return nil
 	}
 	opt := access.Options{
@@ -120,6 +129,7 @@ func newAuthorizer(s *config.Settings, parts hostParts, stored *tokens.Store, se
 		Forwarded:     parts.proxies.unconfirmed,
 		Refused:       func(r *http.Request, reason string) { exchangeOf(r).refused = reason },
 		Authenticated: func(r *http.Request, user string) { exchangeOf(r).user = user },
+		Lapsed:        func(r *http.Request, user string) { exchangeOf(r).formerUser = user },
 	}
 	opt.Realm = "elliptics-registry"
 	if h := s.Config.Auth.HTPasswd; h != nil {

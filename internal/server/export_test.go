@@ -53,6 +53,10 @@ func WithFailureLimits(limits failure.Limits) func(*Server) {
 	return func(s *Server) {
 		s.failures.requests.SetLimits(limits)
 		s.failures.logged.SetLimits(limits)
+		s.failures.warned.SetLimits(limits)
+		s.refusals.regressions.SetLimits(limits)
+		s.refusals.misses.SetLimits(limits)
+		s.host.logins.issuerRefusals.SetLimits(limits)
 		s.publicHost.abandoned.SetLimits(limits)
 		s.realm.challenges.SetLimits(limits)
 	}

@@ -29,6 +29,9 @@ var (
 const (
 	// quietPeriod is how long after its last occurrence a failure ends without any success.
 	quietPeriod = 5 * time.Minute
+	// warningsQuietPeriod is the same for a logged warning. The code retries after a warning, and
+	// logs most of them at least once a minute.
+	warningsQuietPeriod = 2 * time.Minute
 	// sweepInterval is how often watchFailures removes the failures that have ended.
 	sweepInterval = 5 * time.Second
 )
@@ -38,6 +41,7 @@ type failures struct {
 	requests *failure.Table // valid requests that the server could not serve
 	quotas   *failure.Table // pushes that a full quota has refused
 	logged   *failure.Table // errors in the log
+	warned   *failure.Table // warnings in the log that report a failure
 	seed     maphash.Seed
 }
 
@@ -50,6 +54,7 @@ func newFailures() *failures {
 		// A push to another repository says nothing about a quota, so it does not speed up the end.
 		quotas: failure.NewTable(failure.Limits{Count: 1, Recovery: quietPeriod, Quiet: quietPeriod}),
 		logged: failure.NewTable(persistence),
+		warned: failure.NewTable(failure.Limits{Count: persistence.Count, Span: persistence.Span, Quiet: warningsQuietPeriod}),
 		seed:   maphash.MakeSeed(),
 	}
 }
@@ -65,7 +70,8 @@ func (f *failures) ended(x *exchange) {
 		f.quotas.Fail(failure.Failure{Key: failure.Key{Cause: rule.Rule}, Request: maphash.String(f.seed, x.repository)})
 		return
 	}
-	isFailure := x.status >= http.StatusInternalServerError || x.broken
+	isForeign := errors.Is(x.err, api.ErrForeignUpload)
+	isFailure := x.status >= http.StatusInternalServerError || x.broken || isForeign
 	var upstream string
 	if cause, ok := errors.AsType[*remote.Error](x.err); ok {
 		upstream = cause.Upstream
@@ -78,6 +84,9 @@ func (f *failures) ended(x *exchange) {
 	message := "status " + strconv.Itoa(x.status)
 	if x.status < http.StatusBadRequest {
 		message = "an incomplete response"
+	}
+	if isForeign {
+		message += ", because they continue the uploads of a registry that has another http.secret or another storage"
 	}
 	f.requests.Fail(failure.Failure{Key: failure.Key{Class: classOf(x), Cause: upstream}, Message: message, Request: f.hash(x)})
 }
@@ -101,10 +110,14 @@ func (x *exchange) isNormalFailure() bool {
 	return isCanceled || isCrawler || x.awaitsVerdict || isProbe(x.route)
 }
 
+func (x *exchange) isRead() bool {
+	return x.request.Method == http.MethodGet || x.request.Method == http.MethodHead
+}
+
 // classOf describes the kind of a request. The result contains no text from the client.
 func classOf(x *exchange) string {
 	verb := "Writes to "
-	if x.request.Method == http.MethodGet || x.request.Method == http.MethodHead {
+	if x.isRead() {
 		verb = "Reads of "
 	}
 	switch pattern, isAPI := api.Patterns[x.route]; {
@@ -152,6 +165,12 @@ func (s *Server) failureProblems(ctx context.Context) (list []problem.Problem, _
 		add(e, errorsLogged.New(fmt.Sprintf("The log has the error %q", e.Message)+e.DescribeCount(),
 			"Read the details in the log, and remove the cause. This ends five minutes after the last error."))
 	}
+	for _, e := range s.failures.warned.Entries() {
+		if e.IsPersistent { // A single warning is not even worth a notice.
+			list = append(list, errorsLogged.New(fmt.Sprintf("The log has the warning %q", e.Message)+e.DescribeCount(),
+				"Read the details in the log, and remove the cause. This ends two minutes after the last warning.").Dismissible(e.Class))
+		}
+	}
 	return list, nil
 }
 
@@ -162,6 +181,11 @@ func (s *Server) sweepFailures(ctx context.Context) {
 	f.quotas.Sweep()
 	f.requests.Sweep()
 	f.logged.Sweep()
+	f.warned.Sweep()
+	// Storage that is degraded causes warnings, and has a problem of its own.
+	if !f.warned.IsEmpty() && s.ready.condition(ctx).Status != statusOK {
+		f.warned.Clear()
+	}
 	if f.requests.IsEmpty() && f.logged.IsEmpty() {
 		return
 	}
@@ -184,6 +208,7 @@ func (s *Server) hasOutage(ctx context.Context) bool {
 // status. It first discards the errors of the startup.
 func (s *Server) watchFailures(ctx context.Context) (stop func()) {
 	s.failures.logged.Clear()
+	s.failures.warned.Clear()
 	ctx, cancel := context.WithCancel(ctx)
 	var loop sync.WaitGroup
 	loop.Go(func() {
@@ -191,10 +216,12 @@ func (s *Server) watchFailures(ctx context.Context) (stop func()) {
 			s.saveLosses(ctx)
 			s.syncIntermediates(ctx)
 			s.sweepFailures(ctx)
+			s.refusals.save(habitsInterval)
 		}
 	})
 	return func() {
 		cancel()
 		loop.Wait()
+		s.refusals.save(0)
 	}
 }

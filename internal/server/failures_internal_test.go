@@ -1,17 +1,34 @@
 package server
 
 import (
+	"io"
+	"log/slog"
+	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"strings"
+	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/stall"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 )
 
 func TestSuccessAllocatesNothingInTheFailures(t *testing.T) {
-	f := newFailures()
-	x := &exchange{request: httptest.NewRequest(http.MethodGet, "/v2/app/manifests/1", nil), route: "manifest", status: http.StatusOK}
-	require.Zero(t, testing.AllocsPerRun(100, func() { f.ended(x) }))
+	f, r := newFailures(), newRefusals(&config.Settings{Config: new(config.Config)}, true)
+	path := "/v2/app/manifests/sha256:" + strings.Repeat("0", 64)
+	x := &exchange{request: httptest.NewRequest(http.MethodGet, path, nil), route: "manifest", user: "alice", status: http.StatusOK}
+	require.Zero(t, testing.AllocsPerRun(100, func() {
+		f.ended(x)
+		r.ended(x)
+	}))
 }
 
 // A response that the server breaks off is a failure, although its status is 200.
@@ -27,4 +44,90 @@ func TestBrokenResponseIsAFailure(t *testing.T) {
 	entries := f.requests.Entries()
 	require.Len(t, entries, 1)
 	require.Equal(t, "an incomplete response", entries[0].Message)
+}
+
+// exhaustedListener has run out of file descriptors once, and is then closed.
+type exhaustedListener struct {
+	net.Listener
+	hasFailed bool
+}
+
+func (l *exhaustedListener) Accept() (net.Conn, error) {
+	if l.hasFailed {
+		return nil, net.ErrClosed
+	}
+	l.hasFailed = true
+	return nil, &net.OpError{Op: "accept", Net: "tcp", Err: os.NewSyscallError("accept4", syscall.EMFILE)}
+}
+
+func (*exhaustedListener) Close() error { return nil }
+
+// The failure is recognized by the wording of net/http, which a new version of Go may change.
+func TestAcceptErrorIsAFailure(t *testing.T) {
+	f := newFailures()
+	s := &http.Server{ErrorLog: serverLog(failure.Counting(slog.New(slog.DiscardHandler), f.logged, f.warned))}
+	s.ErrorLog.Print("http: TLS handshake error from 192.0.2.1:1: EOF")
+	require.ErrorIs(t, s.Serve(new(exhaustedListener)), net.ErrClosed)
+	entries := f.logged.Entries()
+	require.Len(t, entries, 1)
+	require.Contains(t, entries[0].Message, "limit of open files")
+}
+
+// The test is not parallel, because it replaces standard output.
+func TestUnwritableAccessLogIsAFailure(t *testing.T) {
+	f := newFailures()
+	writeWith := func(flag int) {
+		file, err := os.OpenFile(os.DevNull, flag, 0)
+		require.NoError(t, err)
+		defer file.Close()
+		original := os.Stdout
+		defer func() { os.Stdout = original }()
+		os.Stdout = file
+		_, _ = stdout{f.logged}.Write([]byte("line\n"))
+	}
+	writeWith(os.O_RDONLY)
+	require.Len(t, f.logged.Entries(), 1)
+	writeWith(os.O_WRONLY)
+	require.Empty(t, f.logged.Entries())
+}
+
+func TestLostAuditRecordsAreAProblem(t *testing.T) {
+	t.Parallel()
+	shipper, out := io.Pipe()
+	defer shipper.Close()
+	s := &Server{auditGuard: stall.NewWriter(out)}
+	written := make(chan struct{})
+	go func() {
+		defer close(written)
+		_, _ = s.auditGuard.Write(make([]byte, 4<<20)) // This fills the queue.
+	}()
+	_, err := shipper.Read(make([]byte, 1))
+	require.NoError(t, err)
+	_, _ = s.auditGuard.Write([]byte("a record\n"))
+	_, err = io.CopyN(io.Discard, shipper, 4<<20-1)
+	require.NoError(t, err)
+	<-written
+	require.Eventually(t, func() bool { return s.auditGuard.State().Queued == 0 }, time.Minute, time.Millisecond)
+
+	list, err := s.logProblems(t.Context())
+	require.NoError(t, err)
+	problems, _ := problem.SplitNotices(list)
+	require.Len(t, problems, 1)
+	require.Regexp(t, `^The audit log has a gap.*: 1\.$`, problems[0].Cause)
+	require.NotEmpty(t, problems[0].ID)
+}
+
+func TestPullOfAnExpiredImageIsARegression(t *testing.T) {
+	r := newRefusals(&config.Settings{Config: new(config.Config)}, false)
+	r.regressions.SetLimits(failure.Limits{Count: 1, Quiet: time.Hour})
+	pull := func(tag string, status int) {
+		r.ended(&exchange{request: httptest.NewRequest(http.MethodGet, "/v2/app/manifests/"+tag, nil), route: "manifest", status: status, began: time.Now()})
+	}
+	pull("deleted", http.StatusOK)
+	pull("expired", http.StatusOK)
+	r.expired(gc.Expired{Repository: "app", Tag: "expired"})
+	pull("deleted", http.StatusNotFound)
+	require.Empty(t, r.regressions.Persistent())
+	pull("expired", http.StatusNotFound)
+	require.Len(t, r.regressions.Persistent(), 1)
 }

@@ -79,6 +79,8 @@ type hostParts struct {
 	prefetched []mirror.Pull
 	followed   []follow.Options
 	bucket     *layout.Bucket // the S3 bucket for backups and eviction; nil if none is configured
+
+	onExpired func(gc.Expired) // called for each tag or manifest that retention deletes
 }
 
 // newHostParts creates the registry's components that do not need the storage. It fails if the
@@ -155,7 +157,7 @@ func newHost(ctx context.Context, s *config.Settings, parts hostParts, opened *b
 	h.tokens = parts.logins.tokens(s, h.records, log)
 	h.authorizer = newAuthorizer(s, parts, h.tokens, h.store.SharedSecret, log)
 	h.signIn = newSignIn(s.Config, parts, h.authorizer, h.tokens, log)
-	h.collector = gc.New(h.store, collectOptions(s, opened, parts.audit))
+	h.collector = gc.New(h.store, collectOptions(s, opened, parts))
 	served, err := h.openMirror(s.Config, parts, opened, log)
 	if err != nil {
 		return nil, err
@@ -326,10 +328,13 @@ func readInline(records *store.Records) func(ctx context.Context, name string) (
 	}
 }
 
-func collectOptions(s *config.Settings, opened *backend.Storage, audit *access.Audit) gc.Options {
+func collectOptions(s *config.Settings, opened *backend.Storage, parts hostParts) gc.Options {
 	opt := gc.Options{
 		Rate: s.Storage.ReviewRate, Refused: opened.LastRefusal, AwaitPulls: true,
-		Expired: func(e gc.Expired) { audit.Write(ExpiredRecord(e)) },
+		Expired: func(e gc.Expired) {
+			parts.audit.Write(ExpiredRecord(e))
+			parts.onExpired(e)
+		},
 	}
 	if w := s.Storage.ReviewWindow; w != nil {
 		opt.Window = w.Left

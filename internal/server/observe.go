@@ -23,6 +23,8 @@ type exchange struct {
 	user       string // "" without authentication
 	refused    string // why the credentials or permissions were not sufficient, or ""
 	began      time.Time
+	// formerUser is the owner of credentials that were refused although they are genuine, or "".
+	formerUser string
 	// awaitsVerdict is true if a pull rule has asked the client to retry, as before the first scan.
 	awaitsVerdict bool
 

@@ -31,6 +31,8 @@ func (s *Server) problemSources() []problem.Source {
 		{Name: "the settings", Check: s.configNotices},
 		{Name: "the unused rules", Check: s.unusedRuleProblems, Shared: true, Interval: checksInterval},
 		{Name: "the recent failures", Check: s.failureProblems},
+		{Name: "the refused requests", Check: s.refusalProblems},
+		{Name: "the missing images", Check: s.emptyStorageProblems, Interval: 5 * time.Second},
 		{Name: "the data directory", Check: s.newDirectoryCheck(), Interval: 5 * time.Second},
 		{Name: "the password file", Check: s.newPasswordCheck(), Interval: 5 * time.Second},
 		{Name: "the issuers", Check: s.issuerProblems, Interval: 30 * time.Second},

@@ -83,6 +83,7 @@ func TestStoppedTokenServerIsAProblem(t *testing.T) {
 	status.AwaitHealthy(t) // Only the clients may be able to reach the realm.
 	undo()
 	status.RequireHealthy(t)
+	require.Contains(t, fmt.Sprint(status.Status(t).Notices), "no anonymous token")
 
 	undo = realm.failWith(dropConnection)
 	status.Rehearse(t, "auth-token-server-failing", func(problem.Problem) { undo() })

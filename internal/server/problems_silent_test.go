@@ -48,6 +48,7 @@ func TestStalledLogIsAProblem(t *testing.T) {
 func TestUnreachableRealmIsAProblem(t *testing.T) {
 	t.Parallel()
 	wrong := "host: http://" + porttest.Address(t) + "\n"
+	proxied := "host: " + newFlakyServer(t, http.NotFoundHandler()).url + "\n"
 	address := porttest.Address(t)
 	right := "host: http://" + address + "\n"
 	rules := fmt.Sprintf(monitoredRules, passwords(t, "alice"))
@@ -65,10 +66,13 @@ func TestUnreachableRealmIsAProblem(t *testing.T) {
 		challenge()
 	}
 	challenge()
+	require.NotContains(t, status.Await(t, "config-host-unreachable").Cause, "last worked")
+
+	restart(wrong, proxied)
 	requireSoon(t, func() bool { return hasCode(status.Status(t).Notices, "config-host-unreachable") }, "no notice")
 	status.RequireHealthy(t) // A health check could have caused the challenge.
 
-	restart(wrong, right)
+	restart(proxied, right)
 	restart(right, wrong)
 	status.Rehearse(t, "config-host-unreachable", func(p problem.Problem) {
 		require.Contains(t, p.Cause, "last worked at "+address)

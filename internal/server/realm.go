@@ -53,7 +53,7 @@ func (r *realm) begun(x *exchange) {
 	// A proxy may rewrite the host, so any request for a token counts too.
 	hasArrived := x.request.Host == r.public.Host || strings.HasSuffix(x.request.URL.Path, access.TokenPath)
 	if hasArrived && r.isReached.CompareAndSwap(false, true) && r.file != "" {
-		_ = os.WriteFile(r.file, []byte(r.public.Host), 0o644) // Without it, the problem is a notice.
+		_ = os.WriteFile(r.file, []byte(r.public.Host), 0o644) // Without it, the next start checks again.
 	}
 }
 
@@ -64,7 +64,7 @@ func (r *realm) ended(x *exchange) {
 }
 
 // problems reports challenges that no client follows. Anybody can cause those, so they are only a
-// notice, unless http.host has changed and the registry cannot connect to it either.
+// notice, unless the registry cannot connect to http.host either.
 func (r *realm) problems(ctx context.Context) ([]problem.Problem, error) {
 	entries := r.challenges.Entries()
 	if r.isReached.Load() || len(entries) == 0 || !entries[0].IsPersistent {
@@ -72,10 +72,13 @@ func (r *realm) problems(ctx context.Context) ([]problem.Problem, error) {
 	}
 	cause := "Clients are sent to " + r.public.Host + " to log in, but none has arrived there" + entries[0].DescribeCount()
 	const remedy = "Make that address lead to this registry, or correct http.host and restart the registry."
-	if r.former == "" || canConnect(ctx, r.public) {
+	if canConnect(ctx, r.public) {
 		return []problem.Problem{hostUnused.New(cause, remedy).AsNotice()}, nil
 	}
-	cause += ". The registry cannot connect to it either. Logins last worked at " + r.former
+	cause += ". The registry cannot connect to it either"
+	if r.former != "" {
+		cause += ". Logins last worked at " + r.former
+	}
 	return []problem.Problem{hostUnused.New(cause, remedy).Dismissible(r.public.Host)}, nil
 }
 

@@ -64,6 +64,7 @@ type Server struct {
 	metrics    *registryMetrics
 	monitor    *monitor
 	failures   *failures
+	refusals   *refusals
 	losses     losses
 	unlinked   unlinked
 	publicHost *publicHost
@@ -105,7 +106,7 @@ func New(ctx context.Context, s *config.Settings, log *slog.Logger) (_ *Server, 
 	}
 	warn(s, log)
 	failures := newFailures()
-	log = failure.Counting(log, failures.logged)
+	log = failure.Counting(log, failures.logged, failures.warned)
 	server := &Server{settings: s, config: s.Config, log: log, version: s.Version, failures: failures, failed: make(chan error, 3)}
 	server.loaded.Store(s)
 	server.publicHost = newPublicHost(s.Config)
@@ -123,6 +124,8 @@ func New(ctx context.Context, s *config.Settings, log *slog.Logger) (_ *Server, 
 	}
 	server.auditGuard = parts.audit.Guard()
 	server.realm = newRealm(s, parts.url)
+	server.refusals = newRefusals(s, parts.logins.areNeeded(s))
+	parts.onExpired = server.refusals.expired
 	checks := health.NewRegistry()
 	if err := server.listen(s, checks); err != nil {
 		return nil, err
@@ -289,7 +292,7 @@ func (s *Server) ShowPushes(out io.Writer) {
 
 // observers returns the observers that are notified of all requests.
 func (s *Server) observers() []observer {
-	list := []observer{&s.requests, s.metrics, s.failures, s.publicHost, s.realm}
+	list := []observer{&s.requests, s.metrics, s.failures, s.refusals, s.publicHost, s.realm}
 	if s.requestLog != nil {
 		list = append(list, s.requestLog)
 	}

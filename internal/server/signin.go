@@ -19,7 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-func newIssuers(list []config.OIDC, unknown access.UnknownKeys, log *slog.Logger) (*oidc.Source, error) {
+func newIssuers(list []config.OIDC, opt oidc.Options) (*oidc.Source, error) {
 	issuers := make([]oidc.Issuer, 0, len(list))
 	for i, o := range list {
 		issuer := oidc.Issuer{
@@ -37,7 +37,7 @@ func newIssuers(list []config.OIDC, unknown access.UnknownKeys, log *slog.Logger
 		}
 		issuers = append(issuers, issuer)
 	}
-	return oidc.New(issuers, oidc.Options{Logger: log, UnknownKey: unknown.OfIssuer}), nil
+	return oidc.New(issuers, opt), nil
 }
 
 // checkKeySet returns an error if entry i of auth.oidc names a file of keys that is unusable.

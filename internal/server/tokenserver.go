@@ -85,8 +85,12 @@ func (t *tokenServer) problems(ctx context.Context, grace time.Duration) (list [
 		return list
 	}
 	t.wasReachable.Store(true)
-	if isJWT := strings.Count(token, ".") == 2; !isJWT || !areLoginsFailing {
+	if !areLoginsFailing {
 		return list
+	}
+	if isJWT := strings.Count(token, ".") == 2; !isJWT {
+		return append(list, tokenServerFailing.New("No client has logged in lately, and the token server cannot be tested, because it issues no anonymous token.",
+			`Test a login with "docker login". If it fails, the access log or the token server's log has the reason.`).AsNotice())
 	}
 	login := &http.Request{URL: new(url.URL), Header: http.Header{"Authorization": {"Bearer " + token}}}
 	if _, err := t.verify(login.WithContext(ctx), nil); err != nil {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"io"
 	"log/slog"
 	"math/rand/v2"
 	"strconv"
@@ -95,7 +96,7 @@ func TestTableIsBounded(t *testing.T) {
 func TestCountingLogger(t *testing.T) {
 	var out bytes.Buffer
 	table := NewTable(limits)
-	log := Counting(slog.New(slog.NewTextHandler(&out, nil)), table)
+	log := Counting(slog.New(slog.NewTextHandler(&out, nil)), table, table)
 	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
 	log.Debug("hidden")
@@ -109,11 +110,27 @@ func TestCountingLogger(t *testing.T) {
 	require.Equal(t, 6, strings.Count(out.String(), "\n"))
 
 	log.With("task", "a").WithGroup("g").Error("the clock is 9s behind", "user", "text from a client")
-	Counting(slog.New(slog.DiscardHandler), table).Error("the clock is 10s behind")
+	Counting(slog.New(slog.DiscardHandler), table, table).Error("the clock is 10s behind")
 	entries := table.Entries()
 	require.Len(t, entries, 1)
 	require.Equal(t, 2, entries[0].Count)
 	require.Equal(t, "the clock is 10s behind", entries[0].Message)
 	Resolve(log, "the clock is 11s behind")
 	require.True(t, table.IsEmpty())
+}
+
+func TestWarningsCountIfTheyReportAFailure(t *testing.T) {
+	errs, warnings := NewTable(limits), NewTable(limits)
+	log := Counting(slog.New(slog.DiscardHandler), errs, warnings)
+	log.Warn("advice", "keys", "text")
+	log.Warn("no failure", "error", nil)
+	log.Warn("canceled", "error", context.Canceled)
+	log.Warn("a request", "path", "/v2/", "error", io.EOF)
+	log.Warn("a client", "remote", "192.0.2.1", "error", io.EOF)
+	log.With("task", "backup").With("target", "a").Warn("has its own problem", "error", io.EOF)
+	require.True(t, warnings.IsEmpty())
+
+	log.With("registry", "a").Warn("cannot fetch", "error", io.EOF)
+	require.Len(t, warnings.Entries(), 1)
+	require.True(t, errs.IsEmpty())
 }

@@ -374,6 +374,9 @@ func (m *Mirror) blob(ctx context.Context, repository string, d digest.Digest) (
 		return have, nil
 	}
 	size, err := m.upstreamSize(ctx, repository, d)
+	if err != nil {
+		m.warnOfMissingLayer(ctx, repository, d, err)
+	}
 	switch {
 	case errors.Is(err, remote.ErrNotFound):
 		return nil, fmt.Errorf("%s: %w %s in the upstream registry", d, images.ErrBlobUnknown, repository)

@@ -7,6 +7,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 )
@@ -114,4 +117,22 @@ func (m *Mirror) testUpstream(ctx context.Context, witnesses []images.ImageRef, 
 		return nil // A proxy hides the base path, and the registry behind it lacks the tags.
 	}
 	return err
+}
+
+// warnOfMissingLayer logs a blob that upstream denies or lacks, although one of its manifests lists
+// the blob. Without that evidence, a broken blob store looks like a client's wrong digest.
+func (m *Mirror) warnOfMissingLayer(ctx context.Context, repository string, d digest.Digest, cause error) {
+	failed, isFailure := errors.AsType[*remote.Error](cause)
+	isDenied := isFailure && failed.IsDenied() && failed.Refusal == ""
+	if !isDenied && !errors.Is(cause, remote.ErrNotFound) {
+		return
+	}
+	parent, err := m.Parent(ctx, m.cache.name(repository), d)
+	if err != nil || parent == "" {
+		return
+	}
+	image, err := m.cache.manifest(ctx, repository, parent)
+	if err == nil && slices.ContainsFunc(blobsOf(image), func(b v1.Descriptor) bool { return b.Digest == d }) {
+		m.opt.Logger.Warn("the upstream registry does not serve a layer of one of its images", "repository", repository, "digest", d, "error", cause)
+	}
 }

@@ -56,8 +56,12 @@ type Options struct {
 	// sufficient. The reason contains no secret, but may say more than the response. Refused may be
 	// nil.
 	Refused func(r *http.Request, reason string)
-	Audit   *Audit
-	Logger  *slog.Logger
+	// Lapsed is called with the owner of credentials that are refused although nobody else can have
+	// sent them: they have worked before, or an issuer has signed them. It is not called for
+	// expired credentials, and may be nil.
+	Lapsed func(r *http.Request, user string)
+	Audit  *Audit
+	Logger *slog.Logger
 }
 
 // Authorizer authenticates requests and applies the rules.
@@ -87,6 +91,9 @@ func New(opt Options) *Authorizer {
 	}
 	if opt.Refused == nil {
 		opt.Refused = func(*http.Request, string) {}
+	}
+	if opt.Lapsed == nil {
+		opt.Lapsed = func(*http.Request, string) {}
 	}
 	a := &Authorizer{opt: opt, tokens: tokens{secret: opt.Secret, opened: newSecretCache[claims]()}, logins: newSecretCache[login]()}
 	a.rules.Store(opt.Rules)
@@ -202,11 +209,17 @@ func (a *Authorizer) login(r *http.Request, user, password string) (Identity, er
 	}
 	ctx := withOrigin(r.Context(), from)
 	at := a.logins.sum(from.address, user, password)
-	if found, known := a.logins.get(at); known && time.Since(found.at) < loginAuditInterval && a.check(ctx, found.id) == nil {
+	found, known := a.logins.get(at)
+	if known && time.Since(found.at) < loginAuditInterval && a.check(ctx, found.id) == nil {
 		a.opt.Authenticated(r, found.id.Name)
 		return found.id, nil
 	}
 	id, err := a.askSources(ctx, user, password)
+	if genuine, ok := errors.AsType[*GenuineRefusal](err); ok {
+		a.opt.Lapsed(r, genuine.User)
+	} else if known && !expired(found.id) && (errors.Is(err, ErrRefused) || errors.As(err, new(throttledError))) {
+		a.opt.Lapsed(r, found.id.Name)
+	}
 	switch {
 	case err == nil:
 		a.opt.Authenticated(r, id.Name)

@@ -83,6 +83,17 @@ func (e *ExplainedRefusal) Error() string {
 // Is reports whether target is ErrRefused.
 func (e *ExplainedRefusal) Is(target error) bool { return target == ErrRefused }
 
+// GenuineRefusal is the refusal of credentials that provably belong to a user.
+type GenuineRefusal struct {
+	User string
+	Err  error // matches ErrRefused
+}
+
+func (e *GenuineRefusal) Error() string { return e.Err.Error() }
+
+// Unwrap returns Err.
+func (e *GenuineRefusal) Unwrap() error { return e.Err }
+
 // Source checks one kind of login. Its methods are safe for concurrent use, and fast for logins
 // that they have checked before.
 type Source interface {

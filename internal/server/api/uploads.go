@@ -102,6 +102,9 @@ func (c *call) upload() error {
 	return c.uploadState(http.StatusNoContent, id, algorithm, u.Size)
 }
 
+// ErrForeignUpload is passed to an ErrorRecorder if this registry has not signed an upload's URL.
+var ErrForeignUpload = errors.New("the upload is from another registry")
+
 // checkUploadID checks that an upload exists, and returns its digest algorithm. An upload exists if
 // the URL has a valid signed token for it, or if data is stored under its ID. For any other upload,
 // the error results in the response BLOB_UPLOAD_UNKNOWN.
@@ -126,8 +129,8 @@ func (c *call) checkUploadID(id string) (digest.Algorithm, error) {
 	if err == nil && u.Size == 0 && u.Started.IsZero() && u.Digest == "" {
 		err = images.ErrUploadUnknown
 		if foreign {
-			err = newProblem(http.StatusNotFound, codeUploadUnknown,
-				"the upload's location is from another registry, or http.secret has changed: start the upload again", c.detail())
+			err = errors.Join(ErrForeignUpload, newProblem(http.StatusNotFound, codeUploadUnknown,
+				"the upload's location is from another registry, or http.secret has changed: start the upload again", c.detail()))
 		}
 	}
 	return algorithm, err

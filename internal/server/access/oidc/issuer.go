@@ -44,15 +44,23 @@ type Issuer struct {
 	Scopes []string
 }
 
+// checkClaims returns a refusal unless a token has the required claims.
+func (i *Issuer) checkClaims(c claims) error {
+	for name, wanted := range i.Claims {
+		if has := c.texts(name); !slices.ContainsFunc(has, func(v string) bool { return slices.Contains(wanted, v) }) {
+			return i.refusal(fmt.Sprintf("claim %s is %q, but must be one of %q", name, has, wanted))
+		}
+	}
+	return nil
+}
+
 // identity returns the user that verified claims identify.
 func (i *Issuer) identity(c claims) (id access.Identity, err error) {
 	refused := func(format string, args ...any) (access.Identity, error) {
 		return access.Identity{}, i.refusal(fmt.Sprintf(format, args...))
 	}
-	for name, wanted := range i.Claims {
-		if has := c.texts(name); !slices.ContainsFunc(has, func(v string) bool { return slices.Contains(wanted, v) }) {
-			return refused("claim %s is %q, but must be one of %q", name, has, wanted)
-		}
+	if err := i.checkClaims(c); err != nil {
+		return id, err
 	}
 	claim := i.userClaim()
 	user := c.texts(claim)

@@ -35,5 +35,5 @@ func (s *Source) Problems(ctx context.Context, grace time.Duration) (list []prob
 				"Correct the issuer's audience and clientsecret in auth.oidc, and restart the registry. If you repair the issuer instead, sign in once."))
 		}
 	}
-	return list
+	return append(list, s.refusalProblems(ctx)...)
 }

@@ -75,6 +75,11 @@ func (s *Source) Finish(ctx context.Context, flow Flow, callback, code, state st
 	if !ok {
 		return id, &unavailableError{i.URL, "its response has no ID token"}
 	}
+	defer func() {
+		if errors.Is(err, access.ErrRefused) {
+			i.examineRefused(ctx, raw)
+		}
+	}()
 	idToken, c, err := i.verify(ctx, raw, keyID)
 	if err != nil {
 		return id, err

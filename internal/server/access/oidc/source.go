@@ -13,6 +13,7 @@ import (
 
 	"github.com/coreos/go-oidc/v3/oidc"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
@@ -34,6 +35,9 @@ type Options struct {
 	// UnknownKey is called with an Issuer.Name when a login is refused because no key of that
 	// issuer has signed the token. Anybody can forge such a token.
 	UnknownKey func(issuer string)
+	// Refusals counts the tokens that each issuer has refused since it last accepted one, for
+	// Source.Problems. By default they are not reported.
+	Refusals *failure.Table
 	// Now is the wall clock; default time.Now.
 	Now func() time.Time
 }
@@ -50,7 +54,8 @@ type Source struct {
 type issuer struct {
 	Issuer
 	provider provider
-	warned   atomic.Int64 // the time of the last warning, in minutes since 1970
+	refusals *failure.Table // Options.Refusals
+	warned   atomic.Int64   // the time of the last warning, in minutes since 1970
 	// isSecretRefused is true if the issuer has refused ClientSecret in the last sign-in.
 	isSecretRefused atomic.Bool
 }
@@ -67,10 +72,13 @@ func New(issuers []Issuer, opt Options) *Source {
 	if opt.UnknownKey == nil {
 		opt.UnknownKey = func(string) {}
 	}
+	if opt.Refusals == nil {
+		opt.Refusals = failure.NewTable(failure.Limits{})
+	}
 	ctx, cancel := context.WithCancel(context.Background())
 	s := &Source{opt: opt, cancel: cancel}
 	for _, i := range issuers {
-		s.issuers = append(s.issuers, &issuer{Issuer: i, provider: provider{
+		s.issuers = append(s.issuers, &issuer{Issuer: i, refusals: opt.Refusals, provider: provider{
 			url: i.URL, jwks: i.JWKS, client: newClient(i.CAs, opt.Dial), now: opt.Now, log: opt.Logger.With("issuer", i.Name), ctx: ctx, requests: &s.requests,
 			cache: func() Cache { return s.cache },
 		}})
@@ -117,8 +125,8 @@ func (s *Source) Login(ctx context.Context, _, password string) (access.Identity
 			err = ierr
 		}
 	}
-	if unknown, ok := errors.AsType[*unknownKeyError](err); ok {
-		s.opt.UnknownKey(unknown.issuer)
+	if errors.Is(err, access.ErrRefused) {
+		err = s.recordRefusal(ctx, url, password, err)
 	}
 	return access.Identity{}, err
 }
@@ -135,6 +143,7 @@ func (i *issuer) identify(token *oidc.IDToken, c claims) (access.Identity, error
 	id, err := i.identity(c)
 	if err == nil {
 		id.Expires = token.Expiry.Add(leeway)
+		i.refusals.Succeed(i.Name, 0)
 	}
 	// Warn about ignored groups, unless the groups claim is simply absent. Many issuers omit that
 	// claim for a user without groups.

@@ -1,0 +1,244 @@
+package server_test
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidctest"
+)
+
+// endByTime lets the failures of a registry end at once, as if their quiet period had passed.
+func (r *running) endByTime() { server.WithFailureLimits(failure.Limits{})(r.Server) }
+
+func TestRefusalOfWhatWorkedIsAProblem(t *testing.T) {
+	t.Parallel()
+	users := passwords(t, "alice", "bob")
+	rules := fmt.Sprintf(monitoredRules, users) + `    - {name: public, repositories: ["**"], pull: [anonymous]}`
+	file := configFile{http: "addr: " + porttest.Address(t), elliptics: "embedded: " + t.TempDir(), more: rules}.write(t)
+	r := runFile(t, file, afterFailures(1))
+	status := r.statusForRobot(t)
+	send := func(user, method, path string, want int) {
+		t.Helper()
+		resp, b := as(t, user, method, r.url+"/v2/private-name/"+path, nil)
+		require.Equal(t, want, resp.StatusCode, "%s", b)
+	}
+	rehearse := func(cause string, remedy func()) {
+		t.Helper()
+		status.Rehearse(t, "requests-refused", func(p problem.Problem) {
+			require.Contains(t, p.Cause, cause)
+			require.NotContains(t, p.Cause, "private-name")
+			remedy()
+		})
+	}
+	reload := func(old, replacement string) {
+		editFile(t, file, old, replacement)
+		require.NoError(t, r.Reload())
+	}
+	pushImage(t, r.url, "alice", "private-name", "1")
+	send("alice", "POST", "blobs/uploads/", http.StatusAccepted)
+	send("", "GET", "manifests/1", http.StatusOK)
+
+	// Strangers, wrong passwords, and rights that never existed do not count.
+	reload("pull: [anonymous]", "pull: [bob]")
+	send("", "GET", "manifests/1", http.StatusUnauthorized)
+	send("bob", "POST", "blobs/uploads/", http.StatusForbidden)
+	send("alice", "GET", "manifests/2", http.StatusNotFound)
+	guess, err := http.NewRequestWithContext(t.Context(), "GET", r.url+"/v2/token", nil)
+	require.NoError(t, err)
+	guess.SetBasicAuth("alice", "a guess")
+	resp, _ := do(t, guess)
+	require.Equal(t, http.StatusUnauthorized, resp.StatusCode)
+	status.RequireHealthy(t)
+
+	reload("push: [alice]", "push: [alcie]")
+	send("alice", "POST", "blobs/uploads/", http.StatusForbidden)
+	rehearse("by alice (status 403)", func() {
+		reload("push: [alcie]", "push: [alice]")
+		send("alice", "POST", "blobs/uploads/", http.StatusAccepted)
+	})
+
+	require.NoError(t, os.Rename(passwords(t, "bob"), users))
+	send("alice", "GET", "manifests/1", http.StatusUnauthorized)
+	rehearse("used to work: alice", func() {
+		require.NoError(t, os.Rename(passwords(t, "alice", "bob"), users))
+		send("alice", "GET", "manifests/1", http.StatusOK)
+	})
+
+	restart := func(old, replacement string) {
+		r.end(t)()
+		editFile(t, file, old, replacement)
+		r = runFile(t, file, afterFailures(1))
+	}
+	const readOnly = "readonly: {enabled: true}, uploadpurging:"
+	restart("uploadpurging:", readOnly)
+	send("alice", "POST", "blobs/uploads/", http.StatusMethodNotAllowed)
+	rehearse("by alice (status 405)", func() { restart(readOnly, "uploadpurging:") })
+
+	const namespace = "namespace: other\n    embedded:"
+	restart("embedded:", namespace)
+	original := status
+	status = r.statusForRobot(t)
+	pushImage(t, r.url, "alice", "private-name", "2")
+	send("alice", "GET", "manifests/1", http.StatusNotFound)
+	require.Contains(t, status.Await(t, "requests-refused").Cause, "status 404")
+	restart(namespace, "embedded:")
+	send("alice", "GET", "manifests/1", http.StatusOK)
+	original.RequireHealthy(t)
+}
+
+func TestWrongNamespaceOnGroupsIsAProblem(t *testing.T) {
+	t.Parallel()
+	file := configFile{http: "addr: " + porttest.Address(t), elliptics: onCluster(ellipticstest.Start(t, 1)) + "namespace: right"}.write(t)
+	r := runFile(t, file, afterFailures(1))
+	restart := func(old, replacement string) {
+		r.end(t)()
+		editFile(t, file, old, replacement)
+		r = runFile(t, file, afterFailures(1))
+		request(t, "GET", r.url+"/v2/app/manifests/1", nil)
+		request(t, "GET", r.url+"/v2/app/manifests/typo", nil)
+	}
+	pushImage(t, r.url, "", "app", "1")
+	restart("namespace: right", "namespace: wrong")
+	r.status().Rehearse(t, "storage-empty", func(problem.Problem) { restart("namespace: wrong", "namespace: right") })
+}
+
+func TestUploadOfAnotherRegistryIsAFailure(t *testing.T) {
+	t.Parallel()
+	groups := onCluster(ellipticstest.Start(t, 1))
+	first := run(t, configFile{http: "secret: the-secret-of-the-first-registry", elliptics: groups}.load(t))
+	second := run(t, configFile{elliptics: groups}.load(t), afterFailures(1))
+	resp, _ := request(t, "POST", first.url+"/v2/app/blobs/uploads/", nil)
+	resp, _ = request(t, "PATCH", strings.Replace(resp.Header.Get("Location"), first.url, second.url, 1), []byte("data"))
+	require.Equal(t, http.StatusNotFound, resp.StatusCode)
+	require.Contains(t, second.status().Await(t, "requests-failing").Cause, "another http.secret")
+}
+
+func TestIssuerWhoseTokensAreAllRefusedIsAProblem(t *testing.T) {
+	t.Parallel()
+	issuer := oidctest.Start(t, "")
+	ca, keys := filepath.Join(t.TempDir(), "ca.pem"), filepath.Join(t.TempDir(), "jwks")
+	require.NoError(t, os.WriteFile(ca, issuer.PEM, 0o600))
+	outdated, _, _ := newCertificate(t, t.TempDir(), "outdated")
+	writeKeySet(t, keys, outdated)
+	jwks := fmt.Sprintf("jwks: %q, ", keys)
+	more := fmt.Sprintf("auth: {oidc: [{name: ci, issuer: %q, %saudience: registry, ca: %q, claims: {owner: acme}}]}\n", issuer.URL, jwks, ca) + monitorRule
+	file := configFile{http: "addr: " + porttest.Address(t), elliptics: "embedded: " + t.TempDir(), more: more}.write(t)
+	r := runFile(t, file, afterFailures(1))
+	status := r.statusForRobot(t)
+	job := oidctest.Claims{"iss": issuer.URL, "aud": "registry", "sub": "job", "owner": "acme", "exp": time.Now().Add(time.Hour).Unix()}
+	logIn := func(token string, want int) {
+		t.Helper()
+		resp, b := request(t, "GET", r.url+"/v2/token", nil, loginWith(token)...)
+		require.Equal(t, want, resp.StatusCode, "%s", b)
+	}
+	logIn(issuer.Token(job), http.StatusUnauthorized)
+	status.Rehearse(t, "auth-issuer-tokens-refused", func(p problem.Problem) {
+		require.Contains(t, p.Cause, "jwks")
+		r.end(t)()
+		editFile(t, file, jwks, "")
+		r = runFile(t, file, afterFailures(1))
+	})
+
+	// Forged and expired tokens do not count, and neither do those of strangers.
+	logIn(oidctest.Sign(t, outdated, forgedText, "ES256", job), http.StatusUnauthorized)
+	logIn(issuer.Token(job.With(oidctest.Claims{"exp": 1})), http.StatusUnauthorized)
+	renamed := job.With(oidctest.Claims{"owner": "other"})
+	logIn(issuer.Token(renamed), http.StatusUnauthorized)
+	status.RequireHealthy(t)
+
+	logIn(issuer.Token(job.With(oidctest.Claims{"aud": "other"})), http.StatusUnauthorized)
+	status.Rehearse(t, "auth-issuer-tokens-refused", func(problem.Problem) { logIn(issuer.Token(job), http.StatusOK) })
+
+	logIn(issuer.Token(renamed), http.StatusUnauthorized)
+	status.Rehearse(t, "requests-refused", func(p problem.Problem) {
+		require.Contains(t, p.Cause, "ci:job")
+		logIn(issuer.Token(job), http.StatusOK)
+	})
+}
+
+func TestExpiredTokenCAIsAProblem(t *testing.T) {
+	t.Parallel()
+	ca := filepath.Join(t.TempDir(), "ca.pem")
+	writeAuthority(t, ca, issueChanged(t, nil, "ca.test", expire))
+	realm := newFlakyServer(t, respondWith(http.StatusUnauthorized))
+	more := fmt.Sprintf("auth: {token: {realm: %q, service: s, issuer: i, rootcertbundle: %q}}\n", realm.url, ca) + monitorRule
+	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: more}.load(t), server.WithoutGracePeriods)
+	status := r.statusForRobot(t)
+	status.RequireHealthy(t) // Tokens without a certificate chain would still work.
+	request(t, "GET", r.url+"/v2/", nil, "Authorization", "Bearer refused")
+	require.Contains(t, status.Await(t, "certificate-invalid").Cause, "auth.token.rootcertbundle")
+}
+
+func TestLostEventsAreAProblem(t *testing.T) {
+	t.Parallel()
+	receiver := newFlakyServer(t, respondWith(http.StatusBadRequest))
+	more := fmt.Sprintf("notifications: {endpoints: [{name: deploy, url: %q}]}", receiver.url)
+	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: more}.load(t), afterFailures(1))
+	pushImage(t, r.url, "", "private-name", "1")
+	cause := r.status().Await(t, "errors-logged").Cause
+	require.Contains(t, cause, "dropped an event")
+	require.NotContains(t, cause, "private-name")
+}
+
+// pushLayer pushes an image with a new blob, and returns the digest of that blob.
+func pushLayer(t *testing.T, url, user, repository, tag string) string {
+	t.Helper()
+	blob := fmt.Appendf(nil, `{"tag": %q}`, tag)
+	resp, b := as(t, user, "POST", url+"/v2/"+repository+"/blobs/uploads/?digest="+digestOf(blob), blob)
+	require.Equal(t, http.StatusCreated, resp.StatusCode, "%s", b)
+	resp, b = as(t, user, "PUT", url+"/v2/"+repository+"/manifests/"+tag, smallManifest(blob, 0), "Content-Type", "application/vnd.oci.image.manifest.v1+json")
+	require.Equal(t, http.StatusCreated, resp.StatusCode, "%s", b)
+	return digestOf(blob)
+}
+
+// withoutBlobs serves a registry whose blob store responds with the given status.
+func withoutBlobs(t *testing.T, r *running, status int) http.HandlerFunc {
+	target, err := url.Parse(r.url)
+	require.NoError(t, err)
+	registry := httputil.NewSingleHostReverseProxy(target)
+	return func(w http.ResponseWriter, r *http.Request) {
+		if strings.Contains(r.URL.Path, "/blobs/") {
+			w.WriteHeader(status)
+		} else {
+			registry.ServeHTTP(w, r)
+		}
+	}
+}
+
+func TestBrokenBlobStoreOfAnUpstreamIsAProblem(t *testing.T) {
+	t.Parallel()
+	source := run(t, configFile{elliptics: "embedded: " + t.TempDir()}.load(t))
+	layer := pushLayer(t, source.url, "", "private-name", "1")
+	for _, refusal := range []int{http.StatusForbidden, http.StatusNotFound} {
+		upstream := newFlakyServer(t, withoutBlobs(t, source, refusal))
+		more := fmt.Sprintf("mirror: {registries: [{name: hub.test, url: %q}]}", upstream.url)
+		r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: more}.load(t), afterFailures(1))
+		get := func(path string, want int) {
+			resp, b := request(t, "GET", r.url+"/v2/hub.test/private-name/"+path, nil)
+			require.Equal(t, want, resp.StatusCode, "%s", b)
+		}
+		get("blobs/"+digestOf([]byte("garbage")), refusal)
+		r.status().RequireHealthy(t)
+		get("manifests/1", http.StatusOK)
+		get("blobs/"+layer, refusal)
+		r.status().Rehearse(t, "errors-logged", func(p problem.Problem) {
+			require.Contains(t, p.Cause, "does not serve a layer")
+			require.NotContains(t, p.Cause, "private-name")
+			r.endByTime()
+		})
+	}
+}
