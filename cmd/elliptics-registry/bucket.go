@@ -285,9 +285,9 @@ conflict after a data directory was copied or rolled back, and makes a supersede
 or a drill writable. Every other registry on the bucket becomes read-only. The last
 snapshots that those registries wrote stay until "bucket drop" deletes them.
 
-The command lists the tags, revocations, purges, blocks, and findings that only those
-snapshots have. They remain a problem until you import, apply, or drop them. If this registry
-was started on an older disk, the command applies all but the tags by itself.`,
+The command lists the tags, revocations, purges, blocks, withdrawals, and findings that only
+those snapshots have. They remain a problem until you import, apply, or drop them. If this
+registry was started on an older disk, the command applies all but the tags by itself.`,
 		Args: cobra.NoArgs,
 	}, func(t *bucketTool, _ []string) error {
 		b, err := t.backup()
@@ -309,7 +309,7 @@ was started on an older disk, the command applies all but the tags by itself.`,
 		return t.finishSync(t.sync(defaultSyncTimeout))
 	})
 	cmd.Flags().BoolVar(&takeOver, "take-over", false, "also claim the bucket of an unrelated registry, or one that lacks the evicted layers, which are then lost")
-	cmd.Flags().BoolVar(&apply, "apply", false, "also apply the revocations, purges, blocks, and findings of other registries' branches; a purge cannot be undone")
+	cmd.Flags().BoolVar(&apply, "apply", false, "also apply the revocations, purges, blocks, withdrawals, and findings of other registries' branches; a purge cannot be undone")
 	return cmd
 }
 

@@ -88,5 +88,9 @@ func describeViolation(v pullrules.Violation) string {
 	if !v.From.IsZero() {
 		from = " from " + v.From.Format(time.DateOnly)
 	}
-	return fmt.Sprintf("The pull rule %q %s this image%s: %s.", v.Rule, violationVerbs[v.Status], from, cli.Printable(v.Reason))
+	text := fmt.Sprintf("The pull rule %q %s this image%s: %s.", v.Rule, violationVerbs[v.Status], from, cli.Printable(v.Reason))
+	if v.HasApprovers {
+		text += ` The rule's approvers can run "exception add".`
+	}
+	return text
 }

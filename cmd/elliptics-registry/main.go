@@ -81,7 +81,7 @@ To try it: elliptics-registry serve`,
 	acceptOldFlags(collect)
 	addGroup(root, "Run", initCommand(), serveCommand(), statusCommand(), dismissCommand(), healthCommand(), clusterCommand())
 	addGroup(root, "Manage images", lsCommand(), rmCommand(), historyCommand(), undeleteCommand(), repositoryCommand(), purgeCommand(), runningCommand(), mirrorCommand(), followCommand())
-	addGroup(root, "Search and scan", searchCommand(), scanCommand())
+	addGroup(root, "Search and scan", searchCommand(), scanCommand(), exceptionCommand())
 	addGroup(root, "Maintain the storage", duCommand(), collect, fsckCommand(), scrubCommand())
 	addGroup(root, "Back up and migrate", bucketCommand(), restoreCommand(), exportCommand(), importCommand(), importV1Command(), convertConfigCommand())
 	addGroup(root, "Configuration and access", checkConfigCommand(), checkAccessCommand(), schemaCommand(), userCommand(), tokenCommand(), renewCertificateCommand())

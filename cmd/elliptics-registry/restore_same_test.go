@@ -30,6 +30,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
@@ -54,7 +55,7 @@ policy:
   access: [{name: all, repositories: ["**"], push: [anna], delete: [anna], scan: [anna], pull: [anonymous]}, {name: admin, admin: [anna]}]
   immutable: [{name: releases, repositories: ["prod/**"], tags: ["v*"]}]
   quotas: [{name: all, repositories: ["**"], bytes: 1GiB, tags: 1000}]
-  pull: [{name: production, repositories: ["**"], severity: critical, grace: 20d, mode: enforce}]
+  pull: [{name: production, repositories: ["**"], severity: critical, grace: 20d, mode: enforce, approvers: [anna]}]
   retention:
     - {name: newest, repositories: ["ci/**"], tags: ["*"], newest: 2, untagged: 15d}
     - {name: used, repositories: ["prod/**"], tags: ["*"], pushed: 12d, pulled: 20d, untagged: 25d}
@@ -84,6 +85,7 @@ func TestRestoredRegistryIsTheSame(t *testing.T) {
 			}
 			want := original.answers(questions)
 			require.Contains(t, want["/ui/waiting"], "docker.io/library/debian")
+			require.Contains(t, want["/ui/exceptions"], "reason ")
 			requireKnownKinds(t, original)
 			original.stop()
 
@@ -164,6 +166,7 @@ func writeRandomHistory(t *testing.T, site *bucketSite, seed int) (questions []s
 			h.step(pickFrom(h.rand, sameRepositories), step > steps/3)
 			if step%20 == 0 {
 				h.reportRunning(rand.New(rand.NewPCG(uint64(seed), uint64(step))))
+				h.changeExceptions(rand.New(rand.NewPCG(uint64(step), uint64(seed))))
 			}
 		}
 		h.issued = nil
@@ -274,6 +277,25 @@ func (h *randomHistory) reportRunning(r *rand.Rand) {
 	require.NoError(h.t, running.Replace(h.t.Context(), h.store, report))
 }
 
+// changeExceptions approves an exception for a vulnerability and one for an image, and withdraws
+// one of the two. Only the exceptions that last three months outlive the history.
+func (h *randomHistory) changeExceptions(r *rand.Rand) {
+	repository := pickFrom(r, sameRepositories)
+	targets := []string{fmt.Sprint("CVE-2026-", 1000+h.serial/30)}
+	if pushed := h.pushed[repository]; len(pushed) > 0 {
+		targets = append(targets, string(pickFrom(r, pushed).Digest))
+	}
+	var approved []exceptions.Exception
+	for _, target := range targets {
+		e := exceptions.Exception{Rule: "production", Repository: repository, Target: target, Reason: fmt.Sprint("reason ", h.serial), By: "anna"}
+		e, err := exceptions.Approve(h.t.Context(), h.store, e, pickFrom(r, []time.Duration{time.Hour, exceptions.MaxLifetime, exceptions.MaxLifetime}))
+		require.NoError(h.t, err)
+		approved = append(approved, e)
+	}
+	e := pickFrom(r, approved)
+	require.NoError(h.t, exceptions.Withdraw(h.t.Context(), h.store, e.ID, e.Until))
+}
+
 // moveUpstreamTag records that the mirror has seen a delayed upstream tag point to a new digest.
 func (h *randomHistory) moveUpstreamTag(tag string) {
 	h.serial++
@@ -308,7 +330,7 @@ func (h *randomHistory) questions() []string {
 	questions := map[string]bool{
 		"/ui/": true, "/ui/space": true, "/ui/refusals": true, "/ui/scans": true, "/ui/running": true, "/ui/search?q=CVE-2026-1005": true,
 		"garbage-collect --dry-run": true, "du --json": true, "token list --json": true, "mirror blocked --json": true,
-		"mirror waiting --json": true, "/ui/waiting": true,
+		"mirror waiting --json": true, "/ui/waiting": true, "/ui/exceptions": true,
 	}
 	for _, repository := range sameRepositories {
 		questions["/ui/repository/"+repository] = true

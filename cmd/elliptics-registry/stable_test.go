@@ -27,6 +27,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/restore"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
@@ -91,6 +92,9 @@ var jsonDocuments = map[string]struct {
 	"check-access":                   {"check-access anna shop/app", permission{}},
 	"check-config":                   {"", plan.Plan{}}, // TestPlan runs it
 	"du":                             {"du", spaceReport{}},
+	"exception add":                  {"", exceptions.Exception{}}, // TestExceptionCommands runs these three
+	"exception list":                 {"", exceptions.ExceptionList{}},
+	"exception withdraw":             {"", exceptions.Exception{}},
 	"fsck":                           {"fsck", fsck.Report{}},
 	"garbage-collect":                {"garbage-collect", collectReport{}},
 	"health":                         {"health", server.Condition{}},

@@ -12,6 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
@@ -39,13 +40,23 @@ func (w *world) isSigned(m *modelImage) bool {
 	return m.signature != "" && (m.signer == 0 || !w.policy.distrustsSecondKey)
 }
 
-func (w *world) isUnchecked(m *modelImage) bool {
-	return w.policy.reportOnly || w.policy.excepted == m.Digest
+// tolerates reports whether an approved exception applies at a site. No other site has those of the
+// main site.
+func (w *world) tolerates(s *worldSite, target string) bool {
+	return s == w.hq && !w.policy.hasNoApprovers && slices.ContainsFunc(w.approved, func(e exceptions.Exception) bool { return e.Target == target })
+}
+
+func (w *world) isUnchecked(s *worldSite, m *modelImage) bool {
+	return w.policy.reportOnly || w.policy.excepted == m.Digest || w.tolerates(s, string(m.Digest))
+}
+
+func (w *world) isVulnerable(s *worldSite, m *modelImage) bool {
+	return m.vulnerable && !w.tolerates(s, worldVulnerability)
 }
 
 // accepts reports whether, according to the model, the main site's pull rule allows an image.
 func (w *world) accepts(m *modelImage) bool {
-	return w.isUnchecked(m) || w.isSigned(m) && m.scanned && !m.vulnerable
+	return w.isUnchecked(w.hq, m) || w.isSigned(m) && m.scanned && !w.isVulnerable(w.hq, m)
 }
 
 // awaitFollower waits until the follower has seen the main site's current state. If the follower
@@ -80,10 +91,10 @@ func (w *world) checkRefusals(s *worldSite) {
 			switch {
 			case status != http.StatusOK:
 				require.False(w.t, s == w.hq && w.accepts(m), "%s refuses the good image %s: %s", s.name, m.tag, body)
-			case w.isUnchecked(m) || reference == m.tag && digest.FromBytes(body) != m.Digest: // A promoted follower can have an older image.
+			case w.isUnchecked(s, m) || reference == m.tag && digest.FromBytes(body) != m.Digest: // A promoted follower can have an older image.
 			case !w.isSigned(m):
 				require.True(w.t, s == w.follower && w.promoted, "%s serves the unsigned image %s, although it is in sync", s.name, m.tag)
-			case m.vulnerable || s == w.hq && !m.scanned:
+			case w.isVulnerable(s, m) || s == w.hq && !m.scanned:
 				require.True(w.t, reportsUnscanned, "%s serves the refused image %s without a reported problem", s.name, m.tag)
 			}
 		}
@@ -132,7 +143,7 @@ func (w *world) checkAgreement(s *worldSite, m *modelImage) {
 		if user != "node" {
 			continue
 		}
-		if served && m.vulnerable && !w.isUnchecked(m) {
+		if served && w.isVulnerable(s, m) && !w.isUnchecked(s, m) {
 			require.NotEmpty(w.t, said[policy.Pull].Unscanned, "%s: check-access accepts %s without a warning", s.name, m.tag)
 		}
 		page := decodeAs[struct{ Violations []pullrules.Violation }](w.t, s.get(user, "/ui/image/prod/app:"+m.tag))

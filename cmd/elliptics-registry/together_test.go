@@ -21,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 )
@@ -31,9 +32,9 @@ var (
 	togetherPlanted = flag.Bool("together.planted", false, "check that TestFeaturesTogether finds planted bugs")
 )
 
-// TestFeaturesTogether runs random histories on a registry with access rules, pull rules, scans,
-// retention, quotas, and a bucket with eviction, together with its follower and a cache. After each
-// step, it checks the properties in together_checks_test.go.
+// TestFeaturesTogether runs random histories on a registry with access rules, pull rules and their
+// exceptions, scans, retention, quotas, and a bucket with eviction, together with its follower and
+// a cache. After each step, it checks the properties in together_checks_test.go.
 func TestFeaturesTogether(t *testing.T) {
 	t.Parallel()
 	for i := range uint64(*togetherSeeds) {
@@ -124,6 +125,9 @@ var worldSteps = []worldStep{
 	{"collect all garbage", 1, (*world).collectNow},
 	{"push under a quota", 3, (*world).pushUnderQuota},
 	{"reload", 4, (*world).changePolicy},
+	{"approve an exception for an image", 2, func(w *world) { w.with(func(m *modelImage) bool { return !w.accepts(m) }, w.approveImage) }},
+	{"approve an exception for the vulnerability", 1, func(w *world) { w.approve(worldVulnerability) }},
+	{"withdraw an exception", 2, (*world).withdraw},
 	{"restore from the bucket", 1, (*world).restore},
 	{"promote the follower, or fail back", 2, (*world).switchFollower},
 	{"import into a new registry", 1, (*world).importCopy},
@@ -205,7 +209,7 @@ func (w *world) revoke(m *modelImage) {
 func (w *world) scan(s *worldSite, m *modelImage) {
 	findings := ""
 	if m.vulnerable {
-		findings = `{"id": "CVE-2019-10744", "severity": "critical", "package": "lodash", "version": "4.17.4", "fix": "4.17.12"}`
+		findings = `{"id": "` + worldVulnerability + `", "severity": "critical", "package": "lodash", "version": "4.17.4", "fix": "4.17.12"}`
 	}
 	report := `{"report": {"scanner": "test", "packages": [{"name": "lodash", "version": "4.17.4"}], "findings": [` + findings + `]}}`
 	status, body := s.do("scanner", "POST", "/ui/scans/prod/app@"+string(m.platform), "application/json", []byte(report))
@@ -286,6 +290,7 @@ func (w *world) pushUnderQuota() {
 // changePolicy reloads both sites with new rules.
 func (w *world) changePolicy() {
 	w.policy = worldPolicy{reportOnly: w.chance(5), distrustsSecondKey: w.chance(3), admitsGuest: w.chance(2), robotIsAdmin: w.chance(2)}
+	w.policy.hasNoApprovers = w.chance(4)
 	if w.chance(3) {
 		w.with(func(m *modelImage) bool { return !w.accepts(m) }, func(m *modelImage) { w.policy.excepted = m.Digest })
 	}
@@ -293,6 +298,23 @@ func (w *world) changePolicy() {
 	for _, s := range []*worldSite{w.hq, w.follower} {
 		w.configure(s)
 		require.NoError(w.t, s.server.Reload())
+	}
+}
+
+func (w *world) approveImage(m *modelImage) { w.approve(string(m.Digest)) }
+
+// approve adds an exception at the main site, if its rule has approvers.
+func (w *world) approve(target string) {
+	if !w.policy.hasNoApprovers {
+		w.approved = append(w.approved, exceptions.Exception{ID: w.hq.approve(target), Target: target})
+	}
+}
+
+// withdraw ends the oldest exception.
+func (w *world) withdraw() {
+	if len(w.approved) > 0 {
+		w.hq.withdraw(w.approved[0].ID)
+		w.approved = w.approved[1:]
 	}
 }
 

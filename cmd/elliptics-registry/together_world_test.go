@@ -20,6 +20,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
@@ -30,6 +31,8 @@ const (
 	worldPassword = "s3cr3t"
 	keptNightlies = 2
 	tagQuota      = 2
+
+	worldVulnerability = "CVE-2019-10744"
 )
 
 // world holds the registries of TestFeaturesTogether, and a model of their state.
@@ -42,8 +45,9 @@ type world struct {
 	managersToken       string
 
 	policy    worldPolicy
-	images    []*modelImage // in the order of their pushes
-	touched   *modelImage   // the image that a step has most recently acted on
+	images    []*modelImage          // in the order of their pushes
+	touched   *modelImage            // the image that a step has most recently acted on
+	approved  []exceptions.Exception // the main site's exceptions that were not withdrawn
 	serial    uint64
 	quotaTags int
 	promoted  bool
@@ -51,8 +55,8 @@ type world struct {
 
 // worldPolicy holds the settings that a reload changes.
 type worldPolicy struct {
-	reportOnly, distrustsSecondKey, admitsGuest, robotIsAdmin bool
-	excepted                                                  digest.Digest
+	reportOnly, distrustsSecondKey, admitsGuest, robotIsAdmin, hasNoApprovers bool
+	excepted                                                                  digest.Digest
 }
 
 // worldSite is a registry that keeps its address when it restarts.
@@ -121,11 +125,12 @@ policy:
     - {name: operators, admin: [root%s]}
   robots: [{name: shop, robots: ["shop/*"], managers: [lead]}]
   pull:
-    - {name: production, repositories: ["prod/**"], signers: [first%s], severity: critical, grace: 0d, mode: %s, exempt: [ci, root], exceptions: [%s]}
+    - {name: production, repositories: ["prod/**"], signers: [first%s], severity: critical, grace: 0d, mode: %s, exempt: [ci, root], exceptions: [%s]%s}
   immutable: [{name: releases, repositories: ["prod/**"], tags: ["v*"]}]
   quotas: [{name: dev, repositories: ["dev/*"], tags: %d}, {name: prod, prefix: prod, bytes: 1GiB}]`,
 		s.address, s.dir, w.users, w.signers[0].KeyFile, w.signers[1].KeyFile, ifSet(p.admitsGuest, ", guest"), ifSet(p.robotIsAdmin, `, "robot:shop/ci"`),
-		ifSet(!p.distrustsSecondKey, ", second"), cmp.Or(ifSet(p.reportOnly, "report"), "enforce"), ifSet(p.excepted != "", exception), tagQuota)
+		ifSet(!p.distrustsSecondKey, ", second"), cmp.Or(ifSet(p.reportOnly, "report"), "enforce"), ifSet(p.excepted != "", exception),
+		ifSet(!p.hasNoApprovers, ", approvers: [lead]"), tagQuota)
 	require.NoError(w.t, os.WriteFile(filepath.Join(s.dir, "registry.yml"), []byte(text+s.sections+"\n"), 0o600))
 }
 

@@ -182,6 +182,7 @@ policy:
   #    requirescan: true  # also refuse unscanned images from before the first scan; default: false
   #    mode: report       # or enforce
   #    exempt: ["robot:prod-signer"]
+  #    approvers: [alice] # may add exceptions without a reload; default: nobody
   #    exceptions: [{id: CVE-2026-1234, repositories: [prod/shop], until: 2027-02-01, reason: unreachable}]
   immutable: []           # tags that cannot change once they are set:
   #- name: releases

@@ -35,14 +35,15 @@ type Difference struct {
 	// Tags are the tags that this registry lacks, or that point to an outdated image here. They
 	// include the lacking images that none of these tags leads to, as REPOSITORY@DIGEST.
 	Tags Sample `json:"tags"`
-	// Decisions are the revocations, purges, blocks, and findings that this registry lacks.
+	// Decisions are the revocations, purges, blocks, withdrawals, and findings that this registry
+	// lacks.
 	Decisions Sample `json:"decisions"`
 	// OwnTags are the tags that this registry has set since it was last backed up. They are listed
 	// only if the registry can no longer back them up.
 	OwnTags Sample `json:"own_tags"`
-	// Repeat holds the commands that repeat this registry's revocations, purges, and blocks, which
-	// a recovery from the branch would undo. Like OwnTags, it is listed only if the registry can no
-	// longer back them up.
+	// Repeat holds the commands that repeat this registry's revocations, purges, blocks, and
+	// withdrawals, which a recovery from the branch would undo. Like OwnTags, it is listed only if
+	// the registry can no longer back them up.
 	Repeat Sample `json:"repeat"`
 	// Error is the reason why the branch cannot be compared.
 	Error string `json:"error,omitempty"`
@@ -106,7 +107,7 @@ func (d Difference) quoteRepeat() string {
 func (d Difference) Remedy(url string) string {
 	var steps []string
 	if d.Decisions.Count > 0 {
-		steps = append(steps, `to apply its revocations, purges, blocks, and findings, run "bucket claim --apply"`)
+		steps = append(steps, `to apply its revocations, purges, blocks, withdrawals, and findings, run "bucket claim --apply"`)
 	}
 	if d.Tags.Count > 0 {
 		// --overwrite is no safe default, because it also resets the tags that are newer here.
@@ -182,14 +183,14 @@ func (b *Backup) ownVersion(ctx context.Context) (string, error) {
 }
 
 // readRival fills c with all tags of its rival, and with the lacking manifests and decisions. It
-// calls see concurrently for the lines that it reads, which include the tokens.
+// calls see concurrently for the lines that it reads, which include the tokens and exceptions.
 func (b *Backup) readRival(ctx context.Context, c *comparison, see func(*layout.Line)) error {
 	snapshot, err := b.bucket.ReadSnapshot(ctx, c.rival)
 	if err != nil {
 		return err
 	}
 	parts := slices.DeleteFunc(snapshot.Parts, func(p layout.Part) bool {
-		return p.Kind != "" && p.Kind != kinds.Tokens.Name && !kinds.HoldsDecisions(p.Kind)
+		return p.Kind != "" && p.Kind != kinds.Tokens.Name && p.Kind != kinds.Exceptions.Name && !kinds.HoldsDecisions(p.Kind)
 	})
 	var mu sync.Mutex
 	return b.bucket.Each(ctx, len(parts), func(ctx context.Context, i int) error {
@@ -395,7 +396,7 @@ func (p *publisher) compareRivals(ctx context.Context) {
 			continue
 		}
 		// After a failure, the next round tries again.
-		if changed, _ := p.withholdTokens(ctx, s, c); changed {
+		if changed, _ := p.withhold(ctx, s, c); changed {
 			_ = p.save(ctx)
 		}
 	}

@@ -135,7 +135,7 @@ func (b *Backup) CheckBehind(ctx context.Context, timeout time.Duration) error {
 			s.SupersededBy = s.Successor(h)
 			b.opt.Logger.Warn(errBehind.Error(), "difference", c.difference(s, maxSample).String())
 			// Save the result at once, so that a later failure cannot discard it.
-			_, err := b.withholdTokens(ctx, s, c)
+			_, err := b.withhold(ctx, s, c)
 			if err := errors.Join(err, saved.Save(ctx)); err != nil {
 				return err
 			}
@@ -144,16 +144,16 @@ func (b *Backup) CheckBehind(ctx context.Context, timeout time.Duration) error {
 	return nil
 }
 
-// withholdTokens adds the tokens that a rival has revoked to s.Withheld. It does not revoke them,
-// because the rival may be a staging copy.
-func (b *Backup) withholdTokens(ctx context.Context, s *state.State, c *comparison) (changed bool, err error) {
-	ids, err := kinds.TokensRevokedBy(ctx, b.store, c.decisions)
+// withhold adds the tokens that a rival has revoked, and the exceptions that it has withdrawn, to
+// s.Withheld. It does not end them permanently, because the rival may be a staging copy.
+func (b *Backup) withhold(ctx context.Context, s *state.State, c *comparison) (changed bool, err error) {
+	ids, err := kinds.EndedBy(ctx, b.store, c.decisions)
 	s.Withheld, changed = s.Withheld.With(ids)
 	return changed, err
 }
 
-// Withholds reports whether the registry must refuse the token with the given ID, because it is
-// Behind a copy that has revoked the token. The answer is as of the last Refresh.
+// Withholds reports whether the registry must refuse the token or exception with the given ID,
+// because it is Behind a copy that has ended it. The answer is as of the last Refresh.
 func (b *Backup) Withholds(id string) bool { return b.status.Load().withheld.Has(id) }
 
 // listAndLoad lists the snapshots, and then loads the state. In this order, the state names every
@@ -170,9 +170,9 @@ func (b *Backup) listAndLoad(ctx context.Context) (*state.Record[state.State], *
 // Adopted describes the decisions that Adopt has applied, and those that it could not apply.
 type Adopted struct{ Applied, Refused []string }
 
-// Adopt applies the revocations, purges, blocks, and findings that the registry lacks of its own
-// later history, as after a start on an older disk. Call it before Claim. If foreign is set, it
-// also applies those of all other rivals, which may come from a staging copy.
+// Adopt applies the decisions (see kinds.Decision) that the registry lacks of its own later
+// history, as after a start on an older disk. Call it before Claim. If foreign is set, it also
+// applies those of all other rivals, which may come from a staging copy.
 func (b *Backup) Adopt(ctx context.Context, foreign bool, revoke kinds.Revoke) (done Adopted, err error) {
 	saved, h, err := b.listAndLoad(ctx)
 	if err != nil || saved.Value.Restore != nil {

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -25,6 +26,7 @@ type PullRule struct {
 	Mode         string   `is:"report|enforce"`
 	Exempt       []string `is:"clients"`
 	Exceptions   []PullException
+	Approvers    []string `is:"clients"`
 }
 
 // PullException is an entry of PullRule.Exceptions. It suspends the rule for one image or one
@@ -47,17 +49,17 @@ func (k *rulesChecker) pullRules(c *Config, access *policy.Access) (rules []poli
 		rule := policy.PullRule{Name: t.Name, Repositories: t.Repositories, Signers: t.Signers, Grace: t.Grace, Enforce: t.Mode == "enforce", Exempt: t.Exempt}
 		rule.MaxScanAge = t.MaxScanAge
 		rule.RequireScan = t.RequireScan
+		rule.Approvers = t.Approvers
 		rule.Severity, _ = scan.ParseSeverity(t.Severity) // An invalid value was already reported during decoding.
 		if t.Mode == "" {
 			k.missing(k.at+"mode", "; give report to list the images that the rule would refuse, or enforce to refuse them")
 		}
 		k.checkSigners(c, &t)
 		k.checkSeverity(access, &t)
-		k.checkClients(k.at+"exempt", t.Exempt)
-		for _, client := range t.Exempt {
-			if group, ok := policy.LocalGroup(client); ok && !k.has("policy.groups."+group) {
-				k.refuse(k.at+"exempt", fmt.Sprintf("group %q is not in policy.groups%s", group, suggest.DidYouMean(group, sortedKeys(c.Policy.Groups))))
-			}
+		k.checkPullClients(c, "exempt", t.Exempt)
+		k.checkPullClients(c, "approvers", t.Approvers)
+		if (&policy.Rules{Access: access}).Exempts(&policy.PullRule{Exempt: t.Approvers}, policy.User{}) {
+			k.refuse(k.at+"approvers", "anonymous clients cannot approve exceptions; name users or groups")
 		}
 		if (&policy.Rules{Access: access}).Exempts(&rule, policy.User{}) {
 			k.refuse(k.at+"exempt", "anonymous stands for everybody, so the rule would have no effect; name the clients")
@@ -71,6 +73,16 @@ func (k *rulesChecker) pullRules(c *Config, access *policy.Access) (rules []poli
 		rules = append(rules, rule)
 	}
 	return rules
+}
+
+// checkPullClients validates a pull rule's list of clients.
+func (k *rulesChecker) checkPullClients(c *Config, key string, clients []string) {
+	k.checkClients(k.at+key, clients)
+	for _, client := range clients {
+		if group, ok := policy.LocalGroup(client); ok && !k.has("policy.groups."+group) {
+			k.refuse(k.at+key, fmt.Sprintf("group %q is not in policy.groups%s", group, suggest.DidYouMean(group, sortedKeys(c.Policy.Groups))))
+		}
+	}
 }
 
 func (k *rulesChecker) checkSigners(c *Config, t *PullRule) {
@@ -131,6 +143,20 @@ var (
 func isMistypedID(id string) bool {
 	id = strings.ToUpper(id)
 	return strings.TrimRight(id, ":._-") != id || strings.HasPrefix(id, "CVE-") && !cveID.MatchString(id)
+}
+
+// CheckExceptionID returns an error, which says what is expected, unless an exception to a rule
+// with this policy.Exception.ID can have an effect.
+func CheckExceptionID(rule *policy.PullRule, id string) error {
+	switch {
+	case fullDigest.MatchString(id):
+		return nil
+	case !vulnerabilityID.MatchString(id) || isMistypedID(id):
+		return errors.New("expected the full digest of an image, or a vulnerability such as CVE-2026-1234")
+	case !rule.LimitsSeverity():
+		return errors.New("expected the digest of an image, because the rule has no severity")
+	}
+	return nil
 }
 
 // exception validates and converts one exception of a pull rule. prefix is the exception's path in

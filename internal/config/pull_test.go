@@ -60,6 +60,8 @@ func TestBadPullRules(t *testing.T) {
 		signed + "exempt: [anonymous]":                                        "anonymous stands for everybody",
 		signed + "exempt: ['group:all']":                                      "anonymous stands for everybody",
 		signed + "exempt: ['group:signer']":                                   "did you mean signers?",
+		signed + "approvers: ['group:all']":                                   "anonymous clients cannot approve",
+		signed + "approvers: ['group:signer']":                                "did you mean signers?",
 		signed + "exempt: [users, '!bob']":                                    "exclusions are not supported",
 		signed + "exceptions: [{id: CVE-1-1}]":                                "because the rule has no severity",
 		limited + "exceptions: [{}]":                                          "exceptions[0].id: missing",

@@ -162,7 +162,7 @@ func newHost(ctx context.Context, s *config.Settings, parts hostParts, opened *b
 	if err != nil {
 		return nil, err
 	}
-	h.pullRules = newPullRules(s, parts.trust, h.store, served)
+	h.pullRules = newPullRules(s, parts.trust, h.store, served, h.withholds)
 	h.closers = append(h.closers, h.collector.Start())
 	if !options.ReadOnly(s.Config) {
 		h.closers = append(h.closers, storecheck.StartBackfill(h.records))

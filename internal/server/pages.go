@@ -37,7 +37,7 @@ func (s *Server) newPages(parts hostParts) *web.Handler {
 	s.search = search.New(s.host.store, search.Options{})
 	opt := web.Options{
 		Images: s.host.store, Collector: s.host.collector, Usage: usage.New(s.host.store), Sessions: logins,
-		Scans: scans.New(s.host.store), Search: s.search,
+		Scans: scans.New(s.host.store), Search: s.search, Exceptions: s.host.store,
 		ReadRunning: func(ctx context.Context) (*running.List, error) { return running.Read(ctx, s.host.store) },
 		PublicPath:  logins.publicPath, SharedStorage: s.storage.Cluster != nil || s.storage.Node == nil,
 		Version: s.version, Cluster: s.cluster, Trust: s.host.pullRules.Trust, PullRules: s.host.pullRules, Logger: s.log,
@@ -49,6 +49,7 @@ func (s *Server) newPages(parts hostParts) *web.Handler {
 				record.Tags = []string{done.Tag}
 			}
 			record.Environment = done.Environment
+			record.Exception = done.Exception
 			x := exchangeOf(r)
 			record.Client, record.Request = x.client, x.id
 			parts.audit.Write(record)
@@ -141,6 +142,7 @@ func (s *sessions) Viewer(r *http.Request) *web.Viewer {
 	v := &web.Viewer{
 		Why:              capitalized(s.writes.WhyRefused(policy.Push)),
 		WhyNoRelease:     capitalized(s.writes.WhyRefused(policy.Report)),
+		ReadOnly:         options.ReadOnly(s.config),
 		DeletionDisabled: !s.config.Storage.Delete.Enabled,
 		Users:            s.authorizer != nil,
 	}
@@ -171,6 +173,9 @@ func (s *sessions) Viewer(r *http.Request) *web.Viewer {
 	}
 	v.MaySomewhere = func(action string) bool {
 		return s.authorizer.MaySomewhere(id, policy.Action(action)) && !isRefused(action)
+	}
+	v.Approves = func(rule *policy.PullRule, repository string) bool {
+		return s.authorizer.Approves(id, rule, repository)
 	}
 	_, v.Admin = s.authorizer.May(id, "", policy.Admin)
 	v.MayRevoke = v.Users && v.Admin && (s.authorizer.HasRules() || !tokens.IsRobot(id.Name))

@@ -58,6 +58,7 @@ func (s *Server) problemSources() []problem.Source {
 		{Name: "the running images", Check: s.runningProblems, Shared: true, Interval: time.Minute},
 		{Name: "the delayed tags", Check: s.delayProblems, Shared: true, Interval: time.Minute},
 		{Name: "the pulls of delayed tags", Check: s.delayedPullProblems, Interval: 5 * time.Second},
+		{Name: "the exceptions of pull rules", Check: s.host.pullRules.ExceptionProblems, Shared: true, Interval: 30 * time.Second},
 		{Name: "the pull rules", Check: s.forecastProblems, Shared: true, Interval: usageInterval},
 	}
 }

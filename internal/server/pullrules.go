@@ -22,8 +22,8 @@ import (
 // newPullRules returns the checker that applies the rules in policy.pull to the images in store.
 // served is what the API reads from: either store itself or a pull-through cache on top of it. If
 // it is a cache, the checker asks it which repositories are mirrored.
-func newPullRules(s *config.Settings, trust *signature.TrustStore, store *images.Store, served api.ImageStore) *pullrules.Checker {
-	var opt pullrules.Options
+func newPullRules(s *config.Settings, trust *signature.TrustStore, store *images.Store, served api.ImageStore, withheld func(id string) bool) *pullrules.Checker {
+	opt := pullrules.Options{Withheld: withheld}
 	if cache, ok := served.(interface{ Mirrored(string) (string, error) }); ok {
 		opt.Mirrored = func(repository string) bool {
 			_, err := cache.Mirrored(repository)
@@ -34,6 +34,9 @@ func newPullRules(s *config.Settings, trust *signature.TrustStore, store *images
 	checker.Configure(s.Policy, trust)
 	return checker
 }
+
+// withholds reports whether a newer copy of the registry has withdrawn an exception.
+func (h *host) withholds(id string) bool { return h.backup != nil && h.backup.Withholds(id) }
 
 // loadTrust reads the trusted keys and CAs, and logs the mistakes in their settings.
 func loadTrust(s *config.Settings, log *slog.Logger) (*signature.TrustStore, error) {
@@ -122,5 +125,9 @@ func pullRefusal(ctx context.Context, v pullrules.Violation) error {
 		}
 		return api.Unavailable(fmt.Sprintf("the pull rule %q cannot accept this image yet: %s", v.Rule, v.Reason), nil)
 	}
-	return &images.PolicyError{Rule: v.Rule, Message: fmt.Sprintf("the pull rule %q refuses this image: %s", v.Rule, v.Reason)}
+	message := fmt.Sprintf("the pull rule %q refuses this image: %s", v.Rule, v.Reason)
+	if v.HasApprovers {
+		message += "; the image's page in the registry's web interface says who can approve an exception"
+	}
+	return &images.PolicyError{Rule: v.Rule, Message: message}
 }

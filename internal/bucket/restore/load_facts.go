@@ -99,6 +99,10 @@ func (l *loader) loadFacts(ctx context.Context) error {
 			lacking = append(lacking, k.Name)
 			continue
 		}
+		if k.OnlyNewest && h.Name != l.facts.newest {
+			l.note("the newest snapshot has no readable %s, and those of earlier snapshots are left out, because they may have been withdrawn", k.Name)
+			continue
+		}
 		intact, err := l.facts.each(ctx, h, k, func(ctx context.Context, line *layout.Line) error { return l.loadFact(ctx, k, line) })
 		if err != nil {
 			return err

@@ -48,7 +48,7 @@ type State struct {
 	// writes no snapshots until it claims the bucket, so that an empty registry can still recover
 	// from the newer ones.
 	Behind bool `json:"behind,omitempty"`
-	// Withheld holds the tokens that a registry refuses while it is Behind.
+	// Withheld holds the tokens and exceptions that a registry refuses while it is Behind.
 	Withheld Withheld `json:"withheld,omitzero"`
 	// EvictedProtected records that this registry has written its final snapshot. A superseded
 	// registry writes that snapshot to keep its evicted blobs in the bucket. If an operator later

@@ -34,7 +34,13 @@ type PullRule struct {
 	// Exempt lists the clients that the rule does not apply to, in the syntax of AccessRule.Pull.
 	Exempt     []string
 	Exceptions []Exception
+	// Approvers lists the users who may add exceptions while the registry runs, in the syntax of
+	// AccessRule.Pull.
+	Approvers []string
 }
+
+// HasApprovers reports whether the rule accepts exceptions from outside the configuration file.
+func (r *PullRule) HasApprovers() bool { return len(r.Approvers) > 0 }
 
 // LimitsSeverity reports whether the rule examines vulnerabilities.
 func (r *PullRule) LimitsSeverity() bool { return r.Severity != scan.Unknown }
@@ -48,6 +54,8 @@ type Exception struct {
 	Repositories Patterns
 	// Until is the moment at which the exception ends.
 	Until time.Time
+	// By and Reason describe an approved exception. They are empty for one in the configuration.
+	By, Reason string
 }
 
 // IsForImage reports whether the exception is for an image rather than for a vulnerability. It
@@ -60,17 +68,22 @@ func (e *Exception) AppliesTo(repository string) bool {
 	return len(e.Repositories) == 0 || e.Repositories.Match(repository)
 }
 
-// ExceptedUntil returns the time until which the rule has an exception for any of the given IDs in
-// a repository. Each ID is a digest or a vulnerability ID, and its case is ignored. If several
-// exceptions match, the latest time counts. If none matches, the result is the zero time.
-func (r *PullRule) ExceptedUntil(repository string, ids ...string) (until time.Time) {
+// LongestException returns the rule's exception for any of the given IDs in a repository. Each ID
+// is a digest or a vulnerability ID, and its case is ignored. If several exceptions match, the one
+// that ends last counts. If none matches, the result is the zero value.
+func (r *PullRule) LongestException(repository string, ids ...string) (longest Exception) {
 	for _, e := range r.Exceptions {
 		matches := func(id string) bool { return strings.EqualFold(id, e.ID) }
-		if e.Until.After(until) && slices.ContainsFunc(ids, matches) && e.AppliesTo(repository) {
-			until = e.Until
+		if e.Until.After(longest.Until) && slices.ContainsFunc(ids, matches) && e.AppliesTo(repository) {
+			longest = e
 		}
 	}
-	return until
+	return longest
+}
+
+// ExceptedUntil returns the end of the LongestException, or the zero time if there is none.
+func (r *PullRule) ExceptedUntil(repository string, ids ...string) time.Time {
+	return r.LongestException(repository, ids...).Until
 }
 
 // PullRules returns the pull rules for a repository. An image must satisfy all of them.
@@ -103,4 +116,9 @@ func (r *Rules) Exempts(rule *PullRule, u User) bool {
 		u = User{}
 	}
 	return r.Access != nil && r.Access.names(rule.Exempt, u)
+}
+
+// Approves reports whether a pull rule lists a user as an approver, directly or through a group.
+func (a *Access) Approves(rule *PullRule, u User) bool {
+	return a != nil && u.Name != "" && !u.Delegated && a.names(rule.Approvers, u)
 }

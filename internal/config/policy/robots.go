@@ -59,8 +59,8 @@ func (a *Access) LifetimeRule(name string) (rule *RobotRule) {
 }
 
 // Privilege returns a special right that the user has in some repository, or "" if there is none.
-// The result is the configuration key that grants the right: "admin", "scan", or "exempt" (from a
-// pull rule).
+// The result is the configuration key that grants the right: "admin", "scan", or a pull rule's
+// "exempt" or "approvers".
 //
 // Only an administrator may create tokens for a user with such a right. Otherwise a team that
 // manages a privileged robot could use the robot's tokens to evade the team's own rules.
@@ -79,6 +79,9 @@ func (r *Rules) Privilege(u User) string {
 	for i := range r.Pull {
 		if r.Exempts(&r.Pull[i], u) {
 			return "exempt"
+		}
+		if r.Access.Approves(&r.Pull[i], u) {
+			return "approvers"
 		}
 	}
 	return ""

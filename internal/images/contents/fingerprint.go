@@ -9,13 +9,14 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Fingerprint returns a value that changes with each push, each deletion, each change of a token or
-// a block, and each change of an image's findings, in any process. It costs much less than a scan.
-// tokens lists the stored tokens, and may be nil.
+// Fingerprint returns a value that changes with each push, each deletion, and each change of a
+// token, a block, an exception, or an image's findings, in any process. It costs much less than a
+// scan. tokens lists the stored tokens, and may be nil.
 //
 // A push changes the value shortly before it writes its tag. A scan that starts as soon as the
 // value changes may therefore still miss that tag.
@@ -37,7 +38,12 @@ func Fingerprint(ctx context.Context, store *images.Store, tokens func(context.C
 	if err != nil {
 		return "", err
 	}
+	approved, err := exceptions.Version(ctx, store)
+	if err != nil {
+		return "", err
+	}
 	hash := sha256.New()
+	hash.Write([]byte(approved))
 	for e := range blocks.All() {
 		hash.Write(binary.AppendUvarint([]byte(e.Name), uint64(e.Timestamp)))
 	}

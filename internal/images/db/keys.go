@@ -202,6 +202,13 @@ const RetentionPauseKey = "retention-pause:"
 // Package running defines its entries.
 const RunningList = "running:"
 
+// ExceptionsList and WithdrawalsList are the keys of the lists of approved exceptions to pull
+// rules, and of their withdrawals. Package exceptions defines their entries.
+const (
+	ExceptionsList  = "exceptions:"
+	WithdrawalsList = "exception-withdrawals:"
+)
+
 // FollowStatusKey returns the key under which the follower of a source registry stores its lease
 // and its status.
 func FollowStatusKey(source string) string { return "follower:" + source }

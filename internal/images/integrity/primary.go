@@ -19,6 +19,8 @@ import (
 var primaryLists = []struct{ key, loss string }{
 	{db.RunningList, "once it is rewritten, a running image whose entry is lost is unprotected until it is reported again"},
 	{db.DelayedList, "once it is rewritten, a delayed tag whose entries are lost counts as new, unless it is cached"},
+	{db.ExceptionsList, "once it is rewritten, an exception whose entry is lost must be approved again"},
+	{db.WithdrawalsList, "once it is rewritten, an outdated copy of the registry does not learn of a withdrawal whose entry is lost"},
 }
 
 // checkPrimaryLists reports each damaged list in primaryLists. These lists cannot be rebuilt from

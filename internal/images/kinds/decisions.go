@@ -4,16 +4,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 )
 
-// Decision is a fact that forbids something: a revocation, a purge, a block, or the findings of a
-// scan. Unlike other facts, a decision can be applied to a registry that is in use.
+// Decision is a fact that forbids something: a revocation, a purge, a block, the withdrawal of an
+// exception, or the findings of a scan. Unlike other facts, a decision can be applied to a registry
+// that is in use.
 type Decision interface {
 	fmt.Stringer
 	// IsLacking reports whether a registry has neither the decision nor a later change that
@@ -28,7 +31,7 @@ type Revoke func(ctx context.Context, id string) error
 
 // HoldsDecisions reports whether the facts of the named kind are decisions.
 func HoldsDecisions(name string) bool {
-	return name == Purges.Name || name == Blocks.Name || name == revocations.Name || name == Findings.Name
+	return name == Purges.Name || name == Blocks.Name || name == revocations.Name || name == withdrawals.Name || name == Findings.Name
 }
 
 // DecisionOf returns the decision in a line of a backup, or nil if the line holds no valid one.
@@ -36,6 +39,8 @@ func DecisionOf(l *statefile.Line) Decision {
 	switch {
 	case l.Entry != nil && l.Entry.List == revocationsList:
 		return revocation{l}
+	case l.Entry != nil && l.Entry.List == db.WithdrawalsList:
+		return withdrawal{id: string(l.Entry.Name), until: time.Unix(int64(l.Entry.Size), 0)}
 	case l.Purged != nil && images.CheckRepository(l.Purged.Repository) == nil && images.CheckDigest(l.Purged.Digest) == nil:
 		return purge{l}
 	case l.Blocked != nil && images.CheckRepository(l.Blocked.Repository()) == nil:
@@ -73,6 +78,22 @@ func (r revocation) Apply(ctx context.Context, store *images.Store, revoke Revok
 		return err
 	}
 	return loadOne(ctx, store, revocations, r.Line)
+}
+
+type withdrawal struct {
+	id    string
+	until time.Time // the expiry of the exception
+}
+
+func (w withdrawal) String() string { return "the withdrawal of the exception " + w.id }
+
+func (w withdrawal) IsLacking(ctx context.Context, store *images.Store) (bool, error) {
+	stored, err := exceptions.Read(ctx, store)
+	return err == nil && w.until.After(store.Now()) && !stored.IsWithdrawn(w.id), err
+}
+
+func (w withdrawal) Apply(ctx context.Context, store *images.Store, _ Revoke) error {
+	return exceptions.Withdraw(ctx, store, w.id, w.until)
 }
 
 type purge struct{ *statefile.Line }

@@ -57,6 +57,9 @@ type Kind struct {
 	// older snapshot. Restoring older images must not undo a security decision, such as the
 	// revocation of a token.
 	FromNewest bool
+	// OnlyNewest makes a restore omit these facts if the newest snapshot is unreadable or lacks the
+	// kind. It is set for permissions that may have been withdrawn since an earlier snapshot.
+	OnlyNewest bool
 	// InMixedParts reports whether a line of an old-format snapshot belongs to this kind. A restore
 	// needs this test because the old format mixes images and all kinds of facts in the same
 	// objects. InMixedParts is nil if the old format does not include this kind.

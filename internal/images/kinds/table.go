@@ -17,7 +17,8 @@ var (
 		Keys: []string{"token:", tokensList}, Treatment: AsFacts, Name: "tokens", Codec: tokenCodec, FromNewest: true,
 		InMixedParts: func(l *statefile.Line) bool { return l.Token != nil },
 	}
-	Findings = &Kind{Keys: []string{"scan:", "scans:"}, Treatment: AsFacts, Name: "findings", Codec: findingCodec, Hourly: true, OfScans: true, FromNewest: true}
+	Exceptions = &Kind{Keys: []string{db.ExceptionsList}, Treatment: AsFacts, Name: "exceptions", Codec: copyLists(once), FromNewest: true, OnlyNewest: true}
+	Findings   = &Kind{Keys: []string{"scan:", "scans:"}, Treatment: AsFacts, Name: "findings", Codec: findingCodec, Hourly: true, OfScans: true, FromNewest: true}
 )
 
 const (
@@ -26,6 +27,8 @@ const (
 )
 
 var revocations = &Kind{Keys: []string{revocationsList}, Treatment: AsFacts, Name: "token-revocations", Codec: copyLists(once), FromNewest: true}
+
+var withdrawals = &Kind{Keys: []string{db.WithdrawalsList}, Treatment: AsFacts, Name: "exception-withdrawals", Codec: copyLists(once), FromNewest: true}
 
 // table classifies every record and list that a registry stores, by the prefix of its name.
 var table = []*Kind{
@@ -52,6 +55,10 @@ var table = []*Kind{
 	{Keys: []string{db.ScanningKey}, Treatment: AsFacts, Name: "first-scan", Codec: copyRecords(once), FromNewest: true},
 	{Keys: []string{db.FixesList}, Treatment: AsFacts, Name: "fix-dates", Codec: copyLists(once), Hourly: true, OfScans: true, FromNewest: true},
 	Findings,
+	// The withdrawals are saved second. A snapshot that is taken during a withdrawal then cannot
+	// lack both the exception and its withdrawal.
+	Exceptions,
+	withdrawals,
 
 	// The lists that index the records, the ledgers of quotas, and the schedule of garbage
 	// collection.

@@ -10,33 +10,37 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 )
 
 // tokenIDLength is how many characters of a token's hash form its ID.
 const tokenIDLength = 16
 
-// Undone finds the revocations, purges, and blocks of a registry that would be undone if it were
-// replaced with another copy's snapshot. It is safe for concurrent use.
+// Undone finds the revocations, purges, blocks, and withdrawals of a registry that would be undone
+// if it were replaced with another copy's snapshot. It is safe for concurrent use.
 type Undone struct {
-	// These maps hold the time of each decision, by token ID and by REPOSITORY@DIGEST.
-	revoked, purged map[string]time.Time
+	// These maps hold the time of each decision, by the ID of the token or exception, and by
+	// REPOSITORY@DIGEST.
+	revoked, withdrawn, purged map[string]time.Time
 
 	mu       sync.Mutex
 	commands map[string]time.Time // the time of the decision that each command repeats
 }
 
 // NewUndone reads the decisions of a registry whose changes up to backedUp are in its backup. Pass
-// the snapshot's manifests, tokens, and blocks to See, and then call Commands.
+// the snapshot's manifests, tokens, blocks, and exceptions to See, and then call Commands.
 func NewUndone(ctx context.Context, store *images.Store, backedUp time.Time) (*Undone, error) {
-	u := &Undone{revoked: make(map[string]time.Time), purged: make(map[string]time.Time), commands: make(map[string]time.Time)}
-	list, err := store.DB().Records().List(ctx, revocationsList)
+	revoked, err := entryTimes(ctx, store, revocationsList)
 	if err != nil {
 		return nil, err
 	}
-	for e := range list.All() {
-		u.revoked[e.Name] = e.Timestamp.Time()
+	withdrawn, err := entryTimes(ctx, store, db.WithdrawalsList)
+	if err != nil {
+		return nil, err
 	}
+	u := &Undone{revoked: revoked, withdrawn: withdrawn, purged: make(map[string]time.Time), commands: make(map[string]time.Time)}
 	blocks, err := store.Blocks(ctx)
 	if err != nil {
 		return nil, err
@@ -51,6 +55,19 @@ func NewUndone(ctx context.Context, store *images.Store, backedUp time.Time) (*U
 		u.purged[images.Name(m.Repository, "", m.Digest)] = m.Erased
 		return nil
 	})
+}
+
+// entryTimes returns the time of each entry in a list, by the entry's name.
+func entryTimes(ctx context.Context, store *images.Store, name string) (map[string]time.Time, error) {
+	list, err := store.DB().Records().List(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	times := make(map[string]time.Time)
+	for e := range list.All() {
+		times[e.Name] = e.Timestamp.Time()
+	}
+	return times, nil
 }
 
 func blockCommand(image string) string { return "mirror block " + image }
@@ -68,6 +85,11 @@ func (u *Undone) See(l *statefile.Line) {
 		id := token.Hash[:min(len(token.Hash), tokenIDLength)]
 		if when, ok := u.revoked[id]; ok {
 			u.commands["token revoke "+id] = when
+		}
+	case l.Entry != nil && l.Entry.List == db.ExceptionsList:
+		id := exceptions.IDOf(string(l.Entry.Name))
+		if when, ok := u.withdrawn[id]; ok {
+			u.commands["exception withdraw URL "+id] = when
 		}
 	case l.Manifest != nil:
 		m := l.Manifest
@@ -100,11 +122,21 @@ func (u *Undone) Commands() []string {
 	})
 }
 
-// TokensRevokedBy returns the IDs of the registry's tokens that some of the decisions revoke.
-func TokensRevokedBy(ctx context.Context, store *images.Store, decisions []Decision) (ids []string, err error) {
+// EndedBy returns the IDs of the registry's tokens that some of the decisions revoke, and those of
+// its exceptions that they withdraw.
+func EndedBy(ctx context.Context, store *images.Store, decisions []Decision) (ids []string, err error) {
 	list, err := store.DB().Records().List(ctx, tokensList)
 	if err != nil {
 		return nil, err
+	}
+	stored, err := exceptions.Read(ctx, store)
+	if err != nil {
+		return nil, err
+	}
+	for _, e := range stored.Current(store.Now()) {
+		if slices.ContainsFunc(decisions, func(d Decision) bool { w, ok := d.(withdrawal); return ok && w.id == e.ID }) {
+			ids = append(ids, e.ID)
+		}
 	}
 	for _, d := range decisions {
 		if r, ok := d.(revocation); ok && list.Has(string(r.Entry.Name)) {

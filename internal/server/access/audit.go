@@ -17,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/stall"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/jsonescape"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
 )
 
 // These actions can appear in a Record, in addition to the actions defined in package policy.
@@ -34,6 +35,9 @@ const (
 	ActionUserRemove  = "user rm"
 	ActionDismiss     = "dismiss"
 	ActionUndismiss   = "dismiss --undo"
+
+	ActionExceptionAdd      = "exception add"
+	ActionExceptionWithdraw = "exception withdraw"
 )
 
 // Record is a line of the audit log. It describes an action that was performed or denied. No field
@@ -61,6 +65,8 @@ type Record struct {
 
 	Environment string `json:"environment,omitempty"` // the environment whose list of running images is changed
 	Problem     string `json:"problem,omitempty"`     // the ID of the problem that is dismissed
+	// Exception is the exception to a pull rule that is approved or withdrawn.
+	Exception *exceptions.Exception `json:"exception,omitempty"`
 }
 
 // Audit writes the audit log. A nil *Audit writes nothing.

@@ -213,14 +213,18 @@ func (h *Handler) describeFindings(ctx context.Context, t *target, findings []sc
 	if err != nil {
 		return nil, err
 	}
+	effective, err := h.effectiveRules(ctx)
+	if err != nil {
+		return nil, err
+	}
 	// Keep only the exceptions to rules that limit the severity of findings. An exception to a rule
 	// that only requires a signature does not affect findings.
-	rules := h.pullRules(t.repository)
+	rules := effective.Rules(t.repository)
 	forImage = slices.DeleteFunc(forImage, func(e pullrules.Exception) bool {
 		return !slices.ContainsFunc(rules, func(r *policy.PullRule) bool { return r.Name == e.Rule && r.LimitsSeverity() })
 	})
 	for i := range list {
-		list[i].Exceptions = append(h.opt.PullRules.VulnerabilityExceptions(t.repository, list[i].Names()), forImage...)
+		list[i].Exceptions = append(effective.VulnerabilityExceptions(t.repository, list[i].Names()), forImage...)
 	}
 	return list, nil
 }

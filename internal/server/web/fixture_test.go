@@ -89,6 +89,7 @@ func newSiteOfAge(t testing.TB, age time.Duration, change ...func(*Options)) *si
 	require.NoError(t, err)
 	opt := Options{Images: s.images, Collector: gc.New(s.images, gc.Options{}), Usage: usage.New(s.images), Sessions: s.people, Host: "registry.example.com", Version: "1.2.3", Logger: slog.New(slog.NewTextHandler(s.log, nil))}
 	opt.Running.Store = s.images
+	opt.Exceptions = s.images
 	opt.Mirror.Store = s.images
 	opt.Scans, opt.Search = scans.New(s.images), search.New(s.images, search.Options{})
 	opt.ReadRunning = func(ctx context.Context) (*running.List, error) { return running.Read(ctx, s.images) }

@@ -68,6 +68,7 @@ type Image struct {
 	// these rules that apply to this image.
 	Rules      []string              `json:"-"`
 	Exceptions []pullrules.Exception `json:"exceptions,omitempty"`
+	Remedies   []Remedy              `json:"-"`
 	// Violations is a copy of Assessment.Violations, for compatibility with existing JSON clients.
 	Violations []pullrules.Violation `json:"violations,omitempty"`
 	// SignsSubject is true if the page's manifest is itself a signature or an attestation. The
@@ -222,6 +223,7 @@ func (h *Handler) addAssessment(ctx context.Context, viewer *Viewer, v *Image, t
 	}
 	v.Assessment = &assessment
 	v.Violations = assessment.Violations
+	v.Remedies = h.remedies(viewer, t.repository, v.Violations)
 	for _, rule := range h.pullRules(t.repository) {
 		v.Rules = append(v.Rules, rule.Name)
 	}

@@ -22,6 +22,7 @@ var boundedLists = map[string][]string{
 	"compare.html":         {".Platforms", ".Layers", "."},
 	"delete.html":          {".Images", ".Images"},
 	"deleted.html":         {".Images", ".Tags"}, // The tags are hidden fields, which a restore needs.
+	"exceptions.html":      {".View.Remedies", ".Vulnerabilities"},
 	"findings.html":        {".Platforms", ".", ".Exceptions"},
 	"frame.html":           {".", "$values", "."}, // the fields of Undo, and the notices
 	"free.html":            {".Repositories"},

@@ -268,6 +268,47 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/Deleted"}}}
         default: {$ref: "#/components/responses/Error"}
 
+  /ui/exceptions:
+    get:
+      operationId: listExceptions
+      summary: List the approved exceptions to pull rules
+      description: A user sees the exceptions that the user may withdraw, and those for a repository that the user may pull.
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/ExceptionList"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/exceptions/add:
+    post:
+      operationId: addException
+      summary: Approve an exception to a pull rule
+      description: The rule must list the user under approvers. The status is 409 if there are too many exceptions.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/AddExceptionRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Exception"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/exceptions/withdraw:
+    post:
+      operationId: withdrawException
+      summary: End an approved exception permanently
+      description: The user must be an approver of the rule, or have the permission admin.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/WithdrawExceptionRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Exception"}}}
+        default: {$ref: "#/components/responses/Error"}
+
   /ui/refusals:
     get:
       operationId: listRefusals
@@ -623,6 +664,22 @@ components:
         repositories: {$ref: "#/components/schemas/Strings", description: "Restricts the token to these patterns, such as shop/**."}
         actions: {enum: [pull, push], description: Restricts the token to this action.}
         days: {type: integer, minimum: 1, maximum: 3650, description: "The lifetime. The default is the maximum in policy.robots, or else no expiry."}
+    AddExceptionRequest:
+      type: object
+      additionalProperties: false
+      required: [rule, repository, target, reason, expires]
+      properties:
+        rule: {type: string, minLength: 1, description: The name of the pull rule.}
+        repository: {type: string, minLength: 1, description: "A name, or ** for all repositories of the rule."}
+        target: {type: string, minLength: 1, description: "The ID of a vulnerability, or the digest of an image."}
+        reason: {type: string, minLength: 1, description: "One line of up to 300 bytes."}
+        expires: {type: string, minLength: 1, description: "The lifetime, from 1m to 90d, such as 12h or 7d."}
+    WithdrawExceptionRequest:
+      type: object
+      additionalProperties: false
+      required: [id]
+      properties:
+        id: {type: string, minLength: 1, description: The ID of the exception.}
     RevokeTokenRequest:
       type: object
       additionalProperties: false
@@ -1049,6 +1106,42 @@ components:
       properties:
         rule: {type: string}
         until: {type: string, format: date-time}
+        by: {type: string, description: The approver. Absent for an exception in the configuration file.}
+        reason: {type: string, description: The approver's reason.}
+    Exception:
+      description: An approved exception to a pull rule.
+      type: object
+      required: [id, rule, repository, target, reason, by, approved, until]
+      properties:
+        id: {type: string}
+        rule: {type: string}
+        repository: {type: string, description: "A name, or ** for all repositories of the rule."}
+        target: {type: string, description: "The ID of a vulnerability, or the digest of an image."}
+        reason: {type: string}
+        by: {type: string, description: The approver.}
+        approved: {type: string, format: date-time}
+        until: {type: string, format: date-time}
+    ExceptionList:
+      description: The approved exceptions that have neither expired nor been withdrawn, sorted by their expiry.
+      type: object
+      required: [exceptions]
+      properties:
+        exceptions: {type: array, items: {$ref: "#/components/schemas/ListedException"}}
+    ListedException:
+      description: An Exception with its current state.
+      type: object
+      required: [id, rule, repository, target, reason, by, approved, until, may_withdraw]
+      properties:
+        id: {type: string}
+        rule: {type: string}
+        repository: {type: string, description: "A name, or ** for all repositories of the rule."}
+        target: {type: string, description: "The ID of a vulnerability, or the digest of an image."}
+        reason: {type: string}
+        by: {type: string, description: The approver.}
+        approved: {type: string, format: date-time}
+        until: {type: string, format: date-time}
+        ignored: {type: string, description: Why the exception does not apply at the moment. Absent if it applies.}
+        may_withdraw: {type: boolean}
     VulnerabilitiesPage:
       description: >-
         A page of the vulnerabilities in the repositories that the user may pull. Those of running images come first.
@@ -1107,6 +1200,8 @@ components:
       properties:
         rule: {type: string}
         until: {type: string, format: date-time}
+        by: {type: string, description: The approver. Absent for an exception in the configuration file.}
+        reason: {type: string, description: The approver's reason.}
         repositories: {type: array, items: {type: string}}
     FindingCounts:
       description: The number of findings at each level.
@@ -1495,7 +1590,7 @@ components:
         read_only: {type: string, description: Why the registry refuses changes.}
     BucketDifference:
       description: >-
-        The tags and the decisions (revocations, purges, blocks, and findings) that another copy of the registry has backed up,
+        The tags and the decisions (revocations, purges, blocks, withdrawals, and findings) that another copy of the registry has backed up,
         and that this registry lacks. own_tags are the tags that this registry can no longer back up, and repeat holds
         the commands that repeat its own decisions after a recovery.
       type: object

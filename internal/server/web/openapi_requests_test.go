@@ -78,6 +78,9 @@ func TestAPIRefusesWhatOpenAPIForbids(t *testing.T) {
 		"/ui/mirror/unblock": {`{"image": "docker.io/library/app:1"}`},
 		"/ui/mirror/release": {`{"image": "docker.io/library/app:1"}`},
 
+		"/ui/exceptions/add":      {`{"rule": "signed", "repository": "team/app", "target": "DIGEST", "reason": "an emergency", "expires": "7d"}`},
+		"/ui/exceptions/withdraw": {`{"id": "one"}`},
+
 		"/ui/running/report":  {`{"environment": "production", "images": ["r.test/team/app:1"], "hosts": ["r.test"], "coverage": "partial"}`},
 		"/ui/running/confirm": {`{"environment": "production"}`},
 		"/ui/running/remove":  {`{"environment": "production"}`},

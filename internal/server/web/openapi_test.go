@@ -254,7 +254,7 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 			return []delay.Image{{Repository: "docker.io/library/alpine", Tag: "3", Since: time.Now(), Until: time.Now(), Skipped: true}}, nil
 		}
 		o.PullRules = pullrules.New(o.Images.(*images.Store), pullrules.Options{})
-		o.PullRules.Configure(&policy.Rules{Pull: []policy.PullRule{{Name: "signed", Repositories: policy.Patterns{"team/app"}, Signers: []string{"release"}}}}, nil)
+		o.PullRules.Configure(&policy.Rules{Pull: []policy.PullRule{{Name: "signed", Repositories: policy.Patterns{"team/app"}, Signers: []string{"release"}, Approvers: []string{"alice"}}}}, nil)
 		o.Plan = newPlanner(t, o).Plan
 		o.Status = func(context.Context) problem.Status {
 			p := problem.Problem{Code: "storage-full", Severity: problem.Critical, Machines: []string{"reg1"}}
@@ -309,6 +309,13 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 	c.call(200, "/ui/running/confirm", `{"environment": "007"}`)
 	c.call(200, "/ui/running/remove", `{"environment": "007"}`)
 	c.call(200, "/ui/running", "")
+	c.people.viewer.Approves = func(*policy.PullRule, string) bool { return true }
+	var approved struct{ ID string }
+	approval := fmt.Sprintf(`{"rule": "signed", "repository": "team/app", "target": %q, "reason": "an emergency", "expires": "7d"}`, first.Digest)
+	require.NoError(t, json.Unmarshal([]byte(c.call(200, "/ui/exceptions/add", approval)), &approved))
+	require.Contains(t, c.call(200, "/ui/exceptions", ""), "an emergency")
+	require.Contains(t, c.call(200, "/ui/image/team/app:1", ""), "an emergency")
+	c.call(200, "/ui/exceptions/withdraw", fmt.Sprintf(`{"id": %q}`, approved.ID))
 	c.call(200, "/ui/waiting", "")
 	c.call(200, "/ui/mirror/release", `{"image": "docker.io/library/app:1"}`)
 	c.call(200, "/ui/mirror/block", `{"image": "docker.io/library/app:1", "reason": "CVE-1"}`)

@@ -28,7 +28,7 @@ type RefusedImage struct {
 const forecastAge = time.Minute
 
 // RulesChanged invalidates the cached list of images that violate a pull rule. Call it after the
-// pull rules or the trusted keys have been replaced.
+// pull rules, their exceptions, or the trusted keys have changed.
 func (h *Handler) RulesChanged() { h.forecast.changed() }
 
 func (h *Handler) hasPullRules() bool { return h.opt.PullRules != nil && h.opt.PullRules.HasRules() }
@@ -43,7 +43,7 @@ func (h *Handler) pullRules(repository string) []*policy.PullRule {
 
 func (h *Handler) refusals(r *request) (*page, error) {
 	if !h.hasPullRules() {
-		return nil, notFound("This registry has no pull rules. The setting policy.pull adds them.")
+		return nil, errNoPullRules
 	}
 	now := h.forecast.get(r.Context(), r.maxWait(listWait))
 	if now.Err != nil && now.At.IsZero() {
@@ -103,12 +103,16 @@ type Rule struct {
 	Tolerated []policy.Exception
 }
 
-func (h *Handler) describeRules(repository string) (list []Rule) {
-	for _, rule := range h.pullRules(repository) {
+func (h *Handler) describeRules(ctx context.Context, repository string) (list []Rule, err error) {
+	effective, err := h.effectiveRules(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, rule := range effective.Rules(repository) {
 		tolerated := slices.DeleteFunc(slices.Clone(rule.Exceptions), func(e policy.Exception) bool {
 			return e.IsForImage() || !e.AppliesTo(repository) || !e.Until.After(h.opt.Now())
 		})
 		list = append(list, Rule{rule, tolerated})
 	}
-	return list
+	return list, nil
 }

@@ -112,7 +112,9 @@ func (h *Handler) repository(r *request) (*page, error) {
 	joinTags(v.Images)
 	v.HasScans = slices.ContainsFunc(v.Images, func(l TagLine) bool { return l.Scan != nil })
 	v.HasRunning = slices.ContainsFunc(v.Images, func(l TagLine) bool { return len(l.Environments) > 0 })
-	v.Rules = h.describeRules(name)
+	if v.Rules, err = h.describeRules(r.Context(), name); err != nil {
+		return nil, err
+	}
 	lines, err := h.catalog.current(r.Context(), []string{name})
 	if err != nil {
 		return nil, err

@@ -7,6 +7,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/plan"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
@@ -18,12 +19,14 @@ var documentTypes = map[string]any{
 	"/ui/cluster": Cluster{}, "/ui/access": Access{}, "/ui/delete": Deletion{}, "/ui/login": Login{}, "/ui/undelete": Move{}, "/ui/packages": Packages{}, "/ui/compare": Comparison{},
 	"/ui/search": SearchPage{}, "/ui/findings": FindingsPage{}, "/ui/scans": search.DueImages{}, "POST /ui/scans": ScanStatus{},
 	"/ui/free": FreePlan{}, "POST /ui/free": Freed{}, "an error": Problem{}, "something deleted": Gone{},
-	"/ui/status":          problem.Status{},
-	"POST /ui/plan":       plan.Plan{},
-	"/ui/vulnerabilities": VulnerabilitiesPage{},
-	"/ui/refusals":        Refusals{},
-	"/ui/waiting":         WaitingImages{},
-	"POST /ui/delete":     DeleteResult{}, "POST /ui/undelete": RestoreResult{}, "POST /ui/tokens/create": NewToken{}, "POST /ui/tokens/revoke": RevokedToken{}, "POST /ui/login": Session{},
+	"/ui/status":              problem.Status{},
+	"POST /ui/plan":           plan.Plan{},
+	"/ui/vulnerabilities":     VulnerabilitiesPage{},
+	"/ui/exceptions":          exceptions.ExceptionList{},
+	"POST /ui/exceptions/add": exceptions.Exception{},
+	"/ui/refusals":            Refusals{},
+	"/ui/waiting":             WaitingImages{},
+	"POST /ui/delete":         DeleteResult{}, "POST /ui/undelete": RestoreResult{}, "POST /ui/tokens/create": NewToken{}, "POST /ui/tokens/revoke": RevokedToken{}, "POST /ui/login": Session{},
 
 	"/ui/running": EnvironmentList{}, "POST /ui/running/report": running.Receipt{}, "POST /ui/running/confirm": running.Release{},
 

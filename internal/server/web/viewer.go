@@ -37,12 +37,18 @@ type Viewer struct {
 	Admin bool
 	// Manages lists the rules in policy.robots that let the viewer manage the tokens of robots.
 	Manages []policy.RobotRule
+	// Approves reports whether the viewer may approve exceptions to a pull rule in a repository, or
+	// in exceptions.AllRepositories. It may be nil.
+	Approves func(rule *policy.PullRule, repository string) bool
 	// Why is a sentence that explains why the pages are read-only, or "" if they are not.
 	Why string
 	// WhyNoRelease explains why no administrator can change environments, blocks, or delayed tags,
 	// or is "". It differs from Why in a cache in proxy mode, which accepts these changes but no
 	// pushes.
 	WhyNoRelease string
+	// ReadOnly is true if the configuration forbids every change. A registry that is read-only for
+	// another reason still lets users withdraw exceptions.
+	ReadOnly bool
 	// DeletionDisabled is true if the configuration lets nobody delete or restore images.
 	DeletionDisabled bool
 	// Refused is the reason why the Authorization header was rejected, or "".

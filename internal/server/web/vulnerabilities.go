@@ -58,6 +58,10 @@ func (h *Handler) vulnerabilities(r *request) (*page, error) {
 	if err != nil {
 		return nil, err
 	}
+	effective, err := h.effectiveRules(r.Context())
+	if err != nil {
+		return nil, err
+	}
 	v.Overview = *overview
 	rows := r.rows(pageSize, largePage)
 	from := r.pageIndex() * rows
@@ -67,7 +71,7 @@ func (h *Handler) vulnerabilities(r *request) (*page, error) {
 			continue
 		}
 		if v.Total >= from && v.Total < from+rows {
-			v.Vulnerabilities = append(v.Vulnerabilities, h.describeVulnerability(found))
+			v.Vulnerabilities = append(v.Vulnerabilities, describeVulnerability(found, effective))
 		}
 		v.Total++
 	}
@@ -76,15 +80,12 @@ func (h *Handler) vulnerabilities(r *request) (*page, error) {
 	return &page{Title: "Vulnerabilities", Section: "vulnerabilities", template: "vulnerabilities.html", view: v, Unfinished: unfinished}, nil
 }
 
-func (h *Handler) describeVulnerability(found *search.Vulnerability) Vulnerability {
+func describeVulnerability(found *search.Vulnerability, rules *pullrules.Effective) Vulnerability {
 	names := append([]string{found.ID}, found.Aliases...)
 	v := Vulnerability{Vulnerability: *found, Advisory: advisoryURL(names...), RepositoryCount: len(found.Repositories)}
 	v.Repositories = found.Repositories[:min(v.RepositoryCount, maxRepositoriesPerRow)]
-	if !h.hasPullRules() {
-		return v
-	}
 	for _, repository := range found.Repositories {
-		for _, e := range h.opt.PullRules.VulnerabilityExceptions(repository, names) {
+		for _, e := range rules.VulnerabilityExceptions(repository, names) {
 			i := slices.IndexFunc(v.Exceptions, func(other VulnerabilityException) bool { return other.Exception == e })
 			if i < 0 {
 				i = len(v.Exceptions)

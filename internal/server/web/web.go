@@ -29,6 +29,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
@@ -123,6 +124,8 @@ type Options struct {
 	// PullRules checks images against the pull rules. It may be nil if the registry has no pull
 	// rules.
 	PullRules *pullrules.Checker
+	// Exceptions stores the approved exceptions to pull rules. It is required with PullRules.
+	Exceptions *images.Store
 	// ReadRunning returns the images that run in each environment. By default, there are none.
 	ReadRunning func(context.Context) (*running.List, error)
 	// Tokens provides the tokens and the audit log for the page that manages tokens. It is nil if
@@ -157,6 +160,8 @@ type Change struct {
 	Failure    string        // why a scan has no result, or ""
 	// Environment names the environment whose list of running images the action changes, or is "".
 	Environment string
+	// Exception is the exception to a pull rule that the action approves or withdraws, or nil.
+	Exception *exceptions.Exception
 }
 
 // pageTimeout is the timeout for handling one request for a page.
@@ -238,6 +243,7 @@ func New(opt Options) *Handler {
 	h.addRunningRoutes()
 	h.page("GET /ui/deleted", h.deletedImages)
 	h.page("GET /ui/refusals", h.refusals)
+	h.addExceptionRoutes()
 	h.page("GET /ui/waiting", h.waiting)
 	h.addMirrorRoutes()
 	h.page("GET /ui/space", h.spacePage)

@@ -38,6 +38,9 @@ type Options struct {
 	// violations are reported but not enforced, because containerd would pull a refused image from
 	// upstream instead. If Mirrored is nil, no repository is mirrored.
 	Mirrored func(repository string) bool
+	// Withheld reports whether a newer copy of the registry has withdrawn the approved exception
+	// with the given ID. It may be nil.
+	Withheld func(id string) bool
 	// Now returns the time. The default is time.Now.
 	Now func() time.Time
 }
@@ -88,6 +91,9 @@ func (c *configuration) rulesFor(p Pull) []*policy.PullRule {
 func New(store *images.Store, opt Options) *Checker {
 	if opt.Mirrored == nil {
 		opt.Mirrored = func(string) bool { return false }
+	}
+	if opt.Withheld == nil {
+		opt.Withheld = func(string) bool { return false }
 	}
 	if opt.Now == nil {
 		opt.Now = time.Now
@@ -145,12 +151,19 @@ type Violation struct {
 	// platforms. Both may be empty.
 	Platforms       []string `json:"-"`
 	Vulnerabilities []string `json:"-"`
+	// HasApprovers is true if the rule's approvers can add an exception.
+	HasApprovers bool `json:"-"`
 	// Err is the storage error that prevented a decision, or nil. It is only for the log.
 	Err error `json:"-"`
 }
 
 // Blocks reports whether the violation makes a pull fail now.
 func (v Violation) Blocks() bool { return v.Status == Refused || v.Status == Undecided }
+
+// VulnerabilityIDs returns v.Vulnerabilities without the phrase that stands for further IDs.
+func (v Violation) VulnerabilityIDs() []string {
+	return v.Vulnerabilities[:min(len(v.Vulnerabilities), maxNamed)]
+}
 
 // Pull describes a request for a manifest.
 type Pull struct {
@@ -217,6 +230,9 @@ type check struct {
 	rule       *policy.PullRule
 	// now is the time of the check. Failures that will begin after horizon are ignored.
 	now, horizon time.Time
+	// complete and completeErr hold the result of completeRule.
+	complete    *policy.PullRule
+	completeErr error
 }
 
 // failure is a requirement of a rule that an image does not meet.
@@ -248,10 +264,10 @@ func (k *check) fail(ctx context.Context, d digest.Digest, f failure) []failure 
 	if f.from.After(k.horizon) {
 		return nil
 	}
-	until, err := k.exceptedUntil(ctx, d)
+	exception, err := k.imageException(ctx, d)
 	f.rule = k.rule
-	if until.After(f.from) {
-		f.from = until
+	if exception.Until.After(f.from) {
+		f.from = exception.Until
 	}
 	if f.from.After(k.horizon) {
 		return nil
@@ -262,32 +278,34 @@ func (k *check) fail(ctx context.Context, d digest.Digest, f failure) []failure 
 	return []failure{f}
 }
 
-// exceptedUntil returns the time until which the rule has an exception for a manifest, or for an
-// index that lists the manifest. An exception for an index must cover the images that the index
-// lists, because a client that pulls the index pulls one of these images next.
-func (k *check) exceptedUntil(ctx context.Context, d digest.Digest) (until time.Time, err error) {
+// imageException returns the rule's longest exception for a manifest, or for an index that lists
+// the manifest. An exception for an index must cover the images that the index lists, because a
+// client that pulls the index pulls one of these images next. The result is valid even with an
+// error, which means that there may be a longer exception.
+func (k *check) imageException(ctx context.Context, d digest.Digest) (longest policy.Exception, _ error) {
 	mayApply := func(e policy.Exception) bool {
 		return e.IsForImage() && e.Until.After(k.now) && e.AppliesTo(k.repository)
 	}
-	if !slices.ContainsFunc(k.rule.Exceptions, mayApply) {
-		return until, nil
+	rule, readErr := k.completeRule(ctx)
+	if !slices.ContainsFunc(rule.Exceptions, mayApply) {
+		return longest, readErr
 	}
 	for ancestor, err := range k.lineage(ctx, k.repository, d) {
 		if err != nil {
-			return until, err
+			return longest, err
 		}
-		if end := k.rule.ExceptedUntil(k.repository, string(ancestor)); end.After(until) {
-			until = end
+		if e := rule.LongestException(k.repository, string(ancestor)); e.Until.After(longest.Until) {
+			longest = e
 		}
-		if until.After(k.horizon) {
+		if longest.Until.After(k.horizon) {
 			break
 		}
 	}
-	return until, nil
+	return longest, readErr
 }
 
 func (f *failure) violation(now time.Time, enforced bool) Violation {
-	v := Violation{Rule: f.rule.Name, Status: Refused, Reason: f.reason}
+	v := Violation{Rule: f.rule.Name, Status: Refused, Reason: f.reason, HasApprovers: f.rule.HasApprovers()}
 	if f.err == nil {
 		v.Platforms = f.platforms
 		v.Vulnerabilities = f.vulnerabilities

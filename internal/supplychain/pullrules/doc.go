@@ -10,7 +10,8 @@
 // of its limits, the result is "undecided", which never counts as passing.
 //
 // A rule can have exceptions, each of which tolerates one image or vulnerability until a given
-// time.
+// time. They come from the configuration file, and from package exceptions if the rule names
+// approvers. If the approved exceptions cannot be trusted, a check proceeds without them.
 //
 // Package images defines the fingerprint of a repository.
 package pullrules

@@ -12,7 +12,9 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 )
 
@@ -73,6 +75,19 @@ func (c *Checker) BlockedProblems(ctx context.Context, grace time.Duration) (lis
 	return list, err
 }
 
+// ExceptionProblems reports that the approved exceptions are damaged. It returns an error if they
+// cannot be read. In both cases, the rules are applied without them.
+func (c *Checker) ExceptionProblems(ctx context.Context) ([]problem.Problem, error) {
+	if !slices.ContainsFunc(c.config.Load().rules.Pull, func(r policy.PullRule) bool { return r.HasApprovers() }) {
+		return nil, nil
+	}
+	stored, err := exceptions.Read(ctx, c.images)
+	if err != nil {
+		return nil, err
+	}
+	return stored.Problems(), nil
+}
+
 // RunningProblems reports the running images in list that a pull rule would refuse to serve.
 func (c *Checker) RunningProblems(ctx context.Context, list []running.Image) ([]problem.Problem, error) {
 	refused, err := c.refusedImages(ctx, list)
@@ -80,7 +95,7 @@ func (c *Checker) RunningProblems(ctx context.Context, list []running.Image) ([]
 		return nil, err
 	}
 	return []problem.Problem{runningRefused.New("Pull rules refuse running images, so their containers cannot start on another node: "+problem.Examples(refused),
-		`Run "check-access USER IMAGE" for the reason. Then sign or replace the image, or add an exception to the rule.`)}, nil
+		`Run "check-access USER IMAGE" for the reason. Then sign or replace the image, or add an exception to the rule. Its approvers can use "exception add".`)}, nil
 }
 
 // refusedImages describes each image in list that a pull rule would refuse to serve, assuming that

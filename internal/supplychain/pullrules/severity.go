@@ -183,6 +183,7 @@ func (k *check) checkFindings(ctx context.Context, p platform, result scans.Resu
 	if err != nil {
 		return failure{err: err}, true
 	}
+	rule, _ := k.completeRule(ctx) // If the image fails, check.fail reports the error.
 	// A vulnerability begins to block the image once its grace period and any exception have ended.
 	// Collect the IDs of the vulnerabilities that block the image now. If there are none, collect
 	// those that will block it first. f.from is the time at which the blocking begins.
@@ -191,7 +192,7 @@ func (k *check) checkFindings(ctx context.Context, p platform, result scans.Resu
 		if v.severity < k.rule.Severity {
 			continue
 		}
-		due := slices.MaxFunc([]time.Time{k.now, v.fixSeen.Add(k.rule.Grace), k.rule.ExceptedUntil(k.repository, v.names...)}, time.Time.Compare)
+		due := slices.MaxFunc([]time.Time{k.now, v.fixSeen.Add(k.rule.Grace), rule.ExceptedUntil(k.repository, v.names...)}, time.Time.Compare)
 		switch {
 		case len(ids) == 0 || due.Before(f.from):
 			f.from, ids = due, []string{v.names[0]}

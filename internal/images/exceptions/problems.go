@@ -1,0 +1,14 @@
+package exceptions
+
+import "github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+
+var listDamaged = problem.Define("pull-exceptions-damaged", problem.Warning)
+
+// Problems reports a damaged list.
+func (s *Stored) Problems() []problem.Problem {
+	if !s.Damaged() {
+		return nil
+	}
+	return []problem.Problem{listDamaged.New("The approved exceptions of pull rules are damaged, so none of them applies.",
+		`Run "scrub". If the problem remains, run "fsck --repair", which keeps only the readable entries, and check them with "exception list".`)}
+}

@@ -1,0 +1,230 @@
+package web
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
+)
+
+// This file has the routes through which approvers add and withdraw exceptions to pull rules.
+
+func (h *Handler) addExceptionRoutes() {
+	field := textField.required()
+	h.page("GET /ui/exceptions", h.listExceptions)
+	h.action("/ui/exceptions/add", parameters{"rule": field, "repository": field, "target": field, "reason": field, "expires": field, "image": pageField}, h.addException)
+	h.action("/ui/exceptions/withdraw", parameters{"id": field}, h.withdrawException)
+}
+
+var errNoPullRules = notFound("This registry has no pull rules. The setting policy.pull adds them.")
+
+// mayApprove reports whether the viewer may approve an exception to a rule, which may be nil, in a
+// repository or in exceptions.AllRepositories.
+func (v *Viewer) mayApprove(rule *policy.PullRule, repository string) bool {
+	return rule != nil && v.Approves != nil && v.Approves(rule, repository)
+}
+
+// mayEnd reports whether the viewer has the permission to withdraw an exception. Administrators
+// have it too, because a rule can lose its approvers.
+func (h *Handler) mayEnd(v *Viewer, e exceptions.Exception) bool {
+	return v.Admin || v.mayApprove(h.opt.PullRules.Rule(e.Rule), e.Repository)
+}
+
+func (h *Handler) maySee(v *Viewer, e exceptions.Exception) bool {
+	return h.mayEnd(v, e) || e.Repository != exceptions.AllRepositories && v.mayPull(e.Repository)
+}
+
+// checkExceptionsRequest refuses a request to one of this file's routes that needs a login first.
+func (h *Handler) checkExceptionsRequest(r *request) error {
+	switch {
+	case h.opt.PullRules == nil:
+		return errNoPullRules
+	case r.viewer.isVisitor():
+		return &Problem{http.StatusUnauthorized, "Sign in to see or change exceptions."}
+	}
+	return nil
+}
+
+func (h *Handler) listExceptions(r *request) (*page, error) {
+	if err := h.checkExceptionsRequest(r); err != nil {
+		return nil, err
+	}
+	stored, err := exceptions.Read(r.Context(), h.opt.Exceptions)
+	if err != nil {
+		return nil, err
+	}
+	v := &exceptions.ExceptionList{Exceptions: []exceptions.Listed{}}
+	for _, e := range stored.Current(h.opt.Now()) {
+		if h.maySee(r.viewer, e) {
+			mayWithdraw := !r.viewer.ReadOnly && h.mayEnd(r.viewer, e)
+			v.Exceptions = append(v.Exceptions, exceptions.Listed{Exception: e, Ignored: h.opt.PullRules.WhyIgnored(stored, e), MayWithdraw: mayWithdraw})
+		}
+	}
+	slices.SortStableFunc(v.Exceptions, func(a, b exceptions.Listed) int { return a.Until.Compare(b.Until) })
+	return &page{Title: "Exceptions", Section: "refusals", template: "exceptions.html", view: v}, nil
+}
+
+func (h *Handler) addException(r *request) (*page, error) {
+	if err := h.checkExceptionsRequest(r); err != nil {
+		return nil, err
+	}
+	field := func(name string) string { return strings.TrimSpace(r.PostForm.Get(name)) }
+	e := exceptions.Exception{Rule: field("rule"), Repository: field("repository"), Target: field("target"), Reason: field("reason"), By: r.viewer.Name}
+	lifetime, ok := config.ParseDuration(field("expires"))
+	if !ok {
+		return nil, badRequest("The expiry must be a period such as 12h or 7d.")
+	}
+	if err := h.checkApproval(r, &e, lifetime); err != nil {
+		h.denied(r, access.ActionExceptionAdd, err)
+		return nil, explainException(err)
+	}
+	e, err := exceptions.Approve(r.Context(), h.opt.Exceptions, e, lifetime)
+	if err != nil {
+		return nil, explainException(err)
+	}
+	h.exceptionChanged(r, access.ActionExceptionAdd, e)
+	next := "exceptions"
+	if repository, tag, d := splitReference(field("image")); images.CheckRepository(repository) == nil && (images.CheckTag(tag) == nil || images.CheckDigest(d) == nil) {
+		next = imagePath(repository, tag, d)
+	}
+	return h.confirmed(r, next, "The exception was added.", &e), nil
+}
+
+// checkApproval returns an error unless the viewer may approve an exception that can have an
+// effect.
+func (h *Handler) checkApproval(r *request, e *exceptions.Exception, lifetime time.Duration) error {
+	if err := e.Check(lifetime); err != nil {
+		return err
+	}
+	rule := h.opt.PullRules.Rule(e.Rule)
+	switch {
+	case rule == nil:
+		return notFound(fmt.Sprintf("There is no pull rule %.100q. The refusal of a pull names its rule.", e.Rule))
+	case !rule.HasApprovers():
+		return &Problem{http.StatusForbidden, fmt.Sprintf("The rule %q names no approvers, so its exceptions can only be added in the configuration file.", rule.Name)}
+	case !r.viewer.mayApprove(rule, e.Repository):
+		return &Problem{http.StatusForbidden, fmt.Sprintf("Only the approvers of the rule %q can add an exception. "+
+			"An approver's token must not be restricted to certain actions, or to fewer repositories than the exception covers.", rule.Name)}
+	case r.viewer.WhyNoRelease != "":
+		return &Problem{http.StatusForbidden, r.viewer.WhyNoRelease + "."}
+	case e.Repository != exceptions.AllRepositories && !rule.Repositories.Match(e.Repository):
+		return badRequest("The rule %q does not apply to %s.", rule.Name, e.Repository)
+	}
+	if err := config.CheckExceptionID(rule, e.Target); err != nil {
+		return badRequest("The exception cannot be for %q; %v.", e.Target, err)
+	}
+	if e.Repository == exceptions.AllRepositories || !r.viewer.mayPull(e.Repository) {
+		return nil
+	}
+	return h.checkExists(r.Context(), e)
+}
+
+// checkExists catches a mistyped repository or digest, for which an exception would have no effect.
+func (h *Handler) checkExists(ctx context.Context, e *exceptions.Exception) (err error) {
+	if d := digest.Digest(e.Target); images.CheckDigest(d) == nil {
+		_, err = h.opt.Images.Manifest(ctx, e.Repository, d)
+	} else {
+		_, err = h.opt.Images.TagList(ctx, e.Repository)
+	}
+	return err
+}
+
+// explainException converts the errors of package exceptions into messages for the viewer.
+func explainException(err error) error {
+	switch {
+	case errors.Is(err, exceptions.ErrInvalid):
+		return badRequest("Nothing was stored: %v.", err)
+	case errors.Is(err, exceptions.ErrFull), errors.Is(err, exceptions.ErrDamaged):
+		return &Problem{http.StatusConflict, fmt.Sprintf("Nothing was stored: %v.", err)}
+	}
+	return err
+}
+
+func (h *Handler) withdrawException(r *request) (*page, error) {
+	if err := h.checkExceptionsRequest(r); err != nil {
+		return nil, err
+	}
+	stored, err := exceptions.Read(r.Context(), h.opt.Exceptions)
+	if err != nil {
+		return nil, err
+	}
+	e, err := stored.Find(r.PostForm.Get("id"), h.opt.Now())
+	if err != nil || !h.maySee(r.viewer, e) {
+		return nil, notFound("No exception that you may see has this ID. It may have expired, or was already withdrawn.")
+	}
+	var denied string
+	switch {
+	case !h.mayEnd(r.viewer, e):
+		denied = "Only the approvers of its rule and administrators can withdraw an exception."
+	case r.viewer.ReadOnly:
+		denied = "This registry is read-only. To end its exceptions, remove the approvers from the rule."
+	}
+	if denied != "" {
+		h.opt.Done(r.Request, Change{Action: access.ActionExceptionWithdraw, User: r.viewer.Name, Repository: e.Repository, Exception: &e, Denied: denied})
+		return nil, &Problem{http.StatusForbidden, denied}
+	}
+	if err := exceptions.Withdraw(r.Context(), h.opt.Exceptions, e.ID, e.Until); err != nil {
+		return nil, err
+	}
+	h.exceptionChanged(r, access.ActionExceptionWithdraw, e)
+	return h.confirmed(r, "exceptions", "The exception was withdrawn.", &e), nil
+}
+
+func (h *Handler) exceptionChanged(r *request, action string, e exceptions.Exception) {
+	h.opt.Done(r.Request, Change{Action: action, User: r.viewer.Name, Repository: e.Repository, Exception: &e})
+	h.RulesChanged()
+}
+
+// Remedy tells the viewer of a violating image how to get an exception to one rule.
+type Remedy struct {
+	Rule      string
+	Approvers []string // empty for an anonymous viewer
+	// MayApprove is true if the viewer may approve an exception in the image's repository, and
+	// MayApproveAll if the exception may also cover the rule's other repositories.
+	MayApprove, MayApproveAll bool
+	// Vulnerabilities lists the first few vulnerabilities that cause the violation.
+	Vulnerabilities []string
+}
+
+// remedies returns a Remedy for each violated rule that has approvers.
+func (h *Handler) remedies(viewer *Viewer, repository string, violations []pullrules.Violation) (list []Remedy) {
+	for _, rule := range h.pullRules(repository) {
+		own := slices.DeleteFunc(slices.Clone(violations), func(v pullrules.Violation) bool { return v.Rule != rule.Name })
+		if len(own) == 0 || !rule.HasApprovers() {
+			continue
+		}
+		remedy := Remedy{
+			Rule:          rule.Name,
+			MayApprove:    viewer.WhyNoRelease == "" && viewer.mayApprove(rule, repository),
+			MayApproveAll: viewer.mayApprove(rule, exceptions.AllRepositories),
+		}
+		if !viewer.isVisitor() {
+			remedy.Approvers = rule.Approvers
+		}
+		for _, v := range own {
+			remedy.Vulnerabilities = append(remedy.Vulnerabilities, v.VulnerabilityIDs()...)
+		}
+		list = append(list, remedy)
+	}
+	return list
+}
+
+// effectiveRules returns the pull rules with all of their exceptions.
+func (h *Handler) effectiveRules(ctx context.Context) (*pullrules.Effective, error) {
+	if h.opt.PullRules == nil {
+		return new(pullrules.Effective), nil
+	}
+	return h.opt.PullRules.Effective(ctx)
+}
