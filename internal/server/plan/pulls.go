@@ -25,10 +25,30 @@ func (c *comparison) keysDiffer() bool {
 	return len(c.unknownSigners) > 0 || c.current.trust.Digest() != c.proposed.trust.Digest()
 }
 
+// approversMayDiffer reports whether the lists of approvers have changed, or the groups that they
+// may name.
+func (c *comparison) approversMayDiffer() bool {
+	before, after := approversOf(c.current.rules), approversOf(c.proposed.rules)
+	return !reflect.DeepEqual(before, after) || len(after) > 0 && c.accessDiffers
+}
+
+func approversOf(rules *policy.Rules) map[string][]string {
+	byRule := make(map[string][]string)
+	for _, rule := range rules.Pull {
+		if rule.HasApprovers() {
+			byRule[rule.Name] = rule.Approvers
+		}
+	}
+	return byRule
+}
+
 // comparePulls compares the verdicts on the images that run or were pulled recently.
 func (c *comparison) comparePulls(ctx context.Context) error {
 	if c.pullRulesDiffer() && len(c.proposed.rules.Pull) > 0 {
 		c.notChecked("pulls of images that do not run, and were not pulled in the last " + policy.Days(pullrules.Recently))
+	}
+	if c.approversMayDiffer() {
+		c.notChecked("who may approve exceptions to pull rules")
 	}
 	environments, err := running.Read(ctx, c.Images)
 	if err != nil {
