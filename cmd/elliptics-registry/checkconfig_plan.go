@@ -30,9 +30,11 @@ needs none of the registry's other files or environment variables.
 Exit status with --plan: 0 no losses, 1 losses, 2 wrong usage, a refused login, or an
 invalid policy, 3 the plan failed or is incomplete. With --strict, warnings give 2.`
 
-// checkPlanFlags refuses the combinations of flags that have no effect.
+// checkPlanFlags refuses a bad URL, and the combinations of flags that have no effect.
 func (f *checkConfigFlags) checkPlanFlags(cmd *cobra.Command) error {
 	switch given := cmd.Flags().Changed; {
+	case given("plan") && !isAPIAddress(f.plan):
+		return cli.Usagef("--plan needs the URL of the registry without a login, such as https://registry.example.com")
 	case given("plan") && f.connect:
 		return cli.Usagef("--plan cannot be combined with --connect; run the command once for each")
 	case !given("plan") && (f.json || given("token-file") || given("ca")):
@@ -74,9 +76,6 @@ func (f *checkConfigFlags) requestPlan(ctx context.Context, proposal *config.Pro
 	files, err := readPublicKeys(proposal)
 	if err != nil {
 		return nil, cli.UsageError{Err: err}
-	}
-	if !isAPIAddress(f.plan) {
-		return nil, cli.Usagef("--plan needs the URL of the registry without a login, such as https://registry.example.com")
 	}
 	client, _, err := f.api.connect(ctx, f.plan)
 	if err != nil {
