@@ -80,6 +80,25 @@ func TestSummaries(t *testing.T) {
 	require.NotRegexp(t, "ci/app|shop/api|nightly-|2.3.0", string(encoded))
 }
 
+func TestHomesOfAnIssuer(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.image("people/ann/app", "1")
+	_, _, err := w.tokens.Create(t.Context(), tokens.Token{For: policy.User{Name: "company:ann"}})
+	require.NoError(t, err)
+	w.apply("policy: {access: [{name: homes, repositories: ['people/{user}/**'], userfrom: company, pull: ['company:*']}]}")
+	request := w.request("policy: {access: [], quotas: [{name: homes, prefix: 'people/{user}', tags: 1}]}")
+	p := w.plan(request)
+	require.Equal(t, []string{
+		"access: company:ann loses pull in people/ann/app; its token was never used",
+		`quota: rule "homes" refuses pushes to people/ann/ (it has already reached the limit of 1 tag)`,
+	}, summaries(p))
+	require.Equal(t, []string{`users of the issuer "company" who have no token of this registry`}, p.NotChecked)
+
+	request.MayPull = func(string) bool { return false }
+	require.Contains(t, summaries(w.plan(request)), `quota: rule "homes" refuses pushes to 1 prefix that you may not pull`)
+}
+
 func TestKeysComeFromTheCallerOrFromMemory(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

@@ -26,7 +26,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
 )
 
-var repositories = []string{"ci/app", "home/alice/app", "shop/api", "shop/web"}
+var repositories = []string{"ci/app", "home/alice/app", "people/ann/app", "shop/api", "shop/web"}
 
 // trial is a world with random contents and a random policy.
 type trial struct {
@@ -114,10 +114,11 @@ func (r *trial) rule(section string) string {
 	case "access":
 		keys = r.pick(keys, keys, "repositories: ['home/{user}/**'], ")
 		keys += fmt.Sprintf("pull: ['%s'], %s: ['%s']", r.pick("anonymous", r.client(), r.client()), r.pick("push", "push", "delete", "scan", "report", "admin"), r.client())
+		keys = r.pick(keys, keys, keys, "repositories: ['people/{user}/**'], userfrom: company, push: ['company:*']")
 	case "immutable":
 		keys += r.pick("tags: ['v*']", "tags: ['*'], except: ['*4']", "tags: [nightly-0, nightly-1]")
 	case "quotas":
-		keys = r.pick(keys, "prefix: shop, ") + r.pick("tags: 7", "tags: 8", "tags: 15", "bytes: 9kB", "bytes: 11kB", "bytes: 22kB")
+		keys = r.pick(keys, "prefix: shop, ", "prefix: 'home/{user}', ") + r.pick("tags: 7", "tags: 8", "tags: 15", "bytes: 9kB", "bytes: 11kB", "bytes: 22kB")
 	case "retention":
 		keys += r.pick("untagged: 5d", "tags: ['*'], newest: 3", "tags: ['nightly-*'], newestimages: 1", "tags: ['*'], pulled: 5d", "tags: ['v*'], pushed: 8d, untagged: 2d")
 	case "pull":

@@ -58,7 +58,12 @@ func (w *world) write(name, text string) string {
 
 // file writes a complete configuration with the given sections.
 func (w *world) file(sections string) string {
-	const base = "version: 0.1\nstorage: {delete: {enabled: true}, elliptics: {embedded: %[1]s/data}}\nauth: {htpasswd: {realm: test, path: %[1]s/users}}\n"
+	const base = `version: 0.1
+storage: {delete: {enabled: true}, elliptics: {embedded: %[1]s/data}}
+auth:
+  htpasswd: {realm: test, path: %[1]s/users}
+  oidc: [{name: company, issuer: "https://127.0.0.1:1", audience: registry, user: preferred_username, groups: groups}]
+`
 	return w.write("config.yml", fmt.Sprintf(base, w.dir)+sections)
 }
 
