@@ -197,6 +197,55 @@ func TestScanAndSearch(t *testing.T) {
 	}
 }
 
+// openVEX returns a document that gives the vulnerability of the test databases a status in a
+// product.
+func openVEX(product, status string) string {
+	return fmt.Sprintf(`{"@context": "https://openvex.dev/ns/v0.2.0", "@id": "https://example.com/vex", "author": "test", "timestamp": "2026-01-01T00:00:00Z", "version": 1,
+		"statements": [{"vulnerability": {"name": "CVE-2019-10744"}, "products": [{"@id": %q}], "status": %q}]}`, product, status)
+}
+
+// Only the operator's VEX documents suppress a finding, and images are scanned again whenever these
+// documents change.
+func TestOnlyTheOperatorsVEXCounts(t *testing.T) {
+	for name, installDatabase := range scannerDatabases {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			dir := t.TempDir()
+			config, vex := filepath.Join(dir, "config.yml"), filepath.Join(dir, "vex.json")
+			const rule = "  pull: [{name: patched, repositories: ['shop/**'], severity: critical, grace: 0d, mode: enforce}]\n"
+			require.NoError(t, os.WriteFile(config, fmt.Appendf(nil, scanConfig+rule, filepath.Join(dir, "data")), 0o600))
+			s := newScanSite(t, serve(t, "--config", config), config)
+
+			// The pusher puts a statement into the image, and attaches it too.
+			const mediaType = "application/vnd.openvex+json"
+			fixed := openVEX("pkg:npm/lodash@4.17.4", "fixed")
+			image := s.push("shop/app", "1", npmLayer(t, "lodash", "4.17.4", "app/app.openvex.json", fixed, ".vex/app.json", fixed))
+			s.send("PUT", "/v2/shop/app/manifests/vex", v1.MediaTypeImageManifest, mustJSON(t, v1.Manifest{
+				Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest, ArtifactType: mediaType,
+				Config:  s.pushBlob("shop/app", v1.MediaTypeEmptyJSON, []byte("{}")),
+				Layers:  []v1.Descriptor{s.pushBlob("shop/app", mediaType, []byte(fixed))},
+				Subject: &v1.Descriptor{MediaType: v1.MediaTypeImageManifest, Digest: image, Size: 1},
+			}))
+
+			env, tool := installDatabase(t, filepath.Join(dir, "database")), offlineScanner(t, name)
+			scan := func(document string) string {
+				require.NoError(t, os.WriteFile(vex, []byte(document), 0o600))
+				return must(t, env, "elliptics-registry", "scan", s.url(""), "--with", tool, "--token-file", s.tokenFiles["scanner"], "--vex", vex)
+			}
+			page := func() string { return string(s.send("GET", "/ui/image/shop/app:1", "", nil)) }
+			out := scan(openVEX("pkg:oci/app", "fixed"))
+			require.Contains(t, out, "whose product is an image, which have no effect")
+			require.Contains(t, out, ": 1 package, 1 critical\n")
+			require.Contains(t, page(), `"verdict": "refused"`)
+
+			require.Contains(t, scan(fixed), ": 1 package, no findings, 1 suppressed by VEX\n")
+			require.Contains(t, page(), `"suppressed": 1`)
+			require.Contains(t, page(), `"verdict": "accepted"`)
+			require.Equal(t, "No image is due for a scan.\n", scan(fixed))
+		})
+	}
+}
+
 // Neither the scanners' settings for builds nor an unusual image keep a finding from being stored.
 func TestScannersFindDespiteSettingsAndShapes(t *testing.T) {
 	for name, installDatabase := range scannerDatabases {

@@ -255,6 +255,10 @@ func (h *randomHistory) step(repository string, scanning bool) {
 	default:
 		finding := scan.Finding{ID: fmt.Sprint("CVE-2026-", 1000+h.serial/30), Severity: scan.Critical, Package: "lodash", Version: "1", Fix: "2"}
 		report := &scan.Report{Scanner: "test 1", Packages: []scan.Package{{Name: "lodash", Version: "1"}}, Findings: []scan.Finding{finding}[:h.rand.IntN(2)]}
+		if len(report.Findings) == 0 {
+			report.VEX = "f00d"
+			report.Suppressed = 1
+		}
 		_, _ = scans.New(h.store).Put(ctx, repository, image.Digest, report)
 	}
 }

@@ -22,6 +22,7 @@ import (
 type scanFlags struct {
 	api            apiFlags
 	with           string
+	vex            []string
 	every, timeout time.Duration
 	all, json      bool
 }
@@ -38,6 +39,10 @@ runs, or was pushed or pulled in the last 30 days. The login needs the scan perm
 Each image is downloaded to a temporary directory. The scanner's own environment
 variables, such as GRYPE_DB_CACHE_DIR, configure its database.
 
+With --vex, the scanner omits the findings that your VEX documents declare harmless. All
+images are scanned again when the documents change. Statements that are attached to an image
+are never used.
+
 Findings do not affect the exit status, but a failed scan counts as a problem.` + cli.ExitHelp,
 		Args: cobra.ExactArgs(1),
 		RunE: cli.WithExitStatus(f.run),
@@ -45,6 +50,7 @@ Findings do not affect the exit status, but a failed scan counts as a problem.` 
 	f.api.dockerOnly = true
 	f.api.add(cmd.Flags())
 	cmd.Flags().StringVar(&f.with, "with", "", "the `scanner`: grype, trivy, or the path of either program")
+	cmd.Flags().StringArrayVar(&f.vex, "vex", nil, "a `file` with VEX statements for the scanner, such as OpenVEX; can be repeated")
 	cmd.Flags().DurationVar(&f.every, "every", 0, "keep running, and check for due images at this `interval`, such as 10s")
 	cmd.Flags().DurationVar(&f.timeout, "timeout", scanner.DefaultTimeout, "`time` limit for downloading and scanning one image")
 	cmd.Flags().BoolVar(&f.all, "all", false, "scan every image again, even if it is not due")
@@ -70,6 +76,13 @@ func (f *scanFlags) run(cmd *cobra.Command, args []string) error {
 	if warning := tool.Warning(); warning != "" {
 		cmd.PrintErrln("warning:", warning)
 	}
+	vex, err := scanner.ReadVEX(f.vex)
+	if err != nil {
+		return cli.Usagef("--vex: %v", err)
+	}
+	for _, warning := range vex.Warnings() {
+		cmd.PrintErrln("warning:", warning)
+	}
 	api, opt, err := f.api.connect(cmd.Context(), args[0])
 	if err != nil {
 		return err
@@ -82,7 +95,7 @@ func (f *scanFlags) run(cmd *cobra.Command, args []string) error {
 	}
 	defer source.Close()
 	scanned, failed := 0, 0
-	s := &scanner.Scanner{Tool: tool, Registry: api, Source: source, Timeout: f.timeout, Done: func(o scanner.Outcome) {
+	s := &scanner.Scanner{Tool: tool, Registry: api, Source: source, VEXFiles: f.vex, Timeout: f.timeout, Done: func(o scanner.Outcome) {
 		scanned++
 		if o.Failure != "" {
 			failed++
@@ -149,6 +162,9 @@ func (f *scanFlags) print(out io.Writer, o scanner.Outcome) {
 		parts = []string{"no packages recognized"}
 	default:
 		parts = append(parts, "no findings")
+	}
+	if o.Suppressed > 0 {
+		parts = append(parts, fmt.Sprintf("%d suppressed by VEX", o.Suppressed))
 	}
 	fmt.Fprintf(out, "%s@%s: %s\n", o.Repository, cli.ShortDigest(o.Digest), cli.Printable(strings.Join(parts, ", ")))
 }

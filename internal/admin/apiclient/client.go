@@ -85,11 +85,14 @@ func (c *Client) Search(ctx context.Context, query string, page int) (*SearchPag
 
 // Due returns the next images that need a vulnerability scan. If maxAge is not zero, every image
 // whose last scan attempt is older than maxAge is included too. maxAge is rounded down to whole
-// seconds, but not below one second.
-func (c *Client) Due(ctx context.Context, maxAge time.Duration) (*search.DueImages, error) {
+// seconds, but not below one second. An image is also due if its scan.Report.VEX differs from vex.
+func (c *Client) Due(ctx context.Context, maxAge time.Duration, vex string) (*search.DueImages, error) {
 	query, result := make(url.Values), new(search.DueImages)
 	if maxAge > 0 {
 		query.Set("max_age", strconv.Itoa(max(int(maxAge/time.Second), 1)))
+	}
+	if vex != "" {
+		query.Set("vex", vex)
 	}
 	return result, c.call(ctx, "scans", query, nil, result)
 }

@@ -5,5 +5,8 @@
 // only content that has been verified against its digest. The tool is configured through its own
 // environment variables, which also select the source of its vulnerability database.
 //
+// Only the operator's VEX documents can suppress a finding. The layout holds none of an image's
+// attachments, so the tool cannot see the statements that a pusher has attached.
+//
 // Images are untrusted input for the tool, so each run has a deadline and a limit on its output.
 package scanner

@@ -16,15 +16,8 @@ import (
 
 // grypeOutput is the part of Grype's JSON format that a report needs.
 type grypeOutput struct {
-	Matches []struct {
-		Vulnerability struct {
-			ID, Severity string
-			Fix          struct{ Versions []string }
-		}
-		RelatedVulnerabilities []struct{ ID string }
-		Artifact               struct{ Name, Version string }
-	}
-	Descriptor struct {
+	Matches, IgnoredMatches []grypeMatch
+	Descriptor              struct {
 		Name, Version string
 		DB            struct {
 			Status struct{ Built time.Time }
@@ -33,40 +26,72 @@ type grypeOutput struct {
 	}
 }
 
+type grypeMatch struct {
+	Vulnerability struct {
+		ID, Severity string
+		Fix          struct{ Versions []string }
+	}
+	RelatedVulnerabilities []struct{ ID string }
+	Artifact               struct{ Name, Version string }
+	AppliedIgnoreRules     []grypeIgnoreRule
+}
+
+// grypeIgnoreRule is a reason why Grype ignores a match: a VEX statement, or one of its settings.
+type grypeIgnoreRule struct {
+	VEXStatus string `json:"vex-status"`
+}
+
+func (r grypeIgnoreRule) isVEX() bool { return r.VEXStatus != "" }
+
+func (m *grypeMatch) convert() scan.Finding {
+	var related []string
+	for _, v := range m.RelatedVulnerabilities {
+		related = append(related, v.ID)
+	}
+	f := newFinding(m.Vulnerability.ID, related, m.Vulnerability.Severity)
+	f.Package = m.Artifact.Name
+	f.Version = m.Artifact.Version
+	f.Fix = strings.Join(m.Vulnerability.Fix.Versions, ", ")
+	return f
+}
+
 // scanWithGrype scans an image with Grype. It requests two output formats in one run, because the
 // JSON output omits the packages without findings, and the CycloneDX output omits the versions that
 // fix a vulnerability.
-func scanWithGrype(ctx context.Context, r *run) (*scan.Report, error) {
+func scanWithGrype(ctx context.Context, r *run) (_ *scan.Report, suppressed []scan.Finding, _ error) {
 	const findingsFile, packagesFile = "findings.json", "packages.json"
 	// The empty --fail-on overrides any severity threshold in the user's Grype settings. With a
 	// threshold, Grype would exit with an error for a vulnerable image.
-	err := r.exec(ctx, "oci-dir:"+r.image, "-o", "json="+r.file(findingsFile), "-o", "cyclonedx-json="+r.file(packagesFile), "--fail-on=")
+	args := []string{"oci-dir:" + r.image, "-o", "json=" + r.file(findingsFile), "-o", "cyclonedx-json=" + r.file(packagesFile), "--fail-on="}
+	if len(r.vex) > 0 {
+		// Without --by-cve, a statement about a CVE would not match a finding from a GitHub
+		// advisory, although the registry shows that finding under its CVE.
+		args = slices.Concat(args, r.vex, []string{"--by-cve"})
+	}
+	err := r.exec(ctx, args...)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	var out grypeOutput
 	if err := r.decode(findingsFile, &out); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if out.Matches == nil || out.Descriptor.Name == "" {
-		return nil, fmt.Errorf("%w: it is not in Grype's JSON format", errOutput)
+		return nil, nil, fmt.Errorf("%w: it is not in Grype's JSON format", errOutput)
 	}
 	report := &scan.Report{
 		Scanner: "grype " + out.Descriptor.Version, Database: cmp.Or(out.Descriptor.DB.Status.Built, out.Descriptor.DB.Built), Findings: []scan.Finding{},
 	}
 	for _, m := range out.Matches {
-		var related []string
-		for _, v := range m.RelatedVulnerabilities {
-			related = append(related, v.ID)
+		report.Findings = append(report.Findings, m.convert())
+	}
+	for _, m := range out.IgnoredMatches {
+		if slices.ContainsFunc(m.AppliedIgnoreRules, grypeIgnoreRule.isVEX) {
+			suppressed = append(suppressed, m.convert())
 		}
-		f := newFinding(m.Vulnerability.ID, related, m.Vulnerability.Severity)
-		f.Package = m.Artifact.Name
-		f.Version = m.Artifact.Version
-		f.Fix = strings.Join(m.Vulnerability.Fix.Versions, ", ")
-		report.Findings = append(report.Findings, f)
 	}
 	report.Packages, err = readPackages(r, packagesFile)
-	return report, err
+	return report, suppressed, err
 }
 
 // component is the part of a CycloneDX component that identifies a package.

@@ -25,7 +25,7 @@ import (
 // Registry lists the images that need a scan, and stores the results of scans. apiclient.Client
 // implements it.
 type Registry interface {
-	Due(ctx context.Context, maxAge time.Duration) (*search.DueImages, error)
+	Due(ctx context.Context, maxAge time.Duration, vex string) (*search.DueImages, error)
 	StoreScan(ctx context.Context, repository string, d digest.Digest, upload scan.Upload) error
 }
 
@@ -43,6 +43,8 @@ type Scanner struct {
 	Source   Source
 	// Done is called after each image's outcome has been stored.
 	Done func(Outcome)
+	// VEXFiles names the operator's VEX documents, which Run reads again for each list of images.
+	VEXFiles []string
 	// Timeout limits the download and the scan of one image. Default: DefaultTimeout.
 	Timeout time.Duration
 	// MaxOutput limits the tool's output for one image, in bytes. Default: DefaultMaxOutput.
@@ -55,7 +57,8 @@ type Outcome struct {
 	Digest     digest.Digest `json:"digest"`
 	Packages   int           `json:"packages"`
 	Findings   scan.Counts   `json:"findings"`
-	Failure    string        `json:"failure,omitempty"` // why the scan failed; "" if it succeeded
+	Suppressed int           `json:"suppressed,omitempty"` // the findings that VEX statements have removed
+	Failure    string        `json:"failure,omitempty"`    // why the scan failed; "" if it succeeded
 }
 
 // ErrNoRepositories means that the registry is empty, or that the user has no permission to scan
@@ -74,9 +77,10 @@ const (
 	maxIdleLists = 90
 )
 
-// Run scans images until none is due. If all is true, every image that was last scanned before the
-// call is also due. A scan that fails is stored as a failure, and is not an error of Run. Run fails
-// if the registry is unavailable, or if the tool cannot even scan an empty image.
+// Run scans images until none is due. That includes the images that were scanned with other VEX
+// documents. If all is true, every image that was last scanned before the call is also due. A scan
+// that fails is stored as a failure, and is not an error of Run. Run fails if the registry is
+// unavailable, if a VEX document is unreadable, or if the tool cannot even scan an empty image.
 func (s *Scanner) Run(ctx context.Context, all bool) error {
 	started := time.Now()
 	attempted := make(map[search.DueImage]bool) // Each image gets one attempt, so that Run ends.
@@ -85,7 +89,11 @@ func (s *Scanner) Run(ctx context.Context, all bool) error {
 		if all {
 			maxAge = time.Since(started)
 		}
-		due, err := s.Registry.Due(ctx, maxAge)
+		vex, err := ReadVEX(s.VEXFiles)
+		if err != nil {
+			return err
+		}
+		due, err := s.Registry.Due(ctx, maxAge, vex.fingerprint())
 		if err != nil {
 			return err
 		}
@@ -95,7 +103,7 @@ func (s *Scanner) Run(ctx context.Context, all bool) error {
 			return ErrNoRepositories
 		case len(next) > 0:
 			idle = 0
-			err = s.scanSome(ctx, next, attempted)
+			err = s.scanSome(ctx, vex, next, attempted)
 		case due.PendingRepositories == 0:
 			return nil
 		case idle == maxIdleLists:
@@ -112,23 +120,23 @@ func (s *Scanner) Run(ctx context.Context, all bool) error {
 
 // scanSome scans the listed images in order, and adds each of them to attempted. It stops early
 // once listAge has passed, so that the caller can request a current list.
-func (s *Scanner) scanSome(ctx context.Context, list []search.DueImage, attempted map[search.DueImage]bool) error {
+func (s *Scanner) scanSome(ctx context.Context, vex VEX, list []search.DueImage, attempted map[search.DueImage]bool) error {
 	listed := time.Now()
 	for _, image := range list {
 		if err := errors.Join(images.CheckRepository(image.Repository), images.CheckDigest(image.Digest)); err != nil {
 			return fmt.Errorf("the registry lists an invalid image: %w", err)
 		}
 		attempted[image] = true
-		if err := s.scanAndStore(ctx, image); err != nil || time.Since(listed) > listAge {
+		if err := s.scanAndStore(ctx, vex, image); err != nil || time.Since(listed) > listAge {
 			return err
 		}
 	}
 	return nil
 }
 
-func (s *Scanner) scanAndStore(ctx context.Context, image search.DueImage) error {
+func (s *Scanner) scanAndStore(ctx context.Context, vex VEX, image search.DueImage) error {
 	outcome := Outcome{Repository: image.Repository, Digest: image.Digest}
-	report, failure := s.scan(ctx, func(ctx context.Context, w *ocilayout.Writer) error {
+	report, failure := s.scan(ctx, vex, func(ctx context.Context, w *ocilayout.Writer) error {
 		if err := download(ctx, w, s.Source, image.Repository, image.Digest); err != nil {
 			return fmt.Errorf("cannot download the image: %w", cmp.Or(context.Cause(ctx), err))
 		}
@@ -138,6 +146,7 @@ func (s *Scanner) scanAndStore(ctx context.Context, image search.DueImage) error
 	if failure == nil {
 		outcome.Packages = len(report.Packages)
 		outcome.Findings, _ = scan.Count(report.Findings)
+		outcome.Suppressed = report.Suppressed
 		if err = s.storeReport(ctx, image, report); isRefusedReport(err) {
 			failure = err
 		}
@@ -146,7 +155,7 @@ func (s *Scanner) scanAndStore(ctx context.Context, image search.DueImage) error
 		// The failure may be the fault of the tool rather than of the image, so scan an empty image
 		// as a test. Without this test, a broken tool, such as one without a vulnerability
 		// database, would mark every image as failed.
-		if _, err := s.scan(ctx, writeEmptyImage); err != nil {
+		if _, err := s.scan(ctx, vex, writeEmptyImage); err != nil {
 			return cmp.Or(context.Cause(ctx), fmt.Errorf("the scanner does not work: %w", err))
 		}
 		outcome = Outcome{Repository: image.Repository, Digest: image.Digest, Failure: scan.CleanText(failure.Error())}
@@ -161,12 +170,15 @@ func (s *Scanner) scanAndStore(ctx context.Context, image search.DueImage) error
 	return err
 }
 
-// storeReport uploads a report. It omits the source packages if the registry is too old for them.
+// storeReport uploads a report. If the registry is too old for it, storeReport omits the source
+// packages and the facts about VEX documents.
 func (s *Scanner) storeReport(ctx context.Context, image search.DueImage, report *scan.Report) error {
 	err := s.Registry.StoreScan(ctx, image.Repository, image.Digest, scan.Upload{Report: report})
-	if apiclient.Status(err) != http.StatusBadRequest || !strings.Contains(err.Error(), `unknown field "source_`) {
+	if apiclient.Status(err) != http.StatusBadRequest || !strings.Contains(err.Error(), `unknown field "`) {
 		return err
 	}
+	report.VEX = ""
+	report.Suppressed = 0
 	for i, p := range report.Packages {
 		report.Packages[i] = scan.Package{Name: p.Name, Version: p.Version, Type: p.Type}
 	}
@@ -181,7 +193,7 @@ func isRefusedReport(err error) bool {
 }
 
 // scan runs the tool on the image that writeImage writes to a temporary directory.
-func (s *Scanner) scan(ctx context.Context, writeImage func(context.Context, *ocilayout.Writer) error) (*scan.Report, error) {
+func (s *Scanner) scan(ctx context.Context, vex VEX, writeImage func(context.Context, *ocilayout.Writer) error) (*scan.Report, error) {
 	timeout := cmp.Or(s.Timeout, DefaultTimeout)
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("the scan did not finish within %s", timeout))
 	defer cancel()
@@ -205,9 +217,17 @@ func (s *Scanner) scan(ctx context.Context, writeImage func(context.Context, *oc
 	if err := writeImage(ctx, w); err != nil {
 		return nil, err
 	}
-	report, err := s.Tool.scan(ctx, r)
+	if r.vex, err = vex.write(dir); err != nil {
+		return nil, err
+	}
+	report, suppressed, err := s.Tool.scan(ctx, r)
 	if err != nil {
 		return nil, err
 	}
-	return report, report.Normalize()
+	if err := report.Normalize(); err != nil || len(vex) == 0 {
+		return report, err
+	}
+	report.VEX = vex.fingerprint()
+	report.Suppressed, err = countSuppressed(report, suppressed)
+	return report, err
 }

@@ -35,9 +35,11 @@ type registry struct {
 	blob    string
 	refuse  func(scan.Upload) error
 	uploads []scan.Upload
+	vex     string // the fingerprint in the last call of Due
 }
 
-func (r *registry) Due(context.Context, time.Duration) (*search.DueImages, error) {
+func (r *registry) Due(_ context.Context, _ time.Duration, vex string) (*search.DueImages, error) {
+	r.vex = vex
 	return &search.DueImages{Repositories: 1, Images: []search.DueImage{{Repository: "app", Digest: digest.FromString(manifest)}}}, nil
 }
 
@@ -95,6 +97,38 @@ func TestEarlierRegistryGetsNoSourcePackages(t *testing.T) {
 	require.Len(t, r.uploads, 1)
 	require.Empty(t, r.uploads[0].Failure)
 	require.Len(t, r.uploads[0].Report.Packages, 3)
+}
+
+func TestVEXDocumentsAreReadForEachRun(t *testing.T) {
+	s, r := newScanner(t, "grype", `[ "$7 $9" = "--vex --by-cve" ] && grep -q statements "$8"`)
+	s.VEXFiles = []string{filepath.Join(t.TempDir(), "vex.json")}
+	run := func(content string) error {
+		require.NoError(t, os.WriteFile(s.VEXFiles[0], []byte(content), 0o600))
+		return s.Run(t.Context(), false)
+	}
+	require.NoError(t, run(`{"statements": []}`))
+	require.NoError(t, run(`{"statements": [{}]}`))
+	require.NotEqual(t, r.uploads[0].Report.VEX, r.vex)
+	require.Equal(t, r.uploads[1].Report.VEX, r.vex)
+
+	require.ErrorContains(t, run(`{"statements": [`), "vex.json is not valid JSON")
+	require.Len(t, r.uploads, 2)
+
+	r.refuse = func(upload scan.Upload) error {
+		if upload.Report != nil && upload.Report.VEX != "" {
+			return &apiclient.Error{Status: http.StatusBadRequest, Message: `The request body is not a valid scan result: unknown field "vex".`}
+		}
+		return nil
+	}
+	require.NoError(t, run(`{"statements": []}`))
+	require.NotNil(t, r.uploads[2].Report, "an earlier registry gets the findings")
+}
+
+func TestOnlyFindingsThatVEXRemovesAreCounted(t *testing.T) {
+	kept, removed := scan.Finding{ID: "CVE-1", Package: "a"}, scan.Finding{ID: "CVE-2", Package: "a"}
+	n, err := countSuppressed(&scan.Report{Scanner: "grype", Findings: []scan.Finding{kept}}, []scan.Finding{removed, kept, removed})
+	require.NoError(t, err)
+	require.Equal(t, 1, n)
 }
 
 func TestBothToolsGiveTheSameReport(t *testing.T) {

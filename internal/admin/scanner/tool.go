@@ -20,8 +20,9 @@ import (
 // Tool is an installed vulnerability scanner.
 type Tool struct {
 	path string
-	// scan runs the tool on the OCI layout in run.image, and converts its output.
-	scan func(ctx context.Context, r *run) (*scan.Report, error)
+	// scan runs the tool on the OCI layout in run.image, and converts its output. It also returns
+	// the findings that VEX statements have suppressed.
+	scan func(ctx context.Context, r *run) (report *scan.Report, suppressed []scan.Finding, err error)
 	// settings lists the files that the tool would read from its working directory, unless the
 	// environment variable settingsVariable names another file.
 	settings         []string
@@ -78,6 +79,8 @@ type run struct {
 	// temp is the tool's working directory and its TMPDIR. The scanner removes the directory,
 	// because a tool that is killed cannot delete its own temporary files.
 	temp string
+	// vex holds the arguments that pass the operator's VEX documents to the tool.
+	vex []string
 	// maxOutput is the maximum total size, in bytes, of the files in the output directory and the
 	// tool's standard error.
 	maxOutput int64

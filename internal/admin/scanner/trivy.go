@@ -3,6 +3,7 @@ package scanner
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -15,12 +16,27 @@ type trivyOutput struct {
 	SchemaVersion int
 	Results       []struct {
 		Packages        []trivyPackage
-		Vulnerabilities []struct {
-			VulnerabilityID, Severity               string
-			VendorIDs                               []string
-			PkgName, InstalledVersion, FixedVersion string
+		Vulnerabilities []trivyVulnerability
+		// ExperimentalModifiedFindings lists what VEX statements and ignore rules have suppressed.
+		ExperimentalModifiedFindings []struct {
+			Status  string // "ignored" for an ignore rule
+			Finding trivyVulnerability
 		}
 	}
+}
+
+type trivyVulnerability struct {
+	VulnerabilityID, Severity               string
+	VendorIDs                               []string
+	PkgName, InstalledVersion, FixedVersion string
+}
+
+func (v *trivyVulnerability) convert() scan.Finding {
+	f := newFinding(v.VulnerabilityID, v.VendorIDs, v.Severity)
+	f.Package = v.PkgName
+	f.Version = v.InstalledVersion
+	f.Fix = v.FixedVersion
+	return f
 }
 
 type trivyPackage struct {
@@ -52,7 +68,7 @@ func joinVersion(epoch int, version, release string) string {
 	return version
 }
 
-func scanWithTrivy(ctx context.Context, r *run) (*scan.Report, error) {
+func scanWithTrivy(ctx context.Context, r *run) (_ *scan.Report, suppressed []scan.Finding, _ error) {
 	const resultFile = "result.json"
 	// Use Trivy's in-memory cache. Its disk cache is keyed by the layer digests that an image's
 	// configuration claims, so an image with false digests could affect the results of another
@@ -60,17 +76,20 @@ func scanWithTrivy(ctx context.Context, r *run) (*scan.Report, error) {
 	//
 	// The long --timeout disables Trivy's default limit of five minutes, because the deadline of
 	// ctx limits the scan instead.
-	err := r.exec(ctx, "image", "--input", r.image, "--scanners", "vuln", "--list-all-pkgs", "--cache-backend", "memory", "--timeout", "24h",
-		"--exit-code", "0", "--format", "json", "--output", r.file(resultFile))
-	if err != nil {
-		return nil, err
+	args := []string{"image", "--input", r.image, "--scanners", "vuln", "--list-all-pkgs", "--cache-backend", "memory", "--timeout", "24h",
+		"--exit-code", "0", "--format", "json", "--output", r.file(resultFile)}
+	if len(r.vex) > 0 {
+		args = slices.Concat(args, r.vex, []string{"--show-suppressed"})
+	}
+	if err := r.exec(ctx, args...); err != nil {
+		return nil, nil, err
 	}
 	var out trivyOutput
 	if err := r.decode(resultFile, &out); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if out.SchemaVersion != 2 {
-		return nil, fmt.Errorf("%w: it is not in version 2 of Trivy's JSON format", errOutput)
+		return nil, nil, fmt.Errorf("%w: it is not in version 2 of Trivy's JSON format", errOutput)
 	}
 	// Run "trivy version" to get the date of the vulnerability database, which the scan result
 	// lacks.
@@ -79,10 +98,10 @@ func scanWithTrivy(ctx context.Context, r *run) (*scan.Report, error) {
 		VulnerabilityDB struct{ UpdatedAt time.Time }
 	}
 	if err := r.exec(ctx, "version", "--format", "json"); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if err := r.decode(stdoutFile, &version); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	report := &scan.Report{Scanner: "trivy " + version.Version, Database: version.VulnerabilityDB.UpdatedAt, Packages: []scan.Package{}, Findings: []scan.Finding{}}
 	for _, result := range out.Results {
@@ -92,12 +111,13 @@ func scanWithTrivy(ctx context.Context, r *run) (*scan.Report, error) {
 			}
 		}
 		for _, v := range result.Vulnerabilities {
-			f := newFinding(v.VulnerabilityID, v.VendorIDs, v.Severity)
-			f.Package = v.PkgName
-			f.Version = v.InstalledVersion
-			f.Fix = v.FixedVersion
-			report.Findings = append(report.Findings, f)
+			report.Findings = append(report.Findings, v.convert())
+		}
+		for _, m := range result.ExperimentalModifiedFindings {
+			if m.Status == "not_affected" || m.Status == "fixed" {
+				suppressed = append(suppressed, m.Finding.convert())
+			}
 		}
 	}
-	return report, nil
+	return report, suppressed, nil
 }

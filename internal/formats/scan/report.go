@@ -18,6 +18,10 @@ type Report struct {
 	// Packages lists all packages that the scanner recognized, including those without findings.
 	Packages []Package `json:"packages"`
 	Findings []Finding `json:"findings"`
+	// VEX is a fingerprint of the VEX documents that the scanner has applied, or "" if there were
+	// none. Suppressed is the number of findings that they have removed from the report.
+	VEX        string `json:"vex,omitempty"`
+	Suppressed int    `json:"suppressed,omitempty"`
 }
 
 // Package is a software package in an image.
@@ -88,6 +92,12 @@ func (r *Report) Normalize() error {
 	r.Scanner = CleanText(r.Scanner)
 	if r.Scanner == "" {
 		return fmt.Errorf("%w: it does not name the scanner", ErrInvalid)
+	}
+	if len(r.VEX) > maxName || r.VEX != CleanText(r.VEX) {
+		return fmt.Errorf("%w: the fingerprint of its VEX documents is not a text of at most %d bytes", ErrInvalid, maxName)
+	}
+	if r.Suppressed < 0 || r.Suppressed > MaxFindings {
+		return fmt.Errorf("%w: the number of suppressed findings is not between 0 and %d", ErrInvalid, MaxFindings)
 	}
 	for i := range r.Packages {
 		p := &r.Packages[i]

@@ -63,7 +63,7 @@ func Load(ctx context.Context, l *images.Loader, saved *Saved) error {
 	}
 	if summary := saved.Summary; summary != nil {
 		report := &Report{
-			Report:  scan.Report{Scanner: summary.Scanner, Database: summary.Database, Findings: saved.Findings},
+			Report:  scan.Report{Scanner: summary.Scanner, Database: summary.Database, Findings: saved.Findings, VEX: summary.VEX, Suppressed: summary.Suppressed},
 			FixSeen: saved.FixSeen,
 		}
 		ts := l.Timestamp(format.Timestamp(summary.Scanned.UnixNano()))

@@ -38,13 +38,14 @@ type ScanStatus struct {
 	// failed. For an index, the count for each severity is the maximum over the index's platforms.
 	Findings scan.Counts `json:"findings"`
 	// The remaining fields are set only for a single image, not for an index with several images.
-	Scanned  time.Time `json:"scanned,omitzero"` // the time of the last successful scan
-	Scanner  string    `json:"scanner,omitempty"`
-	Database time.Time `json:"database,omitzero"`
-	Packages int       `json:"packages,omitempty"`
-	Fixable  int       `json:"fixable,omitempty"`
-	Failed   time.Time `json:"failed,omitzero"`
-	Failure  string    `json:"failure,omitempty"`
+	Scanned    time.Time `json:"scanned,omitzero"` // the time of the last successful scan
+	Scanner    string    `json:"scanner,omitempty"`
+	Database   time.Time `json:"database,omitzero"`
+	Packages   int       `json:"packages,omitempty"`
+	Fixable    int       `json:"fixable,omitempty"`
+	Suppressed int       `json:"suppressed,omitempty"` // the findings that VEX statements have removed
+	Failed     time.Time `json:"failed,omitzero"`
+	Failure    string    `json:"failure,omitempty"`
 }
 
 func statusOf(r scans.Result) *ScanStatus {
@@ -52,6 +53,7 @@ func statusOf(r scans.Result) *ScanStatus {
 	if s := r.Summary; s != nil {
 		status = &ScanStatus{
 			State: scanNoFindings, Findings: s.Findings, Scanned: s.Scanned, Scanner: s.Scanner, Database: s.Database, Packages: s.Packages, Fixable: s.Fixable.Total(),
+			Suppressed: s.Suppressed,
 		}
 		if s.Findings.Total() > 0 {
 			status.State = scanFindings

@@ -146,6 +146,7 @@ paths:
       summary: List the images that the user should scan next
       parameters:
         - {name: max_age, in: query, schema: {type: integer, minimum: 1}, description: Also lists every image whose last scan is more than this many seconds old.}
+        - {name: vex, in: query, schema: {type: string}, description: "The fingerprint of the scanner's VEX documents, if it has any. An image is due if its report has another one."}
       responses:
         "200":
           description: Success.
@@ -1227,6 +1228,7 @@ components:
         database: {type: string, format: date-time, description: When the scanner's database was built.}
         packages: {type: integer}
         fixable: {type: integer}
+        suppressed: {type: integer, description: The number of findings that the operator's VEX documents have removed.}
         failed: {type: string, format: date-time}
         failure: {type: string, description: Why the last scan failed.}
     FindingsPage:
@@ -1262,6 +1264,8 @@ components:
         database: {type: [string, "null"], format: date-time, description: When the scanner's database was built.}
         packages: {type: array, maxItems: 50000, items: {$ref: "#/components/schemas/ScannedPackage"}, description: "All packages, including those without findings."}
         findings: {type: array, maxItems: 50000, items: {$ref: "#/components/schemas/ScannedFinding"}}
+        vex: {type: [string, "null"], maxLength: 100, description: A fingerprint of the VEX documents that the scanner has applied.}
+        suppressed: {type: [integer, "null"], minimum: 0, maximum: 50000, description: The number of findings that those documents have removed.}
     ScannedPackage:
       description: A package that a scanner has recognized.
       type: object

@@ -62,7 +62,7 @@ func (c *apiClient) status(method, target string, body any) int {
 // Every body that the file forbids is refused. The examples have all fields that the file lists.
 func TestAPIRefusesWhatOpenAPIForbids(t *testing.T) {
 	examples := map[string][]string{
-		"/ui/scans/{reference}": {`{"failure": "no memory"}`, `{"report": {"scanner": "s", "database": "2026-01-01T00:00:00Z",
+		"/ui/scans/{reference}": {`{"failure": "no memory"}`, `{"report": {"scanner": "s", "database": "2026-01-01T00:00:00Z", "vex": "f00d", "suppressed": 2,
 			"packages": [{"name": "zlib", "version": "1", "type": "deb"}],
 			"findings": [{"id": "CVE-1", "aliases": ["GHSA-1"], "severity": "critical", "package": "zlib", "version": "1", "fix": "2"}]}}`},
 		"/ui/plan":          {`{"configuration": "policy: {}", "files": ["signatures[0].file\nKEY"]}`},

@@ -36,7 +36,7 @@ func (h *Handler) dueImages(r *request) (*page, error) {
 		n, err := strconv.ParseUint(s, 10, 32)
 		return err == nil && n > 0
 	}), 10, 32)
-	due, err := h.opt.Search.Due(r.Context(), r.viewer.mayScan, time.Duration(seconds)*time.Second, maxDue)
+	due, err := h.opt.Search.Due(r.Context(), r.viewer.mayScan, time.Duration(seconds)*time.Second, r.query("vex"), maxDue)
 	return &page{template: jsonOnly, view: due}, err
 }
 

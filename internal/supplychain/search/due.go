@@ -52,7 +52,8 @@ type DueImage struct {
 //   - At least daily, if its last scan failed.
 //   - Before its result becomes too old for a pull rule (see expiresSoon).
 //   - When its last attempt is older than maxAge, unless maxAge is zero.
-func (x *Index) Due(ctx context.Context, visible func(repository string) bool, maxAge time.Duration, limit int) (*DueImages, error) {
+//   - When its last attempt succeeded, but the result's scan.Report.VEX differs from vex.
+func (x *Index) Due(ctx context.Context, visible func(repository string) bool, maxAge time.Duration, vex string, limit int) (*DueImages, error) {
 	v, err := x.view(ctx, visible)
 	if err != nil {
 		return nil, err
@@ -60,7 +61,7 @@ func (x *Index) Due(ctx context.Context, visible func(repository string) bool, m
 	now := x.now()
 	var due []found
 	err = x.eachImage(ctx, v, func(f found, used activity) {
-		if f.manifest.isDue(now, maxAge, used) || x.expiresSoon(f, now) {
+		if f.manifest.isDue(now, maxAge, used) || x.expiresSoon(f, now) || f.manifest.scan.hasOtherVEX(vex) {
 			due = append(due, f)
 		}
 	})
@@ -127,6 +128,12 @@ func (x *Index) expiresSoon(f found, now time.Time) bool {
 	}
 	limit := x.images.Rules().MaxScanAge(f.repository.name)
 	return limit != 0 && waited > limit/2
+}
+
+// hasOtherVEX reports whether the last attempt succeeded with other VEX documents. A failed scan
+// keeps its own schedule, because it would otherwise be repeated without a pause.
+func (s *scanState) hasOtherVEX(vex string) bool {
+	return s.succeeded != 0 && !s.failed && s.vex.Value() != vex
 }
 
 func (m *manifest) isDue(now time.Time, maxAge time.Duration, used activity) bool {

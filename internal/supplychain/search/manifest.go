@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"unique"
 
 	"github.com/opencontainers/go-digest"
 
@@ -69,9 +70,10 @@ type attachedSBOM struct {
 
 type scanState struct {
 	packageList
-	attempted format.Timestamp // 0 if no scan was attempted
-	succeeded format.Timestamp // 0 if there is no result
-	failed    bool             // the last attempt failed
+	attempted format.Timestamp      // 0 if no scan was attempted
+	succeeded format.Timestamp      // 0 if there is no result
+	failed    bool                  // the last attempt failed
+	vex       unique.Handle[string] // the result's scan.Report.VEX, which most images share
 }
 
 // isIndexed reports whether the image has a scan result, and that result was not left out of the
@@ -200,6 +202,7 @@ func (u *update) readScan(ctx context.Context, repository string, m *manifest, a
 	}
 	list, fits := u.dictionary.encode(terms, m.scan.terms)
 	state.packageList = packageList{terms: list, complete: fits && len(report.Packages) > 0, omitted: !fits}
+	state.vex = unique.Make(report.VEX)
 	state.succeeded = format.Timestamp(scanned.UnixNano())
 	return state, nil
 }

@@ -294,7 +294,7 @@ func TestDue(t *testing.T) {
 		return m
 	}
 	due := func(maxAge time.Duration) (list []string) {
-		result, err := f.Due(t.Context(), func(name string) bool { return name == "app" }, maxAge, 10)
+		result, err := f.Due(t.Context(), func(name string) bool { return name == "app" }, maxAge, "", 10)
 		require.NoError(t, err)
 		for _, image := range result.Images {
 			list = append(list, names[image.Digest])
@@ -370,7 +370,7 @@ func TestIdleImageIsDueBeforeItsScanExpires(t *testing.T) {
 	f.scan("prod", prod.Digest, nil)
 	f.scan("dev", dev.Digest, nil)
 	due := func() []DueImage {
-		due, err := f.Due(t.Context(), func(string) bool { return true }, 0, 10)
+		due, err := f.Due(t.Context(), func(string) bool { return true }, 0, "", 10)
 		require.NoError(t, err)
 		return due.Images
 	}
