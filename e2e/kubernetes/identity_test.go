@@ -67,6 +67,7 @@ func TestPullsWithoutSecret(t *testing.T) {
 	s.restartKubelet(s.blocks["kubelet flags"] + s.blocks["feature gate"])
 	shop.start("verified", "shop/api:2", "IfNotPresent").awaitSuccess("Successfully pulled")
 	billing.start("verified", "shop/api:2", "IfNotPresent").awaitEvent(forbidden)
+	shop.start("again", "shop/api:2", "IfNotPresent").awaitSuccess(cached)
 	billing.start("earlier", "shop/api:1", "IfNotPresent").awaitSuccess(cached)
 
 	account := client{"kubernetes", s.run("kubectl -n shop create token default --audience " + registryHost), "apps/shop/api"}
