@@ -107,6 +107,7 @@ func TestHijackedImageManual(t *testing.T) {
 
 	s.restartWith("storage: {", "storage: {maintenance: {readonly: {enabled: true}}, ")
 	require.Contains(t, s.mirror("root", "block", blocked).message(t), "This registry is read-only; ")
+	s.run(0, "mirror block "+blocked) // The refusal advises the local form.
 	s.requireSameByURL(0, "blocked")
 
 	audit, err := os.ReadFile(filepath.Join(s.dir, "audit.log"))

@@ -49,6 +49,7 @@ func TestOlderDiskIsNotReady(t *testing.T) {
 	older.requireStatus("/readyz", http.StatusServiceUnavailable)
 	older.requireImage("shop/app:1.0", first, "the first app")
 	older.awaitPushStatus(http.StatusMethodNotAllowed)
+	require.Contains(t, runCommand(t, "mirror", "block", older.base, "docker.io/app").message(t), "a registry that accepts changes")
 	status := problemtest.Registry{URL: older.base}
 	status.Rehearse(t, "registry-outdated", func(found problem.Problem) {
 		require.Contains(t, found.Remedy, "--restore")

@@ -20,7 +20,7 @@ import (
 )
 
 // Two registries on the same groups agree on a delayed tag, and show its waiting image only to
-// users who may pull it.
+// users who may pull it. A block through one of them applies in the other.
 func TestDelayedTagOnGroups(t *testing.T) {
 	t.Parallel()
 	upstream := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t))
@@ -29,7 +29,7 @@ func TestDelayedTagOnGroups(t *testing.T) {
 		elliptics: onCluster(ellipticstest.Start(t, 1, 2, 3)),
 		more: fmt.Sprintf(`
 auth: {htpasswd: {realm: test, path: %s}}
-policy: {access: [{name: hub, repositories: ["docker.io/**"], pull: [alice]}]}
+policy: {access: [{name: hub, repositories: ["docker.io/**"], pull: [alice]}, {name: operators, admin: [alice]}]}
 mirror: {registries: [{name: docker.io, url: "%s", check: 0s, delay: 3d}]}
 `, passwords(t, "alice", "bob"), upstream.url),
 	}
@@ -54,6 +54,15 @@ mirror: {registries: [{name: docker.io, url: "%s", check: 0s, delay: 3d}]}
 	_, b = as(t, "alice", "GET", one.url+"/ui/repository/docker.io/library/app", nil, "Accept", "text/html")
 	require.Contains(t, string(b), waiting)
 	requireServed(one)
+
+	block := fmt.Appendf(nil, `{"image": "docker.io/app@%s"}`, waiting)
+	resp, b = as(t, "alice", "POST", one.url+"/ui/mirror/block", block, "Content-Type", "application/json")
+	require.Equal(t, http.StatusOK, resp.StatusCode, string(b))
+	require.Eventually(t, func() bool {
+		resp, _ := as(t, "alice", "GET", two.url+"/v2/docker.io/app/manifests/"+waiting, nil)
+		return resp.StatusCode == http.StatusForbidden
+	}, time.Minute, 100*time.Millisecond)
+	requireServed(two)
 }
 
 // delayedUpstream is an upstream registry whose repository library/app is mirrored with a delay.
