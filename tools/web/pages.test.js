@@ -116,7 +116,7 @@ auth: {oidc: [{name: company, issuer: "http://127.0.0.1:9/", audience: registry,
   }
 });
 
-test("the waiting images of delayed tags are accessible", async (t) => {
+test("an administrator releases and blocks mirrored images on accessible pages", async (t) => {
   const upstream = await start();
   t.after(() => upstream.stop());
   const mirror = await start(`version: 0.1
@@ -131,10 +131,34 @@ mirror: {registries: [{name: docker.io, url: "${upstream.url}", check: 0s, delay
   for (const options of /** @type {const} */ ([{ colorScheme: "light" }, { colorScheme: "dark" }, { viewport: { width: 390, height: 800 } }])) {
     const page = await open(t, mirror.url + "/ui/waiting", options);
     assert.equal(await page.locator("tbody tr").count(), 1);
+    await page.getByText("Decide").click();
     await accessible(page);
     await page.goto(mirror.url + "/ui/repository/docker.io/library/alpine");
     await accessible(page);
   }
+  const page = await open(t, mirror.url + "/ui/waiting", {});
+  await page.getByText("Decide").click();
+  await page.getByRole("button", { name: "Release" }).click();
+  await page.getByText("now serves").waitFor();
+
+  const report = { environment: "production", images: ["docker.io/library/alpine:3"] };
+  assert.ok((await fetch(mirror.url + "/ui/running/report", { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(report) })).ok);
+  await page.goto(mirror.url + "/ui/image/docker.io/library/alpine:3");
+  await accessible(page);
+  await page.getByRole("button", { name: "Block" }).click();
+  await page.getByLabel("Reason").fill("<img src=x onerror='window.hacked=1'>");
+  await page.getByRole("button", { name: "Block", exact: true }).click({ timeout: 60_000 });
+  await page.getByText("It runs in production").waitFor();
+  for (const options of /** @type {const} */ ([{ colorScheme: "dark" }, { viewport: { width: 390, height: 800 } }])) {
+    const other = await open(t, page.url(), options);
+    await accessible(other);
+    await other.goto(mirror.url + "/ui/running?environment=production");
+    await other.getByText("Remove this environment").click();
+    await accessible(other);
+  }
+  await page.getByText("Unblock", { exact: true }).click();
+  await page.getByRole("button", { name: "Yes, unblock" }).click();
+  await page.getByText("No image is blocked.").waitFor();
 });
 
 test("the refusals of pull rules are accessible", async (t) => {

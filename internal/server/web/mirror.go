@@ -3,7 +3,6 @@ package web
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -46,6 +45,15 @@ func (h *Handler) blocked(r *request) (*page, error) {
 	}
 	list.Blocked = slices.DeleteFunc(list.Blocked, func(e mirroradmin.BlockEntry) bool { return !r.viewer.Admin && !r.viewer.mayPull(e.Repository()) })
 	return &page{Title: "Blocked", Section: "blocked", template: "blocked.html", view: &BlockedImages{*list, r.query("image")}}, nil
+}
+
+// MayBlock reports whether the viewer may block the images of a repository.
+func (f *frame) MayBlock(repository string) bool {
+	if f.Mirror == nil || !f.Viewer.MayAdminister() {
+		return false
+	}
+	_, err := f.Mirror.Mirrored(repository)
+	return err == nil
 }
 
 // changeMirror returns the handler of an administrator's action on the image that the request
@@ -101,7 +109,11 @@ func (h *Handler) block(r *request, operator mirroradmin.Operator, image images.
 	}
 	message := "Blocked " + done.Image + "."
 	if n := len(done.Running); n > 0 {
-		message += fmt.Sprintf(" It runs in %s, such as %s. Its containers will not start on another node.", many(n, "environment"), done.Running[0])
+		where := done.Running[0]
+		if n > 1 {
+			where += " and " + many(n-1, "other environment")
+		}
+		message += " It runs in " + where + ". Its containers will not start on another node."
 	}
 	return h.confirmed(r, "blocked", message, done), nil
 }

@@ -74,11 +74,15 @@ func TestMirrorButtons(t *testing.T) {
 	s.run("production", mirroredApp+":1")
 	image := mirroredApp + "@" + string(d)
 
-	_, html := s.get("/ui/blocked?image=" + image)
+	_, html := s.get("/ui/image/shop/app:1")
+	require.NotContains(t, html, ">Block<")
+	_, html = s.get("/ui/image/" + mirroredApp + ":1")
+	require.Contains(t, html, `action="/ui/blocked"><input type="hidden" name="image" value="`+image+`">`)
+	_, html = s.get("/ui/blocked?image=" + image)
 	require.Contains(t, html, `name="image" value="`+image+`"`)
 
 	html = s.submit("/ui/mirror/block", url.Values{"image": {image + " "}, "reason": {"<script>"}})
-	require.Contains(t, html, "Blocked "+image+". It runs in 1 environment, such as production.")
+	require.Contains(t, html, "Blocked "+image+". It runs in production.")
 	require.Contains(t, html, "&lt;script&gt;")
 	require.NotContains(t, html, "<script>")
 	_, err := s.images.Manifest(t.Context(), mirroredApp, d)
