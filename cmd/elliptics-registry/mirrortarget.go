@@ -63,7 +63,7 @@ func splitImage(args []string) (address []string, image images.ImageRef, err err
 
 // run calls tool with the registry at address[0], or with the local one if address is empty.
 func (t *mirrorTarget) run(cmd *cobra.Command, address []string, tool func(mirrorOperator) error) error {
-	if err := checkTokenTarget(cmd, len(address) > 0); err != nil {
+	if err := checkTarget(cmd, len(address) > 0); err != nil {
 		return err
 	}
 	if len(address) > 0 {
@@ -74,7 +74,7 @@ func (t *mirrorTarget) run(cmd *cobra.Command, address []string, tool func(mirro
 		defer client.Close()
 		return t.explainRemote(cmd, tool(client.Mirror()))
 	}
-	settings, err := t.settings.loadForTokens()
+	settings, err := t.settings.loadWithoutURL()
 	if err != nil {
 		return err
 	}

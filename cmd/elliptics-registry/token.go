@@ -265,13 +265,13 @@ agree with the access rules.
 With a URL, list the tokens that the login manages in that registry.` + cli.ExitHelp,
 		Args: cobra.MaximumNArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
-			if err := checkTokenTarget(cmd, len(args) == 1); err != nil {
+			if err := checkTarget(cmd, len(args) == 1); err != nil {
 				return err
 			}
 			if len(args) == 1 {
 				return withRemoteTokens(cmd.Context(), &api, args[0], func(_ *apiclient.Client, list *tokenList) error { return list.print(cmd, asJSON) })
 			}
-			settings, err := flags.loadForTokens()
+			settings, err := flags.loadWithoutURL()
 			if err != nil {
 				return err
 			}
@@ -365,7 +365,7 @@ With a URL, revoke the token in that registry, from any machine. The login can b
 somebody who manages the token, or a token with the permission admin.` + cli.ExitHelp,
 		Args: cobra.RangeArgs(1, 2),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
-			if err := checkTokenTarget(cmd, len(args) == 2); err != nil {
+			if err := checkTarget(cmd, len(args) == 2); err != nil {
 				return err
 			}
 			if len(args) == 2 {
@@ -375,7 +375,7 @@ somebody who manages the token, or a token with the permission admin.` + cli.Exi
 				}
 				return printRevoked(cmd, gone, asJSON)
 			}
-			settings, err := flags.loadForTokens()
+			settings, err := flags.loadWithoutURL()
 			if err != nil {
 				return err
 			}

@@ -16,9 +16,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 )
 
-// checkTokenTarget returns a usage error if a "token" command mixes the two ways to reach a
-// registry: --config and --data cannot be used with a URL, and --token-file and --ca require a URL.
-func checkTokenTarget(cmd *cobra.Command, hasURL bool) error {
+// checkTarget returns a usage error if a command mixes the two ways to reach a registry: --config
+// and --data cannot be used with a URL, and --token-file and --ca require a URL.
+func checkTarget(cmd *cobra.Command, hasURL bool) error {
 	switch given := cmd.Flags().Changed; {
 	case hasURL && (given("config") || given("data")):
 		return cli.Usagef("a URL cannot be combined with --config or --data")
@@ -28,10 +28,10 @@ func checkTokenTarget(cmd *cobra.Command, hasURL bool) error {
 	return nil
 }
 
-// loadForTokens loads the settings of an existing local registry for a "token" command. If it finds
-// no registry, and neither --config nor --data was given, the error suggests passing the URL of a
-// remote registry.
-func (f *settingsFlags) loadForTokens() (*config.Settings, error) {
+// loadWithoutURL loads the settings of an existing local registry for a command that also takes a
+// URL. If it finds no registry, and neither --config nor --data was given, the error suggests
+// passing the URL of a remote registry.
+func (f *settingsFlags) loadWithoutURL() (*config.Settings, error) {
 	settings, err := f.loadExisting()
 	if errors.Is(err, fs.ErrNotExist) && !f.given("config") && !f.given("data") {
 		return nil, cli.Usagef("%w, or give its URL as the first argument", err)

@@ -21,20 +21,20 @@ func (c *Client) ReportRunning(ctx context.Context, environment string, list *wo
 	request := map[string]any{"environment": environment, "images": list.References, "hosts": append([]string{c.base.Host}, hosts...)}
 	if list.Partial {
 		request["coverage"] = "partial"
-		err := c.callRunning(ctx, "running/report", request, result)
+		err := c.callRetrying(ctx, "running/report", request, result)
 		if Status(err) != http.StatusBadRequest || !strings.Contains(err.Error(), `Unknown parameter "coverage"`) {
 			return result, err
 		}
 		delete(request, "coverage")
 	}
-	return result, c.callRunning(ctx, "running/report", request, result)
+	return result, c.callRetrying(ctx, "running/report", request, result)
 }
 
 // Environments lists the environments that report their running images. It includes only those that
 // the user may see.
 func (c *Client) Environments(ctx context.Context) (*running.EnvironmentList, error) {
 	result := new(running.EnvironmentList)
-	return result, c.callRunning(ctx, "running", nil, result)
+	return result, c.callRetrying(ctx, "running", nil, result)
 }
 
 // ConfirmEnvironment confirms that the latest report of running images from an environment is
@@ -42,20 +42,19 @@ func (c *Client) Environments(ctx context.Context) (*running.EnvironmentList, er
 // then counts the omitted images as running until it gets this confirmation.
 func (c *Client) ConfirmEnvironment(ctx context.Context, environment string) (*running.Release, error) {
 	result := new(running.Release)
-	return result, c.callRunning(ctx, "running/confirm", map[string]any{"environment": environment}, result)
+	return result, c.callRetrying(ctx, "running/confirm", map[string]any{"environment": environment}, result)
 }
 
 // RemoveEnvironment makes the registry forget an environment, together with the list of the images
 // that are running there.
 func (c *Client) RemoveEnvironment(ctx context.Context, environment string) (*running.Release, error) {
 	result := new(running.Release)
-	return result, c.callRunning(ctx, "running/remove", map[string]any{"environment": environment}, result)
+	return result, c.callRetrying(ctx, "running/remove", map[string]any{"environment": environment}, result)
 }
 
-// callRunning calls an API route for running images. It retries a 404 response on a new connection,
-// because during a rolling upgrade a load balancer may choose an older machine that lacks the
-// route.
-func (c *Client) callRunning(ctx context.Context, path string, request map[string]any, result any) (err error) {
+// callRetrying is like call, but retries a 404 response on a new connection, because during a
+// rolling upgrade a load balancer may choose an older machine that lacks the route.
+func (c *Client) callRetrying(ctx context.Context, path string, request map[string]any, result any) (err error) {
 	var body []byte
 	if request != nil {
 		if body, err = json.Marshal(request); err != nil {
