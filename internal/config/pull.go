@@ -26,7 +26,7 @@ type PullRule struct {
 	Mode         string   `is:"report|enforce"`
 	Exempt       []string `is:"clients"`
 	Exceptions   []PullException
-	Approvers    []string `is:"clients"`
+	Approvers    []string `is:"clients" json:",omitempty"`
 }
 
 // PullException is an entry of PullRule.Exceptions. It suspends the rule for one image or one
