@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
-	"github.com/elliptics-registry/elliptics-registry/internal/config/suggest"
 )
 
 // defaultMirrorTTL is the default of proxy.ttl, the same as Distribution's.
@@ -212,7 +211,7 @@ func (k *rulesChecker) access(c *Config) *policy.Access {
 func (k *rulesChecker) checkGroups(key string, clients []string) {
 	for _, client := range clients {
 		if group, ok := policy.LocalGroup(client); ok && !k.has("policy.groups."+group) {
-			k.refuse(key, fmt.Sprintf("group %q is not in policy.groups%s", group, suggest.DidYouMean(group, k.clients.groups)))
+			k.refuse(key, fmt.Sprintf("group %q is not in policy.groups%s", group, k.didYouMean(group, k.clients.groups)))
 		}
 	}
 }

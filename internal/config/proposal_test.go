@@ -1,7 +1,10 @@
 package config_test
 
 import (
+	"fmt"
 	"os"
+	"runtime"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -57,4 +60,31 @@ func TestProposalGetsTheVariablesOfTheRegistry(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, int64(7), proposed.Policy.Quotas[0].Tags)
 	require.Equal(t, "a", settings.Config.Policy.Quotas[0].Name)
+}
+
+// Each mistake could list or compare all known names. The test counts the allocated bytes, because
+// it cannot assert a time.
+func TestManyUnknownNamesAreRefusedCheaply(t *testing.T) {
+	settings, err := config.Load(file(t, "version: 0.1\nstorage: {elliptics: {embedded: /data}}"))
+	require.NoError(t, err)
+	many := func(format string) string {
+		var list []string
+		for i := range 1000 {
+			list = append(list, fmt.Sprintf(format, i))
+		}
+		return strings.Join(list, ", ")
+	}
+	groups, unknown := many("known-group-of-the-company-%d: ['robot:a']"), many("'group:%d'")
+	for _, proposal := range []string{
+		"policy: {groups: {" + groups + "}, access: [{name: a, admin: [" + unknown + "]}]}",
+		"policy: {groups: {" + groups + "}, access: [], pull: [{exempt: [" + unknown + "]}]}",
+		"signatures: [" + many("{name: known-signer-of-the-company-%d, file: a}") + "]\npolicy: {access: [], pull: [{signers: [" + many("s%d") + "]}]}",
+	} {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		_, err := settings.Propose(proposal)
+		runtime.ReadMemStats(&after)
+		require.ErrorContains(t, err, "known are known-")
+		require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(60<<20))
+	}
 }

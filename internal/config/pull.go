@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
-	"github.com/elliptics-registry/elliptics-registry/internal/config/suggest"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 )
 
@@ -56,8 +55,8 @@ func (k *rulesChecker) pullRules(c *Config, access *policy.Access) (rules []poli
 		}
 		k.checkSigners(c, &t)
 		k.checkSeverity(access, &t)
-		k.checkPullClients(c, "exempt", t.Exempt)
-		k.checkPullClients(c, "approvers", t.Approvers)
+		k.checkPullClients("exempt", t.Exempt)
+		k.checkPullClients("approvers", t.Approvers)
 		if (&policy.Rules{Access: access}).Exempts(&policy.PullRule{Exempt: t.Approvers}, policy.User{}) {
 			k.refuse(k.at+"approvers", "anonymous clients cannot approve exceptions; name users or groups")
 		}
@@ -76,13 +75,9 @@ func (k *rulesChecker) pullRules(c *Config, access *policy.Access) (rules []poli
 }
 
 // checkPullClients validates a pull rule's list of clients.
-func (k *rulesChecker) checkPullClients(c *Config, key string, clients []string) {
+func (k *rulesChecker) checkPullClients(key string, clients []string) {
 	k.checkClients(k.at+key, clients)
-	for _, client := range clients {
-		if group, ok := policy.LocalGroup(client); ok && !k.has("policy.groups."+group) {
-			k.refuse(k.at+key, fmt.Sprintf("group %q is not in policy.groups%s", group, suggest.DidYouMean(group, sortedKeys(c.Policy.Groups))))
-		}
-	}
+	k.checkGroups(k.at+key, clients)
 }
 
 func (k *rulesChecker) checkSigners(c *Config, t *PullRule) {
@@ -95,7 +90,7 @@ func (k *rulesChecker) checkSigners(c *Config, t *PullRule) {
 	}
 	for _, signer := range t.Signers {
 		if signer == "" || !slices.Contains(names, signer) {
-			k.refuse(k.at+"signers", fmt.Sprintf("no entry of signatures has the name %q%s", signer, suggest.DidYouMean(signer, names)))
+			k.refuse(k.at+"signers", fmt.Sprintf("no entry of signatures has the name %q%s", signer, k.didYouMean(signer, names)))
 		}
 	}
 }

@@ -83,3 +83,12 @@ func (d *decoder) unknown(key, name string, known []string) {
 	}
 	d.refuse(key, "unknown key"+suggest.DidYouMean(name, known))
 }
+
+// didYouMean is suggest.DidYouMean for a mistake whose known names come from the file. It returns
+// "" for a mistake that will not be shown, because the cost would otherwise be quadratic.
+func (d *decoder) didYouMean(name string, known []string) string {
+	if len(d.wrong) > maxMistakes {
+		return ""
+	}
+	return suggest.DidYouMean(name, known)
+}
