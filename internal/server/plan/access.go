@@ -83,7 +83,8 @@ func (c *comparison) compareAccess(ctx context.Context) error {
 	return nil
 }
 
-func (c *comparison) noteLimitsOfAccess() {
+// noteUnknownUsers records the users whom listClients cannot find.
+func (c *comparison) noteUnknownUsers() {
 	auth := c.Settings.Config.Auth
 	for _, issuer := range auth.OIDC {
 		c.notChecked(fmt.Sprintf("users of the issuer %q who have no token of this registry", issuer.Name))
@@ -91,6 +92,10 @@ func (c *comparison) noteLimitsOfAccess() {
 	if auth.Token != nil {
 		c.notChecked("users of the token server who have no token of this registry")
 	}
+}
+
+func (c *comparison) noteLimitsOfAccess() {
+	c.noteUnknownUsers()
 	before, after := c.current.rules.Access, c.proposed.rules.Access
 	if before == nil || after == nil {
 		c.plan.Warnings = append(c.plan.Warnings, "policy.access: adding or removing the section needs a restart, not a reload")

@@ -99,6 +99,14 @@ func TestHomesOfAnIssuer(t *testing.T) {
 	require.Contains(t, summaries(w.plan(request)), `quota: rule "homes" refuses pushes to 1 prefix that you may not pull`)
 }
 
+func TestUnknownUsersMayLoseAnExemption(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	rules := signedBy(w.signers["release"].KeyFile)
+	w.apply(strings.Replace(rules, "mode: enforce", "mode: enforce, exempt: ['company:deploy']", 1))
+	require.Contains(t, w.plan(w.request(rules)).NotChecked, `users of the issuer "company" who have no token of this registry`)
+}
+
 func TestKeysComeFromTheCallerOrFromMemory(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

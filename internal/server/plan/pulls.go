@@ -47,6 +47,10 @@ func (c *comparison) comparePulls(ctx context.Context) error {
 	if c.pullRulesDiffer() && len(c.proposed.rules.Pull) > 0 {
 		c.notChecked("pulls of images that do not run, and were not pulled in the last " + policy.Days(pullrules.Recently))
 	}
+	hasExemptions := slices.ContainsFunc(c.current.rules.Pull, func(rule policy.PullRule) bool { return len(rule.Exempt) > 0 })
+	if hasExemptions && c.pullRulesDiffer() {
+		c.noteUnknownUsers() // They may lose an exemption.
+	}
 	if c.approversMayDiffer() {
 		c.notChecked("who may approve exceptions to pull rules")
 	}
