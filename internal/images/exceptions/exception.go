@@ -20,7 +20,9 @@ const (
 	// MaxReason limits Exception.Reason, in bytes.
 	MaxReason = 300
 
+	// These limits, in bytes, keep the name of a list entry within the limit of the storage.
 	maxTarget = 150
+	maxRule   = 1000
 	// maxBy is the space that a reason leaves for the approver's name in a list entry.
 	maxBy = format.MaxEntryValue - MaxReason - 1
 )
@@ -50,6 +52,8 @@ func (e *Exception) Check(lifetime time.Duration) error {
 		expected = "the repository must be a name such as prod/shop, or ** for all repositories of the rule"
 	case len(e.Target) > maxTarget || strings.Contains(e.Target, " ") || !isLine(e.Target):
 		expected = "the target must be a vulnerability such as CVE-2026-1234, or the digest of an image"
+	case len(e.Rule) > maxRule:
+		expected = fmt.Sprintf("the name of the rule must have at most %d bytes", maxRule)
 	case len(e.Reason) > MaxReason || !isLine(e.Reason):
 		expected = fmt.Sprintf("the reason must be one line of text, with 1 to %d bytes", MaxReason)
 	case lifetime < time.Minute || lifetime > MaxLifetime:

@@ -29,6 +29,7 @@ func TestExceptionIsStoredWhole(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1), images.Options{})
 	longest := example
 	longest.Reason = strings.Repeat("<", MaxReason)
+	longest.Rule = strings.Repeat("r", maxRule)
 	longest.By = strings.Repeat("é", maxBy/2)
 	for _, want := range []Exception{example, longest} {
 		got, err := Approve(t.Context(), s, want, MaxLifetime)
@@ -52,6 +53,7 @@ func TestInvalidExceptionsAreRefused(t *testing.T) {
 		refuse(Exception{Repository: text, Target: "CVE-1", Reason: "x"}, time.Hour)
 	}
 	refuse(Exception{Repository: "prod/*", Target: "CVE-1", Reason: "x"}, time.Hour)
+	refuse(Exception{Rule: strings.Repeat("r", 5000), Repository: "a", Target: "CVE-1", Reason: "x"}, time.Hour)
 	for _, lifetime := range []time.Duration{-time.Hour, 0, MaxLifetime + time.Second} {
 		refuse(example, lifetime)
 	}
