@@ -107,11 +107,16 @@ func (f *checkConfigFlags) requestPlan(ctx context.Context, proposal *config.Pro
 // readPublicKeys returns the public keys and certificates of a proposal, by configuration key. It
 // omits the files that this machine lacks, because the registry may have them.
 func readPublicKeys(proposal *config.Proposal) (map[string][]byte, error) {
+	isAbsent := func(err error) bool { return errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) }
 	files := make(map[string][]byte)
 	for i, entry := range proposal.Signatures {
 		key := fmt.Sprintf("signatures[%d].", i)
 		contents, err := signature.ReadPublic(signature.Source(entry))
-		if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrPermission) {
+		if isAbsent(err) && entry.Timestamps != "" {
+			entry.Timestamps = "" // The other file may be here, and may have changed.
+			contents, err = signature.ReadPublic(signature.Source(entry))
+		}
+		if err != nil && !isAbsent(err) {
 			return nil, errors.New(proposal.InFile(key + "file: " + err.Error()))
 		}
 		files[key+"file"] = contents.File

@@ -17,6 +17,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/plan"
@@ -159,6 +160,15 @@ func TestPlan(t *testing.T) {
 	editFile(t, filepath.Join(s.dir, "registry.yml"), "storage: {", "storage: {maintenance: {readonly: {enabled: true}}, ")
 	require.NoError(t, s.start())
 	require.Contains(t, s.plan(cli.StatusProblems, s.proposed).out, "deletes 2 more tags", "in a read-only registry")
+}
+
+// Without the key, the registry would use the one that it has loaded, and predict no loss.
+func TestPlanSendsAKeyWhoseTimestampsAreMissing(t *testing.T) {
+	t.Parallel()
+	entry := config.Authority{File: signaturetest.NewSigner(t).KeyFile, Timestamps: filepath.Join(t.TempDir(), "missing.pem")}
+	files, err := readPublicKeys(&config.Proposal{Signatures: []config.Authority{entry}})
+	require.NoError(t, err)
+	require.Contains(t, string(files["signatures[0].file"]), "PUBLIC KEY")
 }
 
 // requirePlan checks that a member can preview a rule for the tag shop/app:v1.
