@@ -59,7 +59,8 @@ func (f *apiFlags) connect(ctx context.Context, address string) (*apiclient.Clie
 		return nil, opt, cli.UsageError{Err: err}
 	}
 	opt.Credentials = login.get
-	return apiclient.New(u, login.get, opt.RootCAs), opt, nil
+	opt.Certificates = clientCertificates(address)
+	return apiclient.New(u, login.get, &tls.Config{RootCAs: opt.RootCAs, Certificates: opt.Certificates}), opt, nil
 }
 
 // isAPIAddress reports whether an address can be the URL of a registry, without a login.
@@ -104,6 +105,8 @@ func (f *apiFlags) explain(err error) error {
 		return explainUntrusted(err, f.ca)
 	case errors.As(err, &untrusted):
 		return fmt.Errorf("%w; if the registry has a private CA, pass the CA's certificate with --ca", err)
+	case isCertificateRefused(err):
+		return fmt.Errorf("%w; put a valid client certificate into ~/.docker/certs.d/HOST[:PORT]/, as client.cert and client.key", err)
 	case errors.Is(err, http.ErrSchemeMismatch):
 		return fmt.Errorf("%w; if the registry has no TLS, begin the URL with http://", err)
 	case apiclient.Status(err) == http.StatusUnauthorized && !apiclient.IsLoginUnchecked(err):

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -127,7 +128,10 @@ func withRunningAddress(s *config.Settings) (*config.Settings, bool) {
 	c.HTTP.Net = at.Network
 	c.HTTP.Addr = at.Address
 	c.HTTP.TLS = config.TLS{}
-	if at.TLS {
+	if at.Local != "" {
+		c.HTTP.Net = "tcp"
+		c.HTTP.Addr = at.Local
+	} else if at.TLS {
 		c.HTTP.TLS.Certificate = listeningTLS
 	}
 	return &running, true
@@ -148,7 +152,7 @@ func askHealth(ctx context.Context, s *config.Settings) (*server.Condition, erro
 	if err != nil {
 		return nil, err
 	}
-	client := http.Client{Transport: apiclient.LocalTransport(network, address)}
+	client := http.Client{Transport: apiclient.LocalTransport(network, address, clientCertificates(cmp.Or(s.Config.HTTP.Host, base)))}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, base, nil)
 	if err != nil {
 		return nil, err

@@ -116,12 +116,13 @@ func localStatus(ctx context.Context, flags *settingsFlags, api *apiFlags) (stat
 		return status, err
 	}
 	base.Path = settings.Config.HTTP.Prefix
+	public := cmp.Or(settings.Config.HTTP.Host, base.String())
 	client := apiclient.NewLocal(base, func(ctx context.Context, _ bool) (user, password string, err error) {
 		if key != "" {
 			return "status", key, nil
 		}
-		return api.readLogin(ctx, cmp.Or(settings.Config.HTTP.Host, base.String()))
-	}, network, address)
+		return api.readLogin(ctx, public)
+	}, apiclient.LocalTransport(network, address, clientCertificates(public)))
 	defer client.Close()
 	if key != "" {
 		limited, cancel := context.WithTimeout(ctx, localStatusTimeout)

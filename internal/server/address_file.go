@@ -17,6 +17,9 @@ type Listening struct {
 	Network string `json:"network"` // "tcp" or "unix"
 	Address string `json:"address"`
 	TLS     bool   `json:"tls"`
+	// Local is a TCP address on loopback that serves LocalStatusPath and the health checks without
+	// TLS. It is set only if Address requires a client certificate.
+	Local string `json:"local,omitempty"`
 }
 
 // ReadListening returns the address of the registry that runs on a data directory. It fails if the
@@ -36,7 +39,9 @@ func (s *Server) announce(dir string, addr net.Addr) {
 		return
 	}
 	c := s.config.HTTP
-	b, err := json.Marshal(Listening{Network: addr.Network(), Address: addr.String(), TLS: c.TLS.Certificate != "" || c.TLS.LetsEncrypt.CacheFile != ""})
+	at := Listening{Network: addr.Network(), Address: addr.String(), TLS: c.TLS.Certificate != "" || c.TLS.LetsEncrypt.CacheFile != ""}
+	at.Local = s.listenLocally()
+	b, err := json.Marshal(at)
 	if err == nil {
 		s.announced = filepath.Join(dir, listeningFile)
 		err = os.WriteFile(s.announced, append(b, '\n'), 0o644)

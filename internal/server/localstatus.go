@@ -4,7 +4,9 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/subtle"
+	"crypto/tls"
 	"encoding/json"
+	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -39,6 +41,26 @@ func (s *Server) writeStatusKey(dir string) {
 	if err := atomicfile.Write(filepath.Join(dir, statusKeyFile), []byte(s.statusKey), 0o600); err != nil {
 		s.log.Warn("cannot store a key in the data directory: status needs a URL and a login", "error", err)
 	}
+}
+
+// listenLocally serves LocalStatusPath and the health checks on a loopback port if http.addr
+// requires a client certificate, which local commands lack. It returns the address, or "".
+func (s *Server) listenLocally() string {
+	if s.tls == nil || s.tls.config.ClientAuth != tls.RequireAnyClientCert && s.tls.config.ClientAuth != tls.RequireAndVerifyClientCert {
+		return ""
+	}
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		s.log.Warn("cannot listen on loopback: status needs a URL and a client certificate", "error", err)
+		return ""
+	}
+	mux := http.NewServeMux()
+	for _, path := range append([]string{LocalStatusPath}, healthPaths...) {
+		mux.Handle(path, s.http.Handler)
+	}
+	s.local = &http.Server{Handler: mux, ReadTimeout: headerTimeout, IdleTimeout: headerTimeout, ErrorLog: s.http.ErrorLog}
+	go func() { _ = s.local.Serve(ln) }() // The registry can serve its clients without this port.
+	return ln.Addr().String()
 }
 
 // localStatus is the handler for LocalStatusPath.

@@ -55,6 +55,7 @@ type Server struct {
 
 	tls          *serverTLS   // the TLS configuration and certificates; nil without TLS
 	redirects    *http.Server // redirects plain HTTP to HTTPS; nil without http.tls.redirect
+	local        *http.Server // serves local commands; nil unless client certificates are required
 	stopRenewals func()       // stops the renewal of certificates; nil without http.tls.letsencrypt
 
 	endChecks  context.CancelFunc
@@ -352,6 +353,9 @@ func (s *Server) close() error {
 	}
 	if s.scheduler != nil {
 		s.scheduler.Close()
+	}
+	if s.local != nil {
+		errs = append(errs, s.local.Close())
 	}
 	if s.announced != "" {
 		_ = os.Remove(s.announced) // If this fails, the next start replaces the file.

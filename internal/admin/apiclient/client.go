@@ -36,13 +36,13 @@ type Client struct {
 	certificate atomic.Pointer[x509.Certificate] // the certificate of the last response
 }
 
-// New returns a Client for the registry whose URL is base. If rootCAs is nil, the Client trusts the
-// system's CAs. If the credentials have no password, the Client sends anonymous requests. New does
-// no I/O.
-func New(base *url.URL, credentials remote.Credentials, rootCAs *x509.CertPool) *Client {
+// New returns a Client for the registry whose URL is base. If config is nil, the Client trusts the
+// system's CAs, and has no certificate. If the credentials have no password, the Client sends
+// anonymous requests. New does no I/O.
+func New(base *url.URL, credentials remote.Credentials, config *tls.Config) *Client {
 	return &Client{base: base, credentials: credentials, http: &http.Client{
 		Timeout:   requestTimeout,
-		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{RootCAs: rootCAs}, IdleConnTimeout: requestTimeout},
+		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: config, IdleConnTimeout: requestTimeout},
 		// The API never redirects, and following a redirect would turn a POST into a GET.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}

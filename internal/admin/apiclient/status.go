@@ -14,23 +14,23 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 )
 
-// NewLocal returns a Client that sends all requests to the given address on this machine, whatever
-// the host in base is. The Client does not verify the server's TLS certificate.
-func NewLocal(base *url.URL, credentials remote.Credentials, network, address string) *Client {
+// NewLocal returns a Client that sends all requests through a result of LocalTransport, whatever
+// the host in base is.
+func NewLocal(base *url.URL, credentials remote.Credentials, transport *http.Transport) *Client {
 	c := New(base, credentials, nil)
-	c.http.Transport = LocalTransport(network, address)
+	c.http.Transport = transport
 	return c
 }
 
 // LocalTransport returns a transport that sends all requests to the given address on this machine.
 // It does not verify the server's certificate, because the certificate is issued for the registry's
-// public name rather than for the local address.
-func LocalTransport(network, address string) *http.Transport {
+// public name rather than for the local address. It presents one of the certificates if asked.
+func LocalTransport(network, address string, certificates []tls.Certificate) *http.Transport {
 	return &http.Transport{
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, network, address)
 		},
-		TLSClientConfig:   &tls.Config{InsecureSkipVerify: true},
+		TLSClientConfig:   &tls.Config{InsecureSkipVerify: true, Certificates: certificates},
 		DisableKeepAlives: true,
 	}
 }

@@ -70,6 +70,8 @@ type ClientOptions struct {
 	LoginHint string
 	RootCAs   *x509.CertPool // nil selects the system's root CAs
 	Header    http.Header    // added to every request
+	// Certificates are presented to a server that asks for a client certificate.
+	Certificates []tls.Certificate
 	// Attempts is the maximum number of times that a request is sent if it fails temporarily. The
 	// default is 1. Attempts that a rate limit refuses do not count.
 	Attempts int
@@ -95,7 +97,7 @@ type Client struct {
 
 // NewClient returns a Client. It does no I/O.
 func NewClient(opt ClientOptions) (*Client, error) {
-	up, err := NewEndpoint(EndpointOptions{URL: opt.URL, Credentials: opt.Credentials, Dial: opt.Dial, RootCAs: opt.RootCAs})
+	up, err := NewEndpoint(EndpointOptions{URL: opt.URL, Credentials: opt.Credentials, Dial: opt.Dial, RootCAs: opt.RootCAs, Certificates: opt.Certificates})
 	if err != nil {
 		return nil, err
 	}

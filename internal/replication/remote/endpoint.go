@@ -58,6 +58,8 @@ type EndpointOptions struct {
 	// requests are anonymous.
 	Credentials Credentials
 	RootCAs     *x509.CertPool // nil selects the system's root CAs
+	// Certificates are presented to a server that asks for a client certificate.
+	Certificates []tls.Certificate
 	// Dial and Lookup let tests replace the dialer and the DNS resolver.
 	Dial   func(ctx context.Context, network, address string) (net.Conn, error)
 	Lookup func(ctx context.Context, network, host string) ([]netip.Addr, error)
@@ -125,8 +127,8 @@ func NewEndpoint(opt EndpointOptions) (*Endpoint, error) {
 	transport.MaxConnsPerHost = maxConnections
 	transport.DisableCompression = true // Content-Length must be the size of the content.
 	transport.HTTP2 = &http.HTTP2Config{SendPingTimeout: pingAfter, PingTimeout: pingTimeout}
-	if opt.RootCAs != nil {
-		transport.TLSClientConfig = &tls.Config{RootCAs: opt.RootCAs}
+	if opt.RootCAs != nil || len(opt.Certificates) > 0 {
+		transport.TLSClientConfig = &tls.Config{RootCAs: opt.RootCAs, Certificates: opt.Certificates}
 	}
 	u := &Endpoint{URL: address, Names: namesOf(address, opt.Aliases), credentials: opt.Credentials, Lookup: net.DefaultResolver.LookupNetIP, StallTimeout: stallTimeout}
 	u.loginHint = "see username in the configuration"

@@ -1,0 +1,49 @@
+package main
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/certs"
+)
+
+func TestStatusWithClientCertificates(t *testing.T) {
+	t.Parallel()
+	dir, address := t.TempDir(), unusedAddresses(t, 1)[0]
+	certPEM, keyPEM, err := certs.SelfSigned("127.0.0.1")
+	require.NoError(t, err)
+	certsDir, data := filepath.Join(dir, "certs.d", address), filepath.Join(dir, "data")
+	cert, key := filepath.Join(certsDir, "client.cert"), filepath.Join(certsDir, "client.key")
+	require.NoError(t, os.MkdirAll(certsDir, 0o700))
+	require.NoError(t, os.WriteFile(cert, certPEM, 0o600))
+	require.NoError(t, os.WriteFile(key, keyPEM, 0o600))
+	m := &testMember{t: t, config: filepath.Join(dir, "config.yml")}
+	const format = "version: 0.1\nhttp: {addr: %q, tls: {certificate: %q, key: %q, clientcas: [%[2]q], clientauth: require-any-client-cert}}\nstorage: {elliptics: {embedded: %[4]q}}\n"
+	require.NoError(t, os.WriteFile(m.config, fmt.Appendf(nil, format, address, cert, key, data), 0o600))
+	m.start()
+	var at server.Listening
+	require.Eventually(t, func() bool {
+		at, err = server.ReadListening(data)
+		return err == nil
+	}, time.Minute, 10*time.Millisecond)
+	m.base = "http://" + at.Local
+	m.await("/readyz")
+
+	requireHealthy(t, "--config", m.config)
+	require.Zero(t, runProgram(t, nil, "health", "--config", m.config).status)
+	code, _, _ := m.get("/v2/", "")
+	require.Equal(t, http.StatusNotFound, code, "the local port must serve no images")
+
+	remote := []string{"status", "https://" + address, "--ca", cert}
+	require.Equal(t, cli.StatusIncomplete, runProgram(t, nil, remote...).status)
+	r := runProgram(t, []string{"DOCKER_CONFIG=" + dir}, remote...)
+	require.Contains(t, r.out, "Version:", r.errOut)
+}
