@@ -151,6 +151,9 @@ func (s *Status) faults() []fault {
 		full = "Free space on NAMES: enlarge the disk, or remove other files from it."
 	}
 	return []fault{
+		// Such a member is running, and may be the one with the right secret.
+		{(*State).hasOtherSecret, ActionStart, "The cluster secret of NAMES differs from that of " + quote(cmp.Or(s.find(s.Self), &State{}).Name) + ". " +
+			"Copy the secret file that most machines have to the others, and restart the registry only where the file has changed."},
 		{(*State).isUnreachable, ActionStart, unreachable},
 		{func(m *State) bool { return m.Outdated }, ActionUpgrade, "Upgrade the registry on NAMES to the version of the other machines."},
 		{func(m *State) bool { return m.diskFails() && !m.Full }, ActionRepairDisk, "Repair the disk of NAMES, then restart the registry there."},

@@ -12,6 +12,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/replicated"
 )
 
@@ -154,6 +155,8 @@ func (s *State) isLost() bool { return s.Diverged || s.Replaced || s.Replaces !=
 // isUnreachable reports whether the member did not answer the request for its state, or refused
 // that request.
 func (s *State) isUnreachable() bool { return s.Error != "" && !s.Failed && !s.Outdated && !s.isLost() }
+
+func (s *State) hasOtherSecret() bool { return strings.Contains(s.Error, peers.ErrWrongSecret.Error()) }
 
 // disagreesWith reports whether the member's records differ from those of the named member, and no
 // majority could decide which of the two is right.

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
 )
 
 // statusOf returns the evaluated Status of a cluster whose machines reg1, reg2, and so on have the
@@ -74,6 +76,15 @@ func TestAdvice(t *testing.T) {
 	require.Equal(t, `The cluster survives the loss of "reg2", but not of "reg1". With three machines, it survives the loss of any one.`, statusOf(1, inSync, inSync).Advice())
 	require.Equal(t, `One more failure can stop the cluster. Restart "reg3", or check the network. If a machine is gone permanently, start a replacement `+
 		`with the same name and an empty data directory, or run elliptics-registry cluster remove reg3.`, statusOf(3, inSync, inSync, unreachable).Advice())
+}
+
+func TestAdviceForAnotherSecretSparesTheHealthyMachines(t *testing.T) {
+	other := State{Error: peers.ErrWrongSecret.Error()}
+	for _, s := range []*Status{statusOf(3, State{Isolated: true}, other, other), statusOf(3, inSync, inSync, other)} {
+		remedy := s.listProblems(false)[0].Remedy
+		require.Contains(t, remedy, "only where the file has changed")
+		require.NotRegexp(t, "Restart|recover|remove", remedy)
+	}
 }
 
 func TestAdviceForAFullDiskThatEvictionFrees(t *testing.T) {
