@@ -252,3 +252,9 @@ func TestInvalidNamesAreReported(t *testing.T) {
 	source.intercept(rewrite("/_catalog", `"app"`, `"app","App"`))
 	require.Contains(t, told(local.follow(source).Pass(t.Context())), "{App ")
 }
+
+func TestAdviceForAPullRuleOfTheSource(t *testing.T) {
+	refused := follow.Detail{Name: "shop/a", Message: `tag 2: hq.test: status 403 Forbidden: the pull rule "prod" refuses this image`}
+	s := follow.Status{Name: "hq", Report: follow.Report{Problems: 1, Details: []follow.Detail{refused}}}
+	require.Regexp(t, "under exempt .*follow acknowledge", follow.Problems(s, false)[0].Remedy)
+}
