@@ -2,6 +2,8 @@ package access
 
 import (
 	"fmt"
+	"os"
+	"runtime"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
@@ -42,12 +44,30 @@ func PasswordProblems(file string, expectsUsers bool) (list []problem.Problem) {
 
 // Problems reports an audit log whose last record could not be written.
 func (a *Audit) Problems() []problem.Problem {
+	if a.isDiscarded() {
+		return []problem.Problem{auditFailing.New("Records of the audit log are being lost, because standard output is "+os.DevNull,
+			"Restart the registry with a standard output that is kept, or with a file in log.audit.")}
+	}
 	err := a.LastError()
 	if err == nil {
 		return nil
 	}
 	return []problem.Problem{auditFailing.New("Records of the audit log are being lost: "+err.Error(),
 		"Make the file of log.audit writable. This ends with the next record, which a reload with SIGHUP writes.")}
+}
+
+// isDiscarded reports whether the log goes to standard output, and that is the null device.
+func (a *Audit) isDiscarded() bool {
+	if a == nil || runtime.GOOS == "windows" { // There, os.SameFile cannot tell devices apart.
+		return false
+	}
+	file, _ := a.out.(*os.File)
+	if a.path == "/dev/stdout" {
+		file = os.Stdout
+	}
+	out, _ := file.Stat() // After an error, os.SameFile returns false.
+	null, _ := os.Stat(os.DevNull)
+	return os.SameFile(out, null)
 }
 
 // UnknownKeys counts the recent tokens that no trusted key has signed.
