@@ -167,6 +167,8 @@ func completeStatus(ctx context.Context, api *apiFlags, client *apiclient.Client
 		return status, errors.New("the response is not a status; check the URL")
 	case code == 0:
 		return status, api.explain(err)
+	case apiclient.IsLoginLost(err):
+		return status, cli.Usagef("the login was sent, but did not reach the registry; make the proxy in front of it forward the Authorization header")
 	case code == http.StatusForbidden:
 		return status, cli.Usagef(`the status requires the permission admin; give an administrator's token with --token-file, or use "docker login"`)
 	}

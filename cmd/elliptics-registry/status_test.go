@@ -79,6 +79,12 @@ func TestStatus(t *testing.T) {
 	require.Contains(t, run(cli.StatusUsage, "status", m.base).errOut, "permission admin")
 	require.Contains(t, run(cli.StatusUsage, "status", m.base, "--token-file", ci).errOut, "permission admin")
 	run(cli.StatusUsage, "status", m.base, "--config", m.config)
+	stripping := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
+		r.SetURL(&url.URL{Scheme: "http", Host: strings.TrimPrefix(m.base, "http://")})
+		r.Out.Header.Del("Authorization")
+	}})
+	defer stripping.Close()
+	require.Contains(t, run(cli.StatusUsage, "status", stripping.URL, "--token-file", admin).errOut, "forward the Authorization header")
 
 	// Without a login of Docker, the command uses the login of Podman.
 	session := t.TempDir()

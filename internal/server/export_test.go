@@ -55,6 +55,7 @@ func WithFailureLimits(limits failure.Limits) func(*Server) {
 		s.failures.logged.SetLimits(limits)
 		s.failures.warned.SetLimits(limits)
 		s.refusals.regressions.SetLimits(limits)
+		s.refusals.pulls.SetLimits(limits)
 		s.refusals.misses.SetLimits(limits)
 		s.host.logins.issuerRefusals.SetLimits(limits)
 		s.publicHost.abandoned.SetLimits(limits)

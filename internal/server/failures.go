@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -88,7 +89,25 @@ func (f *failures) ended(x *exchange) {
 	if isForeign {
 		message += ", because they continue the uploads of a registry that has another http.secret or another storage"
 	}
-	f.requests.Fail(failure.Failure{Key: failure.Key{Class: classOf(x), Cause: upstream}, Message: message, Request: f.hash(x)})
+	because, remedy := blame(x.err)
+	f.requests.Fail(failure.Failure{Key: failure.Key{Class: classOf(x), Cause: upstream}, Message: message + because, Remedy: remedy, Request: f.hash(x)})
+}
+
+// blame returns a clause that names the server that has caused an error, if any, and the remedy.
+func blame(err error) (because, remedy string) {
+	upstream, isUpstream := errors.AsType[*remote.Error](err)
+	switch {
+	case isUpstream && upstream.RedirectHost() != "":
+		return fmt.Sprintf(" because of the server %s, to which the upstream registry %s redirects", upstream.RedirectHost(), upstream.Upstream),
+			"Check that server, and that the firewall and any proxy let the registry reach it. The log has the error."
+	case isUpstream:
+		return " because of the upstream registry " + upstream.Upstream, "Check that registry, the network, and the mirror's login. The log has the error."
+	case errors.Is(err, images.ErrBucketUnavailable):
+		// Omit the beginning of the error, which can name the client's repository.
+		_, details, _ := strings.Cut(err.Error(), images.ErrBucketUnavailable.Error())
+		return " because the bucket is unavailable" + details, "Restore the registry's access to the bucket, as the error describes."
+	}
+	return "", "Read the log at that time, and remove the cause."
 }
 
 // succeeded records a successful request. It takes no lock while there are no failures.
@@ -150,12 +169,7 @@ func (s *Server) failureProblems(ctx context.Context) (list []problem.Problem, _
 	const ending = "This ends when a failed request succeeds, or five minutes after the last failure."
 	for _, e := range s.failures.requests.Entries() {
 		cause := fmt.Sprintf("%s fail with %s", e.Class, e.Message)
-		remedy := "Read the log at that time, and remove the cause. "
-		if e.Cause != "" {
-			cause += " because of the upstream registry " + e.Cause
-			remedy = "Check that registry, the network, and the mirror's login. The log has the error. "
-		}
-		add(e, requestsFailing.New(cause+e.DescribeCount(), remedy+ending))
+		add(e, requestsFailing.New(cause+e.DescribeCount(), e.Remedy+" "+ending))
 	}
 	for _, e := range s.failures.quotas.Entries() {
 		add(e, quotaFull.New(fmt.Sprintf("The quota %q is full, and refuses pushes", e.Cause)+e.DescribeCount(),

@@ -1,6 +1,8 @@
 package server
 
 import (
+	"context"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
@@ -18,6 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/stall"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 )
 
@@ -65,7 +68,7 @@ func (*exhaustedListener) Close() error { return nil }
 // The failure is recognized by the wording of net/http, which a new version of Go may change.
 func TestAcceptErrorIsAFailure(t *testing.T) {
 	f := newFailures()
-	s := &http.Server{ErrorLog: serverLog(failure.Counting(slog.New(slog.DiscardHandler), f.logged, f.warned))}
+	s := &http.Server{ErrorLog: serverLog(failure.Counting(slog.New(slog.DiscardHandler), f.logged, f.warned), func() { t.Error("no certificate has failed") })}
 	s.ErrorLog.Print("http: TLS handshake error from 192.0.2.1:1: EOF")
 	require.ErrorIs(t, s.Serve(new(exhaustedListener)), net.ErrClosed)
 	entries := f.logged.Entries()
@@ -120,6 +123,7 @@ func TestLostAuditRecordsAreAProblem(t *testing.T) {
 func TestPullOfAnExpiredImageIsARegression(t *testing.T) {
 	r := newRefusals(&config.Settings{Config: new(config.Config)}, false)
 	r.regressions.SetLimits(failure.Limits{Count: 1, Quiet: time.Hour})
+	r.hasExpired = func(context.Context, string, string) (bool, error) { return false, nil }
 	pull := func(tag string, status int) {
 		r.ended(&exchange{request: httptest.NewRequest(http.MethodGet, "/v2/app/manifests/"+tag, nil), route: "manifest", status: status, began: time.Now()})
 	}
@@ -130,4 +134,45 @@ func TestPullOfAnExpiredImageIsARegression(t *testing.T) {
 	require.Empty(t, r.regressions.Persistent())
 	pull("expired", http.StatusNotFound)
 	require.Len(t, r.regressions.Persistent(), 1)
+}
+
+func TestOnlyBadCertificatesCountAsFailedHandshakes(t *testing.T) {
+	r := newRefusals(&config.Settings{Config: new(config.Config)}, false)
+	r.regressions.SetLimits(failure.Limits{Count: 1, Quiet: time.Hour})
+	succeed := func(route string) {
+		r.ended(&exchange{request: httptest.NewRequest(http.MethodGet, "/", nil), route: route, status: http.StatusOK, began: time.Now()})
+	}
+	log := serverLog(slog.New(slog.DiscardHandler), r.handshakeFailed)
+	succeed("base")
+	log.Print("http: TLS handshake error from 192.0.2.1:1: EOF")
+	require.Empty(t, r.regressions.Persistent())
+	log.Print("http: TLS handshake error from 192.0.2.1:1: tls: client didn't provide a certificate")
+	succeed(ownRoute(LocalStatusPath))
+	require.Len(t, r.regressions.Persistent(), 1)
+	succeed("base")
+	require.Empty(t, r.regressions.Persistent())
+}
+
+func TestRetentionOfAnotherProcessIsARegression(t *testing.T) {
+	r := newRefusals(&config.Settings{Config: new(config.Config)}, false)
+	r.regressions.SetLimits(failure.Limits{Count: 1, Quiet: time.Hour})
+	var asked []string
+	r.hasExpired = func(_ context.Context, _, reference string) (bool, error) {
+		asked = append(asked, reference)
+		return reference == "expired", nil
+	}
+	for _, status := range []int{http.StatusOK, http.StatusNotFound, http.StatusNotFound} {
+		for _, tag := range []string{"deleted", "expired"} {
+			r.ended(&exchange{request: httptest.NewRequest(http.MethodGet, "/v2/app/manifests/"+tag, nil), route: "manifest", status: status, began: time.Now()})
+		}
+	}
+	require.Equal(t, []string{"deleted", "expired"}, asked)
+	require.Len(t, r.regressions.Persistent(), 1)
+}
+
+func TestFailureNamesTheErrorOfTheBucket(t *testing.T) {
+	f := newFailures()
+	err := fmt.Errorf("private-name: %w: grant the permission s3:GetObject", images.ErrBucketUnavailable)
+	f.ended(&exchange{request: httptest.NewRequest(http.MethodGet, "/", nil), route: "blob", status: http.StatusServiceUnavailable, err: err})
+	require.Equal(t, "status 503 because the bucket is unavailable: grant the permission s3:GetObject", f.requests.Entries()[0].Message)
 }

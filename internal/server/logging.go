@@ -79,13 +79,21 @@ func (s stdout) Write(p []byte) (int, error) {
 }
 
 // serverLog returns the log of an http.Server. Most of its messages are about clients' mistakes,
-// and serve only for debugging.
-func serverLog(to *slog.Logger) *log.Logger { return log.New(serverMessages{to}, "", 0) }
+// and serve only for debugging. It calls onBadCertificate when a certificate fails a TLS handshake.
+func serverLog(to *slog.Logger, onBadCertificate func()) *log.Logger {
+	return log.New(serverMessages{to, onBadCertificate}, "", 0)
+}
 
-type serverMessages struct{ log *slog.Logger }
+type serverMessages struct {
+	log              *slog.Logger
+	onBadCertificate func()
+}
 
 func (m serverMessages) Write(p []byte) (int, error) {
 	message := strings.TrimSpace(string(p))
+	if strings.HasPrefix(message, "http: TLS handshake error") && strings.Contains(message, "certificate") {
+		m.onBadCertificate()
+	}
 	if cause, ok := strings.CutPrefix(message, "http: Accept error: "); ok {
 		m.log.Error("cannot accept connections; check the limit of open files", "error", cause)
 	} else {

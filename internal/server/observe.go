@@ -25,6 +25,8 @@ type exchange struct {
 	began      time.Time
 	// formerUser is the owner of credentials that were refused although they are genuine, or "".
 	formerUser string
+	// pullRule is the name of the pull rule that has refused the request, or "".
+	pullRule string
 	// awaitsVerdict is true if a pull rule has asked the client to retry, as before the first scan.
 	awaitsVerdict bool
 

@@ -17,6 +17,7 @@ import (
 func (s *Server) problemSources() []problem.Source {
 	return []problem.Source{
 		{Name: "the storage", Check: s.storageProblems},
+		{Name: "the list of groups", Check: s.omittedGroupProblems, Interval: time.Minute},
 		{Name: "the configuration", Check: s.reloadProblems},
 		{Name: "the configuration file", Check: s.configFileProblems, Interval: 5 * time.Second},
 		{Name: "the files of keys and CAs", Check: s.startFileProblems, Interval: 5 * time.Second},

@@ -20,6 +20,7 @@ var Unavailable = problem.Define("registry-unavailable", problem.Critical)
 var (
 	storageUnreachable = problem.Define("storage-unreachable", problem.Warning)
 	storageBackfilling = problem.Define("storage-backfilling", problem.Warning)
+	groupsOmitted      = problem.Define("storage-groups-omitted", problem.Warning)
 	storageReadOnly    = problem.Define("storage-read-only", problem.Critical)
 	storageFull        = problem.Define("storage-full", problem.Critical)
 	storageNearlyFull  = problem.Define("storage-nearly-full", problem.Warning)
@@ -89,6 +90,23 @@ func (s *Server) storageProblems(ctx context.Context) (list []problem.Problem, _
 		list = append(list, storageNearlyFull.New(fmt.Sprintf("Only %s of the disk is free.", humanize.IBytes(uint64(free))), freeSpace))
 	}
 	return list, nil
+}
+
+// omittedGroupProblems reports a configuration with fewer groups than the store has had. The store
+// keeps that number after a group was removed on purpose, so only a minority of it is a problem.
+func (s *Server) omittedGroupProblems(ctx context.Context) ([]problem.Problem, error) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second) // A group that hangs is a problem of its own.
+	defer cancel()
+	listed, recorded := len(s.storage.Parameters.Groups), s.storage.RecordedGroups(ctx)
+	if listed >= recorded {
+		return nil, nil
+	}
+	p := groupsOmitted.New(fmt.Sprintf("The store has been used with %d groups, but this registry lists only %d, so its writes get fewer copies", recorded, listed),
+		`Unless the other groups were removed for good, list them and their nodes in storage.elliptics, restart the registry, and run "scrub".`)
+	if 2*listed >= recorded {
+		return []problem.Problem{p.AsNotice()}, nil
+	}
+	return []problem.Problem{p.Dismissible(fmt.Sprint(s.storage.Parameters.Groups, recorded))}, nil
 }
 
 // backfillAdvice returns the remedy for a backfill that has all the nodes that it needs.

@@ -125,6 +125,9 @@ func pullRefusal(ctx context.Context, v pullrules.Violation) error {
 		}
 		return api.Unavailable(fmt.Sprintf("the pull rule %q cannot accept this image yet: %s", v.Rule, v.Reason), nil)
 	}
+	if x, ok := ctx.Value(exchangeKey{}).(*exchange); ok {
+		x.pullRule = v.Rule
+	}
 	message := fmt.Sprintf("the pull rule %q refuses this image: %s", v.Rule, v.Reason)
 	if v.HasApprovers {
 		message += "; the image's page in the registry's web interface says who can approve an exception"

@@ -34,12 +34,18 @@ const (
 	habitsFile = "habits"
 	// habitsInterval is the shortest time between two writes of habitsFile.
 	habitsInterval = time.Minute
+	// expiryTimeout limits how long a response waits for refusals.hasExpired.
+	expiryTimeout = 2 * time.Second
 )
 
 // refusals is an observer that tells an operator's accident from a client's mistake, although both
 // get a 4xx status: after an accident, the registry refuses what used to work.
 type refusals struct {
 	regressions *failure.Regressions
+	// pulls holds the habits of pullHabit. They become suspect when a reload changes a pull rule.
+	pulls *failure.Regressions
+	// hasExpired reports whether retention has deleted a tag or a digest.
+	hasExpired func(ctx context.Context, repository, reference string) (bool, error)
 	// hasLogins is true if anonymous clients are strangers, whose requests never count.
 	hasLogins bool
 	prefix    string // http.prefix, without a trailing slash
@@ -67,6 +73,7 @@ func newRefusals(s *config.Settings, hasLogins bool) *refusals {
 		}
 	}
 	f.regressions = failure.NewRegressions(persistence, snapshot)
+	f.pulls = failure.NewRegressions(persistence, nil)
 	return f
 }
 
@@ -81,9 +88,14 @@ func (f *refusals) save(interval time.Duration) {
 	}
 }
 
-// There are three kinds of habits: a user logs in, a user has a right, and a path exists.
+// entryHabit is the habit that any client other than a stranger gets in.
+var entryHabit = failure.HabitOf("entry")
+
+// The other habits are that a user logs in, pulls from a repository, or has a right, and that a
+// path exists.
 func loginHabit(user string) failure.Habit { return failure.HabitOf("login", user) }
 func pathHabit(path string) failure.Habit  { return failure.HabitOf("path", path) }
+func pullHabit(x *exchange) failure.Habit  { return failure.HabitOf(x.user, x.repository) }
 func rightHabit(x *exchange) failure.Habit {
 	return failure.HabitOf("right", x.user, x.request.Method, x.route, x.repository)
 }
@@ -93,26 +105,50 @@ func (*refusals) begun(*exchange) {}
 func (f *refusals) ended(x *exchange) {
 	// A pull fails at the manifest first, so blobs need not count. What a page allows depends on
 	// more than its route.
-	if x.route == "blob" || x.route == "page" || isProbe(x.route) {
+	if x.route == "blob" || x.route == "page" || x.route == LocalStatusPath[1:] || isProbe(x.route) {
 		return
 	}
 	switch {
 	case x.formerUser != "":
 		f.regressions.Fail(loginHabit(x.formerUser), refusedLogin, x.formerUser)
 	case x.user == "" && f.hasLogins:
+		f.strangerEnded(x)
+	case x.pullRule != "":
+		if _, isSuspect := f.pulls.State(pullHabit(x)); isSuspect {
+			f.pulls.Fail(pullHabit(x), refusedPull, fmt.Sprintf("%s by the rule %q", x.user, x.pullRule))
+		}
 	case x.status < http.StatusBadRequest:
 		f.succeeded(x)
 	case x.status == http.StatusNotFound && x.isRead():
 		f.missed(x)
 	case x.status == http.StatusForbidden, x.status == http.StatusMethodNotAllowed:
-		// Other errors come from rules that judge the image, such as a pull rule or a quota.
+		// Other errors come from rules that judge the image, such as a quota.
 		if _, isGeneral := errors.AsType[*api.Problem](x.err); isGeneral || x.err == nil {
 			f.regressions.Fail(rightHabit(x), refusedRight, fmt.Sprintf("%s by %s (status %d)", classOf(x), clientOf(x), x.status))
 		}
 	}
 }
 
+// strangerEnded counts a request without a login for an image that users have pulled. Probes and
+// crawlers do not ask for those.
+func (f *refusals) strangerEnded(x *exchange) {
+	if x.status != http.StatusUnauthorized || x.route != "manifest" {
+		return
+	}
+	if hasWorked, _ := f.regressions.State(pathHabit(x.request.URL.Path)); hasWorked {
+		f.regressions.Fail(entryHabit, refusedEntry, "requests for images without a valid login")
+	}
+}
+
+func (f *refusals) handshakeFailed() {
+	f.regressions.Fail(entryHabit, refusedHandshake, "a certificate is missing or untrusted")
+}
+
 func (f *refusals) succeeded(x *exchange) {
+	f.regressions.Succeed(entryHabit, x.began)
+	if x.user != "" && x.route == "manifest" && x.isRead() {
+		f.pulls.Succeed(pullHabit(x), x.began)
+	}
 	if x.user != "" {
 		f.regressions.Succeed(loginHabit(x.user), x.began)
 	}
@@ -127,6 +163,19 @@ func (f *refusals) succeeded(x *exchange) {
 
 func (f *refusals) missed(x *exchange) {
 	path := x.request.URL.Path
+	// Another process may have applied retention. The store is asked only once, because the habit
+	// is either suspect or forgotten afterwards.
+	if hasWorked, isSuspect := f.regressions.State(pathHabit(path)); hasWorked && !isSuspect && x.route == "manifest" {
+		ctx, cancel := context.WithTimeout(x.request.Context(), expiryTimeout)
+		defer cancel()
+		hasExpired, err := f.hasExpired(ctx, x.repository, path[strings.LastIndex(path, "/")+1:])
+		if err != nil {
+			return
+		}
+		if hasExpired {
+			f.regressions.Suspect(pathHabit(path))
+		}
+	}
 	f.regressions.FailIfSuspect(pathHabit(path), refusedPath, clientOf(x))
 	if x.route == "manifest" && f.mayBeEmpty.Load() {
 		f.misses.Fail(failure.Failure{Key: failure.Key{Class: strconv.FormatUint(maphash.String(f.seed, path), 16)}})
@@ -149,6 +198,10 @@ const (
 	refusedLogin = "Clients cannot log in with credentials that used to work"
 	refusedRight = "Requests that used to work are refused"
 	refusedPath  = "Clients get status 404 for images that they pulled before a restart, or before retention deleted them"
+	refusedPull  = "Since the pull rules were changed, clients get no image from a repository in which their pulls used to work"
+	// Strangers can cause these two, so they are only notices.
+	refusedEntry     = "No logged-in client gets in any more, while others are refused"
+	refusedHandshake = "No client gets in any more, while TLS handshakes keep failing"
 )
 
 var refusalRemedies = map[string]string{
@@ -156,12 +209,16 @@ var refusalRemedies = map[string]string{
 	refusedRight: `The response and the access log have the reason, and "check-access" explains it. If the clients should keep their access, correct the configuration. Otherwise, stop them.`,
 	refusedPath: `The access log names the images. If retention has deleted them, correct its rules, and run "undelete". ` +
 		"Otherwise, compare the storage, mirror, and http.prefix settings with those before the restart.",
+	refusedPull: `The log names the images, and "check-access USER IMAGE" explains the refusal. Correct the rule and reload the registry, or sign or rebuild the images. ` +
+		"Signers and followers must be listed under exempt.",
+	refusedEntry:     "If these clients have a login, check that any proxy forwards the Authorization header. The access log has the reason.",
+	refusedHandshake: "If these are your clients, check that http.tls.clientcas has their CA, and that they trust the registry's certificate. The log has the errors at the level debug.",
 }
 
 // refusalProblems reports the requests that used to work, and that keep being refused.
 func (s *Server) refusalProblems(context.Context) (list []problem.Problem, _ error) {
 	byCause := make(map[string][]failure.Entry)
-	for _, e := range s.refusals.regressions.Persistent() {
+	for _, e := range slices.Concat(s.refusals.regressions.Persistent(), s.refusals.pulls.Persistent()) {
 		byCause[e.Cause] = append(byCause[e.Cause], e)
 	}
 	for cause, entries := range byCause {
@@ -171,7 +228,11 @@ func (s *Server) refusalProblems(context.Context) (list []problem.Problem, _ err
 			examples = append(examples, e.Message+e.DescribeCount())
 		}
 		p := requestsRefused.New(cause+": "+problem.Examples(examples), refusalRemedies[cause]+" This ends with a success, or five minutes after the last refusal.")
-		list = append(list, p.Dismissible(fmt.Sprint(habits)))
+		if cause == refusedEntry || cause == refusedHandshake {
+			list = append(list, p.AsNotice())
+		} else {
+			list = append(list, p.Dismissible(fmt.Sprint(habits)))
+		}
 	}
 	return list, nil
 }

@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -17,6 +18,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidctest"
 )
@@ -241,4 +244,112 @@ func TestBrokenBlobStoreOfAnUpstreamIsAProblem(t *testing.T) {
 			r.endByTime()
 		})
 	}
+}
+
+func TestFailureNamesTheBlobHostOfAnUpstream(t *testing.T) {
+	t.Parallel()
+	blobHost := porttest.Address(t)
+	upstream := newFlakyServer(t, http.RedirectHandler("http://"+blobHost+"/signed-path", http.StatusTemporaryRedirect))
+	more := fmt.Sprintf("mirror: {registries: [{name: hub.test, url: %q}]}", upstream.url)
+	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: more}.load(t), afterFailures(1))
+	request(t, "GET", r.url+"/v2/hub.test/app/blobs/"+digestOf([]byte("layer")), nil)
+	cause := r.status().Await(t, "requests-failing").Cause
+	require.Contains(t, cause, "the server "+blobHost)
+	require.NotContains(t, cause, "signed-path")
+}
+
+func TestOmittedGroupsAreAProblem(t *testing.T) {
+	t.Parallel()
+	nodes := strings.Join(ellipticstest.Start(t, 1, 2, 3).Remotes(), ", ")
+	start := func(groups string) *running {
+		return run(t, configFile{elliptics: fmt.Sprintf("nodes: [%s]\ngroups: [%s]", nodes, groups)}.load(t))
+	}
+	all := start("1, 2, 3")
+	pushImage(t, all.url, "", "app", "1")
+	requireSoon(t, func() bool { return all.Storage().RecordedGroups(t.Context()) == 3 }, "the number of groups is not recorded")
+	all.end(t)()
+
+	two := start("1, 2") // The manual says to remove a group in this way.
+	awaitNotice(t, two.status(), "storage-groups-omitted", "lists only 2")
+	two.end(t)()
+
+	address := "addr: " + porttest.Address(t)
+	file := configFile{http: address, elliptics: fmt.Sprintf("nodes: [%s]\ngroups: [1]", nodes)}.write(t)
+	one := runFile(t, file)
+	one.status().Rehearse(t, "storage-groups-omitted", func(problem.Problem) {
+		one.end(t)()
+		editFile(t, file, "groups: [1]", "groups: [1, 2, 3]")
+		runFile(t, file)
+	})
+}
+
+// awaitNotice waits for a notice with the given code, whose cause contains text.
+func awaitNotice(t *testing.T, status problemtest.Registry, code, text string) {
+	t.Helper()
+	requireSoon(t, func() bool {
+		return slices.ContainsFunc(status.Status(t).Notices, func(p problem.Problem) bool { return p.Code == code && strings.Contains(p.Cause, text) })
+	}, "there is no notice "+code)
+}
+
+func TestChangedPullRuleThatRefusesEverythingIsAProblem(t *testing.T) {
+	t.Parallel()
+	rules := strings.Replace(pullRules(t, signaturetest.NewSigner(t).KeyFile, "shop/**", "enforce"), "scan: [scanner]", "admin: [eve]", 1)
+	file := configFile{elliptics: "embedded: " + t.TempDir(), more: rules}.write(t)
+	r := runFile(t, file, afterFailures(1))
+	status := r.statusFor("eve")
+	pull := func(user string, want int) {
+		t.Helper()
+		resp, b := as(t, user, "GET", r.url+"/v2/shop/app/manifests/v1", nil)
+		require.Equal(t, want, resp.StatusCode, "%s", b)
+	}
+	reload := func(old, replacement string) {
+		editFile(t, file, old, replacement)
+		require.NoError(t, r.Reload())
+	}
+	putScannable(t, r.url)
+	pull("signer", http.StatusOK)
+	reload("exempt: [signer]", "exempt: [singer]")
+	pull("bob", http.StatusForbidden) // His pulls have never worked.
+	status.RequireHealthy(t)
+	pull("signer", http.StatusForbidden)
+	status.Rehearse(t, "requests-refused", func(p problem.Problem) {
+		require.Contains(t, p.Cause, `signer by the rule "production"`)
+		reload("exempt: [singer]", "exempt: [signer]")
+		pull("signer", http.StatusOK)
+	})
+}
+
+func TestRefusedPullUnderUnchangedRulesIsNoProblem(t *testing.T) {
+	t.Parallel()
+	signer := signaturetest.NewSigner(t)
+	rules := strings.Replace(pullRules(t, signer.KeyFile, "shop/**", "enforce"), "scan: [scanner]", "admin: [eve]", 1)
+	r := runFile(t, configFile{elliptics: "embedded: " + t.TempDir(), more: rules}.write(t), afterFailures(1))
+	signImage(t, r.url, signer, putScannable(t, r.url))
+	resp, _ := as(t, "bob", "GET", r.url+"/v2/shop/app/manifests/v1", nil)
+	require.Equal(t, http.StatusOK, resp.StatusCode)
+	require.NoError(t, r.Reload())
+	pushLayer(t, r.url, "alice", "shop/app", "unsigned")
+	resp, _ = as(t, "bob", "GET", r.url+"/v2/shop/app/manifests/unsigned", nil)
+	require.Equal(t, http.StatusForbidden, resp.StatusCode)
+	r.statusFor("eve").RequireHealthy(t)
+}
+
+func TestLostLoginsAreANotice(t *testing.T) {
+	t.Parallel()
+	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: fmt.Sprintf(monitoredRules, passwords(t, "alice"))}.load(t), afterFailures(1))
+	status := r.statusForRobot(t)
+	hasNotice := func() bool {
+		return slices.ContainsFunc(status.Status(t).Notices, func(p problem.Problem) bool { return p.Code == "requests-refused" })
+	}
+	image := r.url + "/v2/app/manifests/1"
+	pushImage(t, r.url, "alice", "app", "1")
+	as(t, "alice", "GET", image, nil)
+	request(t, "GET", r.url+"/v2/", nil)
+	request(t, "GET", r.url+"/v2/app/manifests/guess", nil)
+	require.False(t, hasNotice())
+	request(t, "GET", image, nil)
+	awaitNotice(t, status, "requests-refused", "without a valid login")
+	status.RequireHealthy(t)
+	as(t, "alice", "GET", image, nil)
+	requireSoon(t, func() bool { return !hasNotice() }, "the notice remains")
 }

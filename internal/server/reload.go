@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"reflect"
 
 	"github.com/sirupsen/logrus"
 
@@ -81,7 +82,10 @@ func (s *Server) setRules(reloaded *config.Settings, log *slog.Logger) error {
 	if err := s.host.setRules(reloaded, log); err != nil {
 		return err
 	}
-	s.loaded.Store(reloaded)
+	former := s.loaded.Swap(reloaded)
+	if !reflect.DeepEqual(former.Policy.Pull, reloaded.Policy.Pull) {
+		s.refusals.pulls.SuspectAll()
+	}
 	s.failures.quotas.Clear() // If a quota is still full, the next refusal reports it again.
 	if c := s.storage.Cluster; c != nil {
 		c.SetLoaded(loadedSettings(s.settings, reloaded, s.host.pullRules.Trust()))

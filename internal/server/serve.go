@@ -162,6 +162,7 @@ func New(ctx context.Context, s *config.Settings, log *slog.Logger) (_ *Server, 
 	if server.host, err = newHost(tolerateStale(ctx, &s.Storage), s, parts, server.storage, log); err != nil {
 		return nil, err
 	}
+	server.refusals.hasExpired = server.host.collector.HasExpired
 	if c := server.storage.Cluster; c != nil {
 		server.onReload("the secret of the cluster", c.Reload)
 		c.CompareSettings(func() map[string]string {
@@ -269,7 +270,7 @@ func (s *Server) listen(settings *config.Settings, checks *health.Registry) erro
 		ReadHeaderTimeout: headerTimeout,
 		MaxHeaderBytes:    api.MaxHeaderBytes,
 		IdleTimeout:       idleTimeout,
-		ErrorLog:          serverLog(s.log),
+		ErrorLog:          serverLog(s.log, s.refusals.handshakeFailed),
 	}
 	go func() { s.failed <- h2flow.Serve(s.http, s.listener) }()
 	if s.tls != nil && s.tls.acme != nil {

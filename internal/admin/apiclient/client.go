@@ -56,6 +56,8 @@ type Error struct {
 	Status  int      `json:"-"`
 	Message string   `json:"error"`
 	Reasons []string `json:"reasons"` // why the registry is not ready; only /readyz sets this field
+
+	sentLogin bool
 }
 
 func (e *Error) Error() string {
@@ -149,7 +151,7 @@ func (c *Client) send(ctx context.Context, target *url.URL, body []byte, refused
 	}
 	decoder := json.NewDecoder(io.LimitReader(response.Body, maxResponse))
 	if response.StatusCode != http.StatusOK {
-		refusal := &Error{Status: response.StatusCode}
+		refusal := &Error{Status: response.StatusCode, sentLogin: password != ""}
 		if decoder.Decode(refusal) != nil || refusal.Message == "" {
 			refusal.Message = "the response is not from the JSON API; check the URL, its scheme, and any proxy"
 		}

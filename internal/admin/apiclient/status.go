@@ -64,6 +64,12 @@ func IsLoginUnchecked(err error) bool {
 	return ok && strings.HasPrefix(refusal.Message, "the login cannot be checked now")
 }
 
+// IsLoginLost reports whether a request for the status had a login that did not reach the registry.
+func IsLoginLost(err error) bool {
+	refusal, ok := errors.AsType[*Error](err)
+	return ok && refusal.sentLogin && strings.HasSuffix(refusal.Message, "The request has no login.")
+}
+
 // GetRoot sends a GET request and decodes the JSON response into result. The path, such as /readyz,
 // is relative to the root of the server, not to the path prefix in the client's base URL.
 func (c *Client) GetRoot(ctx context.Context, path string, result any) error {

@@ -106,6 +106,19 @@ func (r *Regressions) Suspect(h Habit) {
 	}
 }
 
+// SuspectAll calls Suspect for every habit.
+func (r *Regressions) SuspectAll() {
+	for i := range r.slots {
+		r.Suspect(Habit(r.slots[i].Load() & habitMask))
+	}
+}
+
+// State reports whether a habit has worked recently, and whether it has become suspect since.
+func (r *Regressions) State(h Habit) (hasWorked, isSuspect bool) {
+	value, hasWorked := r.lookUp(h)
+	return hasWorked, hasWorked && value&suspectFlag != 0
+}
+
 // FailIfSuspect is like Fail for a habit that clients can end themselves, as by deleting an image.
 // Unless the habit is suspect, it assumes that they did, and forgets the habit.
 func (r *Regressions) FailIfSuspect(h Habit, cause, message string) {

@@ -49,6 +49,7 @@ type Key struct {
 type Failure struct {
 	Key
 	Message string // the details, such as a status code
+	Remedy  string // what the operator should do; may be ""
 	Request uint64 // a hash that the retries of a request share
 }
 
@@ -56,6 +57,7 @@ type Failure struct {
 type Entry struct {
 	Key
 	Message      string // the message of the last failure
+	Remedy       string // the remedy of the last failure
 	Count        int
 	First, Last  time.Time
 	IsPersistent bool
@@ -125,6 +127,7 @@ func (t *Table) Fail(f Failure) {
 			t.entries[f.Key] = e
 		}
 		e.Message = f.Message
+		e.Remedy = f.Remedy
 		e.Count++
 		e.Last = now
 		e.IsPersistent = e.Count >= t.limits.Count && now.Sub(e.First) >= t.limits.Span

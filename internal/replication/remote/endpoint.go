@@ -6,7 +6,6 @@ import (
 	"crypto/x509"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"maps"
 	"net"
@@ -260,7 +259,7 @@ func (p *retryAfterTransport) RoundTrip(r *http.Request) (*http.Response, error)
 	resp, err := p.splitTransport.RoundTrip(r)
 	switch {
 	case err != nil && p.up.isRedirected(r):
-		return nil, fmt.Errorf("%w: %w", errRedirectTarget, err)
+		return nil, p.up.redirectFailed(r, err)
 	case err != nil:
 		return nil, err
 	case resp.StatusCode >= http.StatusBadRequest:

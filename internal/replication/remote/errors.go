@@ -35,6 +35,18 @@ var ErrProxyNotFound = fmt.Errorf("%w, but the response is not from a registry",
 // errRedirectTarget marks the failure of a server to which upstream redirected a request.
 var errRedirectTarget = errors.New("it redirects to another server, which fails")
 
+// redirectError wraps errRedirectTarget, and names the server.
+type redirectError struct {
+	error
+	host string
+}
+
+func (e redirectError) Unwrap() error { return e.error }
+
+func (u *Endpoint) redirectFailed(r *http.Request, err error) error {
+	return redirectError{fmt.Errorf("%w: %w", errRedirectTarget, err), u.redact(r.URL.Host, nil)}
+}
+
 // Error means that upstream is unreachable, or that its response is unusable. Content that does not
 // exist is reported with other errors.
 type Error struct {
@@ -57,6 +69,12 @@ type Error struct {
 func (e *Error) Error() string { return e.Upstream + ": " + e.Err.Error() }
 
 func (e *Error) Unwrap() error { return e.Err }
+
+// RedirectHost returns the host to which upstream has redirected the request that failed, or "".
+func (e *Error) RedirectHost() string {
+	redirect, _ := errors.AsType[redirectError](e.Err)
+	return redirect.host
+}
 
 // Failure returns the response that the mirror sends to its client for this error. A 401 from
 // upstream becomes a 403, because it concerns the mirror's credentials and not the client's.
@@ -211,7 +229,7 @@ func (u *Endpoint) refused(resp *http.Response) error {
 	}
 	switch {
 	case u.isRedirected(resp.Request):
-		e.Err = fmt.Errorf("%w: %w", errRedirectTarget, e.Err)
+		e.Err = u.redirectFailed(resp.Request, e.Err)
 	case e.Status == http.StatusUnauthorized:
 		e.unchallenged = resp.Header.Get("Www-Authenticate") == ""
 		_, _, sentPassword := resp.Request.BasicAuth()

@@ -14,6 +14,8 @@ func (h *Handler) status(r *request) (*page, error) {
 	switch {
 	case h.opt.Status == nil:
 		return nil, notFound("There is no such page.")
+	case !r.viewer.Admin && r.viewer.Name == "" && r.Header.Get("Authorization") == "":
+		return nil, &Problem{http.StatusForbidden, "This page requires the admin permission. The request has no login."}
 	case !r.viewer.Admin:
 		return nil, &Problem{http.StatusForbidden, "This page requires the admin permission."}
 	}
