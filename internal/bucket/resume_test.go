@@ -13,6 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 )
 
@@ -64,6 +65,27 @@ func TestContinuedRestoreDropsRevokedTokens(t *testing.T) {
 	require.NoError(t, err)
 	_, err = restored.Login(ctx, "", secrets[1])
 	require.Error(t, err)
+}
+
+func TestContinuedRestoreDropsWithdrawnExceptions(t *testing.T) {
+	c := newScenario(t)
+	ctx := t.Context()
+	e, err := exceptions.Approve(ctx, c.r.clients, exceptions.Exception{Rule: "production", Repository: "app", Target: "CVE-2026-1234", Reason: "a test"}, exceptions.MaxLifetime)
+	require.NoError(t, err)
+	c.backUpWithToken("robot:first")
+	earlier := restore.Choice{Snapshot: c.history().Newest().String()}
+	target := c.interruptedRestore(earlier)
+	current := func() []exceptions.Exception {
+		stored, err := exceptions.Read(ctx, target)
+		require.NoError(t, err)
+		return stored.Current(target.Now())
+	}
+	require.Len(t, current(), 1)
+
+	require.NoError(t, exceptions.Withdraw(ctx, c.r.clients, e.ID, e.Until))
+	c.backUpWithToken("robot:second")
+	require.NoError(t, c.restoreWithTokens(target, earlier))
+	require.Empty(t, current())
 }
 
 // backUpWithToken creates a token for the owner, and writes a snapshot that includes all tokens.

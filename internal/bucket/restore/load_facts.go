@@ -33,7 +33,7 @@ func (s *Source) newest() layout.Name {
 func (l *loader) checkNewest(ctx context.Context) error {
 	snapshot, err := l.facts.readSnapshot(ctx, l.facts.newest)
 	if err == nil && snapshot == nil {
-		l.problem(images.Problem{Reason: fmt.Sprintf("the newest snapshot %s is unreadable, so the purges, blocks, findings, and tokens may be outdated", l.facts.newest)})
+		l.problem(images.Problem{Reason: fmt.Sprintf("the newest snapshot %s is unreadable, so the purges, blocks, findings, exceptions, and tokens may be outdated", l.facts.newest)})
 	}
 	return err
 }

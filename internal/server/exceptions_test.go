@@ -1,0 +1,45 @@
+package server_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
+)
+
+// An approval or a withdrawal on one member of a cluster applies to the next pull from the other.
+func TestExceptionsInACluster(t *testing.T) {
+	t.Parallel()
+	machines, _, _ := startTwo(t, "", fmt.Sprintf(`auth: {htpasswd: {realm: r, path: %s}}
+policy:
+  access: [{name: all, repositories: ["**"], push: [ci], scan: [ci], pull: [node, lead]}]
+  pull: [{name: production, repositories: ["**"], severity: critical, grace: 0d, mode: enforce, approvers: [lead]}]`, passwords(t, "ci", "node", "lead")))
+	post := func(user, url, body string) []byte {
+		t.Helper()
+		resp, b := as(t, user, "POST", url, []byte(body), "Content-Type", "application/json", "Accept", "application/json")
+		require.Equal(t, http.StatusOK, resp.StatusCode, "%s", b)
+		return b
+	}
+	pull := func(from *running) int {
+		resp, _ := as(t, "node", "GET", from.url+"/v2/app/manifests/1", nil)
+		return resp.StatusCode
+	}
+	d := pushPlatformImage(t, machines[0].url, "ci", "app")
+	post("ci", machines[0].url+"/ui/scans/app@"+d,
+		`{"report": {"scanner": "test", "packages": [], "findings": [{"id": "CVE-2026-1234", "severity": "critical", "package": "zlib", "fix": "2"}]}}`)
+
+	for i, m := range machines {
+		other := machines[1-i]
+		require.Equal(t, http.StatusForbidden, pull(other))
+		var e exceptions.Exception
+		added := post("lead", m.url+"/ui/exceptions/add", `{"rule": "production", "repository": "app", "target": "CVE-2026-1234", "reason": "a test", "expires": "60d"}`)
+		require.NoError(t, json.Unmarshal(added, &e))
+		require.Equal(t, http.StatusOK, pull(other))
+		post("lead", m.url+"/ui/exceptions/withdraw", fmt.Sprintf(`{"id": %q}`, e.ID))
+		require.Equal(t, http.StatusForbidden, pull(other))
+	}
+}
