@@ -113,6 +113,8 @@ func (t *mirrorTarget) localOperator(settings *config.Settings, store *images.St
 // explainLocal gives an error of a mirroradmin.Operator its exit status.
 func explainLocal(err error) error {
 	switch {
+	case errors.Is(err, images.ErrTooManyBlocks):
+		return err // Scripts rely on status 3, which says that the command did not finish.
 	case errors.As(err, new(mirroradmin.InvalidError)):
 		return cli.UsageError{Err: err}
 	case errors.As(err, new(mirroradmin.ConflictError)):
