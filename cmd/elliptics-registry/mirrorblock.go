@@ -29,6 +29,9 @@ REPOSITORY blocks all of a repository, and REPOSITORY@DIGEST an image or a layer
 whatever name. REPOSITORY:TAG permanently blocks the tag, and the image that it points to
 here. Blocking a cached index also blocks its images. "mirror unblock" ends it.
 
+If a delayed tag serves the blocked image, the tag moves to its waiting image without a
+delay. Check that image first; "mirror waiting" lists it.
+
 Clients that then ask the upstream registry itself, as Docker and containerd may do, are
 not stopped: block their way to it.` + mirrorChangeHelp + cli.ExitHelp,
 		Example: `  elliptics-registry mirror block https://mirror.example.com docker.io/library/alpine:3.19 --reason CVE-2026-1234`,

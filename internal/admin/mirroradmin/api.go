@@ -40,7 +40,7 @@ func (e BlockEntry) Repository() string {
 type BlockResult struct {
 	BlockEntry
 	Running []string `json:"running,omitempty"` // the environments that run the image
-	Notices []string `json:"notices,omitempty"` // says why Running is unknown
+	Notices []string `json:"notices,omitempty"` // names the tags that now skip their delay, and the failed checks
 }
 
 // BlockList lists blocks, sorted by image.
@@ -51,7 +51,7 @@ type BlockList struct {
 // WaitingList lists the images that delayed tags do not serve yet.
 type WaitingList struct {
 	Images  []delay.Image `json:"images"`
-	Notices []string      `json:"notices,omitempty"` // says how many images are hidden from the client
+	Notices []string      `json:"notices,omitempty"` // names the tags that skip their delay, and counts the hidden images
 }
 
 // ReleasedImage is the result of Operator.Release.

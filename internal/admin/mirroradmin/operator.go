@@ -81,6 +81,12 @@ func (o Operator) Block(ctx context.Context, image images.ImageRef, reason strin
 	if result.Running, err = running.WhereRuns(ctx, o.Store, image); err != nil {
 		result.Notices = []string{fmt.Sprintf("cannot check whether %s runs: %v", image, err)}
 	}
+	// A pull during the block can already end the wait, so list the waiting images first too.
+	var waiting []delay.Image
+	var delayErr error
+	if o.Delayed != nil {
+		waiting, delayErr = o.Delayed.Waiting(ctx, image.Repository)
+	}
 	blocked, err := mirror.BlockImage(ctx, o.Store, mirror.BlockRequest{Image: image, Reason: reason, By: o.By, Await: o.Await})
 	o.Audit(image, err != nil)
 	switch {
@@ -95,6 +101,11 @@ func (o Operator) Block(ctx context.Context, image images.ImageRef, reason strin
 	result.BlockEntry = entryOf(blocked.Block)
 	result.Removed = blocked.Removed
 	result.NeededBy = blocked.NeededBy
+	undelayed, blocksErr := o.Undelayed(ctx, waiting)
+	result.Notices = append(result.Notices, undelayed...)
+	if cause := cmp.Or(delayErr, blocksErr); cause != nil {
+		result.Notices = append(result.Notices, fmt.Sprintf("cannot check whether a tag will now serve its waiting image without a delay: %v", cause))
+	}
 	return result, err
 }
 
@@ -135,7 +146,11 @@ func (o Operator) Waiting(ctx context.Context) (*WaitingList, error) {
 		return nil, ErrNoDelay
 	}
 	list, err := o.Delayed.Waiting(ctx, "")
-	return &WaitingList{Images: list}, err
+	if err != nil {
+		return nil, err
+	}
+	notices, err := o.Undelayed(ctx, list)
+	return &WaitingList{Images: list, Notices: notices}, err
 }
 
 // Release lets a delayed tag serve its waiting image at once, as mirror.Registries.Release

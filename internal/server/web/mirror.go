@@ -115,6 +115,14 @@ func (h *Handler) block(r *request, operator mirroradmin.Operator, image images.
 		}
 		message += " It runs in " + where + ". Its containers will not start on another node."
 	}
+	// The message travels in a URL, so it has room for only a few notices.
+	const maxNotices = 5
+	for _, notice := range done.Notices[:min(len(done.Notices), maxNotices)] {
+		message += " Warning: " + notice + "."
+	}
+	if len(done.Notices) > maxNotices {
+		message += " The page Waiting lists more such tags."
+	}
 	return h.confirmed(r, "blocked", message, done), nil
 }
 

@@ -25,7 +25,8 @@ var waitingDigest = digest.FromString("waiting")
 // hub is a cache of docker.io in which one image waits for the tag 1.
 type hub struct {
 	mirror.Cache
-	slow bool // the download of a released image never finishes
+	served digest.Digest
+	slow   bool // the download of a released image never finishes
 }
 
 func (hub) Mirrored(repository string) (string, error) {
@@ -35,8 +36,8 @@ func (hub) Mirrored(repository string) (string, error) {
 	return repository, nil
 }
 
-func (hub) Waiting(context.Context, string) ([]delay.Image, error) {
-	return []delay.Image{{Repository: mirroredApp, Tag: "1", Digest: waitingDigest}}, nil
+func (h hub) Waiting(context.Context, string) ([]delay.Image, error) {
+	return []delay.Image{{Repository: mirroredApp, Tag: "1", Digest: waitingDigest, Served: h.served}}, nil
 }
 
 func (h hub) Release(ctx context.Context, image images.ImageRef) (digest.Digest, error) {
@@ -92,12 +93,25 @@ func TestMirrorButtons(t *testing.T) {
 	waiting := mirroredApp + ":1@" + string(waitingDigest)
 	_, html = s.get("/ui/waiting")
 	require.Contains(t, html, `action="/ui/mirror/release"><input type="hidden" name="image" value="`+waiting+`">`)
+	require.Contains(t, html, ">Block waiting image<")
 	require.Contains(t, s.submit("/ui/mirror/release", url.Values{"image": {waiting}}), "now serves "+string(waitingDigest))
 	require.Equal(t, []Change{
 		{Action: "mirror block", User: "alice", Repository: mirroredApp, Digest: d},
 		{Action: "mirror unblock", User: "alice", Repository: mirroredApp, Digest: d},
 		{Action: "mirror release", User: "alice", Repository: mirroredApp, Tag: "1", Digest: waitingDigest},
 	}, changes)
+
+	served := digest.FromString("served")
+	s = newSite(t, hub{served: served}.configure)
+	block := func(reference string) string {
+		return s.submit("/ui/mirror/block", url.Values{"image": {mirroredApp + reference}})
+	}
+	warning := mirroredApp + ":1 will now serve " + string(waitingDigest) + " without a delay"
+	require.NotContains(t, block(":2"), warning)
+	require.Contains(t, block("@"+string(served)), warning)
+	_, html = s.get("/ui/waiting")
+	require.Contains(t, html, warning)
+	require.NotContains(t, block("@"+string(waitingDigest)), warning)
 }
 
 func TestOnlyAdministratorsChangeMirrorAndEnvironments(t *testing.T) {

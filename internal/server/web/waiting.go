@@ -35,10 +35,15 @@ func (h *Handler) waitingIn(r *request, repository string) (v WaitingImages, err
 		return v, nil
 	}
 	all, err := h.opt.Waiting(r.Context(), repository)
+	if err != nil {
+		return v, err
+	}
 	v.Images = slices.DeleteFunc(all, func(i delay.Image) bool { return !r.viewer.mayPull(i.Repository) })
 	if hidden := len(all) - len(v.Images); hidden > 0 && r.viewer.Admin {
 		v.Notices.add("The list omits %s that you may not pull.", many(hidden, "waiting image"))
 	}
+	undelayed, err := h.opt.Mirror.Undelayed(r.Context(), v.Images)
+	v.Notices.merge(undelayed)
 	if r.viewer.MayAdminister() {
 		v.Base = h.Base(r.Request)
 	}
