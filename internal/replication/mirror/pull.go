@@ -30,6 +30,10 @@ func ParseImage(text string) (i images.ImageRef, err error) {
 	}
 	name, d, hasDigest := strings.Cut(text, "@")
 	name, tag, hasTag := strings.Cut(name, ":")
+	if port, _, hasPath := strings.Cut(tag, "/"); hasPath && strings.Trim(port, "0123456789") == "" {
+		_, rest, _ := strings.Cut(text, ":"+port+"/")
+		return i, fmt.Errorf("%q: omit the address of the registry; write %s", text, rest)
+	}
 	i = images.ImageRef{Repository: name, Tag: tag, Digest: digest.Digest(d)}
 	err = images.CheckRepository(name)
 	if err == nil && hasTag {

@@ -201,6 +201,8 @@ func TestParseImage(t *testing.T) {
 	}
 	_, err := mirror.ParseImage("https://docker.io/library/alpine:3")
 	require.ErrorContains(t, err, "omit https://; write docker.io/library/alpine:3")
+	_, err = mirror.ParseImage("localhost:5000/docker.io/library/alpine:3")
+	require.ErrorContains(t, err, "omit the address of the registry; write docker.io/library/alpine:3")
 	for given, want := range map[string]v1.Platform{
 		"linux/x86_64": {OS: "linux", Architecture: "amd64"}, "Linux/AMD64": {OS: "linux", Architecture: "amd64"}, "linux/aarch64": {OS: "linux", Architecture: "arm64"},
 		"linux/armhf": {OS: "linux", Architecture: "arm", Variant: "v7"}, "linux/arm/v6": {OS: "linux", Architecture: "arm", Variant: "v6"},
