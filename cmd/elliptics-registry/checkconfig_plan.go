@@ -144,6 +144,7 @@ func printPlan(out io.Writer, p *plan.Plan) {
 	for _, what := range p.NotChecked {
 		fmt.Fprintf(out, "Not checked: %s.\n", cli.Printable(what))
 	}
+	fmt.Fprintln(out, "Not checked: sections other than policy and signatures.")
 	for _, warning := range p.Warnings {
 		fmt.Fprintf(out, "warning: %s\n", cli.Printable(warning))
 	}

@@ -111,7 +111,7 @@ func (s *planSite) workflow(text string, accepted bool) int {
 func TestPlan(t *testing.T) {
 	t.Parallel()
 	s := newPlanSite(t)
-	require.Equal(t, "No changes found.\n", s.plan(0, currentPolicy).out)
+	require.Equal(t, "No changes found.\nNot checked: sections other than policy and signatures.\n", s.plan(0, currentPolicy).out)
 	file := filepath.Join(s.dir, "config.yml")
 	refused := runCommand(t, "check-config", file, "--plan", s.base, "--token-file", filepath.Join(s.dir, "shop-ci"))
 	require.Equal(t, cli.StatusUsage, refused.status)
