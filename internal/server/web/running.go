@@ -12,6 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/workload"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
 )
 
 // This file has the routes through which clients report and list the images that run in each
@@ -81,6 +82,8 @@ type EnvironmentList struct {
 	Selected *running.Environment       `json:"-"`
 	Images   []running.EnvironmentImage `json:"images,omitempty"`
 	Notices  Notices                    `json:"notices,omitempty"`
+	// Faults says, by image, why a pull would fail. It is filled in only for a browser.
+	Faults map[string]string `json:"-"`
 }
 
 // environments lists the environments that the viewer may see. An administrator sees all of them.
@@ -98,6 +101,9 @@ func (h *Handler) environments(r *request) (*page, error) {
 	if name := r.query("environment"); name != "" {
 		if err := v.selectOne(r.viewer, list, name); err != nil {
 			return nil, err
+		}
+		if !r.wantsJSON() {
+			h.findFaults(r.Context(), v)
 		}
 	}
 	return &page{Title: "Environments", Section: "running", template: "running.html", view: v}, nil
@@ -118,6 +124,50 @@ func (v *EnvironmentList) selectOne(viewer *Viewer, list *running.List, name str
 		v.Notices.add("The list omits %s that you may not pull.", many(hidden, "reference"))
 	}
 	return nil
+}
+
+// findFaults fills in v.Faults for the rows of the page. If the storage fails or is slow, it leaves
+// a notice, because the list is useful without the faults.
+func (h *Handler) findFaults(ctx context.Context, v *EnvironmentList) {
+	ctx, cancel := context.WithTimeout(ctx, pageTimeout/2)
+	defer cancel()
+	v.Faults = make(map[string]string)
+	for _, i := range v.Images[:min(len(v.Images), maxRows)] {
+		fault, err := h.pullFault(ctx, i.Image)
+		if err != nil {
+			v.Notices.add("The storage failed or is busy, so %s and the images after it were not checked.", i.Image)
+			return
+		}
+		v.Faults[i.Image] = fault
+	}
+}
+
+// pullFault returns why a client that is not exempt from the pull rules cannot pull an image, or ""
+// if it can.
+func (h *Handler) pullFault(ctx context.Context, reference string) (string, error) {
+	repository, tag, d := splitReference(reference)
+	if cache := h.opt.Mirror.Cache; cache != nil {
+		if _, err := cache.Mirrored(repository); err == nil {
+			return "", nil // The cache fetches a missing image, and enforces no pull rule.
+		}
+	}
+	pull := pullrules.Pull{Repository: repository, Tag: tag}
+	var err error
+	if tag != "" {
+		pull.Manifest, err = h.opt.Running.Store.Tagged(ctx, repository, tag)
+	} else {
+		pull.Manifest, err = h.opt.Running.Store.Manifest(ctx, repository, d)
+	}
+	switch {
+	case errors.Is(err, images.ErrTagUnknown), errors.Is(err, images.ErrManifestUnknown):
+		return "not in this registry", nil
+	case err != nil, !h.hasPullRules():
+		return "", err
+	}
+	if list := h.opt.PullRules.Check(ctx, pull); len(list) > 0 && list[0].Blocks() {
+		return fmt.Sprintf("not served under the rule “%s”", list[0].Rule), list[0].Err
+	}
+	return "", nil
 }
 
 // report replaces the list of images that run in an environment with the list in the request.
