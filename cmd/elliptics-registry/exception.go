@@ -105,13 +105,17 @@ func (f *exceptionAddFlags) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	return callExceptions(cmd, &f.exceptionFlags, args[0], func(client *apiclient.Client) (*exceptions.Exception, error) {
+	err = callExceptions(cmd, &f.exceptionFlags, args[0], func(client *apiclient.Client) (*exceptions.Exception, error) {
 		target, err := f.target(cmd.Context(), client, image)
 		if err != nil {
 			return nil, err
 		}
 		return client.AddException(cmd.Context(), exceptions.Exception{Rule: f.rule, Repository: image.Repository, Target: target, Reason: f.reason}, lifetime)
 	}, printException("%s: the rule %q tolerates %s in %s until %s\n"))
+	if err == nil && f.vulnerability != "" && !f.json {
+		fmt.Fprintln(cmd.ErrOrStderr(), "note: a mistyped vulnerability is accepted too; pull the image, or open its web page, to check that it is no longer refused")
+	}
+	return err
 }
 
 // parseImage parses the argument that names an image, or the repository for a vulnerability.

@@ -106,13 +106,15 @@ func TestExceptionCommands(t *testing.T) {
 	require.Equal(t, http.StatusForbidden, s.pull("node", "1"))
 
 	for args, token := range map[string]string{inApp: narrow, everywhere: lead, "prod/app:1" + terms: lead, "prod/app@" + string(image.Digest) + terms: lead} {
-		id, _, _ := strings.Cut(exception(0, token, "add", args), ":")
+		id, output, _ := strings.Cut(exception(0, token, "add", args), ":")
+		require.Equal(t, strings.Contains(args, "--vulnerability"), strings.Contains(output, "check that it is no longer refused"), args)
 		require.Equal(t, http.StatusOK, s.pull("node", "1"), args)
 		require.Regexp(t, id+" +production .* lead +<unreachable>\n", exception(0, token, "list", ""))
 		exception(0, token, "withdraw", id)
 		require.Equal(t, http.StatusForbidden, s.pull("node", "1"), args)
 		exception(cli.StatusUsage, token, "withdraw", id)
 	}
+	require.Contains(t, exception(cli.StatusUsage, lead, "withdraw", "CVE-2026-1234"), `Give an ID from "exception list"`)
 	events := func(words string) int {
 		return len(decodeAs[web.Access](t, s.get("root", "/ui/access?q="+words)).Audit)
 	}

@@ -162,7 +162,7 @@ func (h *Handler) withdrawException(r *request) (*page, error) {
 	}
 	e, err := stored.Find(r.PostForm.Get("id"), h.opt.Now())
 	if err != nil || !h.maySee(r.viewer, e) {
-		return nil, notFound("No exception that you may see has this ID. It may have expired, or was already withdrawn.")
+		return nil, notFound(`No exception that you may see has this ID. Give an ID from "exception list", which omits expired and withdrawn exceptions.`)
 	}
 	var denied string
 	switch {

@@ -85,5 +85,13 @@ func TestExceptionOnThePageOfARefusedImage(t *testing.T) {
 	requireStatus(http.StatusSeeOther, "/ui/exceptions/withdraw", withdrawal)
 	_, html = s.get(image)
 	require.Contains(t, html, "Refused")
+	s.run("production", "prod/shop:1")
+	s.people.viewer.Admin = true
+	_, html = s.get("/ui/running?environment=production")
+	require.Contains(t, html, "not served under the rule “production”")
+	_, html = s.get(requireStatus(http.StatusSeeOther, "/ui/exceptions/add", form("expires", "7d")))
+	require.Contains(t, html, "An exception tolerates the image until then.")
+	_, html = s.get("/ui/running?environment=production")
+	require.NotContains(t, html, `<small class="bad">`)
 	require.Regexp(t, `^/ui/exceptions\?`, requireStatus(http.StatusSeeOther, "/ui/exceptions/add", form("image", `../../\example.com`)))
 }

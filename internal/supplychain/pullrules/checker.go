@@ -153,6 +153,8 @@ type Violation struct {
 	Vulnerabilities []string `json:"-"`
 	// HasApprovers is true if the rule's approvers can add an exception.
 	HasApprovers bool `json:"-"`
+	// Excepted is true if an exception tolerates the image until From.
+	Excepted bool `json:"-"`
 	// Err is the storage error that prevented a decision, or nil. It is only for the log.
 	Err error `json:"-"`
 }
@@ -242,6 +244,8 @@ type failure struct {
 	reason string
 	err    error // the error that prevented checking the requirement, or nil
 
+	excepted bool // from is the expiry of an exception
+
 	// If the failure is due to vulnerabilities, these fields list the affected platforms of an
 	// index, and the IDs of the vulnerabilities.
 	platforms       []string
@@ -268,6 +272,7 @@ func (k *check) fail(ctx context.Context, d digest.Digest, f failure) []failure 
 	f.rule = k.rule
 	if exception.Until.After(f.from) {
 		f.from = exception.Until
+		f.excepted = true
 	}
 	if f.from.After(k.horizon) {
 		return nil
@@ -321,6 +326,7 @@ func (f *failure) violation(now time.Time, enforced bool) Violation {
 	}
 	if f.from.After(now) {
 		v.Status, v.From = Upcoming, f.from.UTC()
+		v.Excepted = f.excepted
 	}
 	if !enforced {
 		v.Status = Reported

@@ -77,7 +77,7 @@ func TestExceptionCoversAnIndexAndItsPlatformsUntilItEnds(t *testing.T) {
 	require.Empty(t, f.verdict(platform))
 	require.Equal(t, unsigned, f.verdict(other))
 	require.Equal(t, unsigned, f.verdict(f.index(platform)))
-	require.Equal(t, []Violation{{Rule: "production", Status: Upcoming, From: until, Reason: "it is not signed by release"}},
+	require.Equal(t, []Violation{{Rule: "production", Status: Upcoming, From: until, Reason: "it is not signed by release", Excepted: true}},
 		f.Check(t.Context(), Pull{Repository: repository, Manifest: platform, Within: Notice}))
 	f.ahead = 3 * day
 	require.Equal(t, unsigned, f.verdict(platform))
@@ -197,6 +197,9 @@ func TestForecast(t *testing.T) {
 		for _, image := range got.Images {
 			require.NotEmpty(t, image.Tags, "the platform is listed separately")
 			tags = append(tags, image.Tags...)
+		}
+		for _, p := range got.Problems() {
+			require.Contains(t, p.Remedy, "An exception tolerates an image until it expires")
 		}
 		return got.Counts["production"], tags
 	}

@@ -25,13 +25,16 @@ var (
 	runningRefused  = problem.Define("running-image-refused", problem.Warning)
 )
 
+// findReason is the first step of a remedy. Without --config, check-access knows no rules.
+const findReason = `For the reason, open the image's web page, or run "check-access USER IMAGE --config FILE" on the server. `
+
 // Problems reports each pull rule that will soon refuse recently pulled images, or that would
 // refuse them if it were enforced.
 func (f Forecast) Problems() (list []problem.Problem) {
 	for _, rule := range slices.Sorted(maps.Keys(f.Counts)) {
 		if n := f.Counts[rule][Upcoming] + f.Counts[rule][Reported]; n > 0 {
 			list = append(list, willRefuse.New(fmt.Sprintf("Recently pulled images that the pull rule %q will refuse within 14 days, or would if it were enforced: %d.", rule, n),
-				"Sign or rebuild the images on the web page Refusals, or add exceptions."))
+				"Sign or rebuild the images on the web page Refusals. An exception tolerates an image until it expires, and the image counts here during the exception's last 14 days."))
 		}
 	}
 	return list
@@ -64,7 +67,7 @@ func (c *Checker) BlockedProblems(ctx context.Context, grace time.Duration) (lis
 	}
 	add := func(status Status, cause, remedy string) {
 		if names := slices.Sorted(slices.Values(byStatus[status])); len(names) > 0 {
-			p := pullsBlocked.New(cause+problem.Examples(names), `Run "check-access USER IMAGE" for the reason. `+remedy)
+			p := pullsBlocked.New(cause+problem.Examples(names), findReason+remedy)
 			list = append(list, p.Dismissible(strings.Join(names, " ")))
 		}
 	}
@@ -95,7 +98,7 @@ func (c *Checker) RunningProblems(ctx context.Context, list []running.Image) ([]
 		return nil, err
 	}
 	return []problem.Problem{runningRefused.New("Pull rules refuse running images, so their containers cannot start on another node: "+problem.Examples(refused),
-		`Run "check-access USER IMAGE" for the reason. Then sign or replace the image, or add an exception to the rule. Its approvers can use "exception add".`)}, nil
+		findReason+`Then sign or replace the image, or add an exception to the rule. Its approvers can use "exception add".`)}, nil
 }
 
 // refusedImages describes each image in list that a pull rule would refuse to serve, assuming that

@@ -196,6 +196,7 @@ func (k *check) checkFindings(ctx context.Context, p platform, result scans.Resu
 		switch {
 		case len(ids) == 0 || due.Before(f.from):
 			f.from, ids = due, []string{v.names[0]}
+			f.excepted = due.Equal(rule.ExceptedUntil(k.repository, v.names...))
 		case due.Equal(f.from) && len(ids) <= maxNamed && !slices.Contains(ids, v.names[0]):
 			ids = append(ids, v.names[0])
 		}

@@ -43,6 +43,7 @@ func TestFixableFindingRefusesAfterTheGracePeriod(t *testing.T) {
 	list := f.Check(t.Context(), Pull{Repository: repository, Manifest: image, Within: Notice})
 	require.Len(t, list, 1)
 	require.Equal(t, Upcoming, list[0].Status)
+	require.False(t, list[0].Excepted)
 	require.WithinDuration(t, time.Now().Add(7*day), list[0].From, time.Hour)
 
 	f.ahead = 8 * day
