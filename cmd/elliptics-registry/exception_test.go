@@ -90,7 +90,7 @@ func TestExceptionCommands(t *testing.T) {
 	}
 	const terms = " --rule production --expires 7d --reason <unreachable>"
 	const inApp, everywhere = "prod/app --vulnerability CVE-2026-1234" + terms, "** --vulnerability CVE-2026-1234" + terms
-	require.Contains(t, string(s.must(http.StatusForbidden, "node", "GET", prodApp+"manifests/1", "", nil)), "who can approve an exception")
+	require.Regexp(t, "who can approve an exception.*exception add", string(s.must(http.StatusForbidden, "node", "GET", prodApp+"manifests/1", "", nil)))
 
 	managed := s.must(http.StatusCreated, "ci", "POST", "/ui/tokens/create", "application/json", []byte(`{"robot": "sec"}`))
 	reload("approvers: [lead]", `approvers: [lead, "robot:sec"]`)

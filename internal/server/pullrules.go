@@ -130,7 +130,7 @@ func pullRefusal(ctx context.Context, v pullrules.Violation) error {
 	}
 	message := fmt.Sprintf("the pull rule %q refuses this image: %s", v.Rule, v.Reason)
 	if v.HasApprovers {
-		message += "; the image's page in the registry's web interface says who can approve an exception"
+		message += `; the image's page in the registry's web interface says who can approve an exception, there or with "elliptics-registry exception add"`
 	}
 	return &images.PolicyError{Rule: v.Rule, Message: message}
 }
