@@ -48,7 +48,7 @@ func TestUserFrom(t *testing.T) {
 		{rules: local + rule("company", "home/{user}", "users"), refusal: `home/{user} for the users of company overlaps with home/{user}/** for local users in the rule "local"`},
 		{rules: rule("company", "home/company/{user}", "users") + local, refusal: "policy.access[1].repositories: home/{user}/** for local users overlaps"},
 		{rules: people + rule("github", "{user}/**", "users"), refusal: "for the users of github overlaps"},
-		{rules: rule("compnay", "home/{user}", "users"), refusal: `"compnay" is not an issuer in auth.oidc; did you mean company?`},
+		{rules: rule("compani", "home/{user}", "users"), refusal: `"compani" is not an issuer in auth.oidc; did you mean company?`},
 		{rules: rule("robot", "home/{user}", "users"), refusal: `"robot" is not an issuer`},
 
 		{rules: rule("company", "shop/**", "users"), warning: "userfrom: no effect without {user}"},
