@@ -63,6 +63,13 @@ func WithFailureLimits(limits failure.Limits) func(*Server) {
 	}
 }
 
+// HasSeenPull reports whether the registry has recorded a user's pull from a repository. It does so
+// only after the client has received the response.
+func (s *Server) HasSeenPull(user, repository string) bool {
+	hasWorked, _ := s.refusals.pulls.State(pullHabit(&exchange{user: user, repository: repository}))
+	return hasWorked
+}
+
 // WithoutDirectChecks leaves only the recent failures in the status. It must be called before Run.
 func WithoutDirectChecks(s *Server) {
 	s.monitor.close()

@@ -308,6 +308,7 @@ func TestChangedPullRuleThatRefusesEverythingIsAProblem(t *testing.T) {
 	}
 	putScannable(t, r.url)
 	pull("signer", http.StatusOK)
+	requireSoon(t, func() bool { return r.HasSeenPull("signer", "shop/app") }, "the pull is not recorded")
 	reload("exempt: [signer]", "exempt: [singer]")
 	pull("bob", http.StatusForbidden) // His pulls have never worked.
 	status.RequireHealthy(t)
@@ -347,9 +348,14 @@ func TestLostLoginsAreANotice(t *testing.T) {
 	request(t, "GET", r.url+"/v2/", nil)
 	request(t, "GET", r.url+"/v2/app/manifests/guess", nil)
 	require.False(t, hasNotice())
-	request(t, "GET", image, nil)
-	awaitNotice(t, status, "requests-refused", "without a valid login")
+	// Repeat the requests, because the registry records each one after its response.
+	requireSoon(t, func() bool {
+		request(t, "GET", image, nil)
+		return hasNotice()
+	}, "there is no notice")
 	status.RequireHealthy(t)
-	as(t, "alice", "GET", image, nil)
-	requireSoon(t, func() bool { return !hasNotice() }, "the notice remains")
+	requireSoon(t, func() bool {
+		as(t, "alice", "GET", image, nil)
+		return !hasNotice()
+	}, "the notice remains")
 }
