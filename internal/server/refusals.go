@@ -34,7 +34,7 @@ const (
 	habitsFile = "habits"
 	// habitsInterval is the shortest time between two writes of habitsFile.
 	habitsInterval = time.Minute
-	// expiryTimeout limits how long a response waits for refusals.hasExpired.
+	// expiryTimeout limits a call of refusals.hasExpired, which follows the response.
 	expiryTimeout = 2 * time.Second
 )
 
@@ -166,7 +166,7 @@ func (f *refusals) missed(x *exchange) {
 	// Another process may have applied retention. The store is asked only once, because the habit
 	// is either suspect or forgotten afterwards.
 	if hasWorked, isSuspect := f.regressions.State(pathHabit(path)); hasWorked && !isSuspect && x.route == "manifest" {
-		ctx, cancel := context.WithTimeout(x.request.Context(), expiryTimeout)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(x.request.Context()), expiryTimeout)
 		defer cancel()
 		hasExpired, err := f.hasExpired(ctx, x.repository, path[strings.LastIndex(path, "/")+1:])
 		if err != nil {
