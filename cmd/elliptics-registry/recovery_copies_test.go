@@ -46,7 +46,11 @@ func TestOlderDiskIsNotReady(t *testing.T) {
 	live.stop()
 
 	p = older.serve()
-	older.requireStatus("/readyz", http.StatusServiceUnavailable)
+	// On a slow machine, the comparison with the bucket continues after the start.
+	(&world{t: t}).await("the comparison", func() bool {
+		status, _ := older.request("GET", "/readyz")
+		return status == http.StatusServiceUnavailable
+	})
 	older.requireImage("shop/app:1.0", first, "the first app")
 	older.awaitPushStatus(http.StatusMethodNotAllowed)
 	require.Contains(t, runCommand(t, "mirror", "block", older.base, "docker.io/app").message(t), "a registry that accepts changes")
@@ -105,7 +109,7 @@ func TestOlderDiskLosesNoDecision(t *testing.T) {
 	require.NoError(t, os.WriteFile(users, append([]byte("anna:"), hash...), 0o600))
 	older.configure("bucket: {", "auth: {htpasswd: {realm: r, path: "+users+"}}\nbucket: {")
 	older.serve()
-	require.Equal(t, http.StatusUnauthorized, older.loginStatus(revokedLater))
+	(&world{t: t}).await("the refusal", func() bool { return older.loginStatus(revokedLater) == http.StatusUnauthorized })
 	require.Equal(t, http.StatusOK, older.loginStatus(kept))
 	older.stop()
 

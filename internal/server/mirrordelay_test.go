@@ -3,6 +3,7 @@ package server_test
 import (
 	"fmt"
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -44,6 +45,10 @@ mirror: {registries: [{name: docker.io, url: "%s", check: 0s, delay: 3d}]}
 	requireServed(two)
 
 	waiting := digestOf([]byte(index))
+	requireSoon(t, func() bool {
+		_, b := as(t, "alice", "GET", one.url+"/ui/waiting", nil, "Accept", "application/json")
+		return strings.Contains(string(b), waiting)
+	}, "no image waits")
 	for _, accept := range []string{"application/json", "text/html"} {
 		_, b = as(t, "alice", "GET", one.url+"/ui/waiting", nil, "Accept", accept)
 		require.Contains(t, string(b), waiting)
@@ -137,6 +142,7 @@ func TestVanishedPlatformIsAProblem(t *testing.T) {
 		require.NoError(t, upstream.DeleteManifest(t.Context(), "library/app", digest.Digest(d), ""))
 	}
 	require.Equal(t, digestOf(old), u.pull(r, "1"))
+	requireSoon(t, func() bool { return strings.Contains(u.waiting(r), current) }, "no image waits")
 	resp, b = request(t, "GET", r.url+"/v2/docker.io/library/app/manifests/"+child, nil)
 	require.Equal(t, http.StatusForbidden, resp.StatusCode, string(b))
 	r.status().Rehearse(t, "mirror-delay-image-missing", func(p problem.Problem) {
@@ -157,7 +163,7 @@ func TestDelayedTagOnACluster(t *testing.T) {
 		served, next := u.pull(m, "1"), u.push("1")
 		other := machines[1-i]
 		require.Equal(t, served, u.pull(other, "1"))
-		require.Contains(t, u.waiting(m), next)
+		requireSoon(t, func() bool { return strings.Contains(u.waiting(m), next) }, "no image waits")
 		require.Equal(t, served, u.pull(m, "1"))
 
 		u.release(m, "1")

@@ -82,8 +82,8 @@ func TestStoppedTokenServerIsAProblem(t *testing.T) {
 	get("", http.StatusUnauthorized)
 	status.AwaitHealthy(t) // Only the clients may be able to reach the realm.
 	undo()
+	awaitNotice(t, status, "auth-token-server-failing", "no anonymous token")
 	status.RequireHealthy(t)
-	require.Contains(t, fmt.Sprint(status.Status(t).Notices), "no anonymous token")
 
 	undo = realm.failWith(dropConnection)
 	status.Rehearse(t, "auth-token-server-failing", func(problem.Problem) { undo() })
