@@ -33,6 +33,7 @@ const (
 // run returns all samples, and the rows that have become slower.
 func (c *changes) run(ctx context.Context) (all []measurement, slow []load.Row, err error) {
 	began, slow := time.Now(), c.rows
+	isFastEnough := func(r load.Row) bool { return !c.slower(r, all) }
 	for round := 0; len(slow) > 0; round++ {
 		one := c.comparison
 		one.rows = slow
@@ -57,10 +58,11 @@ func (c *changes) run(ctx context.Context) (all []measurement, slow []load.Row, 
 			all[i].Samples = append(all[i].Samples, m.Samples...)
 		}
 		if round+1 >= max(minRounds, c.rounds) {
-			slow = slices.DeleteFunc(slices.Clone(slow), func(r load.Row) bool { return !c.slower(r, all) })
+			slow = slices.DeleteFunc(slices.Clone(slow), isFastEnough)
 		}
 	}
-	return all, slow, nil
+	// The time limit may have ended the rounds before any row was judged.
+	return all, slices.DeleteFunc(slices.Clone(slow), isFastEnough), nil
 }
 
 // slower reports whether a row has regressed, in speed or in CPU time. Two conditions must hold:
