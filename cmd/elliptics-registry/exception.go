@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net/http"
 	"strings"
 	"time"
 
@@ -32,45 +31,19 @@ const exceptionExitHelp = `
 Exit status: 0 success, 2 wrong usage, or the request or the login was refused, 3 the
 registry was unreachable or failed.`
 
-// exceptionFlags are the flags of all subcommands of "exception".
-type exceptionFlags struct {
-	api  apiFlags
-	json bool
-}
-
-func (f *exceptionFlags) add(cmd *cobra.Command) {
-	f.api.add(cmd.Flags())
-	cmd.Flags().BoolVar(&f.json, "json", false, "print JSON instead of text")
-}
-
-// callExceptions calls the registry at address, and prints the result.
-func callExceptions[T any](cmd *cobra.Command, f *exceptionFlags, address string, call func(*apiclient.Client) (T, error), printText func(io.Writer, T) error) error {
-	client, _, err := f.api.connect(cmd.Context(), address)
-	if err != nil {
-		return err
-	}
-	defer client.Close()
-	result, err := call(client)
-	switch status := apiclient.Status(err); {
-	case status == http.StatusNotFound && strings.Contains(err.Error(), "no such page"):
-		return fmt.Errorf("the registry does not know approved exceptions; check the URL, and upgrade all of its machines (%w)", err)
-	case status == http.StatusBadRequest, status == http.StatusForbidden, status == http.StatusNotFound, status == http.StatusConflict:
-		return cli.UsageError{Err: err}
-	case err != nil:
-		return f.api.explain(err)
-	case f.json:
-		return (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), result)
-	}
-	return printText(cmd.OutOrStdout(), result)
+// newExceptionFlags returns the flags of a subcommand of "exception".
+func newExceptionFlags() callFlags {
+	isUnknownRoute := func(message string) bool { return strings.Contains(message, "no such page") }
+	return callFlags{feature: "approved exceptions", isUnknownRoute: isUnknownRoute}
 }
 
 type exceptionAddFlags struct {
-	exceptionFlags
+	callFlags
 	rule, vulnerability, reason, expires string
 }
 
 func exceptionAddCommand() *cobra.Command {
-	var f exceptionAddFlags
+	f := exceptionAddFlags{callFlags: newExceptionFlags()}
 	cmd := &cobra.Command{
 		Use:   "add URL {IMAGE | REPOSITORY --vulnerability ID} --rule NAME --expires DURATION --reason TEXT",
 		Short: "Approve an exception to a pull rule",
@@ -105,7 +78,7 @@ func (f *exceptionAddFlags) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	err = callExceptions(cmd, &f.exceptionFlags, args[0], func(client *apiclient.Client) (*exceptions.Exception, error) {
+	err = callRegistry(cmd, &f.callFlags, args[0], func(client *apiclient.Client) (*exceptions.Exception, error) {
 		target, err := f.target(cmd.Context(), client, image)
 		if err != nil {
 			return nil, err
@@ -157,7 +130,7 @@ func printException(format string) func(io.Writer, *exceptions.Exception) error 
 }
 
 func exceptionListCommand() *cobra.Command {
-	var flags exceptionFlags
+	flags := newExceptionFlags()
 	cmd := &cobra.Command{
 		Use:     "list URL",
 		Aliases: []string{"ls"},
@@ -166,7 +139,7 @@ func exceptionListCommand() *cobra.Command {
 it may pull. Exceptions in the configuration file are not listed.` + exceptionExitHelp,
 		Args: cobra.ExactArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
-			return callExceptions(cmd, &flags, args[0], func(client *apiclient.Client) (*exceptions.ExceptionList, error) {
+			return callRegistry(cmd, &flags, args[0], func(client *apiclient.Client) (*exceptions.ExceptionList, error) {
 				return client.Exceptions(cmd.Context())
 			}, printExceptions)
 		}),
@@ -188,7 +161,7 @@ func printExceptions(w io.Writer, list *exceptions.ExceptionList) error {
 }
 
 func exceptionWithdrawCommand() *cobra.Command {
-	var flags exceptionFlags
+	flags := newExceptionFlags()
 	cmd := &cobra.Command{
 		Use:     "withdraw URL ID",
 		Aliases: []string{"rm"},
@@ -197,7 +170,7 @@ func exceptionWithdrawCommand() *cobra.Command {
 an approver of the rule, or have the admin permission.` + exceptionExitHelp,
 		Args: cobra.ExactArgs(2),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
-			return callExceptions(cmd, &flags, args[0], func(client *apiclient.Client) (*exceptions.Exception, error) {
+			return callRegistry(cmd, &flags, args[0], func(client *apiclient.Client) (*exceptions.Exception, error) {
 				return client.WithdrawException(cmd.Context(), args[1])
 			}, printException("%s: withdrew the exception to the rule %q for %s in %s, which would have ended at %s\n"))
 		}),

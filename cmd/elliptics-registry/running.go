@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"slices"
 	"strconv"
@@ -32,40 +31,14 @@ func runningCommand() *cobra.Command {
 	return cmd
 }
 
-// runningFlags are the flags of all subcommands of "running".
-type runningFlags struct {
-	api  apiFlags
-	json bool
-}
-
-func (f *runningFlags) add(cmd *cobra.Command) {
-	f.api.add(cmd.Flags())
-	cmd.Flags().BoolVar(&f.json, "json", false, "print JSON instead of text")
-}
-
-// callRegistry sends one request to the registry at address, and prints the result.
-func callRegistry[T any](cmd *cobra.Command, f *runningFlags, address string, call func(*apiclient.Client) (T, error), printText func(io.Writer, T) error) error {
-	client, _, err := f.api.connect(cmd.Context(), address)
-	if err != nil {
-		return err
-	}
-	defer client.Close()
-	result, err := call(client)
-	switch status := apiclient.Status(err); {
-	case status == http.StatusNotFound && !strings.Contains(err.Error(), "environment"):
-		return fmt.Errorf("the registry does not know lists of running images; check the URL, and upgrade all of its machines (%w)", err)
-	case status == http.StatusBadRequest, status == http.StatusForbidden, status == http.StatusNotFound, status == http.StatusConflict:
-		return cli.UsageError{Err: err}
-	case err != nil:
-		return f.api.explain(err)
-	case f.json:
-		return (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), result)
-	}
-	return printText(cli.PrintableLines(cmd.OutOrStdout()), result)
+// newRunningFlags returns the flags of a subcommand of "running".
+func newRunningFlags() callFlags {
+	isUnknownRoute := func(message string) bool { return !strings.Contains(message, "environment") }
+	return callFlags{feature: "lists of running images", isUnknownRoute: isUnknownRoute}
 }
 
 func runningReportCommand() *cobra.Command {
-	var flags runningFlags
+	flags := newRunningFlags()
 	var file string
 	var hosts []string
 	cmd := &cobra.Command{
@@ -175,7 +148,7 @@ func printReceipt(w io.Writer, r *running.Receipt) error {
 }
 
 func runningListCommand() *cobra.Command {
-	var flags runningFlags
+	flags := newRunningFlags()
 	cmd := &cobra.Command{
 		Use:     "list URL",
 		Aliases: []string{"ls"},
@@ -236,7 +209,7 @@ can use its name again. The login needs the admin permission.` + cli.ExitHelp,
 // The function release sends the API request. message is the format string for the command's
 // output. Its arguments are the environment's name and a count such as "3 references".
 func withRelease(cmd *cobra.Command, release func(*apiclient.Client, context.Context, string) (*running.Release, error), message string) *cobra.Command {
-	var flags runningFlags
+	flags := newRunningFlags()
 	flags.add(cmd)
 	cmd.Args = cobra.ExactArgs(2)
 	cmd.RunE = cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
