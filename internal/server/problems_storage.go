@@ -102,7 +102,7 @@ func (s *Server) omittedGroupProblems(ctx context.Context) ([]problem.Problem, e
 		return nil, nil
 	}
 	p := groupsOmitted.New(fmt.Sprintf("The store has been used with %d groups, but this registry lists only %d, so its writes get fewer copies", recorded, listed),
-		`Unless the other groups were removed for good, list them and their nodes in storage.elliptics, restart the registry, and run "scrub".`)
+		`Unless the other groups were removed permanently, list them and their nodes in storage.elliptics, restart the registry, and run "scrub".`)
 	if 2*listed >= recorded {
 		return []problem.Problem{p.AsNotice()}, nil
 	}
