@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"time"
 
 	"github.com/distribution/distribution/v3/registry/listener"
 
@@ -119,7 +120,8 @@ func newServerTLS(c *config.Config, log *slog.Logger) (_ *serverTLS, err error) 
 // is.
 func awaitHandshake(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	bulk.AwaitHandshake(hello.Context(), hello.ServerName)
-	return nil, nil
+	// The deadline is for clients that stall, so the wait must not count against it.
+	return nil, hello.Conn.SetDeadline(time.Now().Add(headerTimeout))
 }
 
 // reload reads the certificate files again. With ACME, it instead retries the certificate orders

@@ -15,6 +15,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -75,6 +76,34 @@ func TestTLSWithClientCertificates(t *testing.T) {
 	require.Equal(t, http.StatusOK, resp.StatusCode)
 	_, err = get()
 	require.Error(t, err, "a client without a certificate")
+}
+
+// A handshake that waits long for its turn still succeeds, but a client that stalls is dropped.
+func TestWaitForTurnDoesNotCountAgainstHandshake(t *testing.T) {
+	t.Parallel()
+	_, _, pair := certificate(t)
+	roots := x509.NewCertPool()
+	roots.AddCert(pair.Leaf)
+	synctest.Test(t, func(t *testing.T) {
+		near, far := net.Pipe()
+		defer near.Close()
+		defer far.Close()
+		require.NoError(t, near.SetDeadline(time.Now().Add(time.Second))) // net/http sets a deadline too.
+		registry := tls.Server(near, &tls.Config{
+			Certificates:           []tls.Certificate{pair},
+			SessionTicketsDisabled: true, // A pipe would block until the client reads the ticket.
+			GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+				time.Sleep(time.Hour)
+				return server.AwaitHandshake(hello)
+			},
+		})
+		client := tls.Client(far, &tls.Config{RootCAs: roots, ServerName: "127.0.0.1", Time: func() time.Time { return pair.Leaf.NotBefore }})
+		go func() { _ = client.Handshake() }()
+		require.NoError(t, registry.Handshake())
+
+		_, err := registry.Read(make([]byte, 1))
+		require.ErrorIs(t, err, os.ErrDeadlineExceeded)
+	})
 }
 
 func TestBadTLS(t *testing.T) {
