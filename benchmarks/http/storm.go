@@ -71,6 +71,7 @@ var stormRows = []struct {
 	of      func(*stormResult) float64
 }{
 	{"all nodes are done after, s", false, func(r *stormResult) float64 { return r.pulls.Took.Seconds() }},
+	{"slowest TLS handshake of a node, s", false, func(r *stormResult) float64 { return r.pulls.SlowestHandshake.Seconds() }},
 	{"manifest read, median, ms", false, func(r *stormResult) float64 { return r.read.percentile(50) }},
 	{"manifest read, p99, ms", false, func(r *stormResult) float64 { return r.read.percentile(99) }},
 	{"tag write, median, ms", false, func(r *stormResult) float64 { return r.write.percentile(50) }},

@@ -39,7 +39,8 @@ type fleet struct {
 
 // fleetResult is the outcome of the pulls of a storm.
 type fleetResult struct {
-	Took time.Duration
+	Took             time.Duration
+	SlowestHandshake time.Duration
 	failures
 }
 
@@ -144,6 +145,11 @@ func (f fleet) pull(out io.Writer) error {
 		defer mu.Unlock()
 		result.add(err)
 	}
+	recordHandshake := func(took time.Duration) {
+		mu.Lock()
+		defer mu.Unlock()
+		result.SlowestHandshake = max(result.SlowestHandshake, took)
+	}
 
 	var started, slow, nodes sync.WaitGroup
 	image, slowLayer := f.image(), f.slowImage().Layers[0]
@@ -162,6 +168,7 @@ func (f fleet) pull(out io.Writer) error {
 		nodes.Go(func() {
 			c := f.client(f.URL, cert)
 			defer c.Close()
+			c.OnHandshake(recordHandshake)
 			record(c.PullParallel(ctx, stormRepository, tagOf(image), image))
 		})
 	}
@@ -169,5 +176,7 @@ func (f fleet) pull(out io.Writer) error {
 	result.Took = time.Since(began)
 	cancel()
 	slow.Wait()
+	mu.Lock() // A handshake can outlast the request that has begun it.
+	defer mu.Unlock()
 	return json.NewEncoder(out).Encode(result)
 }

@@ -14,6 +14,7 @@ func TestStorm(t *testing.T) {
 	var out bytes.Buffer
 	require.NoError(t, newStorm(c, options{storm: 5, slow: 2, counts: 0.1, layer: 100_000}).run(t.Context(), &out))
 	require.Contains(t, out.String(), "| failed pulls and requests in each round | 0, 0 | – |")
+	require.Regexp(t, `\| slowest TLS handshake of a node, s \| [0.]*[1-9]`, out.String())
 	require.Regexp(t, `\| tag write, p99, ms \| \d`, out.String())
 }
 

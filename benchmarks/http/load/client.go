@@ -35,6 +35,8 @@ type Client struct {
 	meter      meter
 	bufferSize int64 // of the buffer with which PullBlob verifies a blob
 	login      bool  // send User and Password with each request
+
+	onHandshake func(took time.Duration) // called after each TLS handshake; may be nil
 }
 
 // NewClient returns a client for the registry at base, such as http://127.0.0.1:5000.
@@ -122,7 +124,7 @@ func (c *Client) do(ctx context.Context, r request) (*http.Response, error) {
 	} else {
 		r.body = nil
 	}
-	req, err := http.NewRequestWithContext(ctx, r.method, address, r.body)
+	req, err := http.NewRequestWithContext(c.traceHandshakes(ctx), r.method, address, r.body)
 	if err != nil {
 		return nil, err
 	}

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptrace"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -17,6 +19,22 @@ func NewNode(base string, conf *tls.Config) *Client {
 	const connections = 1000 // Idle connections stay open, so that a stall causes its handshakes only once.
 	transport := &http.Transport{TLSClientConfig: conf, MaxConnsPerHost: connections, MaxIdleConnsPerHost: connections, DisableCompression: true}
 	return &Client{base: base, http: &http.Client{Transport: transport}, bufferSize: tlsRecord}
+}
+
+// OnHandshake makes the client report the duration of each TLS handshake. It must be called before
+// the first request. The calls of report can be concurrent.
+func (c *Client) OnHandshake(report func(took time.Duration)) { c.onHandshake = report }
+
+// traceHandshakes returns the context for one request.
+func (c *Client) traceHandshakes(ctx context.Context) context.Context {
+	if c.onHandshake == nil {
+		return ctx
+	}
+	var began atomic.Pointer[time.Time] // A retry can begin a second handshake meanwhile.
+	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		TLSHandshakeStart: func() { began.Store(new(time.Now())) },
+		TLSHandshakeDone:  func(tls.ConnectionState, error) { c.onHandshake(time.Since(*began.Load())) },
+	})
 }
 
 // PullParallel pulls an image as docker and containerd do: three blobs at a time.
