@@ -240,6 +240,9 @@ func (f *Follower) pass(ctx context.Context) (Report, error) {
 // TokensPath is the path at which an elliptics-registry lists its robots' tokens for followers.
 const TokensPath = "/v2/_elliptics/follow/tokens"
 
+// tokensName takes the place of a repository in a difference that concerns the robots' tokens.
+const tokensName = "robot tokens"
+
 // copyTokens fetches the source's robot tokens, and passes them to Options.Tokens. If that fails,
 // it returns the failure as a difference, so that the status reports it.
 func (f *Follower) copyTokens(ctx context.Context) []difference {
@@ -255,7 +258,7 @@ func (f *Follower) copyTokens(ctx context.Context) []difference {
 	if err == nil {
 		return nil
 	}
-	return []difference{{kind: kindUnfollowed, name: "robot tokens", message: err.Error()}}
+	return []difference{{kind: kindUnfollowed, name: tokensName, message: err.Error()}}
 }
 
 // each calls a function for several repositories at a time. It stops at the first error.

@@ -17,16 +17,20 @@ var (
 // reported as a problem.
 const maxCopyLag = 15 * time.Minute
 
-// Problems reports a copy that differs from its source, or is not being updated. While isStarting
-// is true, a follower that has stopped or lags is not reported.
+// Problems reports a copy that differs from its source, or is not being updated. Acknowledged
+// differences are a notice. While isStarting is true, a follower that has stopped or lags is not
+// reported.
 func Problems(s Status, isStarting bool) (list []problem.Problem) {
 	subject := fmt.Sprintf("The copy of %q", s.Name)
+	var details []string
+	for _, d := range s.Details {
+		details = append(details, d.Name+": "+d.Message)
+	}
+	differs := followDiffers.New(subject+" differs from its source. "+problem.Examples(details), strings.Join(s.Advice(), " "))
 	if s.Differences() > 0 {
-		var details []string
-		for _, d := range s.Details {
-			details = append(details, d.Name+": "+d.Message)
-		}
-		list = append(list, followDiffers.New(subject+" differs from its source. "+problem.Examples(details), strings.Join(s.Advice(), " ")))
+		list = append(list, differs)
+	} else if s.Acknowledged > 0 {
+		list = append(list, differs.AsNotice())
 	}
 	switch {
 	case s.State == StateFailing:

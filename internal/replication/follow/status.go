@@ -160,6 +160,8 @@ func (s Status) Advice() (advice []string) {
 	add(s.Problems > 0, "Repositories and patterns with problems: %d.", s.Problems)
 	add(slices.ContainsFunc(s.Details, func(d Detail) bool { return strings.Contains(d.Message, `Forbidden: the pull rule "`) }),
 		"A pull rule of the source refuses images. To copy them, list this follower's login under exempt in that rule, and reload the source.")
+	add(slices.ContainsFunc(s.Details, func(d Detail) bool { return d.Name == tokensName }),
+		"Tokens that the source revokes keep working here until they are copied again, even if you accept this difference. Remove its cause instead.")
 	add(s.Missing > 0, "Tags that the source serves, but that were deleted here: %d.", s.Missing)
 	add(s.Promoted > 0 && s.Repositories == 0, "Since the failover, this registry copies nothing from the source, not even new repositories.")
 	add(s.Promoted > 0, `Repositories that were promoted, and are not compared with the source: %d. To follow them again, run "follow failback %s".`, s.Promoted, s.Name)
