@@ -63,6 +63,8 @@ type Settings struct {
 	// Warnings lists keys and variables that probably do not have the intended effect. They
 	// fail check-config only with --strict.
 	Warnings []string
+	// RuleOverrides lists the environment variables that replace a value in the policy section.
+	RuleOverrides []string
 
 	root      *yaml.Node // the YAML document, after environment variables have been applied
 	places    places     // where each key was set; nil if the file was converted from docker-registry 0.9
@@ -244,7 +246,7 @@ func read(root *yaml.Node, environ []string, complete func(*yaml.Node)) (*Settin
 	}
 	d.storage.DiskBudget = int64(c.Bucket.Local)
 	return &Settings{
-		Config: c, Storage: d.storage, Policy: rules, Unsupported: d.unsupported,
+		Config: c, Storage: d.storage, Policy: rules, Unsupported: d.unsupported, RuleOverrides: d.ruleOverrides,
 		root: root, places: d.places, tolerated: d.tolerated, warnings: d.warnings,
 	}, nil
 }

@@ -79,13 +79,14 @@ func (p places) of(key string) place {
 
 // decoder decodes a document into a Config.
 type decoder struct {
-	variables   map[*yaml.Node]string // the environment variable that set each node
-	places      places
-	wrong       mistakes
-	tolerated   mistakes // see Settings.Tolerated
-	warnings    mistakes
-	unsupported []string // see Settings.Unsupported
-	storage     Parameters
+	variables     map[*yaml.Node]string // the environment variable that set each node
+	places        places
+	wrong         mistakes
+	tolerated     mistakes // see Settings.Tolerated
+	warnings      mistakes
+	unsupported   []string // see Settings.Unsupported
+	ruleOverrides []string // see Settings.RuleOverrides
+	storage       Parameters
 	// item is the line number to report for a mistake in the list entry that is being checked. If
 	// it is 0, the line of the key is reported instead.
 	item int

@@ -52,6 +52,9 @@ func (d *decoder) override(root *yaml.Node, environ []string) {
 		o := overrider{name: name, payload: strings.TrimSpace(value), variables: d.variables}
 		path := strings.Split(rest, "_")
 		_, err := o.set(field{typ: reflect.TypeFor[Config]()}, root, path, "")
+		if isBelow(o.replaced, "policy") {
+			d.ruleOverrides = append(d.ruleOverrides, name)
+		}
 		if errors.Is(err, errUnrelated) {
 			d.warnings = append(d.warnings, mistake{variable: name, text: "unknown variable, ignored"})
 		} else if err != nil {
@@ -98,6 +101,7 @@ var errUnrelated = errors.New("the variable belongs to another program")
 type overrider struct {
 	name, payload string
 	variables     map[*yaml.Node]string
+	replaced      string // the key whose value the variable has replaced, or ""
 }
 
 // set applies the environment variable to the YAML node "current", and returns the updated node. It
@@ -112,6 +116,9 @@ func (o *overrider) set(f field, current *yaml.Node, rest []string, currentKey s
 		return current, nil
 	}
 	if len(rest) == 0 {
+		if !yamldoc.IsNull(current) {
+			o.replaced = currentKey
+		}
 		return o.value(f, currentKey)
 	}
 	name := rest[0]

@@ -150,3 +150,15 @@ func TestErrorsNameTheVariable(t *testing.T) {
 	require.ErrorContains(t, err, "environment: REGISTRY_AUTH: auth.htpasswd.path: missing")
 	require.ErrorContains(t, err, file+":2: http.addr: ")
 }
+
+func TestVariablesThatReplaceRulesAreListed(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "config.yml")
+	const text = "version: 0.1\nlog: {level: info}\nstorage: {elliptics: {embedded: /data}}\npolicy: {immutable: [{name: all, repositories: [app], tags: [v1]}]}"
+	require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
+	t.Setenv("REGISTRY_LOG_LEVEL", "warn")
+	t.Setenv("REGISTRY_POLICY_IMMUTABLE", "[]")
+	t.Setenv("REGISTRY_POLICY_QUOTAS", "[{name: all, repositories: [app], tags: 5}]")
+	s, err := Load(file)
+	require.NoError(t, err)
+	require.Equal(t, []string{"REGISTRY_POLICY_IMMUTABLE"}, s.RuleOverrides)
+}

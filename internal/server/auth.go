@@ -98,9 +98,19 @@ func (l *logins) tokens(s *config.Settings, records *store.Records, log *slog.Lo
 		return access.ErrUnknown
 	}
 	removed := func(user string, since time.Time) bool {
-		return l.passwords != nil && l.external == nil && !strings.Contains(user, ":") && l.passwords.Removed(user, since)
+		return l.isLocal(user) && l.passwords.Removed(user, since)
 	}
 	return tokens.New(records, tokens.Options{Check: exists, Removed: removed, ReadOnly: options.ReadOnly(s.Config), Logger: log})
+}
+
+// isLocal reports whether only the password file can define a user with this name.
+func (l *logins) isLocal(user string) bool {
+	return l.passwords != nil && l.external == nil && !strings.Contains(user, ":")
+}
+
+// lacksPassword reports whether a user should be in the password file, but is not.
+func (l *logins) lacksPassword(user string) bool {
+	return l.isLocal(user) && l.passwords.Removed(user, time.Time{})
 }
 
 // areNeeded reports whether a client without a login lacks full access.
@@ -128,7 +138,7 @@ func newAuthorizer(s *config.Settings, parts hostParts, stored *tokens.Store, se
 		ID:            func(r *http.Request) string { return exchangeOf(r).id },
 		Forwarded:     parts.proxies.unconfirmed,
 		Refused:       func(r *http.Request, reason string) { exchangeOf(r).refused = reason },
-		Authenticated: func(r *http.Request, user string) { exchangeOf(r).user = user },
+		Authenticated: func(r *http.Request, user string) { exchangeOf(r).authenticated(user) },
 		Lapsed:        func(r *http.Request, user string) { exchangeOf(r).formerUser = user },
 	}
 	opt.Realm = "elliptics-registry"

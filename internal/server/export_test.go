@@ -55,7 +55,9 @@ func WithFailureLimits(limits failure.Limits) func(*Server) {
 		s.failures.logged.SetLimits(limits)
 		s.failures.warned.SetLimits(limits)
 		s.refusals.regressions.SetLimits(limits)
-		s.refusals.pulls.SetLimits(limits)
+		s.uploads.mu.Lock()
+		s.uploads.limits = limits
+		s.uploads.mu.Unlock()
 		s.refusals.misses.SetLimits(limits)
 		s.host.logins.issuerRefusals.SetLimits(limits)
 		s.publicHost.abandoned.SetLimits(limits)
@@ -66,8 +68,8 @@ func WithFailureLimits(limits failure.Limits) func(*Server) {
 // HasSeenPull reports whether the registry has recorded a user's pull from a repository. It does so
 // only after the client has received the response.
 func (s *Server) HasSeenPull(user, repository string) bool {
-	hasWorked, _ := s.refusals.pulls.State(pullHabit(&exchange{user: user, repository: repository}))
-	return hasWorked
+	pull := &exchange{user: user, repository: repository, route: "manifest", request: &http.Request{Method: http.MethodGet}}
+	return s.refusals.regressions.HasWorked(rightHabit(pull))
 }
 
 // WithoutDirectChecks leaves only the recent failures in the status. It must be called before Run.

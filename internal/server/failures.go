@@ -230,12 +230,14 @@ func (s *Server) watchFailures(ctx context.Context) (stop func()) {
 			s.saveLosses(ctx)
 			s.syncIntermediates(ctx)
 			s.sweepFailures(ctx)
+			s.former.renew()
 			s.refusals.save(habitsInterval)
 		}
 	})
 	return func() {
 		cancel()
 		loop.Wait()
+		s.former.renew()
 		s.refusals.save(0)
 	}
 }

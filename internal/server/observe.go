@@ -23,6 +23,8 @@ type exchange struct {
 	user       string // "" without authentication
 	refused    string // why the credentials or permissions were not sufficient, or ""
 	began      time.Time
+	// isAuthenticated is true if the credentials were valid, even if they are an anonymous token.
+	isAuthenticated bool
 	// formerUser is the owner of credentials that were refused although they are genuine, or "".
 	formerUser string
 	// pullRule is the name of the pull rule that has refused the request, or "".
@@ -33,12 +35,18 @@ type exchange struct {
 	// The following fields are set when the request ends.
 	status  int    // the HTTP status that was sent to the client
 	digest  string // the digest of the manifest that was sent or stored, or ""
+	upload  string // the ID of the upload that was started, or ""
 	in, out int64
 	took    time.Duration
 	cut     bool  // the request's body ended prematurely
 	aborted bool  // the response was incomplete
 	broken  bool  // the handler has aborted the response, although the client was still reading
 	err     error // why the registry API has failed the request, or nil
+}
+
+func (x *exchange) authenticated(user string) {
+	x.user = user
+	x.isAuthenticated = true
 }
 
 // observer is notified of all requests. It must not block. When a request begins, it may add values
@@ -92,8 +100,11 @@ func observe(next http.Handler, prefix string, proxies trustedProxies, observers
 			x.in = body.n
 			x.out = out.n
 			x.took = time.Since(x.began)
-			if x.route == "manifest" {
+			switch x.route {
+			case "manifest":
 				x.digest = out.Header().Get("Docker-Content-Digest")
+			case "uploads":
+				x.upload = out.Header().Get("Docker-Upload-UUID")
 			}
 			x.cut = errors.Is(body.err, io.ErrUnexpectedEOF)
 			if x.status == 0 {

@@ -45,14 +45,13 @@ func (s *Server) configFileProblems(context.Context) ([]problem.Problem, error) 
 	if isPipe(s.settings.File) {
 		return nil, nil // A pipe cannot be read twice.
 	}
-	p, differs := s.compareConfigFile(loaded)
-	if !differs {
-		return nil, nil
-	}
+	list := s.compareConfigFile(loaded)
 	if s.isFreshlyEdited(s.settings.File) || slices.ContainsFunc(loaded.Config.Signatures, func(a config.Authority) bool { return s.isFreshlyEdited(a.File) }) {
-		p = p.AsNotice()
+		for i := range list {
+			list[i] = list[i].AsNotice()
+		}
 	}
-	return []problem.Problem{p}, nil
+	return list, nil
 }
 
 // isFreshlyEdited reports whether a file has just been saved. Its author is probably about to apply
@@ -71,26 +70,29 @@ func missingConfig(file string, err error) problem.Problem {
 	return unusableConfig(err).Dismissible(file)
 }
 
-// compareConfigFile returns a problem if the configuration file, or the keys and CAs that it names,
-// differ from the loaded settings.
-func (s *Server) compareConfigFile(loaded *config.Settings) (_ problem.Problem, differs bool) {
+// compareConfigFile reports how the configuration file, and the keys and CAs that it names, differ
+// from the loaded settings.
+func (s *Server) compareConfigFile(loaded *config.Settings) (list []problem.Problem) {
 	written, err := config.Load(s.settings.File)
 	if err != nil {
-		return unusableConfig(err), true
+		return []problem.Problem{unusableConfig(err)}
 	}
 	trust, _, err := options.TrustStore(written.Config)
 	if err := cmp.Or(err, options.CheckCAs(written.Config)); err != nil {
-		return unusableConfig(err), true
+		return []problem.Problem{unusableConfig(err)}
 	}
 	if keys := s.settings.NeedRestart(written); len(keys) > 0 {
-		return pendingRestart(keys), true
+		list = append(list, pendingRestart(keys))
 	}
 	keys := loaded.NeedReload(written)
 	if len(keys) == 0 && trust.Digest() != s.host.pullRules.Trust().Digest() {
 		keys = []string{"the files of signatures"}
 	}
-	return reloadNeeded.New("These changes are not in effect: "+problem.Examples(keys),
-		"If they are intended, reload the registry with SIGHUP. Otherwise, undo them: an old copy of a file can bring back revoked rights and keys."), len(keys) > 0
+	if len(keys) == 0 {
+		return list
+	}
+	return append(list, reloadNeeded.New("These changes are not in effect: "+problem.Examples(keys),
+		"If they are intended, reload the registry with SIGHUP. Otherwise, undo them: an old copy of a file can bring back revoked rights and keys."))
 }
 
 func unusableConfig(err error) problem.Problem {
@@ -109,6 +111,10 @@ func (s *Server) configNotices(context.Context) (list []problem.Problem, _ error
 	if warnings := slices.Concat(loaded.Tolerated, loaded.Warnings); len(warnings) > 0 {
 		list = append(list, configWarning.New("The configuration has warnings: "+problem.Examples(warnings),
 			`Correct what "check-config" lists, and reload the registry.`))
+	}
+	if len(loaded.RuleOverrides) > 0 {
+		list = append(list, configWarning.New("These environment variables replace rules of the configuration file: "+problem.Examples(loaded.RuleOverrides),
+			"If the file's rules should apply, unset the variables, and restart the registry. Otherwise, remove those rules from the file."))
 	}
 	if options.ReadOnly(s.config) {
 		origin := s.settings.InFile(errors.New("storage.maintenance.readonly.enabled"))

@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -17,16 +16,12 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/atomicfile"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
-)
-
-var (
-	requestsRefused = problem.Define("requests-refused", problem.Warning)
-	storageEmpty    = problem.Define("storage-empty", problem.Warning)
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
 )
 
 const (
@@ -42,11 +37,11 @@ const (
 // get a 4xx status: after an accident, the registry refuses what used to work.
 type refusals struct {
 	regressions *failure.Regressions
-	// pulls holds the habits of pullHabit. They become suspect when a reload changes a pull rule.
-	pulls *failure.Regressions
+	// wasRemoved reports whether a user who has logged in before is missing from the password file.
+	wasRemoved func(user string) bool
 	// hasExpired reports whether retention has deleted a tag or a digest.
 	hasExpired func(ctx context.Context, repository, reference string) (bool, error)
-	// hasLogins is true if anonymous clients are strangers, whose requests never count.
+	// hasLogins is true if anonymous clients are strangers, whose requests rarely count.
 	hasLogins bool
 	prefix    string // http.prefix, without a trailing slash
 
@@ -73,7 +68,6 @@ func newRefusals(s *config.Settings, hasLogins bool) *refusals {
 		}
 	}
 	f.regressions = failure.NewRegressions(persistence, snapshot)
-	f.pulls = failure.NewRegressions(persistence, nil)
 	return f
 }
 
@@ -91,11 +85,12 @@ func (f *refusals) save(interval time.Duration) {
 // entryHabit is the habit that any client other than a stranger gets in.
 var entryHabit = failure.HabitOf("entry")
 
-// The other habits are that a user logs in, pulls from a repository, or has a right, and that a
-// path exists.
-func loginHabit(user string) failure.Habit { return failure.HabitOf("login", user) }
-func pathHabit(path string) failure.Habit  { return failure.HabitOf("path", path) }
-func pullHabit(x *exchange) failure.Habit  { return failure.HabitOf(x.user, x.repository) }
+// The other habits are that a user logs in, reports running images, or has a right, that a path
+// exists, and that a path can be written.
+func loginHabit(user string) failure.Habit  { return failure.HabitOf("login", user) }
+func reportHabit(user string) failure.Habit { return failure.HabitOf("report", user) }
+func pathHabit(path string) failure.Habit   { return failure.HabitOf("path", path) }
+func writeHabit(path string) failure.Habit  { return failure.HabitOf("write", path) }
 func rightHabit(x *exchange) failure.Habit {
 	return failure.HabitOf("right", x.user, x.request.Method, x.route, x.repository)
 }
@@ -103,39 +98,95 @@ func rightHabit(x *exchange) failure.Habit {
 func (*refusals) begun(*exchange) {}
 
 func (f *refusals) ended(x *exchange) {
-	// A pull fails at the manifest first, so blobs need not count. What a page allows depends on
-	// more than its route.
-	if x.route == "blob" || x.route == "page" || x.route == LocalStatusPath[1:] || isProbe(x.route) {
+	// A pull fails at the manifest first, so blobs need not count.
+	if x.route == "blob" || x.route == LocalStatusPath[1:] || isProbe(x.route) {
 		return
 	}
+	_, isGeneral := errors.AsType[*api.Problem](x.err)
+	rule, isByRule := errors.AsType[*images.PolicyError](x.err)
 	switch {
 	case x.formerUser != "":
-		f.regressions.Fail(loginHabit(x.formerUser), refusedLogin, x.formerUser)
-	case x.user == "" && f.hasLogins:
-		f.strangerEnded(x)
-	case x.pullRule != "":
-		if _, isSuspect := f.pulls.State(pullHabit(x)); isSuspect {
-			f.pulls.Fail(pullHabit(x), refusedPull, fmt.Sprintf("%s by the rule %q", x.user, x.pullRule))
-		}
+		f.loginFailed(x.formerUser)
+	case x.route == "page":
+		f.pageEnded(x)
 	case x.status < http.StatusBadRequest:
 		f.succeeded(x)
 	case x.status == http.StatusNotFound && x.isRead():
 		f.missed(x)
-	case x.status == http.StatusForbidden, x.status == http.StatusMethodNotAllowed:
-		// Other errors come from rules that judge the image, such as a quota.
-		if _, isGeneral := errors.AsType[*api.Problem](x.err); isGeneral || x.err == nil {
-			f.regressions.Fail(rightHabit(x), refusedRight, fmt.Sprintf("%s by %s (status %d)", classOf(x), clientOf(x), x.status))
-		}
+	case x.pullRule != "":
+		f.judged(x, fmt.Sprintf("pulls of %s by the rule %q", clientOf(x), x.pullRule))
+	case f.isStranger(x):
+		f.strangerRefused(x)
+	case isByRule && !rule.QuotaFull:
+		f.judged(x, fmt.Sprintf("writes of %s by the rule %q", clientOf(x), rule.Rule))
+	case x.status == http.StatusBadRequest && x.route == "manifest" && !x.isRead():
+		f.judged(x, fmt.Sprintf("writes of %s as invalid", clientOf(x)))
+	case (x.status == http.StatusForbidden || x.status == http.StatusMethodNotAllowed) && (isGeneral || x.err == nil):
+		f.rightRefused(x)
 	}
 }
 
-// strangerEnded counts a request without a login for an image that users have pulled. Probes and
-// crawlers do not ask for those.
-func (f *refusals) strangerEnded(x *exchange) {
-	if x.status != http.StatusUnauthorized || x.route != "manifest" {
+func (f *refusals) isStranger(x *exchange) bool { return x.user == "" && f.hasLogins }
+
+func (f *refusals) rightRefused(x *exchange) {
+	f.regressions.Fail(rightHabit(x), refusedRight, fmt.Sprintf("%s by %s (status %d)", classOf(x), clientOf(x), x.status))
+}
+
+// judged counts a request that a rule has refused because of its image or its tag.
+func (f *refusals) judged(x *exchange, message string) {
+	// The path of a tag such as latest can stop working while the user's other pushes succeed.
+	habit := writeHabit(x.request.URL.Path)
+	if x.request.Method != http.MethodPut || !f.regressions.HasWorked(habit) {
+		habit = rightHabit(x)
+	}
+	f.regressions.FailIfRulesChanged(habit, refusedByRule, message)
+}
+
+// pageEnded counts logins and the reports of running images. What the other pages allow depends on
+// more than their routes.
+func (f *refusals) pageEnded(x *exchange) {
+	if x.user != "" {
+		f.regressions.Succeed(loginHabit(x.user), x.began)
+	}
+	if x.isRead() || f.isStranger(x) || !strings.HasSuffix(x.request.URL.Path, web.ReportPath) {
 		return
 	}
-	if hasWorked, _ := f.regressions.State(pathHabit(x.request.URL.Path)); hasWorked {
+	habit := reportHabit(x.user)
+	// A conflict proves the user's right, and means that the environment has another reporter.
+	if x.status < http.StatusBadRequest || x.status == http.StatusConflict && !f.regressions.HasWorked(habit) {
+		f.regressions.Succeed(habit, x.began)
+	}
+	if x.status >= http.StatusBadRequest && x.status < http.StatusInternalServerError {
+		f.regressions.Fail(habit, refusedReport, fmt.Sprintf("%s (status %d)", clientOf(x), x.status))
+	}
+}
+
+// loginFailed counts a failed login that is not merely a wrong password.
+func (f *refusals) loginFailed(user string) {
+	cause := refusedLogin
+	if f.wasRemoved(user) {
+		cause = refusedUser
+	}
+	f.regressions.Fail(loginHabit(user), cause, user)
+}
+
+// strangerRefused counts the refusals of anonymous clients for which the registry may be at fault.
+func (f *refusals) strangerRefused(x *exchange) {
+	if x.status != http.StatusUnauthorized {
+		return
+	}
+	user, _, hasPassword := x.request.BasicAuth()
+	switch {
+	case hasPassword && f.regressions.HasWorked(loginHabit(user)) && f.wasRemoved(user):
+		f.loginFailed(user)
+	case x.route == "base":
+		f.regressions.Succeed(pathHabit(x.request.URL.Path), x.began) // Most clients never log in here.
+	case x.route != "manifest":
+	case x.isAuthenticated:
+		// The client has taken an anonymous token, so it has no login to try next.
+		f.rightRefused(x)
+	case f.regressions.HasWorked(pathHabit(x.request.URL.Path)):
+		// Probes and crawlers do not ask for the images that users have pulled.
 		f.regressions.Fail(entryHabit, refusedEntry, "requests for images without a valid login")
 	}
 }
@@ -145,16 +196,21 @@ func (f *refusals) handshakeFailed() {
 }
 
 func (f *refusals) succeeded(x *exchange) {
-	f.regressions.Succeed(entryHabit, x.began)
-	if x.user != "" && x.route == "manifest" && x.isRead() {
-		f.pulls.Succeed(pullHabit(x), x.began)
+	if f.isStranger(x) && x.route != "manifest" {
+		return // Other routes accept any name, with which strangers could displace all habits.
+	}
+	if !f.isStranger(x) {
+		f.regressions.Succeed(entryHabit, x.began)
 	}
 	if x.user != "" {
 		f.regressions.Succeed(loginHabit(x.user), x.began)
 	}
 	f.regressions.Succeed(rightHabit(x), x.began)
-	if x.isRead() && (x.route == "manifest" || x.route == "base") {
+	switch {
+	case x.isRead() && (x.route == "manifest" || x.route == "base"):
 		f.regressions.Succeed(pathHabit(x.request.URL.Path), x.began)
+	case x.request.Method == http.MethodPut && x.route == "manifest":
+		f.regressions.Succeed(writeHabit(x.request.URL.Path), x.began)
 	}
 	if x.digest != "" && f.mayBeEmpty.Load() {
 		f.mayBeEmpty.Store(false)
@@ -177,7 +233,7 @@ func (f *refusals) missed(x *exchange) {
 		}
 	}
 	f.regressions.FailIfSuspect(pathHabit(path), refusedPath, clientOf(x))
-	if x.route == "manifest" && f.mayBeEmpty.Load() {
+	if x.route == "manifest" && !f.isStranger(x) && f.mayBeEmpty.Load() {
 		f.misses.Fail(failure.Failure{Key: failure.Key{Class: strconv.FormatUint(maphash.String(f.seed, path), 16)}})
 	}
 }
@@ -191,64 +247,4 @@ func (f *refusals) expired(e gc.Expired) {
 
 func clientOf(x *exchange) string {
 	return cmp.Or(x.user, "anonymous")
-}
-
-// These are the causes of requests-refused. A list of the clients follows each.
-const (
-	refusedLogin = "Clients cannot log in with credentials that used to work"
-	refusedRight = "Requests that used to work are refused"
-	refusedPath  = "Clients get status 404 for images that they pulled before a restart, or before retention deleted them"
-	refusedPull  = "Since the pull rules were changed, clients get no image from a repository in which their pulls used to work"
-	// Strangers can cause these two, so they are only notices.
-	refusedEntry     = "No logged-in client gets in any more, while others are refused"
-	refusedHandshake = "No client gets in any more, while TLS handshakes keep failing"
-)
-
-var refusalRemedies = map[string]string{
-	refusedLogin: "The access log has the reason. Give each client that should keep its access a new password or token, or correct auth.oidc. Stop the other clients.",
-	refusedRight: `The response and the access log have the reason, and "check-access" explains it. If the clients should keep their access, correct the configuration. Otherwise, stop them.`,
-	refusedPath: `The access log names the images. If retention has deleted them, correct its rules, and run "undelete". ` +
-		"Otherwise, compare the storage, mirror, and http.prefix settings with those before the restart.",
-	refusedPull: `The log names the images, and "check-access USER IMAGE" explains the refusal. Correct the rule and reload the registry, or sign or rebuild the images. ` +
-		"Signers and followers must be listed under exempt.",
-	refusedEntry:     "If these clients have a login, check that any proxy forwards the Authorization header. The access log has the reason.",
-	refusedHandshake: "If these are your clients, check that http.tls.clientcas has their CA, and that they trust the registry's certificate. The log has the errors at the level debug.",
-}
-
-// refusalProblems reports the requests that used to work, and that keep being refused.
-func (s *Server) refusalProblems(context.Context) (list []problem.Problem, _ error) {
-	byCause := make(map[string][]failure.Entry)
-	for _, e := range slices.Concat(s.refusals.regressions.Persistent(), s.refusals.pulls.Persistent()) {
-		byCause[e.Cause] = append(byCause[e.Cause], e)
-	}
-	for cause, entries := range byCause {
-		var habits, examples []string
-		for _, e := range entries {
-			habits = append(habits, e.Class)
-			examples = append(examples, e.Message+e.DescribeCount())
-		}
-		p := requestsRefused.New(cause+": "+problem.Examples(examples), refusalRemedies[cause]+" This ends with a success, or five minutes after the last refusal.")
-		if cause == refusedEntry || cause == refusedHandshake {
-			list = append(list, p.AsNotice())
-		} else {
-			list = append(list, p.Dismissible(fmt.Sprint(habits)))
-		}
-	}
-	return list, nil
-}
-
-// emptyStorageProblems reports a registry without images, from which clients keep trying to pull.
-// It probably has the wrong storage, which does not remember what used to work.
-func (s *Server) emptyStorageProblems(ctx context.Context) ([]problem.Problem, error) {
-	if !slices.ContainsFunc(s.refusals.misses.Entries(), func(e failure.Entry) bool { return e.IsPersistent }) {
-		return nil, nil
-	}
-	repositories, _, err := s.host.store.Repositories(ctx, "", 1)
-	if err != nil || len(repositories) > 0 {
-		return nil, err
-	}
-	p := storageEmpty.New("The registry has no images, but clients keep trying to pull one.",
-		"If it should have images, stop any pushes. Then mount its disk, or correct embedded, nodes, groups, or namespace in storage.elliptics, and restart it. "+
-			"If the registry is new, this ends with the first push.")
-	return []problem.Problem{p.Dismissible(s.settings.Storage.Embedded + " " + s.settings.Storage.Namespace)}, nil
 }

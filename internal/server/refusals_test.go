@@ -76,7 +76,7 @@ func TestRefusalOfWhatWorkedIsAProblem(t *testing.T) {
 
 	require.NoError(t, os.Rename(passwords(t, "bob"), users))
 	send("alice", "GET", "manifests/1", http.StatusUnauthorized)
-	rehearse("used to work: alice", func() {
+	rehearse("no longer in the password file: alice", func() {
 		require.NoError(t, os.Rename(passwords(t, "alice", "bob"), users))
 		send("alice", "GET", "manifests/1", http.StatusOK)
 	})
@@ -162,6 +162,7 @@ func TestIssuerWhoseTokensAreAllRefusedIsAProblem(t *testing.T) {
 	renamed := job.With(oidctest.Claims{"owner": "other"})
 	logIn(issuer.Token(renamed), http.StatusUnauthorized)
 	status.RequireHealthy(t)
+	awaitNotice(t, status, "auth-issuer-tokens-refused", "lack the required claims")
 
 	logIn(issuer.Token(job.With(oidctest.Claims{"aud": "other"})), http.StatusUnauthorized)
 	status.Rehearse(t, "auth-issuer-tokens-refused", func(problem.Problem) { logIn(issuer.Token(job), http.StatusOK) })

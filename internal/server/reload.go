@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"reflect"
 
 	"github.com/sirupsen/logrus"
 
@@ -82,10 +81,8 @@ func (s *Server) setRules(reloaded *config.Settings, log *slog.Logger) error {
 	if err := s.host.setRules(reloaded, log); err != nil {
 		return err
 	}
-	former := s.loaded.Swap(reloaded)
-	if !reflect.DeepEqual(former.Policy.Pull, reloaded.Policy.Pull) {
-		s.refusals.pulls.SuspectAll()
-	}
+	s.loaded.Store(reloaded)
+	s.former.load(s.config, reloaded)
 	s.failures.quotas.Clear() // If a quota is still full, the next refusal reports it again.
 	if c := s.storage.Cluster; c != nil {
 		c.SetLoaded(loadedSettings(s.settings, reloaded, s.host.pullRules.Trust()))

@@ -66,6 +66,8 @@ type Server struct {
 	monitor    *monitor
 	failures   *failures
 	refusals   *refusals
+	former     *formerSettings
+	uploads    abandonedUploads
 	losses     losses
 	unlinked   unlinked
 	publicHost *publicHost
@@ -111,6 +113,7 @@ func New(ctx context.Context, s *config.Settings, log *slog.Logger) (_ *Server, 
 	server := &Server{settings: s, config: s.Config, log: log, version: s.Version, failures: failures, failed: make(chan error, 3)}
 	server.loaded.Store(s)
 	server.publicHost = newPublicHost(s.Config)
+	server.uploads.limits = persistence
 	server.startFiles = readStartFiles(s.Config)
 	defer func() {
 		if err != nil {
@@ -126,6 +129,8 @@ func New(ctx context.Context, s *config.Settings, log *slog.Logger) (_ *Server, 
 	server.auditGuard = parts.audit.Guard()
 	server.realm = newRealm(s, parts.url)
 	server.refusals = newRefusals(s, parts.logins.areNeeded(s))
+	server.refusals.wasRemoved = parts.logins.lacksPassword
+	server.former = newFormerSettings(s, server.refusals.regressions)
 	parts.onExpired = server.refusals.expired
 	checks := health.NewRegistry()
 	if err := server.listen(s, checks); err != nil {
@@ -294,7 +299,7 @@ func (s *Server) ShowPushes(out io.Writer) {
 
 // observers returns the observers that are notified of all requests.
 func (s *Server) observers() []observer {
-	list := []observer{&s.requests, s.metrics, s.failures, s.refusals, s.publicHost, s.realm}
+	list := []observer{&s.requests, s.metrics, s.failures, s.refusals, s.publicHost, &s.uploads, s.realm}
 	if s.requestLog != nil {
 		list = append(list, s.requestLog)
 	}

@@ -18,12 +18,14 @@ const (
 	MaxSnapshot = 8 * maxHabits
 )
 
-// A slot holds a Habit, the day of its last success, and two flags.
+// A slot holds a Habit, the day of its last success, and three flags.
 const (
 	failingFlag = 1 << 0 // it has failed since its last success
 	suspectFlag = 1 << 1 // something may have broken it since its last success
 	dayShift    = 2
-	habitShift  = dayShift + 16
+	dayMask     = 1<<15 - 1
+	changedFlag = 1 << 17 // the rules that judge it have changed since its last success
+	habitShift  = 18
 	habitMask   = ^uint64(1<<habitShift - 1)
 )
 
@@ -67,12 +69,12 @@ func (r *Regressions) SetLimits(limits Limits) { r.table.SetLimits(limits) }
 
 func (r *Regressions) slot(h Habit) *atomic.Uint64 { return &r.slots[h>>habitShift%maxHabits] }
 
-func dayOf(t time.Time) uint16 { return uint16(t.Unix() / (24 * 60 * 60)) }
+func dayOf(t time.Time) uint16 { return uint16(t.Unix()/(24*60*60)) & dayMask }
 
 // lookUp returns the content of a habit's slot, and whether the habit has worked recently.
 func (r *Regressions) lookUp(h Habit) (value uint64, hasWorked bool) {
 	value = r.slot(h).Load()
-	age := dayOf(time.Now()) - uint16(value>>dayShift)
+	age := (dayOf(time.Now()) - uint16(value>>dayShift)) & dayMask
 	return value, Habit(value&habitMask) == h && age <= habitDays
 }
 
@@ -100,17 +102,34 @@ func (r *Regressions) Fail(h Habit, cause, message string) {
 }
 
 // Suspect records that something other than a client may have broken a habit; see FailIfSuspect.
-func (r *Regressions) Suspect(h Habit) {
+func (r *Regressions) Suspect(h Habit) { r.setFlag(h, suspectFlag) }
+
+func (r *Regressions) setFlag(h Habit, flag uint64) {
 	if value, hasWorked := r.lookUp(h); hasWorked {
-		r.slot(h).CompareAndSwap(value, value|suspectFlag)
+		r.slot(h).CompareAndSwap(value, value|flag)
 	}
 }
 
-// SuspectAll calls Suspect for every habit.
-func (r *Regressions) SuspectAll() {
+// RulesChanged records that the rules that judge all habits have changed; see FailIfRulesChanged.
+func (r *Regressions) RulesChanged() {
 	for i := range r.slots {
-		r.Suspect(Habit(r.slots[i].Load() & habitMask))
+		r.setFlag(Habit(r.slots[i].Load()&habitMask), changedFlag)
 	}
+	r.isUnsaved.Store(true)
+}
+
+// FailIfRulesChanged is like Fail for a refusal that is a rule's purpose. It does nothing if the
+// habit has worked under the current rules.
+func (r *Regressions) FailIfRulesChanged(h Habit, cause, message string) {
+	if value, _ := r.lookUp(h); value&changedFlag != 0 {
+		r.Fail(h, cause, message)
+	}
+}
+
+// HasWorked reports whether a habit has worked recently.
+func (r *Regressions) HasWorked(h Habit) bool {
+	_, hasWorked := r.lookUp(h)
+	return hasWorked
 }
 
 // State reports whether a habit has worked recently, and whether it has become suspect since.

@@ -12,8 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// In a history, "ok" is a success, "refused" calls Fail, "missing" calls FailIfSuspect, and a
-// duration is a pause. A trailing "*" repeats a failure three times in a minute.
+// In a history, "ok" is a success, "refused" calls Fail, "missing" calls FailIfSuspect,
+// "judged" calls FailIfRulesChanged, and a duration is a pause. A trailing "*" repeats a failure
+// three times in a minute.
 func TestRegressions(t *testing.T) {
 	for history, want := range map[string]bool{
 		"refused*":                               false,
@@ -34,12 +35,20 @@ func TestRegressions(t *testing.T) {
 		"ok restart missing* ok":                 false,
 		"ok restart ok missing restart missing*": false,
 		"ok suspect missing*":                    true,
+		"ok judged*":                             false,
+		"ok restart judged*":                     false,
+		"change judged*":                         false,
+		"ok change judged*":                      true,
+		"ok change ok judged*":                   false,
+		"ok restart change restart judged*":      true,
+		"ok change 200h judged*":                 false,
+		"ok change missing*":                     false,
 		"suspect missing*":                       false,
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			r, habit := NewRegressions(limits, nil), HabitOf("a", "b")
 			var saved []byte
-			repeat := strings.NewReplacer("refused*", "refused 30s refused 30s refused", "missing*", "missing 30s missing 30s missing")
+			repeat := strings.NewReplacer("refused*", "refused 30s refused 30s refused", "missing*", "missing 30s missing 30s missing", "judged*", "judged 30s judged 30s judged")
 			for step := range strings.FieldsSeq(repeat.Replace(history)) {
 				switch step {
 				case "ok":
@@ -50,6 +59,10 @@ func TestRegressions(t *testing.T) {
 					r.Fail(habit, "", "")
 				case "missing":
 					r.FailIfSuspect(habit, "", "")
+				case "judged":
+					r.FailIfRulesChanged(habit, "", "")
+				case "change":
+					r.RulesChanged()
 				case "suspect":
 					r.Suspect(habit)
 				case "restart":

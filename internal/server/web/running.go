@@ -35,7 +35,9 @@ type RunningOptions struct {
 }
 
 const (
-	reportRoute = "POST /ui/running/report"
+	// ReportPath is the path to which clients report running images.
+	ReportPath  = "/ui/running/report"
+	reportRoute = "POST " + ReportPath
 	// maxReportBytes is the maximum size of the request body in a report of running images.
 	maxReportBytes = 8 << 20
 	// maxHosts limits the number of entries in the field "hosts" of a report of running images.

@@ -23,6 +23,8 @@ var tokensRefused = problem.Define("auth-issuer-tokens-refused", problem.Warning
 const (
 	// causeSettings is for a current token with a valid signature and the required claims.
 	causeSettings = "settings"
+	// causeClaims is for a genuine token without those claims, which a stranger can have too.
+	causeClaims = "claims"
 	// causeKey is for a token that no known key has signed. Anybody can forge one.
 	causeKey = "key"
 )
@@ -71,8 +73,11 @@ func (i *issuer) examineRefused(ctx context.Context, raw string) (user string) {
 	// A public issuer signs tokens for strangers too, but not with the required claims.
 	if i.checkClaims(c) == nil {
 		i.countRefusal(causeSettings)
-	} else if i.userClaim() != "sub" {
-		return "" // Such a stranger can share another claim with a user, as a fork's job does.
+	} else {
+		i.countRefusal(causeClaims)
+		if i.userClaim() != "sub" {
+			return "" // Such a stranger can share another claim with a user, as a fork's job does.
+		}
 	}
 	if names := c.texts(i.userClaim()); len(names) == 1 && isName(names[0]) {
 		return i.Name + ":" + names[0]
@@ -91,6 +96,10 @@ func (s *Source) refusalProblems(ctx context.Context) (list []problem.Problem) {
 		case e.Cause == causeSettings:
 			p = tokensRefused.New(fmt.Sprintf("All tokens of the issuer %q are refused, although they are genuine and have the required claims", e.Class)+e.DescribeCount(),
 				"The access log has the reason. Compare the clocks, and compare audience and user in auth.oidc with the tokens that clients request."+ending)
+		case e.Cause == causeClaims:
+			list = append(list, tokensRefused.New(fmt.Sprintf("All tokens of the issuer %q are refused, because they lack the required claims", e.Class)+e.DescribeCount(),
+				"The access log names the claim. If these are your clients, as after an organization was renamed, correct claims in auth.oidc."+ending).AsNotice())
+			continue
 		case s.issuer(e.Class).hasOutdatedKeys(ctx):
 			p = tokensRefused.New(fmt.Sprintf("All tokens of the issuer %q are refused, and it publishes a key that its jwks in auth.oidc lacks", e.Class)+e.DescribeCount(),
 				"Update that key set from the issuer, or remove jwks so that the registry follows the issuer's keys."+ending)

@@ -1,0 +1,127 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"path"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+)
+
+var uploadsAbandoned = problem.Define("uploads-abandoned", problem.Warning)
+
+const (
+	// failedAttempts is how many abandoned uploads of one user, at different times, are a problem.
+	// Docker has up to five uploads open, which a proxy may be buffering.
+	failedAttempts = 6
+	// maxStartedUploads limits the length of abandonedUploads.started.
+	maxStartedUploads = 256
+)
+
+// abandonedUploads is an observer that notices pushes whose data never arrives, as behind a proxy
+// that limits the size of requests. The registry sees only the start of such an upload.
+type abandonedUploads struct {
+	mu     sync.Mutex
+	limits failure.Limits // only Span and Quiet apply
+	// started lists the uploads that were not continued here, from oldest to newest. It omits those
+	// of users who have pushed a manifest since.
+	started []startedUpload
+}
+
+type startedUpload struct {
+	user, repository, id string
+	at                   time.Time
+}
+
+func (a *abandonedUploads) begun(x *exchange) {
+	if x.route == "upload" && !x.isRead() {
+		id := path.Base(x.request.URL.Path)
+		a.forget(func(u startedUpload) bool { return u.id == id })
+	}
+}
+
+func (a *abandonedUploads) ended(x *exchange) {
+	if x.route == "manifest" && x.status == http.StatusCreated {
+		a.forget(func(u startedUpload) bool { return u.user == x.user })
+	}
+	if x.upload == "" || x.status != http.StatusAccepted {
+		return
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if len(a.started) == maxStartedUploads {
+		const middle = maxStartedUploads / 2 // The ends show how long the failure has lasted.
+		a.started = slices.Delete(a.started, middle, middle+1)
+	}
+	a.started = append(a.started, startedUpload{user: x.user, repository: x.repository, id: x.upload, at: x.began})
+}
+
+func (a *abandonedUploads) forget(matches func(startedUpload) bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.started = slices.DeleteFunc(a.started, matches)
+}
+
+// recent returns the uploads that may be abandoned, and the limits.
+func (a *abandonedUploads) recent() ([]startedUpload, failure.Limits) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.started = slices.DeleteFunc(a.started, func(u startedUpload) bool { return time.Since(u.at) >= a.limits.Quiet })
+	return slices.Clone(a.started), a.limits
+}
+
+// failingUsers returns the users who have abandoned uploads again and again for at least span.
+func failingUsers(uploads []startedUpload, span time.Duration) (users []string) {
+	attempts := make(map[string][]time.Time)
+	for _, u := range uploads {
+		// A client starts the uploads of one image together, which is only one attempt.
+		times := attempts[u.user]
+		if len(times) == 0 || u.at.Sub(times[len(times)-1]) >= span/(2*failedAttempts) {
+			attempts[u.user] = append(times, u.at)
+		}
+	}
+	for user, times := range attempts {
+		if len(times) >= failedAttempts && times[len(times)-1].Sub(times[0]) >= span {
+			users = append(users, cmp.Or(user, "anonymous"))
+		}
+	}
+	slices.Sort(users)
+	return users
+}
+
+func (s *Server) abandonedUploadProblems(ctx context.Context) ([]problem.Problem, error) {
+	candidates, limits := s.uploads.recent()
+	// A wrong http.host has the same effect, and a problem of its own.
+	if !s.publicHost.isRight.Load() || len(failingUsers(candidates, limits.Span)) == 0 {
+		return nil, nil
+	}
+	// Behind a load balancer, another registry may have received the data.
+	var abandoned []startedUpload
+	for _, u := range candidates {
+		stored, err := s.host.store.Upload(ctx, u.repository, u.id)
+		switch {
+		case err != nil && !errors.Is(err, images.ErrUploadUnknown):
+			return nil, err
+		case err == nil && stored.Size == 0 && stored.Digest == "":
+			abandoned = append(abandoned, u)
+		default:
+			s.uploads.forget(func(other startedUpload) bool { return other.id == u.id })
+		}
+	}
+	users := failingUsers(abandoned, limits.Span)
+	if len(users) == 0 {
+		return nil, nil
+	}
+	p := uploadsAbandoned.New("These clients keep starting uploads whose data never arrives, and push no image: "+problem.Examples(users),
+		"Read a client's error. A proxy in front of the registry must pass PATCH and PUT requests of any size and duration; "+
+			"in nginx, set client_max_body_size to 0. This ends with the client's next pushed image, or five minutes after its last attempt.")
+	return []problem.Problem{p.Dismissible(fmt.Sprint(users))}, nil
+}

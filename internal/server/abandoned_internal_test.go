@@ -1,0 +1,30 @@
+package server
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// FailedAttempts is how many abandoned uploads are a problem.
+const FailedAttempts = failedAttempts
+
+func TestOnlyRepeatedAttemptsCountAsFailingUploads(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		seconds []int
+		want    []string
+	}{
+		"retries for a minute":     {[]int{0, 10, 20, 35, 50, 60}, []string{"ci"}},
+		"retries for less":         {[]int{0, 10, 20, 30, 40, 50}, nil},
+		"the five slots of Docker": {[]int{0, 30, 60, 90, 120}, nil},
+		"two images at once":       {[]int{0, 0, 0, 0, 1, 1, 90, 90, 90, 91}, nil},
+	} {
+		var uploads []startedUpload
+		for _, s := range c.seconds {
+			uploads = append(uploads, startedUpload{user: "ci", at: time.Unix(int64(s), 0)})
+		}
+		require.Equal(t, c.want, failingUsers(uploads, time.Minute), name)
+	}
+}

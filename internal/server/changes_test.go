@@ -1,0 +1,190 @@
+package server_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+)
+
+// changing is a registry with logins and the image app:1, whose configuration a test changes.
+type changing struct {
+	*running
+	t           *testing.T
+	file, users string
+	monitor     problemtest.Registry
+}
+
+// startChanging appends more to the list of access rules.
+func startChanging(t *testing.T, more string) *changing {
+	c := &changing{t: t, users: passwords(t, "alice", "bob")}
+	c.file = configFile{http: "addr: " + porttest.Address(t), elliptics: "embedded: " + t.TempDir(), more: fmt.Sprintf(monitoredRules, c.users) + more}.write(t)
+	c.running = runFile(t, c.file, afterFailures(1))
+	c.monitor = c.statusForRobot(t)
+	pushImage(t, c.url, "alice", "app", "1")
+	return c
+}
+
+// restart stops the registry, applies a change, and starts the registry again.
+func (c *changing) restart(change func()) {
+	c.end(c.t)()
+	change()
+	c.running = runFile(c.t, c.file, afterFailures(1))
+}
+
+func (c *changing) restartWith(old, replacement string) {
+	c.restart(func() { editFile(c.t, c.file, old, replacement) })
+}
+
+// rehearseRefusal expects the problem requests-refused with a cause, and that remedy ends it.
+func (c *changing) rehearseRefusal(cause string, remedy func()) {
+	c.t.Helper()
+	c.monitor.Rehearse(c.t, "requests-refused", func(p problem.Problem) {
+		require.Contains(c.t, p.Cause, cause)
+		remedy()
+	})
+}
+
+func TestLostAnonymousPullsAreAProblem(t *testing.T) {
+	t.Parallel()
+	c := startChanging(t, `    - {name: public, repositories: [app], pull: [anonymous]}`)
+	pull := func(repository string) int {
+		_, b := request(t, "GET", c.url+"/v2/token?scope=repository:"+repository+":pull", nil)
+		var granted struct{ Token string }
+		require.NoError(t, json.Unmarshal(b, &granted), "%s", b)
+		resp, _ := request(t, "GET", c.url+"/v2/"+repository+"/manifests/1", nil, "Authorization", "Bearer "+granted.Token)
+		return resp.StatusCode
+	}
+	require.Equal(t, http.StatusOK, pull("app"))
+	c.restartWith("pull: [anonymous]", "pull: [bob]")
+
+	// Neither a challenge, nor a forged token, nor a pull that has never worked counts.
+	request(t, "GET", c.url+"/v2/app/manifests/1", nil)
+	request(t, "GET", c.url+"/v2/app/manifests/1", nil, "Authorization", "Bearer forged")
+	require.Equal(t, http.StatusUnauthorized, pull("private"))
+	c.monitor.RequireHealthy(t)
+
+	require.Equal(t, http.StatusUnauthorized, pull("app"))
+	c.rehearseRefusal("by anonymous (status 401)", func() { c.restartWith("pull: [bob]", "pull: [anonymous]") })
+}
+
+func TestUserLostInARestartIsAProblem(t *testing.T) {
+	t.Parallel()
+	c := startChanging(t, "")
+	c.restart(func() {
+		require.NoError(t, os.Rename(passwords(t, "bob"), c.users))
+		require.NoError(t, os.Chtimes(c.users, time.Time{}, time.Now().Add(-time.Hour)))
+	})
+	as(t, "mallory", "GET", c.url+"/v2/", nil)
+	c.monitor.RequireHealthy(t)
+	as(t, "alice", "GET", c.url+"/v2/", nil)
+	c.rehearseRefusal("no longer in the password file: alice", func() {
+		require.NoError(t, os.Rename(passwords(t, "alice", "bob"), c.users))
+		as(t, "alice", "GET", c.url+"/v2/", nil)
+	})
+}
+
+func TestChangedPrefixIsAProblem(t *testing.T) {
+	t.Parallel()
+	c := startChanging(t, "")
+	request(t, "GET", c.url+"/v2/", nil)
+	c.restartWith("addr:", "prefix: /new/\n  addr:")
+	request(t, "GET", c.url+"/v2/", nil)
+	c.monitor.URL += "/new"
+	require.Contains(t, c.monitor.Await(t, "requests-refused").Cause, "status 404")
+}
+
+func TestRuleThatARestartTightensIsAProblem(t *testing.T) {
+	t.Parallel()
+	c := startChanging(t, "  immutable: [{name: releases, repositories: [app], tags: [v*]}]")
+	overwrite := func(tag string, want int) {
+		t.Helper()
+		blob := []byte(time.Now().String())
+		as(t, "alice", "POST", c.url+"/v2/app/blobs/uploads/?digest="+digestOf(blob), blob)
+		resp, b := as(t, "alice", "PUT", c.url+"/v2/app/manifests/"+tag, smallManifest(blob, 0), "Content-Type", "application/vnd.oci.image.manifest.v1+json")
+		require.Equal(t, want, resp.StatusCode, "%s", b)
+	}
+	overwrite("latest", http.StatusCreated)
+	overwrite("v1", http.StatusCreated)
+	c.restart(func() {})
+	overwrite("v1", http.StatusForbidden)
+	c.monitor.RequireHealthy(t)
+
+	c.restartWith("tags: [v*]", `tags: ["*"]`)
+	overwrite("v2", http.StatusCreated)
+	overwrite("latest", http.StatusForbidden)
+	c.rehearseRefusal(`alice by the rule "releases"`, func() { c.restartWith(`tags: ["*"]`, "tags: [v*]") })
+}
+
+func TestRefusedReportsAreAProblem(t *testing.T) {
+	t.Parallel()
+	c := startChanging(t, `    - {name: reporters, repositories: ["**"], report: ["robot:*"]}`)
+	report := func(robot string, want int) {
+		t.Helper()
+		_, secret := c.createToken(t, tokens.Token{For: policy.User{Name: robot}}, 0)
+		body := []byte(`{"environment": "production", "hosts": ["registry.test"], "images": ["registry.test/app:1"]}`)
+		resp, b := request(t, "POST", c.url+"/ui/running/report", body, "Content-Type", "application/json", "Authorization", "Bearer "+secret)
+		require.Equal(t, want, resp.StatusCode, "%s", b)
+	}
+	report("robot:old", http.StatusOK)
+	c.monitor.RequireHealthy(t)
+	report("robot:new", http.StatusConflict)
+	c.rehearseRefusal("robot:new (status 409)", func() {
+		resp, b := request(t, "POST", c.url+"/ui/running/remove", []byte(`{"environment": "production"}`),
+			"Content-Type", "application/json", "Authorization", "Bearer "+c.monitor.Password)
+		require.Equal(t, http.StatusOK, resp.StatusCode, "%s", b)
+		report("robot:new", http.StatusOK)
+	})
+}
+
+func TestDroppedSectionsAreReported(t *testing.T) {
+	t.Parallel()
+	const quotas = "  quotas: [{name: all, repositories: [app], tags: 100}]"
+	c := startChanging(t, quotas)
+	c.restartWith(quotas, "")
+	awaitNotice(t, c.monitor, "config-section-dropped", "policy.quotas")
+	c.monitor.RequireHealthy(t)
+
+	logins := strings.TrimSpace(fmt.Sprintf(monitoredRules, c.users))
+	c.restartWith(logins, "# no logins")
+	c.restart(func() {})
+	c.monitor.Rehearse(t, "config-section-dropped", func(p problem.Problem) {
+		require.Contains(t, p.Cause, "full access")
+		c.restartWith("# no logins", logins)
+	})
+}
+
+func TestUploadsWhoseDataNeverArrivesAreAProblem(t *testing.T) {
+	t.Parallel()
+	shared := configFile{http: "secret: the-secret-of-both-registries", elliptics: onCluster(ellipticstest.Start(t, 1))}
+	r, other := run(t, shared.load(t), afterFailures(1)), run(t, shared.load(t))
+	// startUploads starts uploads at r, and continues each with next.
+	startUploads := func(next func(location string)) {
+		for range server.FailedAttempts {
+			resp, _ := request(t, "POST", r.url+"/v2/app/blobs/uploads/", nil)
+			require.Equal(t, http.StatusAccepted, resp.StatusCode)
+			next(resp.Header.Get("Location"))
+		}
+	}
+	startUploads(func(location string) { request(t, "DELETE", location, nil) })
+	startUploads(func(location string) {
+		request(t, "PATCH", strings.Replace(location, r.url, other.url, 1), []byte("data"))
+	})
+	r.status().RequireHealthy(t)
+
+	startUploads(func(string) {})
+	r.status().Rehearse(t, "uploads-abandoned", func(problem.Problem) { pushImage(t, r.url, "", "app", "1") })
+}

@@ -1,0 +1,96 @@
+package server
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+)
+
+var sectionDropped = problem.Define("config-section-dropped", problem.Warning)
+
+// formerSettings compares the settings in effect with those before a restart or a reload. It
+// remembers them as habits.
+type formerSettings struct {
+	habits *failure.Regressions
+	// lostLogins is true if the registry has had logins, but has none now.
+	lostLogins bool
+
+	mu       sync.Mutex
+	rules    failure.Habit   // stands for the rules that judge images and tags
+	sections map[string]bool // whether each section that can vanish without an error is in effect
+}
+
+func sectionHabit(key string) failure.Habit { return failure.HabitOf("section", key) }
+
+func newFormerSettings(s *config.Settings, habits *failure.Regressions) *formerSettings {
+	f := &formerSettings{habits: habits}
+	f.lostLogins = s.Config.Auth.Type() == "" && s.Policy.Access == nil && habits.HasWorked(sectionHabit("auth"))
+	f.load(s.Config, s)
+	return f
+}
+
+// load records the configuration of the start, with the policy of the last loaded settings.
+func (f *formerSettings) load(c *config.Config, loaded *config.Settings) {
+	p := loaded.Config.Policy
+	digest := digestsOf(map[string]any{"rules": []any{p.Pull, p.Immutable, c.Validation}})
+	rules := failure.HabitOf("rules", digest["rules"])
+	f.mu.Lock()
+	if rules != f.rules && !f.habits.HasWorked(rules) {
+		f.habits.RulesChanged()
+	}
+	f.rules = rules
+	f.sections = map[string]bool{
+		"auth":               c.Auth.Type() != "",
+		"follow":             len(c.Follow) > 0,
+		"http.tls":           c.HTTP.TLS.Certificate != "" || c.HTTP.TLS.LetsEncrypt.CacheFile != "",
+		"http.tls.clientcas": len(c.HTTP.TLS.ClientCAs) > 0,
+		"log.audit":          c.Log.Audit != "",
+		"notifications":      len(c.Notifications.Endpoints) > 0,
+		"policy.access":      loaded.Policy.Access != nil,
+		"policy.immutable":   len(p.Immutable) > 0,
+		"policy.pull":        len(p.Pull) > 0,
+		"policy.quotas":      len(p.Quotas) > 0,
+		"policy.retention":   len(p.Retention) > 0,
+	}
+	f.mu.Unlock()
+	f.renew()
+}
+
+// renew keeps the habits of the current settings from being forgotten or displaced.
+func (f *formerSettings) renew() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	now := time.Now()
+	f.habits.Succeed(f.rules, now)
+	for key, isInEffect := range f.sections {
+		// Time alone must not end the problem of lost logins.
+		if isInEffect || key == "auth" && f.lostLogins {
+			f.habits.Succeed(sectionHabit(key), now)
+		}
+	}
+}
+
+// problems reports the sections that are no longer in effect. That may be deliberate, so it is only
+// a notice, unless it opens the registry to everybody.
+func (f *formerSettings) problems(context.Context) (list []problem.Problem, _ error) {
+	if f.lostLogins {
+		list = append(list, sectionDropped.New("The registry used to require logins, but now gives every client full access.",
+			"Restore the section auth, and restart the registry. Then check the access log for unwanted pushes and deletions.").Dismissible("auth"))
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	dropped := slices.DeleteFunc(slices.Sorted(maps.Keys(f.sections)), func(key string) bool {
+		return f.sections[key] || key == "auth" && f.lostLogins || !f.habits.HasWorked(sectionHabit(key))
+	})
+	if len(dropped) > 0 {
+		list = append(list, sectionDropped.New("These sections were removed from the configuration: "+problem.Examples(dropped),
+			"If that was a mistake, restore them. Otherwise, this notice ends within a week.").AsNotice())
+	}
+	return list, nil
+}
