@@ -23,6 +23,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
 )
 
@@ -261,4 +262,27 @@ func TestOverdueScrubIsAProblem(t *testing.T) {
 	site.serve()
 	require.NoError(t, site.storage.SaveLastRun(t.Context(), backend.LastRun{Command: "scrub", Ended: time.Now().AddDate(0, -2, 0), Complete: true}))
 	problemtest.Registry{URL: site.base}.Rehearse(t, "maintenance-overdue", func(problem.Problem) { site.run(0, "scrub") })
+}
+
+func TestVanishedObjectsAreAProblem(t *testing.T) {
+	t.Parallel()
+	fake := s3test.NewServer(t)
+	site := newBucketSite(t, fake)
+	site.serve().image("shop/app", "1.0", "anna", "the app", nil)
+	site.run(0, "bucket sync")
+	status := problemtest.Registry{URL: site.base}
+	status.RequireHealthy(t)
+
+	client := fake.Client(t)
+	require.NoError(t, client.List(t.Context(), "", func(o s3.Object) error {
+		if !strings.Contains(o.Key, "blobs/") {
+			return nil
+		}
+		return client.Delete(t.Context(), o.Key)
+	}))
+	status.Rehearse(t, "backup-needs-attention", func(p problem.Problem) {
+		require.Contains(t, p.Cause, "disappeared")
+		site.run(0, "bucket sync")
+	})
+	newBucketSite(t, fake).run(0, "restore s3://images/production --drill")
 }

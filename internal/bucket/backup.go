@@ -77,6 +77,7 @@ type Backup struct {
 	lease    *lease.Lease
 	stopping chan struct{} // closed by Finish
 	status   atomic.Pointer[Status]
+	leading  atomic.Pointer[uploader] // the uploader while this process is the leader, or nil
 
 	created      time.Time   // zero if the process makes no check at its start
 	startChecked atomic.Bool // CheckStart has succeeded

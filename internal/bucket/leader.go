@@ -110,6 +110,8 @@ func (b *Backup) cleanupTask() *task.Task { return b.opt.Tasks.Task("bucket clea
 // run starts the goroutines for rounds, uploads, sweeps, and eviction, and keeps renewing the
 // lease. When ctx ends or the lease is lost, it stops the goroutines, and releases the lease.
 func (l *leader) run(ctx context.Context) {
+	l.leading.Store(l.uploads)
+	defer l.leading.Store(nil)
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	if !l.opt.KeepInPlace {

@@ -29,6 +29,7 @@ func (s *Server) problemSources() []problem.Source {
 		{Name: "the upstream registries", Check: s.upstreamProblems, Interval: 30 * time.Second},
 		{Name: "the sources of followers", Check: s.stalledSourceProblems},
 		{Name: "the bucket", Check: s.stalledBucketProblems, Shared: true, Interval: time.Minute},
+		{Name: "the objects in the bucket", Check: s.newBucketSpotCheck(), Interval: 5 * time.Minute},
 		{Name: "the blocked pulls", Check: s.blockedPullProblems, Interval: 30 * time.Second},
 		{Name: "the settings", Check: s.configNotices},
 		{Name: "the former settings", Check: s.former.problems},

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 )
 
 // The checks in this file report remote servers whose failure causes no error, or only a late one.
@@ -23,6 +24,16 @@ func (s *Server) stalledSourceProblems(context.Context) (list []problem.Problem,
 		list = append(list, f.StallProblems(s.monitor.grace.source)...)
 	}
 	return list, nil
+}
+
+func (s *Server) newBucketSpotCheck() func(context.Context) ([]problem.Problem, error) {
+	var check bucket.SpotCheck
+	return func(ctx context.Context) ([]problem.Problem, error) {
+		if s.host.backup == nil {
+			return nil, nil
+		}
+		return check.Problems(ctx, s.host.backup), nil
+	}
 }
 
 func (s *Server) stalledBucketProblems(ctx context.Context) ([]problem.Problem, error) {
