@@ -29,6 +29,9 @@ const (
 // abandonedUploads is an observer that notices pushes whose data never arrives, as behind a proxy
 // that limits the size of requests. The registry sees only the start of such an upload.
 type abandonedUploads struct {
+	// hasPeers is true if other registries share the storage, and may receive a push's manifest.
+	hasPeers bool
+
 	mu     sync.Mutex
 	limits failure.Limits // only Span and Quiet apply
 	// started lists the uploads that were not continued here, from oldest to newest. It omits those
@@ -49,7 +52,9 @@ func (a *abandonedUploads) begun(x *exchange) {
 }
 
 func (a *abandonedUploads) ended(x *exchange) {
-	if x.route == "manifest" && x.status == http.StatusCreated {
+	// Small layers can pass a proxy that refuses large ones, so a blob proves less than a manifest.
+	isProof := x.route == "manifest" || x.route == "upload" && a.hasPeers
+	if isProof && x.status == http.StatusCreated {
 		a.forget(func(u startedUpload) bool { return u.user == x.user })
 	}
 	if x.upload == "" || x.status != http.StatusAccepted {
@@ -103,7 +108,8 @@ func (s *Server) abandonedUploadProblems(ctx context.Context) ([]problem.Problem
 	if !s.publicHost.isRight.Load() || len(failingUsers(candidates, limits.Span)) == 0 {
 		return nil, nil
 	}
-	// Behind a load balancer, another registry may have received the data.
+	// Behind a load balancer, another registry may have received the data, and then the manifest.
+	// Data that has arrived there therefore ends the user's earlier failures.
 	var abandoned []startedUpload
 	for _, u := range candidates {
 		stored, err := s.host.store.Upload(ctx, u.repository, u.id)
@@ -113,7 +119,9 @@ func (s *Server) abandonedUploadProblems(ctx context.Context) ([]problem.Problem
 		case err == nil && stored.Size == 0 && stored.Digest == "":
 			abandoned = append(abandoned, u)
 		default:
-			s.uploads.forget(func(other startedUpload) bool { return other.id == u.id })
+			isEnded := func(other startedUpload) bool { return other.user == u.user && !other.at.After(u.at) }
+			abandoned = slices.DeleteFunc(abandoned, isEnded)
+			s.uploads.forget(isEnded)
 		}
 	}
 	users := failingUsers(abandoned, limits.Span)
@@ -122,6 +130,6 @@ func (s *Server) abandonedUploadProblems(ctx context.Context) ([]problem.Problem
 	}
 	p := uploadsAbandoned.New("These clients keep starting uploads whose data never arrives, and push no image: "+problem.Examples(users),
 		"Read a client's error. A proxy in front of the registry must pass PATCH and PUT requests of any size and duration; "+
-			"in nginx, set client_max_body_size to 0. This ends with the client's next pushed image, or five minutes after its last attempt.")
+			"in nginx, set client_max_body_size to 0, and turn proxy_request_buffering off. This ends with the client's next pushed image, or five minutes after its last attempt.")
 	return []problem.Problem{p.Dismissible(fmt.Sprint(users))}, nil
 }

@@ -138,7 +138,7 @@ func newAuthorizer(s *config.Settings, parts hostParts, stored *tokens.Store, se
 		ID:            func(r *http.Request) string { return exchangeOf(r).id },
 		Forwarded:     parts.proxies.unconfirmed,
 		Refused:       func(r *http.Request, reason string) { exchangeOf(r).refused = reason },
-		Authenticated: func(r *http.Request, user string) { exchangeOf(r).authenticated(user) },
+		Authenticated: func(r *http.Request, user string) { exchangeOf(r).user = user },
 		Lapsed:        func(r *http.Request, user string) { exchangeOf(r).formerUser = user },
 	}
 	opt.Realm = "elliptics-registry"

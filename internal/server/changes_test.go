@@ -17,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 )
 
@@ -97,6 +98,30 @@ func TestUserLostInARestartIsAProblem(t *testing.T) {
 	})
 }
 
+func TestRestartDoesNotTurnMistakesIntoProblems(t *testing.T) {
+	t.Parallel()
+	c := startChanging(t, `    - {name: cleanup, repositories: [app], delete: [alice]}`)
+	send := func(method, path string, want int) (digest string) {
+		t.Helper()
+		resp, b := as(t, "alice", method, c.url+"/v2/app/"+path, nil)
+		require.Equal(t, want, resp.StatusCode, "%s", b)
+		return resp.Header.Get("Docker-Content-Digest")
+	}
+	pushImage(t, c.url, "alice", "other", "1") // An empty registry would be a problem of its own.
+	byDigest := "manifests/" + send("GET", "manifests/1", http.StatusOK)
+	send("GET", byDigest, http.StatusOK)
+	send("POST", "blobs/uploads/", http.StatusAccepted)
+	send("DELETE", byDigest, http.StatusAccepted)
+	c.restart(func() {})
+	send("GET", "manifests/1", http.StatusNotFound)
+	send("GET", byDigest, http.StatusNotFound)
+
+	_, secret := c.createToken(t, tokens.Token{For: policy.User{Name: "alice"}, Limits: &access.Limits{Actions: []policy.Action{policy.Pull}}}, 0)
+	resp, _ := request(t, "POST", c.url+"/v2/app/blobs/uploads/", nil, "Authorization", "Bearer "+secret)
+	require.Equal(t, http.StatusForbidden, resp.StatusCode)
+	c.monitor.RequireHealthy(t)
+}
+
 func TestChangedPrefixIsAProblem(t *testing.T) {
 	t.Parallel()
 	c := startChanging(t, "")
@@ -119,7 +144,7 @@ func TestRuleThatARestartTightensIsAProblem(t *testing.T) {
 	}
 	overwrite("latest", http.StatusCreated)
 	overwrite("v1", http.StatusCreated)
-	c.restart(func() {})
+	c.restartWith("immutable: [", "immutable: [{name: unrelated, repositories: [other], tags: [v9]}, ")
 	overwrite("v1", http.StatusForbidden)
 	c.monitor.RequireHealthy(t)
 
@@ -180,6 +205,10 @@ func TestUploadsWhoseDataNeverArrivesAreAProblem(t *testing.T) {
 		}
 	}
 	startUploads(func(location string) { request(t, "DELETE", location, nil) })
+	r.status().RequireHealthy(t)
+
+	// Data that reaches another registry shows that the client's pushes work.
+	startUploads(func(string) {})
 	startUploads(func(location string) {
 		request(t, "PATCH", strings.Replace(location, r.url, other.url, 1), []byte("data"))
 	})

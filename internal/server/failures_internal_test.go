@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"crypto/x509"
 	"fmt"
 	"io"
 	"log/slog"
@@ -68,7 +69,7 @@ func (*exhaustedListener) Close() error { return nil }
 // The failure is recognized by the wording of net/http, which a new version of Go may change.
 func TestAcceptErrorIsAFailure(t *testing.T) {
 	f := newFailures()
-	s := &http.Server{ErrorLog: serverLog(failure.Counting(slog.New(slog.DiscardHandler), f.logged, f.warned), func() { t.Error("no certificate has failed") })}
+	s := &http.Server{ErrorLog: serverLog(failure.Counting(slog.New(slog.DiscardHandler), f.logged, f.warned), func(string) { t.Error("no certificate has failed") })}
 	s.ErrorLog.Print("http: TLS handshake error from 192.0.2.1:1: EOF")
 	require.ErrorIs(t, s.Serve(new(exhaustedListener)), net.ErrClosed)
 	entries := f.logged.Entries()
@@ -120,22 +121,6 @@ func TestLostAuditRecordsAreAProblem(t *testing.T) {
 	require.NotEmpty(t, problems[0].ID)
 }
 
-func TestPullOfAnExpiredImageIsARegression(t *testing.T) {
-	r := newRefusals(&config.Settings{Config: new(config.Config)}, false)
-	r.regressions.SetLimits(failure.Limits{Count: 1, Quiet: time.Hour})
-	r.hasExpired = func(context.Context, string, string) (bool, error) { return false, nil }
-	pull := func(tag string, status int) {
-		r.ended(&exchange{request: httptest.NewRequest(http.MethodGet, "/v2/app/manifests/"+tag, nil), route: "manifest", status: status, began: time.Now()})
-	}
-	pull("deleted", http.StatusOK)
-	pull("expired", http.StatusOK)
-	r.expired(gc.Expired{Repository: "app", Tag: "expired"})
-	pull("deleted", http.StatusNotFound)
-	require.Empty(t, r.regressions.Persistent())
-	pull("expired", http.StatusNotFound)
-	require.Len(t, r.regressions.Persistent(), 1)
-}
-
 func TestOnlyBadCertificatesCountAsFailedHandshakes(t *testing.T) {
 	r := newRefusals(&config.Settings{Config: new(config.Config)}, false)
 	r.regressions.SetLimits(failure.Limits{Count: 1, Quiet: time.Hour})
@@ -153,21 +138,39 @@ func TestOnlyBadCertificatesCountAsFailedHandshakes(t *testing.T) {
 	require.Empty(t, r.regressions.Persistent())
 }
 
-func TestRetentionOfAnotherProcessIsARegression(t *testing.T) {
+func TestFailedHandshakesOfAKnownNetworkAreAProblem(t *testing.T) {
 	r := newRefusals(&config.Settings{Config: new(config.Config)}, false)
 	r.regressions.SetLimits(failure.Limits{Count: 1, Quiet: time.Hour})
-	var asked []string
-	r.hasExpired = func(_ context.Context, _, reference string) (bool, error) {
-		asked = append(asked, reference)
-		return reference == "expired", nil
+	succeed := func() {
+		request := httptest.NewRequest(http.MethodGet, "https://registry.test/v2/", nil)
+		request.RemoteAddr = "192.0.2.1:1"
+		request.TLS.VerifiedChains = [][]*x509.Certificate{nil}
+		r.ended(&exchange{request: request, route: "base", status: http.StatusOK, began: time.Now()})
 	}
-	for _, status := range []int{http.StatusOK, http.StatusNotFound, http.StatusNotFound} {
-		for _, tag := range []string{"deleted", "expired"} {
-			r.ended(&exchange{request: httptest.NewRequest(http.MethodGet, "/v2/app/manifests/"+tag, nil), route: "manifest", status: status, began: time.Now()})
+	problemsAfterFailure := func(address string) []problem.Problem {
+		serverLog(slog.New(slog.DiscardHandler), r.handshakeFailed).Print("http: TLS handshake error from " + address + ": tls: failed to verify certificate")
+		list, err := (&Server{refusals: r}).refusalProblems(t.Context())
+		require.NoError(t, err)
+		problems, _ := problem.SplitNotices(list)
+		return problems
+	}
+	succeed()
+	require.Empty(t, problemsAfterFailure("198.51.100.1:1"))
+	require.Len(t, problemsAfterFailure("192.0.2.7:1"), 1)
+	succeed()
+	require.Empty(t, problemsAfterFailure("[2001:db8::1]:1"))
+}
+
+func TestPullOfAnExpiredImageIsARegression(t *testing.T) {
+	for deleter, want := range map[gc.Deleter]int{gc.Rule: 1, gc.Client: 0, gc.Nobody: 0} {
+		r := newRefusals(&config.Settings{Config: new(config.Config)}, false)
+		r.regressions.SetLimits(failure.Limits{Count: 1, Quiet: time.Hour})
+		r.deleterOf = func(context.Context, string, string) (gc.Deleter, error) { return deleter, nil }
+		for _, status := range []int{http.StatusOK, http.StatusNotFound} {
+			r.ended(&exchange{request: httptest.NewRequest(http.MethodGet, "/v2/app/manifests/1", nil), route: "manifest", status: status, began: time.Now()})
 		}
+		require.Len(t, r.regressions.Persistent(), want)
 	}
-	require.Equal(t, []string{"deleted", "expired"}, asked)
-	require.Len(t, r.regressions.Persistent(), 1)
 }
 
 func TestFailureNamesTheErrorOfTheBucket(t *testing.T) {

@@ -22,11 +22,18 @@ type formerSettings struct {
 	lostLogins bool
 
 	mu       sync.Mutex
-	rules    failure.Habit   // stands for the rules that judge images and tags
-	sections map[string]bool // whether each section that can vanish without an error is in effect
+	rules    []failure.Habit // the contents of the rules that judge images and tags
+	sections map[string]bool // whether each section is in effect; nil before the first load
 }
 
-func sectionHabit(key string) failure.Habit { return failure.HabitOf("section", key) }
+// validationRule takes the place of a rule's name for the section validation.
+const validationRule = "validation"
+
+func sectionHabit(key string) failure.Habit  { return failure.HabitOf("section", key) }
+func newRuleHabit(name string) failure.Habit { return failure.HabitOf("new rule", name) }
+
+// isNewRule reports whether a rule was added or changed within the last week.
+func (f *formerSettings) isNewRule(name string) bool { return f.habits.HasWorked(newRuleHabit(name)) }
 
 func newFormerSettings(s *config.Settings, habits *failure.Regressions) *formerSettings {
 	f := &formerSettings{habits: habits}
@@ -38,11 +45,23 @@ func newFormerSettings(s *config.Settings, habits *failure.Regressions) *formerS
 // load records the configuration of the start, with the policy of the last loaded settings.
 func (f *formerSettings) load(c *config.Config, loaded *config.Settings) {
 	p := loaded.Config.Policy
-	digest := digestsOf(map[string]any{"rules": []any{p.Pull, p.Immutable, c.Validation}})
-	rules := failure.HabitOf("rules", digest["rules"])
+	byName := map[string]any{validationRule: c.Validation}
+	for _, r := range p.Pull {
+		byName[r.Name] = []any{byName[r.Name], r}
+	}
+	for _, r := range p.Immutable {
+		byName[r.Name] = []any{byName[r.Name], r} // Rules of different kinds can share a name.
+	}
 	f.mu.Lock()
-	if rules != f.rules && !f.habits.HasWorked(rules) {
-		f.habits.RulesChanged()
+	isFirstStart := f.sections == nil && !f.habits.HasWorked(sectionHabit("storage"))
+	var rules []failure.Habit
+	for name, digest := range digestsOf(byName) {
+		rule := failure.HabitOf("rule", name, digest)
+		rules = append(rules, rule)
+		if !isFirstStart && !slices.Contains(f.rules, rule) && !f.habits.HasWorked(rule) {
+			f.habits.Succeed(newRuleHabit(name), time.Now())
+			f.habits.RulesChanged()
+		}
 	}
 	f.rules = rules
 	f.sections = map[string]bool{
@@ -57,6 +76,7 @@ func (f *formerSettings) load(c *config.Config, loaded *config.Settings) {
 		"policy.pull":        len(p.Pull) > 0,
 		"policy.quotas":      len(p.Quotas) > 0,
 		"policy.retention":   len(p.Retention) > 0,
+		"storage":            true,
 	}
 	f.mu.Unlock()
 	f.renew()
@@ -67,7 +87,9 @@ func (f *formerSettings) renew() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	now := time.Now()
-	f.habits.Succeed(f.rules, now)
+	for _, rule := range f.rules {
+		f.habits.Succeed(rule, now)
+	}
 	for key, isInEffect := range f.sections {
 		// Time alone must not end the problem of lost logins.
 		if isInEffect || key == "auth" && f.lostLogins {

@@ -79,8 +79,6 @@ type hostParts struct {
 	prefetched []mirror.Pull
 	followed   []follow.Options
 	bucket     *layout.Bucket // the S3 bucket for backups and eviction; nil if none is configured
-
-	onExpired func(gc.Expired) // called for each tag or manifest that retention deletes
 }
 
 // newHostParts creates the registry's components that do not need the storage. It fails if the
@@ -331,10 +329,7 @@ func readInline(records *store.Records) func(ctx context.Context, name string) (
 func collectOptions(s *config.Settings, opened *backend.Storage, parts hostParts) gc.Options {
 	opt := gc.Options{
 		Rate: s.Storage.ReviewRate, Refused: opened.LastRefusal, AwaitPulls: true,
-		Expired: func(e gc.Expired) {
-			parts.audit.Write(ExpiredRecord(e))
-			parts.onExpired(e)
-		},
+		Expired: func(e gc.Expired) { parts.audit.Write(ExpiredRecord(e)) },
 	}
 	if w := s.Storage.ReviewWindow; w != nil {
 		opt.Window = w.Left

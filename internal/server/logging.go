@@ -5,6 +5,7 @@ import (
 	"io"
 	"log"
 	"log/slog"
+	"net"
 	"os"
 	"strings"
 	"time"
@@ -80,19 +81,21 @@ func (s stdout) Write(p []byte) (int, error) {
 
 // serverLog returns the log of an http.Server. Most of its messages are about clients' mistakes,
 // and serve only for debugging. It calls onBadCertificate when a certificate fails a TLS handshake.
-func serverLog(to *slog.Logger, onBadCertificate func()) *log.Logger {
+func serverLog(to *slog.Logger, onBadCertificate func(client string)) *log.Logger {
 	return log.New(serverMessages{to, onBadCertificate}, "", 0)
 }
 
 type serverMessages struct {
 	log              *slog.Logger
-	onBadCertificate func()
+	onBadCertificate func(client string) // gets the address without the port
 }
 
 func (m serverMessages) Write(p []byte) (int, error) {
 	message := strings.TrimSpace(string(p))
-	if strings.HasPrefix(message, "http: TLS handshake error") && strings.Contains(message, "certificate") {
-		m.onBadCertificate()
+	if rest, ok := strings.CutPrefix(message, "http: TLS handshake error from "); ok && strings.Contains(rest, "certificate") {
+		address, _, _ := strings.Cut(rest, ": ")
+		client, _, _ := net.SplitHostPort(address) // A Unix socket has no host.
+		m.onBadCertificate(client)
 	}
 	if cause, ok := strings.CutPrefix(message, "http: Accept error: "); ok {
 		m.log.Error("cannot accept connections; check the limit of open files", "error", cause)

@@ -23,8 +23,6 @@ type exchange struct {
 	user       string // "" without authentication
 	refused    string // why the credentials or permissions were not sufficient, or ""
 	began      time.Time
-	// isAuthenticated is true if the credentials were valid, even if they are an anonymous token.
-	isAuthenticated bool
 	// formerUser is the owner of credentials that were refused although they are genuine, or "".
 	formerUser string
 	// pullRule is the name of the pull rule that has refused the request, or "".
@@ -42,11 +40,6 @@ type exchange struct {
 	aborted bool  // the response was incomplete
 	broken  bool  // the handler has aborted the response, although the client was still reading
 	err     error // why the registry API has failed the request, or nil
-}
-
-func (x *exchange) authenticated(user string) {
-	x.user = user
-	x.isAuthenticated = true
 }
 
 // observer is notified of all requests. It must not block. When a request begins, it may add values

@@ -16,12 +16,13 @@ var (
 
 // These are the causes of requests-refused. A list of the clients follows each.
 const (
-	refusedLogin  = "Clients cannot log in with credentials that used to work"
-	refusedRight  = "Requests that used to work are refused"
-	refusedPath   = "Clients get status 404 for images or routes that worked before a restart, or before retention deleted them"
-	refusedUser   = "Clients try to log in as users who are no longer in the password file"
-	refusedByRule = "Since the rules were changed, requests that used to work are always refused"
-	refusedReport = "Reports of running images keep being refused, so new images are not protected"
+	refusedLogin       = "Clients cannot log in with credentials that used to work"
+	refusedRight       = "Requests that used to work are refused"
+	refusedPath        = "Clients get status 404 for images or routes that worked before a restart, or before retention deleted them"
+	refusedUser        = "Clients try to log in as users who are no longer in the password file"
+	refusedByRule      = "Since the rules were changed, requests that used to work are always refused"
+	refusedReport      = "Reports of running images keep being refused, so new images are not protected"
+	refusedCertificate = "TLS handshakes keep failing, and none succeeds, in a network whose clients used to present valid certificates"
 	// Strangers can cause these two, so they are only notices.
 	refusedEntry     = "No logged-in client gets in any more, while others are refused"
 	refusedHandshake = "No client gets in any more, while TLS handshakes keep failing"
@@ -35,7 +36,9 @@ var refusalRemedies = map[string]string{
 	refusedUser: "If they were removed on purpose, stop these clients. If the file was replaced by mistake, add only the users who should have access.",
 	refusedByRule: `The log names the images, and "check-access USER IMAGE" explains a refused pull. Correct policy.pull, policy.immutable, or validation, ` +
 		"or change the images. Signers and followers must be listed under exempt.",
-	refusedReport:    `The reporter's output has the reason. If an environment has a new reporter, remove the former list with "running rm".`,
+	refusedReport: `The reporter's output has the reason. If an environment has a new reporter, remove the former list with "running rm".`,
+	refusedCertificate: "Check that their certificates have not expired, that http.tls.clientcas has their CA, and that they trust the registry's certificate. " +
+		"A change of http.tls.clientcas needs a restart. The log has the errors at the level debug.",
 	refusedEntry:     "If these clients have a login, check that any proxy forwards the Authorization header. The access log has the reason.",
 	refusedHandshake: "If these are your clients, check that http.tls.clientcas has their CA, and that they trust the registry's certificate. The log has the errors at the level debug.",
 }
@@ -45,6 +48,9 @@ func (s *Server) refusalProblems(context.Context) (list []problem.Problem, _ err
 	byCause := make(map[string][]failure.Entry)
 	for _, e := range s.refusals.regressions.Persistent() {
 		byCause[e.Cause] = append(byCause[e.Cause], e)
+	}
+	if len(byCause) > 1 {
+		delete(byCause, refusedEntry) // The other causes are more specific.
 	}
 	for cause, entries := range byCause {
 		var habits, examples []string

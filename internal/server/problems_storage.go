@@ -70,7 +70,7 @@ func (s *Server) storageProblems(ctx context.Context) (list []problem.Problem, _
 		case groupReadOnly:
 			list = append(list, storageReadOnly.New(fmt.Sprintf("Group %d is read-only, as after a disk error.", g.Group),
 				`Read the log of the registry or storage node that uses the disk. If data files were removed, move them back, or run "export DIRECTORY", because a restart loses their content. `+
-					"Check that the disk works, and then restart that process."))
+					`Check that the disk works, and then restart that process. With several groups, run "scrub" afterwards to copy what this one has missed.`))
 		case groupFull:
 			list = append(list, storageFull.New(fmt.Sprintf("The disk of group %d is full.", g.Group), freeSpace))
 		case groupBackfilling:

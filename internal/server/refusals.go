@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/maphash"
+	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -19,6 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
@@ -29,8 +31,8 @@ const (
 	habitsFile = "habits"
 	// habitsInterval is the shortest time between two writes of habitsFile.
 	habitsInterval = time.Minute
-	// expiryTimeout limits a call of refusals.hasExpired, which follows the response.
-	expiryTimeout = 2 * time.Second
+	// deleterTimeout limits a call of refusals.deleterOf, which follows the response.
+	deleterTimeout = 2 * time.Second
 )
 
 // refusals is an observer that tells an operator's accident from a client's mistake, although both
@@ -39,11 +41,12 @@ type refusals struct {
 	regressions *failure.Regressions
 	// wasRemoved reports whether a user who has logged in before is missing from the password file.
 	wasRemoved func(user string) bool
-	// hasExpired reports whether retention has deleted a tag or a digest.
-	hasExpired func(ctx context.Context, repository, reference string) (bool, error)
+	// deleterOf returns who has deleted a tag or a digest.
+	deleterOf func(ctx context.Context, repository, reference string) (gc.Deleter, error)
+	// isNewRule reports whether a rule was recently added or changed.
+	isNewRule func(name string) bool
 	// hasLogins is true if anonymous clients are strangers, whose requests rarely count.
 	hasLogins bool
-	prefix    string // http.prefix, without a trailing slash
 
 	file  string    // the path of habitsFile; "" if it is not written
 	saved time.Time // when save last wrote the file
@@ -55,7 +58,7 @@ type refusals struct {
 }
 
 func newRefusals(s *config.Settings, hasLogins bool) *refusals {
-	f := &refusals{hasLogins: hasLogins, prefix: strings.TrimRight(s.Config.HTTP.Prefix, "/"), misses: failure.NewTable(persistence), seed: maphash.MakeSeed()}
+	f := &refusals{hasLogins: hasLogins, misses: failure.NewTable(persistence), seed: maphash.MakeSeed()}
 	f.mayBeEmpty.Store(s.Config.Proxy.RemoteURL == "" && len(s.Config.Mirror.Registries) == 0)
 	var snapshot []byte
 	if dir := s.Storage.Embedded; dir != "" {
@@ -85,14 +88,24 @@ func (f *refusals) save(interval time.Duration) {
 // entryHabit is the habit that any client other than a stranger gets in.
 var entryHabit = failure.HabitOf("entry")
 
-// The other habits are that a user logs in, reports running images, or has a right, that a path
-// exists, and that a path can be written.
+// The other habits are that a user logs in, reports running images, or has a right, and that a path
+// can be read or written.
 func loginHabit(user string) failure.Habit  { return failure.HabitOf("login", user) }
 func reportHabit(user string) failure.Habit { return failure.HabitOf("report", user) }
-func pathHabit(path string) failure.Habit   { return failure.HabitOf("path", path) }
-func writeHabit(path string) failure.Habit  { return failure.HabitOf("write", path) }
+func writeHabit(x *exchange) failure.Habit  { return failure.HabitOf("write", x.request.URL.Path) }
+func readHabit(x *exchange) failure.Habit {
+	return failure.HabitOf("read", x.request.URL.Path, x.request.URL.RawQuery) // The query can name an upstream.
+}
+
 func rightHabit(x *exchange) failure.Habit {
 	return failure.HabitOf("right", x.user, x.request.Method, x.route, x.repository)
+}
+
+// certificateHabit is the habit that clients in the network of an address present a valid
+// certificate. Single addresses would displace the other habits in a large fleet.
+func certificateHabit(client string) failure.Habit {
+	network := client[:max(strings.LastIndexAny(client, ".:"), 0)]
+	return failure.HabitOf("certificate", network)
 }
 
 func (*refusals) begun(*exchange) {}
@@ -114,15 +127,18 @@ func (f *refusals) ended(x *exchange) {
 	case x.status == http.StatusNotFound && x.isRead():
 		f.missed(x)
 	case x.pullRule != "":
-		f.judged(x, fmt.Sprintf("pulls of %s by the rule %q", clientOf(x), x.pullRule))
+		f.judged(x, x.pullRule)
 	case f.isStranger(x):
 		f.strangerRefused(x)
 	case isByRule && !rule.QuotaFull:
-		f.judged(x, fmt.Sprintf("writes of %s by the rule %q", clientOf(x), rule.Rule))
+		f.judged(x, rule.Rule)
 	case x.status == http.StatusBadRequest && x.route == "manifest" && !x.isRead():
-		f.judged(x, fmt.Sprintf("writes of %s as invalid", clientOf(x)))
+		f.judged(x, validationRule)
 	case (x.status == http.StatusForbidden || x.status == http.StatusMethodNotAllowed) && (isGeneral || x.err == nil):
-		f.rightRefused(x)
+		// A person can have several tokens, and pick the wrong one. A robot cannot choose.
+		if !strings.Contains(x.refused, access.ReasonTokenLimits) || strings.HasPrefix(x.user, "robot:") {
+			f.rightRefused(x)
+		}
 	}
 }
 
@@ -133,13 +149,16 @@ func (f *refusals) rightRefused(x *exchange) {
 }
 
 // judged counts a request that a rule has refused because of its image or its tag.
-func (f *refusals) judged(x *exchange, message string) {
+func (f *refusals) judged(x *exchange, rule string) {
+	if !f.isNewRule(rule) {
+		return
+	}
 	// The path of a tag such as latest can stop working while the user's other pushes succeed.
-	habit := writeHabit(x.request.URL.Path)
+	habit := writeHabit(x)
 	if x.request.Method != http.MethodPut || !f.regressions.HasWorked(habit) {
 		habit = rightHabit(x)
 	}
-	f.regressions.FailIfRulesChanged(habit, refusedByRule, message)
+	f.regressions.FailIfRulesChanged(habit, refusedByRule, fmt.Sprintf("%s by the rule %q", clientOf(x), rule))
 }
 
 // pageEnded counts logins and the reports of running images. What the other pages allow depends on
@@ -180,22 +199,30 @@ func (f *refusals) strangerRefused(x *exchange) {
 	case hasPassword && f.regressions.HasWorked(loginHabit(user)) && f.wasRemoved(user):
 		f.loginFailed(user)
 	case x.route == "base":
-		f.regressions.Succeed(pathHabit(x.request.URL.Path), x.began) // Most clients never log in here.
+		f.regressions.Succeed(readHabit(x), x.began) // Most clients never log in here.
 	case x.route != "manifest":
-	case x.isAuthenticated:
+	case x.refused == access.ReasonAnonymous:
 		// The client has taken an anonymous token, so it has no login to try next.
 		f.rightRefused(x)
-	case f.regressions.HasWorked(pathHabit(x.request.URL.Path)):
+	case f.regressions.HasWorked(readHabit(x)):
 		// Probes and crawlers do not ask for the images that users have pulled.
 		f.regressions.Fail(entryHabit, refusedEntry, "requests for images without a valid login")
 	}
 }
 
-func (f *refusals) handshakeFailed() {
+func (f *refusals) handshakeFailed(client string) {
+	if habit := certificateHabit(client); f.regressions.HasWorked(habit) {
+		f.regressions.Fail(habit, refusedCertificate, client)
+		return
+	}
 	f.regressions.Fail(entryHabit, refusedHandshake, "a certificate is missing or untrusted")
 }
 
 func (f *refusals) succeeded(x *exchange) {
+	if tls := x.request.TLS; tls != nil && len(tls.VerifiedChains) > 0 {
+		client, _, _ := net.SplitHostPort(x.request.RemoteAddr)
+		f.regressions.Succeed(certificateHabit(client), x.began)
+	}
 	if f.isStranger(x) && x.route != "manifest" {
 		return // Other routes accept any name, with which strangers could displace all habits.
 	}
@@ -208,9 +235,12 @@ func (f *refusals) succeeded(x *exchange) {
 	f.regressions.Succeed(rightHabit(x), x.began)
 	switch {
 	case x.isRead() && (x.route == "manifest" || x.route == "base"):
-		f.regressions.Succeed(pathHabit(x.request.URL.Path), x.began)
+		f.regressions.Succeed(readHabit(x), x.began)
 	case x.request.Method == http.MethodPut && x.route == "manifest":
-		f.regressions.Succeed(writeHabit(x.request.URL.Path), x.began)
+		f.regressions.Succeed(writeHabit(x), x.began)
+		if f.regressions.HasWorked(readHabit(x)) { // The push has brought back a missing image.
+			f.regressions.Succeed(readHabit(x), x.began)
+		}
 	}
 	if x.digest != "" && f.mayBeEmpty.Load() {
 		f.mayBeEmpty.Store(false)
@@ -219,29 +249,22 @@ func (f *refusals) succeeded(x *exchange) {
 
 func (f *refusals) missed(x *exchange) {
 	path := x.request.URL.Path
-	// Another process may have applied retention. The store is asked only once, because the habit
-	// is either suspect or forgotten afterwards.
-	if hasWorked, isSuspect := f.regressions.State(pathHabit(path)); hasWorked && !isSuspect && x.route == "manifest" {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(x.request.Context()), expiryTimeout)
+	habit := readHabit(x)
+	if x.route == "manifest" && f.regressions.HasWorked(habit) {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(x.request.Context()), deleterTimeout)
 		defer cancel()
-		hasExpired, err := f.hasExpired(ctx, x.repository, path[strings.LastIndex(path, "/")+1:])
-		if err != nil {
+		switch deleter, err := f.deleterOf(ctx, x.repository, path[strings.LastIndex(path, "/")+1:]); {
+		case err != nil:
 			return
-		}
-		if hasExpired {
-			f.regressions.Suspect(pathHabit(path))
+		case deleter == gc.Rule:
+			f.regressions.Suspect(habit)
+		case deleter == gc.Client:
+			f.regressions.Forget(habit)
 		}
 	}
-	f.regressions.FailIfSuspect(pathHabit(path), refusedPath, clientOf(x))
+	f.regressions.FailIfSuspect(habit, refusedPath, clientOf(x))
 	if x.route == "manifest" && !f.isStranger(x) && f.mayBeEmpty.Load() {
 		f.misses.Fail(failure.Failure{Key: failure.Key{Class: strconv.FormatUint(maphash.String(f.seed, path), 16)}})
-	}
-}
-
-// expired records that retention has deleted an image, which clients may still need.
-func (f *refusals) expired(e gc.Expired) {
-	for _, reference := range []string{e.Tag, string(e.Digest)} {
-		f.regressions.Suspect(pathHabit(fmt.Sprintf("%s/v2/%s/manifests/%s", f.prefix, e.Repository, reference)))
 	}
 }
 

@@ -131,7 +131,7 @@ func New(ctx context.Context, s *config.Settings, log *slog.Logger) (_ *Server, 
 	server.refusals = newRefusals(s, parts.logins.areNeeded(s))
 	server.refusals.wasRemoved = parts.logins.lacksPassword
 	server.former = newFormerSettings(s, server.refusals.regressions)
-	parts.onExpired = server.refusals.expired
+	server.refusals.isNewRule = server.former.isNewRule
 	checks := health.NewRegistry()
 	if err := server.listen(s, checks); err != nil {
 		return nil, err
@@ -150,12 +150,13 @@ func New(ctx context.Context, s *config.Settings, log *slog.Logger) (_ *Server, 
 	if server.storage, err = backend.OpenPrepared(ctx, parameters, prepare, log); err != nil {
 		return nil, err
 	}
+	server.writeStatusKey(s.Storage.Embedded) // A command that finds the address needs the key.
 	server.announce(s.Storage.Embedded, server.listener.Addr())
-	server.writeStatusKey(s.Storage.Embedded)
 	if server.flush != nil {
 		server.storage.Trace(traceGroups())
 		exports.Store(server.storage.Store().Tasks().Task("traces"))
 	}
+	server.uploads.hasPeers = server.storage.Cluster != nil || s.Storage.Embedded == ""
 	server.storage.Wait(ctx)
 	if err := server.convert(tolerateStale(ctx, &s.Storage), s); err != nil {
 		return nil, err
@@ -167,7 +168,7 @@ func New(ctx context.Context, s *config.Settings, log *slog.Logger) (_ *Server, 
 	if server.host, err = newHost(tolerateStale(ctx, &s.Storage), s, parts, server.storage, log); err != nil {
 		return nil, err
 	}
-	server.refusals.hasExpired = server.host.collector.HasExpired
+	server.refusals.deleterOf = server.host.collector.DeleterOf
 	if c := server.storage.Cluster; c != nil {
 		server.onReload("the secret of the cluster", c.Reload)
 		c.CompareSettings(func() map[string]string {

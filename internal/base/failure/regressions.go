@@ -132,18 +132,19 @@ func (r *Regressions) HasWorked(h Habit) bool {
 	return hasWorked
 }
 
-// State reports whether a habit has worked recently, and whether it has become suspect since.
-func (r *Regressions) State(h Habit) (hasWorked, isSuspect bool) {
-	value, hasWorked := r.lookUp(h)
-	return hasWorked, hasWorked && value&suspectFlag != 0
+// Forget records that a habit was ended on purpose.
+func (r *Regressions) Forget(h Habit) {
+	if value, hasWorked := r.lookUp(h); hasWorked {
+		r.slot(h).CompareAndSwap(value, 0)
+		r.isUnsaved.Store(true)
+	}
 }
 
 // FailIfSuspect is like Fail for a habit that clients can end themselves, as by deleting an image.
 // Unless the habit is suspect, it assumes that they did, and forgets the habit.
 func (r *Regressions) FailIfSuspect(h Habit, cause, message string) {
-	if value, hasWorked := r.lookUp(h); hasWorked && value&suspectFlag == 0 {
-		r.slot(h).CompareAndSwap(value, 0)
-		r.isUnsaved.Store(true)
+	if value, _ := r.lookUp(h); value&suspectFlag == 0 {
+		r.Forget(h)
 	}
 	r.Fail(h, cause, message)
 }

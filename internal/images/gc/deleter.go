@@ -6,18 +6,40 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// HasExpired reports whether a retention rule, in any process, has deleted a tag or a digest. For a
-// digest, it is false once the manifest can no longer be restored.
-func (c *Collector) HasExpired(ctx context.Context, repository, reference string) (bool, error) {
+// Deleter says who has deleted a tag or a manifest.
+type Deleter int
+
+// These are the deleters.
+const (
+	Nobody Deleter = iota // it exists, or the store has no record of it
+	Rule                  // a retention rule, in any process
+	Client
+)
+
+// DeleterOf returns who has deleted a tag or a digest. For a digest, it returns Rule only while the
+// manifest can be restored, and Client afterwards.
+func (c *Collector) DeleterOf(ctx context.Context, repository, reference string) (Deleter, error) {
 	if d := digest.Digest(reference); d.Validate() == nil {
 		rec, err := c.records.Read(ctx, db.ManifestKey(repository, d))
-		return db.Expired(rec), err
+		switch {
+		case err != nil || rec == nil:
+			return Nobody, err
+		case db.Expired(rec):
+			return Rule, nil
+		case db.Restorable(rec) || rec.State == format.StateTombstone:
+			return Client, nil
+		}
+		return Nobody, nil
 	}
 	t, err := c.db.ReadTag(ctx, repository, reference)
-	if err != nil {
-		return false, err
+	switch {
+	case err != nil || t.Record == nil || t.Digest != "":
+		return Nobody, err
+	case db.IsRuleActor(t.By):
+		return Rule, nil
 	}
-	return t.Digest == "" && db.IsRuleActor(t.By), nil
+	return Client, nil
 }

@@ -46,10 +46,12 @@ func TestRetentionOfTags(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, tags, 6)
 
-	for reference, want := range map[string]bool{"n1": true, string(list[1].Digest): true, "n3": false, string(list[3].Digest): false, "unknown": false} {
-		hasExpired, err := gc.New(a.Store, gc.Options{}).HasExpired(t.Context(), "ci/app", reference)
+	for reference, want := range map[string]gc.Deleter{
+		"n1": gc.Rule, string(list[1].Digest): gc.Rule, "n3": gc.Nobody, string(list[3].Digest): gc.Nobody, "unknown": gc.Nobody,
+	} {
+		deleter, err := gc.New(a.Store, gc.Options{}).DeleterOf(t.Context(), "ci/app", reference)
 		require.NoError(t, err)
-		require.Equal(t, want, hasExpired, reference)
+		require.Equal(t, want, deleter, reference)
 	}
 
 	// Tags deleted by a rule can be undeleted, and the history names the rule.

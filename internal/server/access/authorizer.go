@@ -404,7 +404,7 @@ func (a *Authorizer) visible(id Identity) func(string) bool {
 func (a *Authorizer) deny(r *http.Request, s authentication, access []api.Access, want api.Access) error {
 	reason, with := "no rule permits it", ""
 	if want.Type == "repository" && !s.Limits.Allow(cmp.Or(want.FullName, want.Name), policy.Action(want.Action)) {
-		reason, with = "the token does not allow it", " with this token"
+		reason, with = ReasonTokenLimits, " with this token"
 	} else if s.GroupsProblem != "" {
 		reason, with = reason+"; "+s.GroupsProblem, "; "+s.GroupsProblem
 	}
@@ -422,15 +422,23 @@ func (a *Authorizer) deny(r *http.Request, s authentication, access []api.Access
 	return &api.Refusal{Status: http.StatusForbidden, Message: fmt.Sprintf("%s may not %s here%s", cmp.Or(s.Name, "an anonymous user"), want.Action, with)}
 }
 
+// The reason that Options.Refused gets contains one of these texts in the corresponding case.
+const (
+	// ReasonTokenLimits means that the token was created for other actions or repositories.
+	ReasonTokenLimits = "the token does not allow it"
+	// ReasonAnonymous means that the rules deny access to a client with an anonymous token.
+	ReasonAnonymous = "authentication is required: log in with an account that has the required permission"
+)
+
 var (
 	// errScheme refuses a request that has no credentials, or whose Authorization header uses an
 	// unsupported authentication scheme.
-	errScheme = errors.New("authentication is required: log in with an account that has the required permission")
+	errScheme = errors.New(ReasonAnonymous)
 	errScope  = errors.New("the token was requested for a different scope")
 	// errAnonymous denies access to a client whose bearer token was issued without a login. It has
 	// the same message as errScheme, but adds error="insufficient_scope" to the WWW-Authenticate
 	// challenge. Without that parameter, containerd would repeat the request.
-	errAnonymous = errors.New(errScheme.Error())
+	errAnonymous = errors.New(ReasonAnonymous)
 )
 
 // refusal converts an error that the client has caused into a response that tells the client how to
