@@ -100,6 +100,8 @@ func (c *client) explainResponse(permission string, r *minio.ErrorResponse) stri
 			return fmt.Sprintf("%s is in the region %q; set bucket.region or AWS_REGION to that region", c, excerpt(r.Region))
 		}
 		return fmt.Sprintf("%s is in another region (%s); correct bucket.region or AWS_REGION", c, excerpt(r.Message))
+	case r.Code == "InvalidObjectState":
+		return fmt.Sprintf("an object in %s is archived; move it back to a storage class that can be read at once, and remove the lifecycle rule", c)
 	case r.StatusCode == http.StatusForbidden:
 		return c.explainDenial(permission, excerpt(r.Message))
 	case strings.HasPrefix(strings.ToLower(r.Code), "kms"), says("kms"):

@@ -205,6 +205,7 @@ func TestErrorsNameTheRemedy(t *testing.T) {
 		{413, "", "raise the limit of the proxy"},
 		{403, "InvalidAccessKeyId", "does not know the access key"},
 		{403, "SignatureDoesNotMatch", "rejects the secret key"},
+		{403, "InvalidObjectState", "is archived"},
 		{403, "RequestTimeTooSkewed", "synchronize both clocks"},
 		{400, "AuthorizationHeaderMalformed", "bucket.region"},
 		{400, "Whatever", "(refused by the test); check that the endpoint is the S3 interface"},
