@@ -274,8 +274,9 @@ func TestVanishedObjectsAreAProblem(t *testing.T) {
 	status.RequireHealthy(t)
 
 	client := fake.Client(t)
+	layer := "blobs/sha256/" + digest.FromString("the app").Encoded()
 	require.NoError(t, client.List(t.Context(), "", func(o s3.Object) error {
-		if !strings.Contains(o.Key, "blobs/") {
+		if !strings.Contains(o.Key, layer) {
 			return nil
 		}
 		return client.Delete(t.Context(), o.Key)

@@ -52,15 +52,21 @@ func (b *Bucket) Blobs(ctx context.Context, f func(digest.Digest, s3.Object) err
 	}
 	var mu sync.Mutex
 	return b.Each(ctx, len(prefixes), func(ctx context.Context, i int) error {
-		return b.List(ctx, blobsPrefix+prefixes[i], func(o s3.Object) error {
-			d := BlobDigest(o.Key)
-			if d == "" {
-				return nil
-			}
+		return b.BlobsWithPrefix(ctx, prefixes[i], func(d digest.Digest, o s3.Object) error {
 			mu.Lock()
 			defer mu.Unlock()
 			return f(d, o)
 		})
+	})
+}
+
+// BlobsWithPrefix is like Blobs for the digests that begin with a prefix, such as "sha256/4f".
+func (b *Bucket) BlobsWithPrefix(ctx context.Context, prefix string, f func(digest.Digest, s3.Object) error) error {
+	return b.List(ctx, blobsPrefix+prefix, func(o s3.Object) error {
+		if d := BlobDigest(o.Key); d != "" {
+			return f(d, o)
+		}
+		return nil
 	})
 }
 
