@@ -80,6 +80,20 @@ func TestUnreachableRealmIsAProblem(t *testing.T) {
 	})
 }
 
+func TestPublicHostThatStopsWorkingIsAProblem(t *testing.T) {
+	t.Parallel()
+	public := porttest.Address(t)
+	rules := fmt.Sprintf(monitoredRules, passwords(t, "alice"))
+	r := run(t, configFile{http: "host: http://" + public, elliptics: "embedded: " + t.TempDir(), more: rules}.load(t), afterFailures(1))
+	status := r.statusForRobot(t)
+	as(t, "alice", "GET", r.url+"/v2/token", nil)
+	request(t, "GET", r.url+"/v2/", nil)
+	status.RequireHealthy(t) // That was a health check.
+
+	request(t, "GET", r.url+"/v2/", nil, "User-Agent", "docker/28.0.0")
+	status.Rehearse(t, "config-host-unreachable", func(problem.Problem) { as(t, "alice", "GET", r.url+"/v2/token", nil) })
+}
+
 func TestTokenOfARehashedPasswordIsAProblem(t *testing.T) {
 	t.Parallel()
 	file := passwords(t, "alice", "bob")

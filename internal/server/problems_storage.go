@@ -11,6 +11,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/metrics"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
@@ -133,7 +134,27 @@ func (s *Server) maintenanceProblems(ctx context.Context) (list []problem.Proble
 				fmt.Sprintf("Run %q, and schedule it at least monthly.", run.Command)))
 		}
 	}
-	return list, err
+	return append(list, s.missedWriteNotices(runs)...), err
+}
+
+var writesMissed = problem.Define("storage-writes-missed", problem.Notice)
+
+// missedWriteNotices reports the groups that have missed writes of this process since the last
+// complete scrub began. Every restart of a node has that effect, so it is only a notice.
+func (s *Server) missedWriteNotices(runs []metrics.Check) (list []problem.Problem) {
+	var scrubbed time.Time
+	for _, run := range runs {
+		if run.Command == "scrub" && run.Complete {
+			scrubbed = run.Ended.Add(-run.Took)
+		}
+	}
+	for _, g := range s.host.records.Stats().Groups {
+		if g.LastMissed.After(scrubbed) {
+			list = append(list, writesMissed.New(fmt.Sprintf("Group %d has missed writes, which therefore have fewer replicas.", g.Group),
+				`Run "scrub" while all nodes are up, and before you take a disk out of service.`))
+		}
+	}
+	return list
 }
 
 // taskProblems reports the background tasks that keep failing.

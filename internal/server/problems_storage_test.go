@@ -3,10 +3,15 @@ package server_test
 import (
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -26,4 +31,21 @@ func TestStatusExplainsAFailingBackfill(t *testing.T) {
 		remedy := status.Await(t, "storage-backfilling").Remedy
 		return strings.Contains(remedy, "group 2 cannot list its records") && strings.Contains(remedy, "scrub --accept-loss")
 	}, "the remedy names the cause")
+}
+
+func TestMissedWritesAreANoticeUntilAScrub(t *testing.T) {
+	t.Parallel()
+	groups := ellipticstest.Start(t, 1, 2, 3)
+	r := run(t, configFile{elliptics: onCluster(groups, 1, 2, 3)}.load(t))
+	status := r.status()
+	pushImage(t, r.url, "", "app", "1")
+	fault := groups.Fail(2, wire.CmdWrite, -1, node.Fault{Status: wire.ErrAgain})
+	pushImage(t, r.url, "", "app", "2")
+	awaitNotice(t, status, "storage-writes-missed", "Group 3")
+	status.Rehearse(t, "storage-writes-missed", func(problem.Problem) {
+		fault.Stop()
+		// Retries of the refused writes may still fail, so the scrub must seem to begin after them.
+		scrub := backend.LastRun{Command: "scrub", Ended: time.Now().Add(time.Hour), Complete: true}
+		require.NoError(t, r.Storage().SaveLastRun(t.Context(), scrub))
+	})
 }

@@ -23,17 +23,16 @@ const realmFile = "reached-host"
 // realm is an observer that notices when clients cannot reach the token endpoint at http.host. They
 // get a challenge and then stay away, as health checks and crawlers do too.
 type realm struct {
-	public     *url.URL // http.host; nil unless clients are sent there to log in
-	file       string   // the path of realmFile; "" without a data directory
-	former     string   // the content of that file at the start
-	isReached  atomic.Bool
-	challenges *failure.Table // the challenges that were sent until public was reached
+	public     *url.URL       // http.host; nil unless clients are sent there to log in
+	file       string         // the path of realmFile; "" without a data directory
+	former     string         // the content of that file at the start
+	isReached  atomic.Bool    // a client has ever arrived at public
+	challenges *failure.Table // the challenges that were sent since a client last arrived there
 }
 
 func newRealm(s *config.Settings, public *url.URL) *realm {
 	r := &realm{challenges: failure.NewTable(persistence)}
 	if public == nil || s.Policy.Access == nil || s.Config.Auth.Token != nil {
-		r.isReached.Store(true)
 		return r
 	}
 	r.public = public
@@ -47,36 +46,57 @@ func newRealm(s *config.Settings, public *url.URL) *realm {
 }
 
 func (r *realm) begun(x *exchange) {
-	if r.isReached.Load() {
+	if r.public == nil || !r.hasArrived(x) {
 		return
 	}
-	// A proxy may rewrite the host, so any request for a token counts too.
-	hasArrived := x.request.Host == r.public.Host || strings.HasSuffix(x.request.URL.Path, access.TokenPath)
-	if hasArrived && r.isReached.CompareAndSwap(false, true) && r.file != "" {
+	if !r.challenges.IsEmpty() {
+		r.challenges.Clear()
+	}
+	if !r.isReached.Load() && !r.isReached.Swap(true) && r.file != "" {
 		_ = os.WriteFile(r.file, []byte(r.public.Host), 0o644) // Without it, the next start checks again.
 	}
 }
 
+// hasArrived reports whether a request has come through the public address. A proxy may rewrite the
+// host, so any request for a token counts too.
+func (r *realm) hasArrived(x *exchange) bool {
+	return x.request.Host == r.public.Host || strings.HasSuffix(x.request.URL.Path, access.TokenPath)
+}
+
 func (r *realm) ended(x *exchange) {
-	if !r.isReached.Load() && x.status == http.StatusUnauthorized {
+	if r.public == nil || x.status != http.StatusUnauthorized || r.hasArrived(x) {
+		return
+	}
+	if !r.isReached.Load() || needsLogin(x) {
 		r.challenges.Fail(failure.Failure{})
 	}
+}
+
+// needsLogin reports whether a challenged client is about to log in, unlike a health check. Docker
+// and Podman ask for /v2/ first, as health checks do.
+func needsLogin(x *exchange) bool {
+	agent := x.request.UserAgent()
+	isEngine := strings.HasPrefix(agent, "docker/") || strings.HasPrefix(agent, "containers/")
+	return x.request.Header.Get("Authorization") == "" && (x.repository != "" || isEngine)
 }
 
 // problems reports challenges that no client follows. Anybody can cause those, so they are only a
 // notice, unless the registry cannot connect to http.host either.
 func (r *realm) problems(ctx context.Context) ([]problem.Problem, error) {
 	entries := r.challenges.Entries()
-	if r.isReached.Load() || len(entries) == 0 || !entries[0].IsPersistent {
+	if len(entries) == 0 || !entries[0].IsPersistent {
 		return nil, nil
 	}
 	cause := "Clients are sent to " + r.public.Host + " to log in, but none has arrived there" + entries[0].DescribeCount()
 	const remedy = "Make that address lead to this registry, or correct http.host and restart the registry."
 	if canConnect(ctx, r.public) {
+		if r.isReached.Load() {
+			return nil, nil
+		}
 		return []problem.Problem{hostUnused.New(cause, remedy).AsNotice()}, nil
 	}
 	cause += ". The registry cannot connect to it either"
-	if r.former != "" {
+	if r.former != "" && !r.isReached.Load() {
 		cause += ". Logins last worked at " + r.former
 	}
 	return []problem.Problem{hostUnused.New(cause, remedy).Dismissible(r.public.Host)}, nil
