@@ -18,7 +18,7 @@ const (
 	// sampleSize limits the expected number of blobs in a spot check, so that their listing fits
 	// into one response.
 	sampleSize = 800
-	// spotCheckTimeout limits a spot check. The backup itself reports a bucket that does not answer.
+	// spotCheckTimeout limits a spot check. The backup itself reports a bucket that hangs.
 	spotCheckTimeout = 2 * time.Second
 )
 
