@@ -105,7 +105,7 @@ func (k *Secrets) Warning() string {
 func (k *Secrets) Format(f fmt.State, _ rune) { fmt.Fprintf(f, "the secret in %s", k.file) }
 
 func readSecrets(file string) (secrets []string, err error) {
-	remedy := "copy it from another member, or create one with elliptics-registry cluster secret > " + file
+	remedy := "copy it from another member, or create one with elliptics-registry cluster secret > " + file + " on one machine only, and copy that file to all others"
 	text, err := credentials.ReadText(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("the cluster secret file %s does not exist: %s", file, remedy)
