@@ -133,6 +133,30 @@ func TestLateRemovalFromTheCatalog(t *testing.T) {
 	require.Equal(t, []string{"r"}, repositories)
 }
 
+// Regression test: a push added its repository to the catalog again after a deletion had emptied it.
+func TestLateAdditionToTheCatalog(t *testing.T) {
+	groups := imagestest.NewMemStore(1)
+	deleting := imagestest.NewStore(t, groups, db.Options{})
+	m := imagestest.PutImage(t, deleting, "r", 1)
+	// The push finds the repository missing, as after the deletion of an earlier image.
+	records := deleting.DB().Records()
+	require.NoError(t, records.Append(t.Context(), db.CatalogList, format.Drop("r", records.Now())))
+	var once sync.Once
+	pushing := storeAt(t, &hookedStore{
+		Store: groups,
+		before: func(_ uint32, key string) {
+			if key == db.CatalogList {
+				once.Do(func() { require.NoError(t, deleting.DeleteManifest(t.Context(), "r", m.Digest, "")) })
+			}
+		},
+		after: func(uint32, string) {},
+	}, time.Minute)
+	require.NoError(t, pushing.DB().AddToCatalog(t.Context(), "r"))
+	repositories, _, err := deleting.Repositories(t.Context(), "", 10)
+	require.NoError(t, err)
+	require.Empty(t, repositories)
+}
+
 // Regression test: one registry moved a tag while another deleted an image that the tag had once
 // pointed to. The deletion rewrote the tag's old value with a new timestamp in one group. Readers
 // preferred that copy, and the acknowledged push was lost.

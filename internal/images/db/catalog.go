@@ -37,7 +37,11 @@ func (db *DB) AddToCatalog(ctx context.Context, repository string) error {
 	if err := db.records.Observe(max(e.Timestamp, manifests.Fence()), "repository "+repository); err != nil {
 		return err
 	}
-	return db.records.Append(ctx, CatalogList, format.Add(repository, db.records.Now()))
+	if err := db.records.Append(ctx, CatalogList, format.Add(repository, db.records.Now())); err != nil {
+		return err
+	}
+	// A deletion may have emptied the repository meanwhile, and the new entry would undo its removal.
+	return db.RemoveIfEmpty(ctx, repository)
 }
 
 // RemoveIfEmpty removes a repository that has neither manifests nor tags from the catalog. It is
