@@ -77,6 +77,8 @@ func statusCommand() *cobra.Command {
 	return cmd
 }
 
+var errNoAdmin = cli.Usagef(`the status requires the permission admin; give an administrator's token with --token-file, or use "docker login"`)
+
 func remoteStatus(ctx context.Context, api *apiFlags, address string) (problem.Status, error) {
 	client, _, err := api.connect(ctx, address)
 	if err != nil {
@@ -104,6 +106,19 @@ func localStatus(ctx context.Context, flags *settingsFlags, api *apiFlags) (stat
 	if err != nil {
 		return status, err
 	}
+	status, err = requestLocalStatus(ctx, settings, api, key)
+	// A starting registry writes a new key while the request waits.
+	if next, keyErr := statusKey(settings); keyErr == nil && next != key && next != "" {
+		return requestLocalStatus(ctx, settings, api, next)
+	}
+	if dir := settings.Storage.Embedded; errors.Is(err, errNoAdmin) && key == "" && dir != "" {
+		err = fmt.Errorf("%s has no status.key, so %w", dir, err)
+	}
+	return status, err
+}
+
+// requestLocalStatus asks the registry on this machine for its status. Without a key, it logs in.
+func requestLocalStatus(ctx context.Context, settings *config.Settings, api *apiFlags, key string) (status problem.Status, err error) {
 	if running, ok := withRunningAddress(settings); ok {
 		settings = running
 	}
@@ -170,7 +185,7 @@ func completeStatus(ctx context.Context, api *apiFlags, client *apiclient.Client
 	case apiclient.IsLoginLost(err):
 		return status, cli.Usagef("the login was sent, but did not reach the registry; make the proxy in front of it forward the Authorization header")
 	case code == http.StatusForbidden:
-		return status, cli.Usagef(`the status requires the permission admin; give an administrator's token with --token-file, or use "docker login"`)
+		return status, errNoAdmin
 	}
 	ready, reasons, readyErr := client.Readiness(ctx)
 	var p problem.Problem

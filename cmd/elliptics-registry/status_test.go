@@ -122,6 +122,29 @@ func TestStatus(t *testing.T) {
 	require.Contains(t, run(cli.StatusIncomplete, "status", "--config", m.config).errOut, "no registry is running")
 }
 
+// A starting registry holds requests, and writes its key meanwhile.
+func TestStatusDuringAStart(t *testing.T) {
+	t.Parallel()
+	m := startSite(t, "embedded", "policy: {access: [{name: a, repositories: ['**'], push: ['robot:ci'], admin: ['robot:admin']}]}")[0]
+	dir := filepath.Join(filepath.Dir(m.config), "data")
+	keyFile := filepath.Join(dir, "status.key")
+	key, err := os.ReadFile(keyFile)
+	require.NoError(t, err)
+	starting := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
+		_ = os.WriteFile(keyFile, key, 0o600) // Without the key, the command fails.
+		r.SetURL(&url.URL{Scheme: "http", Host: strings.TrimPrefix(m.base, "http://")})
+	}})
+	defer starting.Close()
+	require.NoError(t, os.Remove(keyFile))
+	require.Contains(t, runProgram(t, nil, "status", "--config", m.config).errOut, "status.key")
+
+	address := fmt.Appendf(nil, `{"network": "tcp", "address": %q}`, starting.Listener.Addr())
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "registry.json"), address, 0o600))
+	require.Contains(t, runProgram(t, nil, "status", "--config", m.config).out, "Version: ")
+	require.NoError(t, os.WriteFile(keyFile, []byte("the key of a killed process"), 0o600))
+	require.NotContains(t, runProgram(t, nil, "status", "--config", m.config).out, "has no status")
+}
+
 // "status" works behind a load balancer that sends some requests to servers without the status
 // endpoint.
 func TestStatusOfOtherServers(t *testing.T) {
