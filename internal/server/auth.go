@@ -59,7 +59,11 @@ func newLogins(c *config.Config, log *slog.Logger) (l logins, err error) {
 	l.unknownKeys = access.NewUnknownKeys(quietPeriod)
 	l.issuerRefusals = failure.NewTable(persistence)
 	if len(c.Auth.OIDC) > 0 {
-		if l.issuers, err = newIssuers(c.Auth.OIDC, oidc.Options{Logger: log, UnknownKey: l.unknownKeys.OfIssuer, Refusals: l.issuerRefusals}); err != nil {
+		unknownKey := func(ctx context.Context, issuer, user string) {
+			l.unknownKeys.OfIssuer(issuer)
+			recordClaimedUser(ctx, user)
+		}
+		if l.issuers, err = newIssuers(c.Auth.OIDC, oidc.Options{Logger: log, UnknownKey: unknownKey, Refusals: l.issuerRefusals}); err != nil {
 			return l, err
 		}
 		l.sources = append(l.sources, l.issuers)
@@ -169,6 +173,9 @@ func isPublic(a *access.Authorizer) func(repository string) bool {
 	}
 }
 
+// reasonNoExternalToken is the message for a request without a sufficient token of auth.token.
+const reasonNoExternalToken = "authentication required: log in with an account that has permission"
+
 // newExternalTokens returns a function that verifies a request's token from the external token
 // server configured in auth.token. The function returns the token's user if the token grants the
 // requested access.
@@ -199,9 +206,13 @@ func newExternalTokens(c *config.Config, unknown access.UnknownKeys, log *slog.L
 			if known {
 				h.Header().Set("WWW-Authenticate", strings.Replace(h.Header().Get("WWW-Authenticate"), "invalid_token", "insufficient_scope", 1))
 			}
-			refusal := &api.Refusal{Status: http.StatusUnauthorized, Header: http.Header(h), Message: "authentication required: log in with an account that has permission"}
-			if !known && challenge.Error() != token.ErrInsufficientScope.Error() && trusted.lackSignerOf(r) {
+			refusal := &api.Refusal{Status: http.StatusUnauthorized, Header: http.Header(h), Message: reasonNoExternalToken}
+			if known || challenge.Error() == token.ErrInsufficientScope.Error() {
+				return "", refusal
+			}
+			if claimedUser, isUnknown := trusted.lackSignerOf(r); isUnknown {
 				unknown.OfTokenServer()
+				recordClaimedUser(r.Context(), claimedUser)
 				// The access log gets the whole error, and the client only the refusal.
 				return "", fmt.Errorf("the token's signature matches no key in auth.token.rootcertbundle or auth.token.jwks: %w", refusal)
 			}
@@ -299,3 +310,10 @@ type header http.Header
 func (h header) Header() http.Header       { return http.Header(h) }
 func (header) Write(p []byte) (int, error) { return len(p), nil }
 func (header) WriteHeader(int)             {}
+
+// recordClaimedUser sets exchange.claimedUser, if the context belongs to a client's request.
+func recordClaimedUser(ctx context.Context, user string) {
+	if x, ok := ctx.Value(exchangeKey{}).(*exchange); ok {
+		x.claimedUser = user
+	}
+}

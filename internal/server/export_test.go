@@ -62,6 +62,7 @@ func WithFailureLimits(limits failure.Limits) func(*Server) {
 		s.host.logins.issuerRefusals.SetLimits(limits)
 		s.publicHost.abandoned.SetLimits(limits)
 		s.realm.challenges.SetLimits(limits)
+		s.droppedLogins.challenges.SetLimits(limits)
 	}
 }
 

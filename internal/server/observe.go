@@ -25,6 +25,9 @@ type exchange struct {
 	began      time.Time
 	// formerUser is the owner of credentials that were refused although they are genuine, or "".
 	formerUser string
+	// claimedUser is the user in a current token that no configured key has signed, or "". Anybody
+	// can forge such a token.
+	claimedUser string
 	// pullRule is the name of the pull rule that has refused the request, or "".
 	pullRule string
 	// awaitsVerdict is true if a pull rule has asked the client to retry, as before the first scan.
@@ -34,6 +37,7 @@ type exchange struct {
 	status  int    // the HTTP status that was sent to the client
 	digest  string // the digest of the manifest that was sent or stored, or ""
 	upload  string // the ID of the upload that was started, or ""
+	mirrors bool   // the query parameter "ns" has named an upstream of this registry
 	in, out int64
 	took    time.Duration
 	cut     bool  // the request's body ended prematurely
@@ -96,6 +100,7 @@ func observe(next http.Handler, prefix string, proxies trustedProxies, observers
 			switch x.route {
 			case "manifest":
 				x.digest = out.Header().Get("Docker-Content-Digest")
+				x.mirrors = x.request.URL.RawQuery != "" && out.Header().Get("OCI-Namespace") != ""
 			case "uploads":
 				x.upload = out.Header().Get("Docker-Upload-UUID")
 			}

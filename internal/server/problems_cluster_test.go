@@ -75,6 +75,25 @@ func TestProblemsOfACluster(t *testing.T) {
 	status.AwaitHealthy(t)
 }
 
+func TestReplacedClusterSecretIsAProblem(t *testing.T) {
+	t.Parallel()
+	c := startTrio(t, "")
+	file, status := c.settings[0].Storage.Secret, c.machines[0].status()
+	old, err := os.ReadFile(file)
+	require.NoError(t, err)
+	next := peers.NewSecret()
+	require.NoError(t, os.WriteFile(file, []byte(string(old)+"\n"+next), 0o600))
+	status.RequireHealthy(t) // This is the first step of a rotation.
+
+	require.NoError(t, os.WriteFile(file, []byte(next), 0o600))
+	status.Rehearse(t, "cluster-secret-replaced", func(problem.Problem) {
+		for _, m := range c.machines {
+			require.NoError(t, m.Reload())
+		}
+	})
+	status.AwaitHealthy(t)
+}
+
 // The configuration files are equal throughout this test. Only the loaded keys differ.
 func TestMachineWithAnOldKeyIsAProblem(t *testing.T) {
 	t.Parallel()

@@ -141,3 +141,55 @@ func TestWrongClientSecretIsAProblem(t *testing.T) {
 	forgeCode()
 	status.RequireHealthy(t)
 }
+
+// The registry cannot ask these signers for their keys.
+func TestUnknownKeyForAKnownUserIsAProblem(t *testing.T) {
+	t.Parallel()
+	const signer = "https://127.0.0.1:1"
+	sections := map[string]string{
+		"issuer":       "auth: {oidc: [{name: ci, issuer: %q, audience: s, jwks: %q, claims: {aud: s}}]}\n",
+		"token server": "auth: {token: {realm: %[1]q, service: s, issuer: %[1]q, jwks: %[2]q}}\n",
+	}
+	for kind, section := range sections {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			keys := filepath.Join(t.TempDir(), "keys")
+			oldKey, _, _ := newCertificate(t, t.TempDir(), "old")
+			newKey, _, _ := newCertificate(t, t.TempDir(), "new")
+			writeKeySet(t, keys, oldKey)
+			file := configFile{
+				http: "addr: " + porttest.Address(t) + "\ntrustedproxies: [127.0.0.1/32]", elliptics: "embedded: " + t.TempDir(),
+				more: fmt.Sprintf(section, signer, keys) + monitorRule,
+			}.write(t)
+			r := runFile(t, file, afterFailures(1))
+			status := r.statusForRobot(t)
+			alice := oidctest.Claims{"iss": signer, "aud": "s", "sub": "alice", "exp": time.Now().Add(time.Hour).Unix()}
+			logIn := func(from string, key *ecdsa.PrivateKey, claims oidctest.Claims, want int) {
+				t.Helper()
+				token := oidctest.Sign(t, key, forgedText, "ES256", claims)
+				header := []string{"Authorization", "Bearer " + token}
+				if kind == "issuer" {
+					header = loginWith(token)
+				}
+				resp, b := request(t, "GET", r.url+"/v2/", nil, append(header, "X-Forwarded-For", from)...)
+				require.Equal(t, want, resp.StatusCode, "%s", b)
+			}
+			logIn("192.0.2.1", oldKey, alice, http.StatusOK)
+
+			// Strangers, unknown users, and old tokens do not count.
+			logIn("198.51.100.1", newKey, alice, http.StatusUnauthorized)
+			logIn("192.0.2.1", newKey, alice.With(oidctest.Claims{"sub": "bob"}), http.StatusUnauthorized)
+			logIn("192.0.2.1", newKey, alice.With(oidctest.Claims{"exp": 1}), http.StatusUnauthorized)
+			status.RequireHealthy(t)
+
+			logIn("192.0.2.2", newKey, alice, http.StatusUnauthorized)
+			status.Rehearse(t, "requests-refused", func(p problem.Problem) {
+				require.Contains(t, p.Cause, "192.0.2.2")
+				writeKeySet(t, keys, newKey)
+				r.end(t)()
+				r = runFile(t, file, afterFailures(1))
+			})
+			logIn("192.0.2.2", newKey, alice, http.StatusOK)
+		})
+	}
+}

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -47,6 +48,8 @@ type refusals struct {
 	isNewRule func(name string) bool
 	// hasLogins is true if anonymous clients are strangers, whose requests rarely count.
 	hasLogins bool
+	// hasFixedKeys is true if tokens are checked with keys that do not follow their signer's.
+	hasFixedKeys bool
 
 	file  string    // the path of habitsFile; "" if it is not written
 	saved time.Time // when save last wrote the file
@@ -59,6 +62,7 @@ type refusals struct {
 
 func newRefusals(s *config.Settings, hasLogins bool) *refusals {
 	f := &refusals{hasLogins: hasLogins, misses: failure.NewTable(persistence), seed: maphash.MakeSeed()}
+	f.hasFixedKeys = s.Config.Auth.Token != nil || slices.ContainsFunc(s.Config.Auth.OIDC, func(i config.OIDC) bool { return i.JWKS != "" })
 	f.mayBeEmpty.Store(s.Config.Proxy.RemoteURL == "" && len(s.Config.Mirror.Registries) == 0)
 	var snapshot []byte
 	if dir := s.Storage.Embedded; dir != "" {
@@ -94,7 +98,15 @@ func loginHabit(user string) failure.Habit  { return failure.HabitOf("login", us
 func reportHabit(user string) failure.Habit { return failure.HabitOf("report", user) }
 func writeHabit(x *exchange) failure.Habit  { return failure.HabitOf("write", x.request.URL.Path) }
 func readHabit(x *exchange) failure.Habit {
-	return failure.HabitOf("read", x.request.URL.Path, x.request.URL.RawQuery) // The query can name an upstream.
+	return failure.HabitOf("read", x.request.URL.Path, namespaceOf(x))
+}
+
+// namespaceOf returns the upstream that a request for a manifest names, or "".
+func namespaceOf(x *exchange) string {
+	if x.route != "manifest" || x.request.URL.RawQuery == "" {
+		return ""
+	}
+	return x.request.URL.Query().Get("ns")
 }
 
 func rightHabit(x *exchange) failure.Habit {
@@ -102,10 +114,20 @@ func rightHabit(x *exchange) failure.Habit {
 }
 
 // certificateHabit is the habit that clients in the network of an address present a valid
-// certificate. Single addresses would displace the other habits in a large fleet.
+// certificate.
 func certificateHabit(client string) failure.Habit {
-	network := client[:max(strings.LastIndexAny(client, ".:"), 0)]
-	return failure.HabitOf("certificate", network)
+	return failure.HabitOf("certificate", networkOf(client))
+}
+
+// networkHabit is the habit that a user logs in from the network of an address.
+func networkHabit(user, client string) failure.Habit {
+	return failure.HabitOf("network", user, networkOf(client))
+}
+
+// networkOf drops the last part of an address. Single addresses would displace the other habits in
+// a large fleet.
+func networkOf(client string) string {
+	return client[:max(strings.LastIndexAny(client, ".:"), 0)]
 }
 
 func (*refusals) begun(*exchange) {}
@@ -120,6 +142,8 @@ func (f *refusals) ended(x *exchange) {
 	switch {
 	case x.formerUser != "":
 		f.loginFailed(x.formerUser)
+	case x.claimedUser != "":
+		f.regressions.Fail(networkHabit(x.claimedUser, x.client), refusedKey, x.client)
 	case x.route == "page":
 		f.pageEnded(x)
 	case x.status < http.StatusBadRequest:
@@ -223,14 +247,19 @@ func (f *refusals) succeeded(x *exchange) {
 		client, _, _ := net.SplitHostPort(x.request.RemoteAddr)
 		f.regressions.Succeed(certificateHabit(client), x.began)
 	}
-	if f.isStranger(x) && x.route != "manifest" {
-		return // Other routes accept any name, with which strangers could displace all habits.
+	// Strangers could displace all habits with the names that other routes accept, or with
+	// namespaces that the registry ignores.
+	if f.isStranger(x) && (x.route != "manifest" || !x.mirrors && namespaceOf(x) != "") {
+		return
 	}
 	if !f.isStranger(x) {
 		f.regressions.Succeed(entryHabit, x.began)
 	}
 	if x.user != "" {
 		f.regressions.Succeed(loginHabit(x.user), x.began)
+	}
+	if x.user != "" && f.hasFixedKeys {
+		f.regressions.Succeed(networkHabit(x.user, x.client), x.began)
 	}
 	f.regressions.Succeed(rightHabit(x), x.began)
 	switch {

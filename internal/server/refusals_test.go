@@ -3,12 +3,14 @@ package server_test
 import (
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -359,4 +361,58 @@ func TestLostLoginsAreANotice(t *testing.T) {
 		as(t, "alice", "GET", image, nil)
 		return !hasNotice()
 	}, "the notice remains")
+}
+
+func TestProxyThatDropsLoginsIsAProblem(t *testing.T) {
+	t.Parallel()
+	logins := "auth: {htpasswd: {realm: r, path: " + passwords(t, "alice") + "}}\n"
+	for name, sections := range map[string]string{
+		"passwords": logins,
+		"tokens":    logins + "policy: {access: [{name: all, repositories: ['**'], pull: [alice]}]}",
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			address := porttest.Address(t)
+			var drops atomic.Bool
+			proxy := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
+				r.SetURL(&url.URL{Scheme: "http", Host: address})
+				if drops.Load() {
+					r.Out.Header.Del("Authorization")
+				}
+			}})
+			defer proxy.Close()
+			listener := fmt.Sprintf("addr: %s\nhost: %s\nprefix: /registry/", address, proxy.URL)
+			dir := t.TempDir()
+			run(t, configFile{http: listener, elliptics: "embedded: " + dir, more: sections}.load(t), afterFailures(1))
+			key, err := server.ReadStatusKey(dir)
+			require.NoError(t, err)
+			status := problemtest.Registry{URL: "http://" + address, Path: server.LocalStatusPath, User: "status", Password: key}
+			image := proxy.URL + "/registry/v2/app/manifests/1"
+			request(t, "GET", image, nil)
+			status.RequireHealthy(t)
+
+			drops.Store(true)
+			resp, _ := as(t, "alice", "GET", image, nil)
+			require.Equal(t, http.StatusUnauthorized, resp.StatusCode)
+			status.Rehearse(t, "auth-header-dropped", func(problem.Problem) { drops.Store(false) })
+		})
+	}
+}
+
+func TestStrangersCannotDisplaceHabits(t *testing.T) {
+	t.Parallel()
+	rules := fmt.Sprintf(monitoredRules, passwords(t, "alice")) + `    - {name: public, repositories: ["**"], pull: [anonymous]}`
+	dir := t.TempDir()
+	r := run(t, configFile{elliptics: "embedded: " + dir, more: rules}.load(t))
+	pushImage(t, r.url, "alice", "app", "1")
+	const variants = 100
+	for i := range variants {
+		for _, path := range []string{"/v2/?x=", "/v2/?ns=", "/v2/app/manifests/1?x=", "/v2/app/manifests/1?ns="} {
+			request(t, "GET", fmt.Sprint(r.url, path, i), nil)
+		}
+	}
+	r.end(t)()
+	habits, err := os.ReadFile(filepath.Join(dir, "habits"))
+	require.NoError(t, err)
+	require.Less(t, len(habits)/8, variants/2)
 }

@@ -58,24 +58,25 @@ type Server struct {
 	local        *http.Server // serves local commands; nil unless client certificates are required
 	stopRenewals func()       // stops the renewal of certificates; nil without http.tls.letsencrypt
 
-	endChecks  context.CancelFunc
-	requests   requests
-	requestLog observer // the access log or the terminal summary; nil if both are off
-	ready      *readiness
-	metrics    *registryMetrics
-	monitor    *monitor
-	failures   *failures
-	refusals   *refusals
-	former     *formerSettings
-	uploads    abandonedUploads
-	losses     losses
-	unlinked   unlinked
-	publicHost *publicHost
-	realm      *realm
-	startFiles []startFile
-	pages      *web.Handler
-	search     *search.Index
-	flush      func() error // sends the last traces; nil without tracing
+	endChecks     context.CancelFunc
+	requests      requests
+	requestLog    observer // the access log or the terminal summary; nil if both are off
+	ready         *readiness
+	metrics       *registryMetrics
+	monitor       *monitor
+	failures      *failures
+	refusals      *refusals
+	former        *formerSettings
+	uploads       abandonedUploads
+	losses        losses
+	unlinked      unlinked
+	publicHost    *publicHost
+	realm         *realm
+	droppedLogins *droppedLogins
+	startFiles    []startFile
+	pages         *web.Handler
+	search        *search.Index
+	flush         func() error // sends the last traces; nil without tracing
 
 	accessGuard *stall.Writer // queues the access log; nil unless that goes to a pipe or a socket
 	auditGuard  *stall.Writer // queues the audit log; nil without one
@@ -128,6 +129,7 @@ func New(ctx context.Context, s *config.Settings, log *slog.Logger) (_ *Server, 
 	}
 	server.auditGuard = parts.audit.Guard()
 	server.realm = newRealm(s, parts.url)
+	server.droppedLogins = newDroppedLogins(parts.url, s.Config.HTTP.Prefix)
 	server.refusals = newRefusals(s, parts.logins.areNeeded(s))
 	server.refusals.wasRemoved = parts.logins.lacksPassword
 	server.former = newFormerSettings(s, server.refusals.regressions)
@@ -300,7 +302,7 @@ func (s *Server) ShowPushes(out io.Writer) {
 
 // observers returns the observers that are notified of all requests.
 func (s *Server) observers() []observer {
-	list := []observer{&s.requests, s.metrics, s.failures, s.refusals, s.publicHost, &s.uploads, s.realm}
+	list := []observer{&s.requests, s.metrics, s.failures, s.refusals, s.publicHost, &s.uploads, s.realm, s.droppedLogins}
 	if s.requestLog != nil {
 		list = append(list, s.requestLog)
 	}

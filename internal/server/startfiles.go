@@ -14,6 +14,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
+var secretReplaced = problem.Define("cluster-secret-replaced", problem.Warning)
+
 // startFile is a file of keys or CAs that the registry reads only at its start.
 type startFile struct {
 	key, path string
@@ -117,6 +119,17 @@ func (s *Server) checkNamedFiles() error {
 		}
 	}
 	return nil
+}
+
+// clusterSecretProblems reports a secret file with which this machine could not rejoin its cluster.
+func (s *Server) clusterSecretProblems(context.Context) ([]problem.Problem, error) {
+	c, file := s.storage.Cluster, s.settings.Storage.Secret
+	if c == nil || isPipe(file) || !c.IsSecretReplaced() {
+		return nil, nil
+	}
+	return []problem.Problem{secretReplaced.New("The other machines would refuse this one after a restart or a reload, because "+file+" has none of the secrets that are in use.",
+		"Copy the file from a machine without this problem. If there is none, copy the file of one machine to all others, "+
+			"and then reload all of them at once, which interrupts pushes briefly.")}, nil
 }
 
 // isPipe reports whether a path leads to a pipe, a socket, or a device.

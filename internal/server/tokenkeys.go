@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/distribution/distribution/v3/registry/auth/token"
 	"github.com/go-jose/go-jose/v4"
@@ -42,20 +43,23 @@ func readTokenKeys(t *config.Token) tokenKeys {
 }
 
 // lackSignerOf reports whether a request has a bearer token that names the configured issuer, but
-// that no trusted key has signed.
-func (k tokenKeys) lackSignerOf(r *http.Request) bool {
+// that no trusted key has signed. It also returns the token's user, unless the token has expired.
+func (k tokenKeys) lackSignerOf(r *http.Request) (claimedUser string, isUnknown bool) {
 	_, raw, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	t, err := token.NewToken(raw, asymmetricAlgorithms)
 	if err != nil {
-		return false
+		return "", false
 	}
 	var claims token.ClaimSet
 	if t.JWT.UnsafeClaimsWithoutVerification(&claims) != nil || claims.Issuer != k.issuer {
-		return false
+		return "", false
+	}
+	if time.Now().Unix() < claims.Expiration {
+		claimedUser = claims.Subject
 	}
 	hasSigned := func(key crypto.PublicKey) bool { return t.JWT.Claims(key) == nil }
 	if certified, err := t.VerifySigningKey(token.VerifyOptions{Roots: k.roots}); err == nil && hasSigned(certified) {
-		return false
+		return "", false
 	}
-	return !slices.ContainsFunc(k.keys, hasSigned)
+	return claimedUser, !slices.ContainsFunc(k.keys, hasSigned)
 }

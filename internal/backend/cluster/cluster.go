@@ -312,6 +312,9 @@ func (c *Cluster) Store() *replicated.KV { return c.store }
 // Reload reads the cluster's secret file again.
 func (c *Cluster) Reload() error { return c.secrets.Reload() }
 
+// IsSecretReplaced reports whether the cluster's secret file has none of the secrets that are in use.
+func (c *Cluster) IsSecretReplaced() bool { return c.secrets.IsReplaced() }
+
 // Close transfers the leadership if this member has it, and stops the member.
 func (c *Cluster) Close() {
 	if isClosed(c.ready) {

@@ -65,9 +65,18 @@ func newCredentials(secrets []string) (*tlsCredentials, error) {
 
 // equals reports whether two credentials were derived from the same secrets.
 func (r *tlsCredentials) equals(other *tlsCredentials) bool {
-	return slices.EqualFunc(r.authorities, other.authorities, func(a, b *x509.Certificate) bool {
-		return a.PublicKey.(ed25519.PublicKey).Equal(b.PublicKey)
+	return slices.EqualFunc(r.authorities, other.authorities, hasSameKey)
+}
+
+// overlaps reports whether two credentials have a secret in common.
+func (r *tlsCredentials) overlaps(other *tlsCredentials) bool {
+	return slices.ContainsFunc(r.authorities, func(a *x509.Certificate) bool {
+		return slices.ContainsFunc(other.authorities, func(b *x509.Certificate) bool { return hasSameKey(a, b) })
 	})
+}
+
+func hasSameKey(a, b *x509.Certificate) bool {
+	return a.PublicKey.(ed25519.PublicKey).Equal(b.PublicKey)
 }
 
 // verify returns nil if one of the authorities has signed the peer's key.

@@ -89,6 +89,12 @@ func (k *Secrets) Reload() error {
 	return nil
 }
 
+// IsReplaced reports whether the file is valid, but has none of the secrets that are in use.
+func (k *Secrets) IsReplaced() bool {
+	stored, err := ReadSecrets(k.file)
+	return err == nil && !stored.creds.Load().overlaps(k.creds.Load())
+}
+
 // Len returns the number of secrets: one or two.
 func (k *Secrets) Len() int { return len(k.creds.Load().authorities) }
 

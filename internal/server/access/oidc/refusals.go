@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"context"
 	"crypto"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/coreos/go-oidc/v3/oidc"
@@ -37,8 +39,9 @@ func (i *issuer) countRefusal(cause string) {
 // as an *access.GenuineRefusal if the token's user is known.
 func (s *Source) recordRefusal(ctx context.Context, url, raw string, refusal error) error {
 	if unknown, ok := errors.AsType[*unknownKeyError](refusal); ok {
-		s.opt.UnknownKey(unknown.issuer)
-		s.issuer(unknown.issuer).countRefusal(causeKey)
+		i := s.issuer(unknown.issuer)
+		s.opt.UnknownKey(ctx, i.Name, i.claimedUser(raw))
+		i.countRefusal(causeKey)
 		return refusal
 	}
 	var user string
@@ -64,10 +67,8 @@ func (i *issuer) examineRefused(ctx context.Context, raw string) (user string) {
 	if err != nil {
 		return ""
 	}
-	var c claims
-	var expiry float64
-	isWellFormed := json.Unmarshal(payload, &c) == nil && json.Unmarshal(c["exp"], &expiry) == nil
-	if !isWellFormed || time.Unix(int64(expiry), 0).Before(i.provider.now()) {
+	c, isCurrent := i.currentClaims(payload)
+	if !isCurrent {
 		return ""
 	}
 	// A public issuer signs tokens for strangers too, but not with the required claims.
@@ -79,6 +80,28 @@ func (i *issuer) examineRefused(ctx context.Context, raw string) (user string) {
 			return "" // Such a stranger can share another claim with a user, as a fork's job does.
 		}
 	}
+	return i.userIn(c)
+}
+
+// claimedUser returns the user for Options.UnknownKey.
+func (i *issuer) claimedUser(raw string) string {
+	payload, _ := base64.RawURLEncoding.DecodeString(strings.Split(raw, ".")[1]) // issuerOf has checked the form.
+	c, isCurrent := i.currentClaims(payload)
+	if !isCurrent || i.JWKS == "" {
+		return ""
+	}
+	return i.userIn(c)
+}
+
+// currentClaims parses the payload of a token, and reports whether it is valid and has not expired.
+func (i *issuer) currentClaims(payload []byte) (c claims, isCurrent bool) {
+	var expiry float64
+	isWellFormed := json.Unmarshal(payload, &c) == nil && json.Unmarshal(c["exp"], &expiry) == nil
+	return c, isWellFormed && !time.Unix(int64(expiry), 0).Before(i.provider.now())
+}
+
+// userIn returns the user whom the claims name, or "".
+func (i *issuer) userIn(c claims) string {
 	if names := c.texts(i.userClaim()); len(names) == 1 && isName(names[0]) {
 		return i.Name + ":" + names[0]
 	}

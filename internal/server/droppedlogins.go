@@ -1,0 +1,87 @@
+package server
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+)
+
+var headerDropped = problem.Define("auth-header-dropped", problem.Warning)
+
+const (
+	// testLogin is an Authorization header without a user. Its refusal is neither audited nor
+	// throttled.
+	testLogin = "Basic dGVzdA=="
+	// maxRefusal limits how much of the response to testLogin is read, in bytes.
+	maxRefusal = 4 << 10
+)
+
+// droppedLogins is an observer that notices a proxy that drops the Authorization header. Its
+// clients look like strangers, so the registry sends a login through the proxy itself.
+type droppedLogins struct {
+	base       *url.URL       // the public URL of /v2/; nil without http.host
+	challenges *failure.Table // the challenges for repositories since a user last accessed one
+}
+
+func newDroppedLogins(public *url.URL, prefix string) *droppedLogins {
+	d := &droppedLogins{challenges: failure.NewTable(persistence)}
+	if public == nil {
+		return d
+	}
+	if strings.Trim(public.Path, "/") == "" {
+		public = public.JoinPath(prefix)
+	}
+	d.base = public.JoinPath("v2/")
+	return d
+}
+
+func (*droppedLogins) begun(*exchange) {}
+
+func (d *droppedLogins) ended(x *exchange) {
+	switch {
+	case d.base == nil || x.repository == "":
+	case x.user != "" && !d.challenges.IsEmpty():
+		d.challenges.Clear()
+	case x.status == http.StatusUnauthorized && x.request.Header.Get("Authorization") == "":
+		d.challenges.Fail(failure.Failure{})
+	}
+}
+
+func (d *droppedLogins) problems(ctx context.Context) ([]problem.Problem, error) {
+	entries := d.challenges.Entries()
+	if len(entries) == 0 || !entries[0].IsPersistent || !d.isDropped(ctx) {
+		return nil, nil
+	}
+	p := headerDropped.New("Clients cannot log in, because requests to "+d.base.Host+" arrive without their Authorization header.",
+		"Make the proxy at that address forward the header.")
+	return []problem.Problem{p.Dismissible(d.base.Host)}, nil
+}
+
+// isDropped reports whether the registry at the public URL takes testLogin for no login. The result
+// is false if that URL is unreachable, because only clients need to reach it.
+func (d *droppedLogins) isDropped(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, tokenServerTimeout)
+	defer cancel()
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, d.base.String(), nil)
+	if err != nil {
+		return false
+	}
+	request.Header.Set("Authorization", testLogin)
+	// The request has no secret, and the registry does not know which roots its clients trust.
+	transport := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}
+	response, err := transport.RoundTrip(request)
+	if err != nil {
+		return false
+	}
+	defer response.Body.Close()
+	body, _ := io.ReadAll(io.LimitReader(response.Body, maxRefusal)) // An incomplete body proves nothing.
+	return bytes.Contains(body, []byte(access.ReasonAnonymous)) || bytes.Contains(body, []byte(reasonNoExternalToken))
+}
