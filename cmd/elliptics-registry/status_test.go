@@ -297,16 +297,17 @@ func TestVanishedObjectsAreAProblem(t *testing.T) {
 	status.RequireHealthy(t)
 
 	client := fake.Client(t)
-	layer := "blobs/sha256/" + digest.FromString("the app").Encoded()
-	require.NoError(t, client.List(t.Context(), "", func(o s3.Object) error {
-		if !strings.Contains(o.Key, layer) {
-			return nil
-		}
-		return client.Delete(t.Context(), o.Key)
-	}))
-	status.Rehearse(t, "backup-needs-attention", func(p problem.Problem) {
-		require.Contains(t, p.Cause, "disappeared")
-		site.run(0, "bucket sync")
-	})
-	newBucketSite(t, fake).run(0, "restore s3://images/production --drill")
+	for _, vanished := range []string{"blobs/sha256/" + digest.FromString("the app").Encoded(), "indexes/", "snapshots/"} {
+		require.NoError(t, client.List(t.Context(), "", func(o s3.Object) error {
+			if !strings.Contains(o.Key, vanished) {
+				return nil
+			}
+			return client.Delete(t.Context(), o.Key)
+		}))
+		status.Rehearse(t, "backup-needs-attention", func(p problem.Problem) {
+			require.Contains(t, p.Cause, "disappeared")
+			site.run(0, "bucket sync")
+		})
+		newBucketSite(t, fake).run(0, "restore s3://images/production --drill")
+	}
 }

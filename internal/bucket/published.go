@@ -3,6 +3,7 @@ package bucket
 import (
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
@@ -12,11 +13,16 @@ import (
 
 // setPublished records that the registry scan with the given number has been written to a snapshot
 // on the given branch. The blobs that this scan has found can be evicted once they are uploaded.
-func (u *uploader) setPublished(branch string, scan uint64) {
+func (u *uploader) setPublished(branch string, scan uint64, snapshot layout.Name, parts []layout.Part) {
+	keys := []string{snapshot.Key()}
+	for _, part := range parts {
+		keys = append(keys, part.Key)
+	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.branch = branch
 	u.published = scan
+	u.snapshot = keys
 }
 
 func (u *uploader) Inventory(branch string) func(d digest.Digest, size int64) bool {

@@ -375,7 +375,7 @@ func (p *publisher) capture(ctx context.Context) error {
 			return err
 		}
 	}
-	p.uploads.setPublished(p.state.Value.Branch, scan)
+	p.uploads.setPublished(p.state.Value.Branch, scan, p.head, p.headParts)
 	next := pending{scan: scan, Checkpoint: state.Checkpoint{
 		Snapshot: p.head, Time: began, Request: p.serving.sync, Stop: p.serving.stop,
 		Problems: slices.Clone(problems[:min(len(problems), maxProblems)]), ProblemCount: len(problems),

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"time"
 
@@ -18,17 +19,21 @@ const (
 	// sampleSize limits the expected number of blobs in a spot check, so that their listing fits
 	// into one response.
 	sampleSize = 800
+	// sampledKeys is how many objects of the newest snapshot a spot check looks for.
+	sampledKeys = 4
 	// spotCheckTimeout limits a spot check. The backup itself reports a bucket that hangs.
 	spotCheckTimeout = 2 * time.Second
 )
 
 // SpotCheck looks for objects that something else has deleted from the bucket. The backup notices
 // them only when it next lists all objects, which can take a day. Each check covers the blobs whose
-// digests have a random prefix. A SpotCheck is not safe for concurrent use.
+// digests have a random prefix, and some objects of the newest snapshot. A SpotCheck is not safe for
+// concurrent use.
 type SpotCheck struct {
 	listed  *inventory // what the backup believes the bucket to hold
 	prefix  string     // the hexadecimal prefix of the last check
 	missing int        // the number of blobs that the last check has missed
+	lost    string     // the key of a missing object of the newest snapshot, or ""
 }
 
 // Problems reports missing objects until they have returned, or until the backup has listed the
@@ -44,10 +49,19 @@ func (c *SpotCheck) Problems(ctx context.Context, b *Backup) []problem.Problem {
 	if missing, err := b.countMissing(ctx, c.prefix, expected); err == nil {
 		c.missing = missing
 	}
-	if c.missing == 0 {
+	if lost, err := b.findLost(ctx, uploads.snapshotKeys(), c.lost); err == nil {
+		c.lost = lost
+	}
+	var detail string
+	switch {
+	case slices.Contains(uploads.snapshotKeys(), c.lost): // Objects of earlier snapshots can expire.
+		detail = "The newest snapshot cannot be restored without " + c.lost
+	case c.missing > 0:
+		detail = fmt.Sprintf("Blobs that a sample lacks: %d.", c.missing)
+	default:
 		return nil
 	}
-	return []problem.Problem{backupAttention.New(fmt.Sprintf("Objects have disappeared from %s. Blobs that a sample lacks: %d.", b.bucket, c.missing),
+	return []problem.Problem{backupAttention.New(fmt.Sprintf("Objects have disappeared from %s. %s", b.bucket, detail),
 		`Check that no lifecycle rule or script deletes objects. Then run "bucket sync", which uploads them again.`)}
 }
 
@@ -100,4 +114,29 @@ func (b *Backup) countMissing(ctx context.Context, prefix string, expected map[d
 		}
 	}
 	return missing, nil
+}
+
+// snapshotKeys returns the keys of the newest snapshot and of its parts, or nil while the backup
+// must list the bucket again.
+func (u *uploader) snapshotKeys() []string {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return slices.Clone(u.snapshot)
+}
+
+// findLost looks for a sample of the keys, which includes suspect if they contain it. It returns a
+// key that the bucket lacks, or "". It modifies keys.
+func (b *Backup) findLost(ctx context.Context, keys []string, suspect string) (string, error) {
+	rand.Shuffle(len(keys), func(i, j int) { keys[i], keys[j] = keys[j], keys[i] })
+	if slices.Contains(keys, suspect) {
+		keys[0] = suspect
+	}
+	for _, key := range keys[:min(len(keys), sampledKeys)] {
+		exists := false
+		err := b.bucket.List(ctx, key, func(s3.Object) error { exists = true; return nil })
+		if err != nil || !exists {
+			return key, err
+		}
+	}
+	return "", nil
 }

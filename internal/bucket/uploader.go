@@ -44,6 +44,7 @@ type uploader struct {
 	named     map[string]uint64
 	published uint64
 	branch    string
+	snapshot  []string // the keys of that snapshot and of its parts
 	pending   map[digest.Digest]*upload
 	bytes     int64 // the total size of the pending blobs
 	queues    [2][]*upload
@@ -113,6 +114,7 @@ func (u *uploader) use(inv *inventory) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.inventory = inv
+	u.snapshot = nil
 	u.failed = nil
 	u.named = make(map[string]uint64)
 	u.branch = ""
