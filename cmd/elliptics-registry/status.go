@@ -107,8 +107,11 @@ func localStatus(ctx context.Context, flags *settingsFlags, api *apiFlags) (stat
 		return status, err
 	}
 	status, err = requestLocalStatus(ctx, settings, api, key)
-	// A starting registry writes a new key while the request waits.
-	if next, keyErr := statusKey(settings); keyErr == nil && next != key && next != "" {
+	next, keyErr := statusKey(settings)
+	if keyErr != nil && err != nil {
+		return status, keyErr // The registry has stopped meanwhile.
+	}
+	if next != key && next != "" { // A starting registry has written its key while the request waited.
 		return requestLocalStatus(ctx, settings, api, next)
 	}
 	if dir := settings.Storage.Embedded; errors.Is(err, errNoAdmin) && key == "" && dir != "" {

@@ -42,16 +42,37 @@ type abandonedUploads struct {
 type startedUpload struct {
 	user, repository, id string
 	at                   time.Time
+	isReceiving          bool // a request is continuing the upload
+}
+
+// continuedUpload returns the ID of the upload that a request continues or cancels, or "".
+func continuedUpload(x *exchange) string {
+	if x.route != "upload" || x.isRead() {
+		return ""
+	}
+	return path.Base(x.request.URL.Path)
 }
 
 func (a *abandonedUploads) begun(x *exchange) {
-	if x.route == "upload" && !x.isRead() {
-		id := path.Base(x.request.URL.Path)
-		a.forget(func(u startedUpload) bool { return u.id == id })
+	if id := continuedUpload(x); id != "" {
+		a.setReceiving(id, true)
+	}
+}
+
+func (a *abandonedUploads) setReceiving(id string, isReceiving bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if i := slices.IndexFunc(a.started, func(u startedUpload) bool { return u.id == id }); i >= 0 {
+		a.started[i].isReceiving = isReceiving
 	}
 }
 
 func (a *abandonedUploads) ended(x *exchange) {
+	if id := continuedUpload(x); id != "" && x.status == http.StatusNotFound {
+		a.setReceiving(id, false) // The upload was started here, so a proxy has probably changed its URL.
+	} else if id != "" {
+		a.forget(func(u startedUpload) bool { return u.id == id })
+	}
 	// Small layers can pass a proxy that refuses large ones, so a blob proves less than a manifest.
 	isProof := x.route == "manifest" || x.route == "upload" && a.hasPeers
 	if isProof && x.status == http.StatusCreated {
@@ -80,7 +101,7 @@ func (a *abandonedUploads) recent() ([]startedUpload, failure.Limits) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.started = slices.DeleteFunc(a.started, func(u startedUpload) bool { return time.Since(u.at) >= a.limits.Quiet })
-	return slices.Clone(a.started), a.limits
+	return slices.DeleteFunc(slices.Clone(a.started), func(u startedUpload) bool { return u.isReceiving }), a.limits
 }
 
 // failingUsers returns the users who have abandoned uploads again and again for at least span.
@@ -129,7 +150,7 @@ func (s *Server) abandonedUploadProblems(ctx context.Context) ([]problem.Problem
 		return nil, nil
 	}
 	p := uploadsAbandoned.New("These clients keep starting uploads whose data never arrives, and push no image: "+problem.Examples(users),
-		"Read a client's error. A proxy in front of the registry must pass PATCH and PUT requests of any size and duration; "+
+		"Read a client's error. A proxy in front of the registry must pass PATCH and PUT requests of any size and duration, with their queries; "+
 			"in nginx, set client_max_body_size to 0, and turn proxy_request_buffering off. This ends with the client's next pushed image, or five minutes after its last attempt.")
 	return []problem.Problem{p.Dismissible(fmt.Sprint(users))}, nil
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
 
@@ -23,7 +24,7 @@ func (s *Server) agreedSettings(ctx context.Context) map[string]cluster.Setting 
 		"storage.delete":                    {Value: fmt.Sprint(c.Storage.Delete.Enabled)},
 		"storage.maintenance.readonly":      {Value: fmt.Sprint(options.ReadOnly(c))},
 		"storage.maintenance.uploadpurging": {Value: fmt.Sprint(c.Storage.Maintenance.UploadPurging.Enabled, c.Storage.Maintenance.UploadPurging.Age)},
-		"notifications.endpoints":           {Value: fmt.Sprint(len(c.Notifications.Endpoints))},
+		"notifications.endpoints":           {Value: describeWebhooks(c.Notifications.Endpoints)},
 		"log.audit":                         {Value: fmt.Sprint(c.Log.Audit != "")},
 	}
 	if options.ReadOnly(c) {
@@ -34,6 +35,16 @@ func (s *Server) agreedSettings(ctx context.Context) map[string]cluster.Setting 
 		settings["http.secret"] = cluster.Setting{Value: hash, IsRequired: true}
 	}
 	return settings
+}
+
+// describeWebhooks returns a hash of the events that the endpoints get. It omits their URLs and
+// headers, which can hold secrets.
+func describeWebhooks(endpoints []config.Endpoint) string {
+	hash := sha256.New()
+	for _, e := range endpoints {
+		fmt.Fprintln(hash, e.Disabled, e.Format, e.Repositories, e.Ignore, e.IgnoredMediaTypes)
+	}
+	return hex.EncodeToString(hash.Sum(nil))
 }
 
 // hashSecret returns a hash that is keyed with the registry's random secret, so that it is useless

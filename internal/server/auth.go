@@ -208,6 +208,7 @@ func newExternalTokens(c *config.Config, unknown access.UnknownKeys, log *slog.L
 			}
 			refusal := &api.Refusal{Status: http.StatusUnauthorized, Header: http.Header(h), Message: reasonNoExternalToken}
 			if known || challenge.Error() == token.ErrInsufficientScope.Error() {
+				recordLackOfScope(r)
 				return "", refusal
 			}
 			if claimedUser, isUnknown := trusted.lackSignerOf(r); isUnknown {
@@ -315,5 +316,15 @@ func (header) WriteHeader(int)             {}
 func recordClaimedUser(ctx context.Context, user string) {
 	if x, ok := ctx.Value(exchangeKey{}).(*exchange); ok {
 		x.claimedUser = user
+	}
+}
+
+// recordLackOfScope sets exchange.lacksScope and exchange.user. The request's token must have been
+// verified.
+func recordLackOfScope(r *http.Request) {
+	_, claims, ok := parseBearer(r)
+	if x := exchangeOf(r); ok && x != nil {
+		x.user = claims.Subject
+		x.lacksScope = true
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"net/url"
+	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
@@ -12,6 +13,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
+
+var noCipherSuite = problem.Define("certificate-no-cipher-suite", problem.Warning)
 
 func (s *Server) certificateProblems(ctx context.Context) ([]problem.Problem, error) {
 	switch {
@@ -77,4 +80,27 @@ func (s *Server) certificateNameProblems(context.Context) ([]problem.Problem, er
 		return s.tls.files.RenamedProblems(), nil
 	}
 	return s.tls.files.NameProblems(public.Hostname(), len(s.config.HTTP.TrustedProxies) > 0)
+}
+
+// cipherSuiteProblems reports a certificate that none of the configured suites of TLS 1.2 can use.
+func (s *Server) cipherSuiteProblems(context.Context) ([]problem.Problem, error) {
+	if s.tls == nil || s.tls.files == nil || s.tls.config.MinVersion >= tls.VersionTLS13 {
+		return nil, nil
+	}
+	certificate, err := s.tls.files.GetCertificate(nil)
+	if err != nil {
+		return nil, err
+	}
+	algorithm := "ECDSA" // These suites use Ed25519 keys too.
+	if certificate.Leaf.PublicKeyAlgorithm == x509.RSA {
+		algorithm = "RSA"
+	}
+	suites := strings.Join(s.config.HTTP.TLS.CipherSuites, " ")
+	hasTLS12 := strings.Contains(suites, "_WITH_") // The names in TLS 1.3 lack this word.
+	if !hasTLS12 || strings.Contains(suites, "_"+algorithm+"_") {
+		return nil, nil
+	}
+	p := noCipherSuite.New("Clients without TLS 1.3 cannot connect, because the certificate needs a suite for "+algorithm+", and http.tls.ciphersuites has none.",
+		"Add such a suite and restart the registry, or install a certificate with the other kind of key.")
+	return []problem.Problem{p.Dismissible(algorithm)}, nil
 }

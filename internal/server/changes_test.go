@@ -216,4 +216,11 @@ func TestUploadsWhoseDataNeverArrivesAreAProblem(t *testing.T) {
 
 	startUploads(func(string) {})
 	r.status().Rehearse(t, "uploads-abandoned", func(problem.Problem) { pushImage(t, r.url, "", "app", "1") })
+
+	startUploads(func(location string) {
+		withoutQuery, _, _ := strings.Cut(location, "?")
+		resp, _ := request(t, "PATCH", withoutQuery, []byte("data"))
+		require.Equal(t, http.StatusNotFound, resp.StatusCode)
+	})
+	r.status().Await(t, "uploads-abandoned")
 }

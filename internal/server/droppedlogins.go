@@ -4,9 +4,12 @@ import (
 	"bytes"
 	"context"
 	"crypto/tls"
+	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
@@ -28,7 +31,7 @@ const (
 // clients look like strangers, so the registry sends a login through the proxy itself.
 type droppedLogins struct {
 	base       *url.URL       // the public URL of /v2/; nil without http.host
-	challenges *failure.Table // the challenges for repositories since a user last accessed one
+	challenges *failure.Table // the challenges for repositories since the last login, by wayOf
 }
 
 func newDroppedLogins(public *url.URL, prefix string) *droppedLogins {
@@ -49,15 +52,22 @@ func (d *droppedLogins) ended(x *exchange) {
 	switch {
 	case d.base == nil || x.repository == "":
 	case x.user != "" && !d.challenges.IsEmpty():
-		d.challenges.Clear()
+		d.challenges.Succeed(wayOf(x), 0)
 	case x.status == http.StatusUnauthorized && x.request.Header.Get("Authorization") == "":
-		d.challenges.Fail(failure.Failure{})
+		d.challenges.Fail(failure.Failure{Key: failure.Key{Class: wayOf(x)}})
 	}
 }
 
+// wayOf tells the requests that a proxy forwards from those of clients that bypass it. The result
+// is never shown.
+func wayOf(x *exchange) string {
+	peer, _, _ := net.SplitHostPort(x.request.RemoteAddr)
+	return fmt.Sprint(failure.HabitOf(peer, x.request.Host))
+}
+
 func (d *droppedLogins) problems(ctx context.Context) ([]problem.Problem, error) {
-	entries := d.challenges.Entries()
-	if len(entries) == 0 || !entries[0].IsPersistent || !d.isDropped(ctx) {
+	isSuspect := slices.ContainsFunc(d.challenges.Entries(), func(e failure.Entry) bool { return e.IsPersistent })
+	if !isSuspect || !d.isDropped(ctx) {
 		return nil, nil
 	}
 	p := headerDropped.New("Clients cannot log in, because requests to "+d.base.Host+" arrive without their Authorization header.",

@@ -38,8 +38,11 @@ func (s *Server) SetDefaultAccessLog(log *slog.Logger) {
 // WithoutGracePeriods makes a registry report its problems at once. It must be called before Run.
 // Requests to a followed registry or a bucket always take a while, so their periods remain.
 func WithoutGracePeriods(s *Server) {
-	s.monitor.grace = gracePeriods{source: defaultGrace.source, backup: defaultGrace.backup}
+	s.monitor.grace = gracePeriods{source: defaultGrace.source, backup: defaultGrace.backup, webhook: defaultGrace.webhook}
 }
+
+// WithoutWebhookLag makes a registry report every event that waits.
+func WithoutWebhookLag(s *Server) { s.monitor.grace.webhook = 0 }
 
 // WithoutPatience makes a registry suspect a followed registry or a bucket after two seconds.
 func WithoutPatience(s *Server) {

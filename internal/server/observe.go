@@ -28,6 +28,8 @@ type exchange struct {
 	// claimedUser is the user in a current token that no configured key has signed, or "". Anybody
 	// can forge such a token.
 	claimedUser string
+	// lacksScope is true if a valid token of the server in auth.token does not permit the request.
+	lacksScope bool
 	// pullRule is the name of the pull rule that has refused the request, or "".
 	pullRule string
 	// awaitsVerdict is true if a pull rule has asked the client to retry, as before the first scan.

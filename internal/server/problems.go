@@ -31,6 +31,7 @@ func (s *Server) problemSources() []problem.Source {
 		{Name: "the sources of followers", Check: s.stalledSourceProblems},
 		{Name: "the bucket", Check: s.stalledBucketProblems, Shared: true, Interval: time.Minute},
 		{Name: "the objects in the bucket", Check: s.newBucketSpotCheck(), Interval: 5 * time.Minute},
+		{Name: "the webhooks", Check: s.webhookProblems},
 		{Name: "the blocked pulls", Check: s.blockedPullProblems, Interval: 30 * time.Second},
 		{Name: "the settings", Check: s.configNotices},
 		{Name: "the former settings", Check: s.former.problems},
@@ -49,6 +50,7 @@ func (s *Server) problemSources() []problem.Source {
 		{Name: "the audit log", Check: s.auditProblems},
 		{Name: "the former backup", Check: s.droppedBackupProblems, Shared: true, Interval: checksInterval},
 		{Name: "the certificate's name", Check: s.certificateNameProblems},
+		{Name: "the cipher suites", Check: s.cipherSuiteProblems},
 		{Name: "the background tasks", Check: s.taskProblems},
 		{Name: "lost content", Check: s.lostContentProblems, Shared: true, Interval: 5 * time.Second},
 		{Name: "the cluster", Check: s.clusterProblems, Shared: true, Interval: 5 * time.Second},
@@ -91,11 +93,12 @@ type gracePeriods struct {
 	source   time.Duration // for a request to a followed registry that does not finish
 	backup   time.Duration // for a backup that lags, before its bucket is tested
 	verdict  time.Duration // for a pull that a pull rule blocks, probably by mistake
+	webhook  time.Duration // for an event that waits for a slow receiver
 }
 
 var defaultGrace = gracePeriods{
 	startup: time.Minute, task: taskGrace, scan: time.Hour, issuer: time.Minute, edit: time.Minute,
-	upstream: time.Minute, source: time.Minute, backup: 75 * time.Second, verdict: 90 * time.Second,
+	upstream: time.Minute, source: time.Minute, backup: 75 * time.Second, verdict: 90 * time.Second, webhook: time.Minute,
 }
 
 // monitor computes the status of the registry.

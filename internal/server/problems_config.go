@@ -13,6 +13,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
@@ -108,9 +109,15 @@ const restartAdvice = `If the changes are intended, test them with "check-config
 // configNotices reports the settings that are doubtful, but may be deliberate.
 func (s *Server) configNotices(context.Context) (list []problem.Problem, _ error) {
 	loaded := s.loaded.Load()
+	// A tolerated mistake can be harmless, so it must not change the exit status after an upgrade.
 	if warnings := slices.Concat(loaded.Tolerated, loaded.Warnings); len(warnings) > 0 {
 		list = append(list, configWarning.New("The configuration has warnings: "+problem.Examples(warnings),
 			`Correct what "check-config" lists, and reload the registry.`))
+	}
+	scanners := clientsOf(loaded.Policy.Access, func(r *policy.AccessRule) []string { return r.Scan })
+	if len(loaded.Policy.Pull) > 0 && slices.Contains(scanners, "users") {
+		list = append(list, configWarning.New("An access rule grants scan to all users, which exempts them from the pull rules.",
+			"Grant scan only to the scanner, and reload the registry."))
 	}
 	if len(loaded.RuleOverrides) > 0 {
 		list = append(list, configWarning.New("These environment variables replace rules of the configuration file: "+problem.Examples(loaded.RuleOverrides),

@@ -92,6 +92,14 @@ func TestDoubtfulConfigurationIsANotice(t *testing.T) {
 	})
 }
 
+func TestRuleThatExemptsAllUsersIsANotice(t *testing.T) {
+	t.Parallel()
+	more := fmt.Sprintf(monitoredRules, passwords(t, "alice")) + `    - {name: scans, repositories: ["**"], scan: [users]}
+  pull: [{name: safe, repositories: ["**"], severity: high, grace: 14d, mode: enforce}]`
+	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: more}.load(t))
+	awaitNotice(t, r.statusForRobot(t), "config-warning", "exempts")
+}
+
 func TestDroppedBackupIsAProblem(t *testing.T) {
 	t.Parallel()
 	section := bucketSection(s3test.NewServer(t))

@@ -123,6 +123,28 @@ func TestStatusAgreesWithTLSClients(t *testing.T) {
 	status.Rehearse(t, "certificate-untrusted", func(problem.Problem) { require.NoError(t, serve(good...)) })
 }
 
+func TestCertificateWithoutACipherSuiteIsAProblem(t *testing.T) {
+	t.Parallel()
+	_, certificate, key := newCertificate(t, t.TempDir(), siteName)
+	const section = "addr: %s\ntls: {certificate: %q, key: %q, ciphersuites: [TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256]}"
+	file := configFile{http: fmt.Sprintf(section, porttest.Address(t), certificate, key), elliptics: "embedded: " + t.TempDir()}.write(t)
+	r := runFile(t, file)
+	connect := func() error {
+		conn, err := tls.Dial("tcp", r.Addr().String(), &tls.Config{InsecureSkipVerify: true, MaxVersion: tls.VersionTLS12})
+		if err == nil {
+			_ = conn.Close()
+		}
+		return err
+	}
+	require.Error(t, connect())
+	statusOverTLS(r).Rehearse(t, "certificate-no-cipher-suite", func(problem.Problem) {
+		r.end(t)()
+		editFile(t, file, "_RSA_", "_ECDSA_")
+		r = runFile(t, file)
+	})
+	require.NoError(t, connect())
+}
+
 func TestWrongPublicHostIsAProblem(t *testing.T) {
 	t.Parallel()
 	address := porttest.Address(t)

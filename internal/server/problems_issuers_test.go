@@ -193,3 +193,24 @@ func TestUnknownKeyForAKnownUserIsAProblem(t *testing.T) {
 		})
 	}
 }
+
+func TestPermissionThatTheTokenServerWithdrawsIsAProblem(t *testing.T) {
+	t.Parallel()
+	key, cert, _ := newCertificate(t, t.TempDir(), "signer")
+	more := fmt.Sprintf("auth: {token: {realm: 'http://127.0.0.1:1/token', service: s, issuer: i, rootcertbundle: %q}}", cert)
+	dir := t.TempDir()
+	r := run(t, configFile{elliptics: "embedded: " + dir, more: more}.load(t), afterFailures(1))
+	status := localStatus(t, r.url, dir)
+	push := func(user string, want int, actions ...string) {
+		t.Helper()
+		claims := oidctest.Claims{"iss": "i", "aud": "s", "sub": user, "exp": time.Now().Add(time.Hour).Unix()}
+		claims["access"] = []any{map[string]any{"type": "repository", "name": "app", "actions": actions}}
+		resp, b := request(t, "POST", r.url+"/v2/app/blobs/uploads/", nil, "Authorization", "Bearer "+oidctest.Sign(t, key, "", "ES256", claims))
+		require.Equal(t, want, resp.StatusCode, "%s", b)
+	}
+	push("alice", http.StatusAccepted, "pull", "push")
+	push("bob", http.StatusUnauthorized, "pull")
+	status.RequireHealthy(t)
+	push("alice", http.StatusUnauthorized, "pull")
+	status.Rehearse(t, "requests-refused", func(problem.Problem) { push("alice", http.StatusAccepted, "pull", "push") })
+}

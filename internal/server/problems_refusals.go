@@ -23,7 +23,7 @@ const (
 	refusedByRule      = "Since the rules were changed, requests that used to work are always refused"
 	refusedReport      = "Reports of running images keep being refused, so new images are not protected"
 	refusedCertificate = "TLS handshakes keep failing, and none succeeds, in a network whose clients used to present valid certificates"
-	refusedKey         = "Users who used to log in from the same network now present tokens that no configured key has signed"
+	refusedKey         = "Tokens that no configured key has signed keep arriving for users who used to log in from the networks of these addresses"
 	// Strangers can cause these two, so they are only notices.
 	refusedEntry     = "No logged-in client gets in any more, while others are refused"
 	refusedHandshake = "No client gets in any more, while TLS handshakes keep failing"
@@ -31,7 +31,8 @@ const (
 
 var refusalRemedies = map[string]string{
 	refusedLogin: "The access log has the reason. Give each client that should keep its access a new password or token, or correct auth.oidc. Stop the other clients.",
-	refusedRight: `The response and the access log have the reason, and "check-access" explains a 403. A 405 means that the registry is read-only, or that deletion is off. ` +
+	refusedRight: `The response and the access log have the reason, and "check-access" explains a 403. A 401 means that the server in auth.token withholds a permission. ` +
+		`A 405 means that the registry is read-only, or that deletion is off. ` +
 		"If the clients should keep their access, correct the configuration. Otherwise, stop them.",
 	refusedPath: `The access log names the images. If retention has deleted them, correct its rules, and run "undelete". ` +
 		"Otherwise, compare the storage, mirror, and http.prefix settings with those before the restart.",
@@ -41,7 +42,7 @@ var refusalRemedies = map[string]string{
 	refusedReport: `The reporter's output has the reason. If an environment has a new reporter, remove the former list with "running rm".`,
 	refusedCertificate: "Check that their certificates have not expired, that http.tls.clientcas has their CA, and that they trust the registry's certificate. " +
 		"A change of http.tls.clientcas needs a restart. The log has the errors at the level debug.",
-	refusedKey: "If the signer of these tokens has a new key, get it from the signer, add it to the keys in auth.oidc or auth.token, and restart the registry. " +
+	refusedKey: "If the signer of these tokens has a new key, get it from the signer, and add it to the keys in auth.oidc or auth.token. The latter needs a restart. " +
 		"Otherwise, the tokens are forged.",
 	refusedEntry:     "If these clients have a login, check that any proxy forwards the Authorization header. The access log has the reason.",
 	refusedHandshake: "If these are your clients, check that http.tls.clientcas has their CA, and that they trust the registry's certificate. The log has the errors at the level debug.",

@@ -42,3 +42,10 @@ func (s *Server) stalledBucketProblems(ctx context.Context) ([]problem.Problem, 
 	}
 	return s.host.backup.StallProblems(ctx, s.monitor.grace.backup), nil
 }
+
+func (s *Server) webhookProblems(context.Context) ([]problem.Problem, error) {
+	if s.host.notifier == nil {
+		return nil, nil
+	}
+	return s.host.notifier.Problems(s.monitor.grace.webhook), nil
+}

@@ -144,6 +144,8 @@ func (f *refusals) ended(x *exchange) {
 		f.loginFailed(x.formerUser)
 	case x.claimedUser != "":
 		f.regressions.Fail(networkHabit(x.claimedUser, x.client), refusedKey, x.client)
+	case x.lacksScope:
+		f.rightRefused(x)
 	case x.route == "page":
 		f.pageEnded(x)
 	case x.status < http.StatusBadRequest:

@@ -29,6 +29,14 @@ import (
 // endByTime lets the failures of a registry end at once, as if their quiet period had passed.
 func (r *running) endByTime() { server.WithFailureLimits(failure.Limits{})(r.Server) }
 
+// localStatus returns the status as commands on the machine with the data directory dir see it.
+func localStatus(t *testing.T, url, dir string) problemtest.Registry {
+	t.Helper()
+	key, err := server.ReadStatusKey(dir)
+	require.NoError(t, err)
+	return problemtest.Registry{URL: url, Path: server.LocalStatusPath, User: "status", Password: key}
+}
+
 func TestRefusalOfWhatWorkedIsAProblem(t *testing.T) {
 	t.Parallel()
 	users := passwords(t, "alice", "bob")
@@ -384,9 +392,7 @@ func TestProxyThatDropsLoginsIsAProblem(t *testing.T) {
 			listener := fmt.Sprintf("addr: %s\nhost: %s\nprefix: /registry/", address, proxy.URL)
 			dir := t.TempDir()
 			run(t, configFile{http: listener, elliptics: "embedded: " + dir, more: sections}.load(t), afterFailures(1))
-			key, err := server.ReadStatusKey(dir)
-			require.NoError(t, err)
-			status := problemtest.Registry{URL: "http://" + address, Path: server.LocalStatusPath, User: "status", Password: key}
+			status := localStatus(t, "http://"+address, dir)
 			image := proxy.URL + "/registry/v2/app/manifests/1"
 			request(t, "GET", image, nil)
 			status.RequireHealthy(t)
@@ -394,6 +400,8 @@ func TestProxyThatDropsLoginsIsAProblem(t *testing.T) {
 			drops.Store(true)
 			resp, _ := as(t, "alice", "GET", image, nil)
 			require.Equal(t, http.StatusUnauthorized, resp.StatusCode)
+			resp, _ = as(t, "alice", "GET", "http://localhost:"+strings.Split(address, ":")[1]+"/registry/v2/app/manifests/1", nil)
+			require.Equal(t, http.StatusNotFound, resp.StatusCode, "a client that bypasses the proxy")
 			status.Rehearse(t, "auth-header-dropped", func(problem.Problem) { drops.Store(false) })
 		})
 	}
@@ -415,4 +423,15 @@ func TestStrangersCannotDisplaceHabits(t *testing.T) {
 	habits, err := os.ReadFile(filepath.Join(dir, "habits"))
 	require.NoError(t, err)
 	require.Less(t, len(habits)/8, variants/2)
+}
+
+func TestSlowWebhookIsAProblem(t *testing.T) {
+	t.Parallel()
+	receiver := newFlakyServer(t, respondWith(http.StatusOK))
+	resume := receiver.hang()
+	more := fmt.Sprintf("notifications: {endpoints: [{name: deploy, url: %q, timeout: 1h}]}", receiver.url)
+	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: more}.load(t), server.WithoutWebhookLag)
+	r.status().RequireHealthy(t)
+	pushImage(t, r.url, "", "app", "1")
+	r.status().Rehearse(t, "webhook-lagging", func(problem.Problem) { resume() })
 }

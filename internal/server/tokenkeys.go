@@ -45,13 +45,8 @@ func readTokenKeys(t *config.Token) tokenKeys {
 // lackSignerOf reports whether a request has a bearer token that names the configured issuer, but
 // that no trusted key has signed. It also returns the token's user, unless the token has expired.
 func (k tokenKeys) lackSignerOf(r *http.Request) (claimedUser string, isUnknown bool) {
-	_, raw, _ := strings.Cut(r.Header.Get("Authorization"), " ")
-	t, err := token.NewToken(raw, asymmetricAlgorithms)
-	if err != nil {
-		return "", false
-	}
-	var claims token.ClaimSet
-	if t.JWT.UnsafeClaimsWithoutVerification(&claims) != nil || claims.Issuer != k.issuer {
+	t, claims, ok := parseBearer(r)
+	if !ok || claims.Issuer != k.issuer {
 		return "", false
 	}
 	if time.Now().Unix() < claims.Expiration {
@@ -62,4 +57,14 @@ func (k tokenKeys) lackSignerOf(r *http.Request) (claimedUser string, isUnknown 
 		return "", false
 	}
 	return claimedUser, !slices.ContainsFunc(k.keys, hasSigned)
+}
+
+// parseBearer parses the bearer token of a request without verifying it.
+func parseBearer(r *http.Request) (t *token.Token, claims token.ClaimSet, ok bool) {
+	_, raw, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	t, err := token.NewToken(raw, asymmetricAlgorithms)
+	if err == nil {
+		err = t.JWT.UnsafeClaimsWithoutVerification(&claims)
+	}
+	return t, claims, err == nil
 }

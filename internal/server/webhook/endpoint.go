@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/httperr"
@@ -45,8 +46,10 @@ type endpoint struct {
 	task   *task.Task
 	onLoss func() // called for each lost event
 
+	isFailing atomic.Bool // the last attempt to send an event has failed
+
 	mu      sync.Mutex
-	waiting [][]byte // the queue of encoded events, oldest first
+	waiting []queuedEvent // oldest first
 	bytes   int
 	lost    int       // the number of events lost since the last log message
 	logged  time.Time // when lost events were last logged
@@ -56,6 +59,11 @@ type endpoint struct {
 	abort context.CancelFunc
 	last  chan struct{} // closed by the method stop, when no more events will be queued
 	done  chan struct{}
+}
+
+type queuedEvent struct {
+	body  []byte
+	since time.Time
 }
 
 func newEndpoint(c config.Endpoint, tasks *task.Runner, log *slog.Logger, onLoss func()) *endpoint {
@@ -108,7 +116,8 @@ func (e *endpoint) queue(event *event) {
 		}
 		return
 	}
-	e.waiting, e.bytes = append(e.waiting, body), e.bytes+len(body)
+	e.waiting = append(e.waiting, queuedEvent{body, time.Now()})
+	e.bytes += len(body)
 	select {
 	case e.wake <- struct{}{}:
 	default:
@@ -122,15 +131,15 @@ func (e *endpoint) next() []byte {
 	if len(e.waiting) == 0 {
 		return nil
 	}
-	return e.waiting[0]
+	return e.waiting[0].body
 }
 
 // removeOldest removes the oldest event from the queue. The queue must not be empty.
 func (e *endpoint) removeOldest() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.bytes -= len(e.waiting[0])
-	e.waiting[0] = nil // releases the memory
+	e.bytes -= len(e.waiting[0].body)
+	e.waiting[0] = queuedEvent{} // releases the memory
 	e.waiting = e.waiting[1:]
 }
 
@@ -173,6 +182,7 @@ func (e *endpoint) deliver(body []byte) (finished bool) {
 	for failures := 1; ; failures++ {
 		err := e.send(body)
 		e.task.Report(e.ctx, err)
+		e.isFailing.Store(err != nil)
 		if err == nil {
 			return true
 		}
@@ -272,8 +282,8 @@ func (e *endpoint) end() {
 	}
 	e.abort()
 	<-e.done
-	for _, body := range e.waiting {
-		e.log.Warn("unsent event", "event", string(body))
+	for _, unsent := range e.waiting {
+		e.log.Warn("unsent event", "event", string(unsent.body))
 	}
 	if n := len(e.waiting); n > 0 {
 		e.log.Warn("events were not sent before the shutdown", "events", n, "error", errors.New("the endpoint does not accept events"))
