@@ -35,7 +35,7 @@ type abandonedUploads struct {
 	mu     sync.Mutex
 	limits failure.Limits // only Span and Quiet apply
 	// started lists the uploads that were not continued here, from oldest to newest. It omits those
-	// of users who have pushed a manifest since.
+	// whose user has since pushed a manifest to their repository.
 	started []startedUpload
 }
 
@@ -43,6 +43,7 @@ type startedUpload struct {
 	user, repository, id string
 	at                   time.Time
 	isReceiving          bool // a request is continuing the upload
+	hasPushedElsewhere   bool // the user has since pushed a manifest to another repository
 }
 
 // continuedUpload returns the ID of the upload that a request continues or cancels, or "".
@@ -76,7 +77,7 @@ func (a *abandonedUploads) ended(x *exchange) {
 	// Small layers can pass a proxy that refuses large ones, so a blob proves less than a manifest.
 	isProof := x.route == "manifest" || x.route == "upload" && a.hasPeers
 	if isProof && x.status == http.StatusCreated {
-		a.forget(func(u startedUpload) bool { return u.user == x.user })
+		a.pushed(x.user, x.repository)
 	}
 	if x.upload == "" || x.status != http.StatusAccepted {
 		return
@@ -88,6 +89,17 @@ func (a *abandonedUploads) ended(x *exchange) {
 		a.started = slices.Delete(a.started, middle, middle+1)
 	}
 	a.started = append(a.started, startedUpload{user: x.user, repository: x.repository, id: x.upload, at: x.began})
+}
+
+func (a *abandonedUploads) pushed(user, repository string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.started = slices.DeleteFunc(a.started, func(u startedUpload) bool { return u.user == user && u.repository == repository })
+	for i := range a.started {
+		if a.started[i].user == user {
+			a.started[i].hasPushedElsewhere = true
+		}
+	}
 }
 
 func (a *abandonedUploads) forget(matches func(startedUpload) bool) {
@@ -104,23 +116,31 @@ func (a *abandonedUploads) recent() ([]startedUpload, failure.Limits) {
 	return slices.DeleteFunc(slices.Clone(a.started), func(u startedUpload) bool { return u.isReceiving }), a.limits
 }
 
-// failingUsers returns the users who have abandoned uploads again and again for at least span.
+// failingUsers returns the users who have abandoned uploads again and again for at least span,
+// either in one repository, or without pushing any image.
 func failingUsers(uploads []startedUpload, span time.Duration) (users []string) {
-	attempts := make(map[string][]time.Time)
-	for _, u := range uploads {
+	type scope struct{ user, repository string } // "" stands for all repositories.
+	attempts := make(map[scope][]time.Time)
+	count := func(s scope, at time.Time) {
 		// A client starts the uploads of one image together, which is only one attempt.
-		times := attempts[u.user]
-		if len(times) == 0 || u.at.Sub(times[len(times)-1]) >= span/(2*failedAttempts) {
-			attempts[u.user] = append(times, u.at)
+		times := attempts[s]
+		if len(times) == 0 || at.Sub(times[len(times)-1]) >= span/(2*failedAttempts) {
+			attempts[s] = append(times, at)
 		}
 	}
-	for user, times := range attempts {
+	for _, u := range uploads {
+		count(scope{u.user, u.repository}, u.at)
+		if !u.hasPushedElsewhere {
+			count(scope{user: u.user}, u.at)
+		}
+	}
+	for s, times := range attempts {
 		if len(times) >= failedAttempts && times[len(times)-1].Sub(times[0]) >= span {
-			users = append(users, cmp.Or(user, "anonymous"))
+			users = append(users, cmp.Or(s.user, "anonymous"))
 		}
 	}
 	slices.Sort(users)
-	return users
+	return slices.Compact(users)
 }
 
 func (s *Server) abandonedUploadProblems(ctx context.Context) ([]problem.Problem, error) {
@@ -149,8 +169,8 @@ func (s *Server) abandonedUploadProblems(ctx context.Context) ([]problem.Problem
 	if len(users) == 0 {
 		return nil, nil
 	}
-	p := uploadsAbandoned.New("These clients keep starting uploads whose data never arrives, and push no image: "+problem.Examples(users),
+	p := uploadsAbandoned.New("These clients keep starting uploads whose data never arrives: "+problem.Examples(users),
 		"Read a client's error. A proxy in front of the registry must pass PATCH and PUT requests of any size and duration, with their queries; "+
-			"in nginx, set client_max_body_size to 0, and turn proxy_request_buffering off. This ends with the client's next pushed image, or five minutes after its last attempt.")
+			"in nginx, set client_max_body_size to 0, and turn proxy_request_buffering off. This ends with a successful push to the same repository, or five minutes after its last attempt.")
 	return []problem.Problem{p.Dismissible(fmt.Sprint(users))}, nil
 }

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -23,8 +24,21 @@ func TestOnlyRepeatedAttemptsCountAsFailingUploads(t *testing.T) {
 	} {
 		var uploads []startedUpload
 		for _, s := range c.seconds {
-			uploads = append(uploads, startedUpload{user: "ci", at: time.Unix(int64(s), 0)})
+			uploads = append(uploads, startedUpload{user: "ci", repository: "app", at: time.Unix(int64(s), 0)})
 		}
 		require.Equal(t, c.want, failingUsers(uploads, time.Minute), name)
 	}
+}
+
+func TestUploadsOfAUserWhoPushesCountByRepository(t *testing.T) {
+	t.Parallel()
+	var scattered, together []startedUpload
+	for i := range int64(failedAttempts) {
+		u := startedUpload{user: "ci", repository: "app", at: time.Unix(20*i, 0), hasPushedElsewhere: true}
+		together = append(together, u)
+		u.repository = fmt.Sprint(i)
+		scattered = append(scattered, u)
+	}
+	require.Empty(t, failingUsers(scattered, time.Minute))
+	require.Equal(t, []string{"ci"}, failingUsers(together, time.Minute))
 }

@@ -215,6 +215,7 @@ func TestUploadsWhoseDataNeverArrivesAreAProblem(t *testing.T) {
 	r.status().RequireHealthy(t)
 
 	startUploads(func(string) {})
+	pushImage(t, r.url, "", "small", "1")
 	r.status().Rehearse(t, "uploads-abandoned", func(problem.Problem) { pushImage(t, r.url, "", "app", "1") })
 
 	startUploads(func(location string) {

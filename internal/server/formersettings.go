@@ -10,6 +10,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 )
 
 var sectionDropped = problem.Define("config-section-dropped", problem.Warning)
@@ -35,19 +36,22 @@ func newRuleHabit(name string) failure.Habit { return failure.HabitOf("new rule"
 // isNewRule reports whether a rule was added or changed within the last week.
 func (f *formerSettings) isNewRule(name string) bool { return f.habits.HasWorked(newRuleHabit(name)) }
 
-func newFormerSettings(s *config.Settings, habits *failure.Regressions) *formerSettings {
+func newFormerSettings(s *config.Settings, trust *signature.TrustStore, habits *failure.Regressions) *formerSettings {
 	f := &formerSettings{habits: habits}
 	f.lostLogins = s.Config.Auth.Type() == "" && s.Policy.Access == nil && habits.HasWorked(sectionHabit("auth"))
-	f.load(s.Config, s)
+	f.load(s.Config, s, trust)
 	return f
 }
 
-// load records the configuration of the start, with the policy of the last loaded settings.
-func (f *formerSettings) load(c *config.Config, loaded *config.Settings) {
+// load records the configuration of the start, with the policy and the keys that were last loaded.
+func (f *formerSettings) load(c *config.Config, loaded *config.Settings, trust *signature.TrustStore) {
 	p := loaded.Config.Policy
 	byName := map[string]any{validationRule: c.Validation}
 	for _, r := range p.Pull {
 		byName[r.Name] = []any{byName[r.Name], r}
+		if len(r.Signers) > 0 {
+			byName[r.Name] = []any{byName[r.Name], trust.Digest()}
+		}
 	}
 	for _, r := range p.Immutable {
 		byName[r.Name] = []any{byName[r.Name], r} // Rules of different kinds can share a name.

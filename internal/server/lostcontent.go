@@ -60,5 +60,5 @@ func (s *Server) lostContentProblems(ctx context.Context) ([]problem.Problem, er
 		return nil, nil
 	}
 	return []problem.Problem{contentLost.New("Stored content is damaged or missing in every replica.",
-		`Run "fsck --repair", and push the images that it lists again.`)}, err
+		`Run "fsck --repair", push the images that it lists again, and then run "fsck" once more.`)}, err
 }

@@ -168,7 +168,7 @@ func (s *Server) dataFileProblems() []problem.Problem {
 	}
 	const save = `Do not stop or restart the registry yet. If the files were moved, move them back. Otherwise, stop any pushes, and run "export DIRECTORY" here. ` +
 		`If that fails, copy the tagged images with "import URL --data NEW-DIRECTORY", and export them from there. Once the images are saved, `
-	rebuild := `stop the registry, move its data directory aside, start it (with --restore if it has a bucket), and import the saved images.`
+	rebuild := `stop the registry, move its data directory aside, start it (with --restore if it has a bucket), and import the saved images, with --tokens to keep the tokens.`
 	if s.storage.Cluster != nil {
 		rebuild = `stop this machine, move its data directory aside, and start it again. If most machines have this problem, ` +
 			`import the saved images into a new cluster instead.`

@@ -37,7 +37,7 @@ var refusalRemedies = map[string]string{
 	refusedPath: `The access log names the images. If retention has deleted them, correct its rules, and run "undelete". ` +
 		"Otherwise, compare the storage, mirror, and http.prefix settings with those before the restart.",
 	refusedUser: "If they were removed on purpose, stop these clients. If the file was replaced by mistake, add only the users who should have access.",
-	refusedByRule: `The log names the images, and "check-access USER IMAGE" explains a refused pull. Correct policy.pull, policy.immutable, or validation, ` +
+	refusedByRule: `The log names the images, and "check-access USER IMAGE" explains a refused pull. Correct policy.pull, signatures, policy.immutable, or validation, ` +
 		"or change the images. Signers and followers must be listed under exempt.",
 	refusedReport: `The reporter's output has the reason. If an environment has a new reporter, remove the former list with "running rm".`,
 	refusedCertificate: "Check that their certificates have not expired, that http.tls.clientcas has their CA, and that they trust the registry's certificate. " +

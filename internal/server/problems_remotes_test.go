@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
@@ -145,6 +146,29 @@ func TestWrongSigningKeyIsAProblem(t *testing.T) {
 		trust(signer)
 		require.NoError(t, r.Reload())
 	})
+}
+
+func TestSigningKeyThatARestartReplacesIsAProblem(t *testing.T) {
+	t.Parallel()
+	signer, other := signaturetest.NewSigner(t), signaturetest.NewSigner(t)
+	rules := strings.Replace(pullRules(t, signer.KeyFile, "shop/**", "enforce"), "scan: [scanner]", "admin: [eve]", 1)
+	file := configFile{http: "addr: " + porttest.Address(t), elliptics: "embedded: " + t.TempDir(), more: rules}.write(t)
+	r := runFile(t, file, afterFailures(1))
+	pull := func(want int) {
+		resp, _ := as(t, "bob", "GET", r.url+"/v2/shop/app/manifests/v1", nil)
+		require.Equal(t, want, resp.StatusCode)
+	}
+	restart := func(old, replacement string) {
+		r.end(t)()
+		editFile(t, file, old, replacement)
+		r = runFile(t, file, afterFailures(1))
+	}
+	signImage(t, r.url, signer, putScannable(t, r.url))
+	pull(http.StatusOK)
+	restart(signer.KeyFile, other.KeyFile)
+	pull(http.StatusForbidden)
+	r.statusFor("eve").Rehearse(t, "requests-refused", func(problem.Problem) { restart(other.KeyFile, signer.KeyFile) })
+	pull(http.StatusOK)
 }
 
 func TestFailingCollectorIsAProblem(t *testing.T) {

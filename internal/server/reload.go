@@ -82,7 +82,7 @@ func (s *Server) setRules(reloaded *config.Settings, log *slog.Logger) error {
 		return err
 	}
 	s.loaded.Store(reloaded)
-	s.former.load(s.config, reloaded)
+	s.former.load(s.config, reloaded, s.host.pullRules.Trust())
 	s.failures.quotas.Clear() // If a quota is still full, the next refusal reports it again.
 	if c := s.storage.Cluster; c != nil {
 		c.SetLoaded(loadedSettings(s.settings, reloaded, s.host.pullRules.Trust()))

@@ -132,7 +132,7 @@ func New(ctx context.Context, s *config.Settings, log *slog.Logger) (_ *Server, 
 	server.droppedLogins = newDroppedLogins(parts.url, s.Config.HTTP.Prefix)
 	server.refusals = newRefusals(s, parts.logins.areNeeded(s))
 	server.refusals.wasRemoved = parts.logins.lacksPassword
-	server.former = newFormerSettings(s, server.refusals.regressions)
+	server.former = newFormerSettings(s, parts.trust, server.refusals.regressions)
 	server.refusals.isNewRule = server.former.isNewRule
 	checks := health.NewRegistry()
 	if err := server.listen(s, checks); err != nil {
