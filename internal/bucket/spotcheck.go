@@ -27,8 +27,8 @@ const (
 
 // SpotCheck looks for objects that something else has deleted from the bucket. The backup notices
 // them only when it next lists all objects, which can take a day. Each check covers the blobs whose
-// digests have a random prefix, and some objects of the newest snapshot. A SpotCheck is not safe for
-// concurrent use.
+// digests have a random prefix, and some objects of the newest snapshot. A SpotCheck is not safe
+// for concurrent use.
 type SpotCheck struct {
 	listed  *inventory // what the backup believes the bucket to hold
 	prefix  string     // the hexadecimal prefix of the last check

@@ -133,7 +133,7 @@ func TestLateRemovalFromTheCatalog(t *testing.T) {
 	require.Equal(t, []string{"r"}, repositories)
 }
 
-// Regression test: a push added its repository to the catalog again after a deletion had emptied it.
+// Regression test: a push added its repository to the catalog after a deletion had emptied it.
 func TestLateAdditionToTheCatalog(t *testing.T) {
 	groups := imagestest.NewMemStore(1)
 	deleting := imagestest.NewStore(t, groups, db.Options{})

@@ -312,7 +312,7 @@ func (c *Cluster) Store() *replicated.KV { return c.store }
 // Reload reads the cluster's secret file again.
 func (c *Cluster) Reload() error { return c.secrets.Reload() }
 
-// IsSecretReplaced reports whether the cluster's secret file has none of the secrets that are in use.
+// IsSecretReplaced reports whether the cluster's secret file has none of the secrets in use.
 func (c *Cluster) IsSecretReplaced() bool { return c.secrets.IsReplaced() }
 
 // Close transfers the leadership if this member has it, and stops the member.

@@ -40,7 +40,7 @@ func (db *DB) AddToCatalog(ctx context.Context, repository string) error {
 	if err := db.records.Append(ctx, CatalogList, format.Add(repository, db.records.Now())); err != nil {
 		return err
 	}
-	// A deletion may have emptied the repository meanwhile, and the new entry would undo its removal.
+	// If a deletion has emptied the repository meanwhile, the new entry has undone its removal.
 	return db.RemoveIfEmpty(ctx, repository)
 }
 
