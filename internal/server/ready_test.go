@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
@@ -101,13 +102,12 @@ func requireGolden(t *testing.T, name string, scrape func() map[string]string) {
 func requireReady(t *testing.T, r *running, debug string, status int, body string) {
 	t.Helper()
 	for _, url := range []string{r.url, "http://" + debug} {
-		last := ""
-		requireSoon(t, func() bool {
+		require.EventuallyWithT(t, func(t *assert.CollectT) {
 			resp, b, err := try("GET", url+"/readyz", nil)
-			last = fmt.Sprint(err, " ", string(b))
-			return err == nil && resp.StatusCode == status && strings.TrimSpace(string(b)) == body
-		}, "/readyz does not become "+body)
-		require.NotEmpty(t, last)
+			require.NoError(t, err)
+			require.Equal(t, body, strings.TrimSpace(string(b)))
+			require.Equal(t, status, resp.StatusCode)
+		}, 30*time.Second, 10*time.Millisecond)
 	}
 }
 
@@ -256,6 +256,9 @@ func TestReadyAgain(t *testing.T) {
 		http:      "debug: {addr: " + debug + ", prometheus: {enabled: true}}",
 		elliptics: onCluster(c, 1, 2, 3),
 	}.load(t))
+	const ok = `{"status":"ok","groups_needed":2,"groups":[{"group":1,"state":"up"},{"group":2,"state":"up"},{"group":3,"state":"up"}]}`
+	// The start waits only for a majority, and a group that misses its writes needs a backfill.
+	requireReady(t, r, debug, http.StatusOK, ok)
 	for _, refusal := range []struct {
 		status              wire.Status
 		state, reason, lack string
@@ -279,8 +282,7 @@ func TestReadyAgain(t *testing.T) {
 		for _, f := range failures {
 			f.Stop()
 		}
-		requireReady(t, r, debug, http.StatusOK,
-			`{"status":"ok","groups_needed":2,"groups":[{"group":1,"state":"up"},{"group":2,"state":"up"},{"group":3,"state":"up"}]}`)
+		requireReady(t, r, debug, http.StatusOK, ok)
 	}
 }
 
