@@ -20,6 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 var update = flag.Bool("update", false, "write the golden lists of metrics")
@@ -257,8 +258,10 @@ func TestReadyAgain(t *testing.T) {
 		elliptics: onCluster(c, 1, 2, 3),
 	}.load(t))
 	const ok = `{"status":"ok","groups_needed":2,"groups":[{"group":1,"state":"up"},{"group":2,"state":"up"},{"group":3,"state":"up"}]}`
-	// The start waits only for a majority, and a group that misses its writes needs a backfill.
-	requireReady(t, r, debug, http.StatusOK, ok)
+	// A background task marks new groups as in sync, and a group that refuses needs a backfill.
+	requireSoon(t, func() bool {
+		return !slices.ContainsFunc(r.Storage().Store().Probe(t.Context()), func(p quorum.Probe) bool { return !p.State.InSync })
+	}, "the groups are not marked as in sync")
 	for _, refusal := range []struct {
 		status              wire.Status
 		state, reason, lack string
