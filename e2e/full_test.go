@@ -166,7 +166,14 @@ var waysToEmpty = map[string]func(f *filler){
 		require.NoError(f.t, err)
 		rule := "policy: {retention: [{name: newest, repositories: ['**'], tags: ['*'], newest: 1}]}\n"
 		require.NoError(f.t, os.WriteFile(f.config+".rule", append(b, rule...), 0o644))
-		must(f.t, nil, "elliptics-registry", "garbage-collect", "--now", "--include-expired", "--config", f.config+".rule")
+		for range 10 {
+			_, err = command(f.t, nil, "elliptics-registry", "garbage-collect", "--now", "--include-expired", "--config", f.config+".rule")
+			if err == nil {
+				break
+			}
+			require.ErrorContains(f.t, err, "until it succeeds")
+		}
+		require.NoError(f.t, err)
 	},
 }
 

@@ -3,9 +3,11 @@ package gc
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // Stage names a step of Collect.
@@ -48,6 +50,9 @@ type Collected struct {
 // Collect applies the retention rules, runs the reviews that are due, and empties the trash. After
 // an error, the result describes the steps that were completed. If the error wraps
 // store.ErrSkipped, all steps have run.
+//
+// If the disk is too full for the deletions of the retention rules, the later steps still run,
+// because only they make room. The error then wraps kv.ErrNoSpace.
 func (c *Collector) Collect(ctx context.Context, opt CollectOptions) (done Collected, err error) {
 	opt.Stage(StageRetention)
 	if err := c.awaitPulls(ctx); err != nil {
@@ -69,7 +74,10 @@ func (c *Collector) collect(ctx context.Context, opt CollectOptions) (done Colle
 		retain = c.retainEverywhere
 	}
 	var skips store.Skips
-	if err := retain(ctx, opt.Expired); skips.Tolerate(err) != nil {
+	var noSpace error
+	if err := retain(ctx, opt.Expired); kv.IsNoSpace(err) {
+		noSpace = fmt.Errorf("the disk is too full to finish applying the retention rules; %s: %w", remedyRetentionNoSpace, err)
+	} else if skips.Tolerate(err) != nil {
 		return done, err
 	}
 
@@ -110,5 +118,7 @@ func (c *Collector) collect(ctx context.Context, opt CollectOptions) (done Colle
 		}
 	}
 	done.Unfinished, err = c.UnfinishedUploads(ctx)
-	return done, cmp.Or(skips.Tolerate(err), skips.Err())
+	return done, cmp.Or(skips.Tolerate(err), noSpace, skips.Err())
 }
+
+const remedyRetentionNoSpace = `to erase all deleted and expired images permanently, run "garbage-collect --now --include-expired" until it succeeds`

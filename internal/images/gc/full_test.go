@@ -24,10 +24,15 @@ import (
 type fullStore struct {
 	kv.Store
 	from atomic.Uint32 // the first full group, or 0 if none is full
+	// reclaimOnly means that deletions have used up their part of the reserve.
+	reclaimOnly atomic.Bool
 }
 
 func (s *fullStore) Write(ctx context.Context, group uint32, key string, w kv.Write) error {
 	if from := s.from.Load(); from > 0 && group >= from && !kv.UsesReserve(ctx) {
+		return wire.ErrNoSpace
+	}
+	if s.reclaimOnly.Load() && !kv.Reclaims(ctx) {
 		return wire.ErrNoSpace
 	}
 	return s.Store.Write(ctx, group, key, w)
@@ -121,4 +126,36 @@ func TestFullDiskCanBeEmptied(t *testing.T) {
 			})
 		}
 	}
+}
+
+// Only a collection makes room for further deletions, so it must not depend on retention.
+func TestCollectGoesOnIfRetentionFindsNoSpace(t *testing.T) {
+	full := &fullStore{Store: imagestest.NewMemStore(1)}
+	now := time.Now()
+	s := imagestest.NewStore(t, full, db.Options{Now: func() time.Time { return now }})
+	deleted := imagestest.PutImage(t, s, "r", 1, "v1")
+	imagestest.PutImage(t, s, "r", 2, "v2")
+	require.NoError(t, s.DeleteManifest(t.Context(), "r", deleted.Digest, ""))
+	s.DB().SetRules(&policy.Rules{Retention: []policy.Retention{{Name: "recent", Repositories: policy.Patterns{"**"}, Tags: policy.Patterns{"*"}, Pushed: time.Minute}}})
+	now = now.Add(time.Hour)
+
+	full.reclaimOnly.Store(true)
+	var expired []string
+	opt := gc.CollectOptions{
+		RunOptions: gc.RunOptions{Now: true, IncludeExpired: true},
+		Stage:      func(gc.Stage) {},
+		Expired:    func(e gc.Expired) { expired = append(expired, e.Tag) },
+		Compact: func(context.Context) error {
+			full.reclaimOnly.Store(false)
+			return nil
+		},
+	}
+	done, err := gc.New(s, gc.Options{}).Collect(t.Context(), opt)
+	require.ErrorIs(t, err, wire.ErrNoSpace)
+	require.ErrorContains(t, err, `run "garbage-collect --now --include-expired" until it succeeds`)
+	require.Positive(t, done.Blobs)
+
+	_, err = gc.New(s, gc.Options{}).Collect(t.Context(), opt)
+	require.NoError(t, err)
+	require.Equal(t, []string{"v2"}, expired)
 }
