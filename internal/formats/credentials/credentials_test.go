@@ -53,7 +53,7 @@ func TestReadPasswords(t *testing.T) {
 		require.NoError(t, err, name)
 		require.Equal(t, credentials.Passwords{"анна": []byte(hash), "clara": []byte(hash)}, users, name)
 		require.Equal(t, []string{
-			file + ": line 4 is ignored because it has no colon between a user and a hash; create it with \"user add\"",
+			file + ": line 4 is ignored because it has no colon between a user and a hash; correct it, or delete it and run \"user add\"",
 			file + ": line 6 is ignored because it has no bcrypt hash; set a password with \"user passwd\"",
 			file + ": line 7 is ignored because it has no bcrypt hash; set a password with \"user passwd\"",
 		}, ignored, name)

@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"unicode"
 	"unicode/utf8"
 )
 
@@ -36,7 +37,7 @@ func ReadPasswords(path string) (users Passwords, problems []string, err error) 
 		skip := func(reason string) { report("is ignored because it " + reason) }
 		switch {
 		case !ok:
-			skip("has no colon between a user and a hash; create it with \"user add\"")
+			skip("has no colon between a user and a hash; correct it, or delete it and run \"user add\"")
 		case line[0] == '"' || line[0] == '\'':
 			skip("is in quotes; remove them")
 		case bytes.HasPrefix(hash, []byte("$$")):
@@ -59,6 +60,22 @@ func ReadPasswords(path string) (users Passwords, problems []string, err error) 
 		}
 	}
 	return users, problems, nil
+}
+
+// ReadNames returns the name at the start of each line of an htpasswd file, even if the line is
+// invalid.
+func ReadNames(path string) (names []string, err error) {
+	text, err := ReadText(path)
+	if err != nil {
+		return nil, err
+	}
+	isSeparator := func(r rune) bool { return unicode.IsSpace(r) || strings.ContainsRune(`:;$"'`, r) }
+	for line := range strings.Lines(string(text)) {
+		if words := strings.FieldsFunc(line, isSeparator); len(words) > 0 {
+			names = append(names, words[0])
+		}
+	}
+	return names, nil
 }
 
 // IsLineOf reports whether a line of an htpasswd file is the entry of the given user. It does not

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -27,6 +28,7 @@ type Passwords struct {
 	mu    sync.Mutex
 	of    fileVersion
 	users credentials.Passwords
+	names []string // the names at the start of all lines, if any line is invalid
 }
 
 // fileVersion identifies one version of a file. It changes when the file is written or replaced.
@@ -70,7 +72,13 @@ func (p *Passwords) current() (credentials.Passwords, error) {
 		for _, line := range ignored {
 			p.log.Warn("auth.htpasswd.path: " + line)
 		}
-		p.users, p.of = users, version
+		var names []string
+		if len(ignored) > 0 {
+			if names, err = credentials.ReadNames(p.file); err != nil {
+				return nil, err
+			}
+		}
+		p.users, p.names, p.of = users, names, version
 	}
 	return p.users, nil
 }
@@ -128,6 +136,7 @@ const debounceDelay = time.Second
 //   - The file cannot be read, has no users, or has not been modified since that time. The registry
 //     is then probably reading the wrong file.
 //   - The file was modified less than debounceDelay ago, and may be only partly written.
+//   - An invalid line begins with the user's name, so the line probably has a typo.
 func (p *Passwords) Removed(user string, since time.Time) bool {
 	users, err := p.current()
 	if err != nil || len(users) == 0 || users[user] != nil {
@@ -135,7 +144,7 @@ func (p *Passwords) Removed(user string, since time.Time) bool {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.of.written.After(since) && time.Since(p.of.written) >= debounceDelay
+	return p.of.written.After(since) && time.Since(p.of.written) >= debounceDelay && !slices.Contains(p.names, user)
 }
 
 // Check implements Source.

@@ -127,6 +127,9 @@ func TestRemovedUsers(t *testing.T) {
 		{alice, -time.Hour, false},       // the file may still be being written
 		{"", 10 * time.Minute, false},
 		{alice, 10 * time.Minute, true},
+		{alice + "bob $2a$04$33A\n", 10 * time.Minute, false}, // bob's line has a typo
+		{alice + "'bob:$2a$04$33A'\n", 10 * time.Minute, false},
+		{alice + "bobby:\n#bob:\n", 10 * time.Minute, true},
 	} {
 		write(c.text, c.age)
 		require.Equal(t, c.want, p.Removed("bob", created), "%+v", c)
