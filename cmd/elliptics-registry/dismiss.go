@@ -21,8 +21,8 @@ func dismissCommand() *cobra.Command {
 		Long: `Turn a problem whose cause is deliberate into a notice, which does not affect the verdict
 of "status". If a problem can be dismissed, its remedy names its ID.
 
-The dismissal applies to all machines, and survives restarts. It covers only this
-occurrence: if the same kind of problem arises again, it has another ID.` + cli.ExitHelp,
+The dismissal applies to all machines, and survives restarts. It also applies if
+the same problem ends and returns, so "status" lists the dismissals that match nothing.` + cli.ExitHelp,
 		Example: `  elliptics-registry dismiss backup-dropped:5f0c9a4e`,
 		Args:    cobra.ExactArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {

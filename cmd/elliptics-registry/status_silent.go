@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 )
 
@@ -17,9 +18,13 @@ import (
 // as long.
 const localStatusTimeout = 30 * time.Second
 
-// explainSilence adds the causes to the error of a status request that has timed out. dir is the
-// registry's data directory, or "" if it has none on this machine.
+// explainSilence adds the causes to the error of a status request that has timed out, or whose
+// connection was refused. dir is the registry's data directory, or "" if it has none on this
+// machine.
 func explainSilence(err error, dir string) error {
+	if errors.Is(err, syscall.ECONNREFUSED) {
+		return fmt.Errorf("%w; start the registry or its proxy, or correct the address", err)
+	}
 	if timeout, ok := errors.AsType[net.Error](err); !ok || !timeout.Timeout() {
 		return err
 	}

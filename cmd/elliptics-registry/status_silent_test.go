@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -18,6 +19,7 @@ import (
 func TestSilentRegistryIsExplained(t *testing.T) {
 	t.Parallel()
 	require.ErrorContains(t, explainSilence(context.DeadlineExceeded, ""), "limit of open files")
+	require.ErrorContains(t, explainSilence(syscall.ECONNREFUSED, ""), "start the registry")
 	require.Equal(t, io.EOF, explainSilence(io.EOF, ""))
 
 	proc := t.TempDir()

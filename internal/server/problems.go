@@ -143,6 +143,9 @@ func (m *monitor) isStarting() bool { return time.Since(m.started) < m.grace.sta
 // check runs all checks for problems now, and returns the resulting status.
 func (m *monitor) check(ctx context.Context) problem.Status {
 	status := m.status(ctx, statusTimeout, (*problem.Monitor).Check)
+	if status.Verdict != string(problem.Critical) {
+		status.Notices = append(status.Notices, m.unusedDismissals(ctx, status.Notices)...)
+	}
 	if status.Verdict != problem.OK || m.isStarting() {
 		return status
 	}
@@ -193,6 +196,18 @@ func (m *monitor) dismiss(ctx context.Context, problems []problem.Problem) {
 	if ids := m.dismissed.Load(); ids != nil {
 		problem.Dismiss(problems, *ids)
 	}
+}
+
+// unusedDismissals reports the dismissals that match none of the notices. It reports nothing if the
+// storage does not respond quickly, because other checks cover that.
+func (m *monitor) unusedDismissals(ctx context.Context, notices []problem.Problem) []problem.Problem {
+	ctx, cancel := context.WithTimeout(ctx, recentTimeout)
+	defer cancel()
+	ids, err := m.dismissals(ctx)
+	if err != nil {
+		return nil
+	}
+	return problem.UnusedDismissals(notices, ids)
 }
 
 // report returns this machine's version and its own problems, for another cluster member that is

@@ -111,7 +111,7 @@ func (s *Server) configNotices(context.Context) (list []problem.Problem, _ error
 	loaded := s.loaded.Load()
 	// A tolerated mistake can be harmless, so it must not change the exit status after an upgrade.
 	if warnings := slices.Concat(loaded.Tolerated, loaded.Warnings); len(warnings) > 0 {
-		list = append(list, configWarning.New("The configuration has warnings: "+problem.Examples(warnings),
+		list = append(list, configWarning.New("The configuration had warnings when it was loaded: "+problem.Examples(warnings),
 			`Correct what "check-config" lists, and reload the registry.`))
 	}
 	scanners := clientsOf(loaded.Policy.Access, func(r *policy.AccessRule) []string { return r.Scan })

@@ -123,12 +123,18 @@ func TestDroppedBackupIsAProblem(t *testing.T) {
 	restart("", "")
 	status.RequireHealthy(t)
 	require.True(t, hasCode(status.Status(t).Notices, "backup-dropped"))
+	require.False(t, hasCode(status.Status(t).Notices, "dismissal-unused"))
 
 	restart("", section)
 	require.False(t, hasCode(status.Status(t).Notices, "backup-dropped"))
 	pushImage(t, r.url, "", "app", "2")
 	restart(section, "")
-	require.NotEqual(t, id, status.Await(t, "backup-dropped").ID, "a dismissal covers only one occurrence")
+	require.NotEqual(t, id, status.Await(t, "backup-dropped").ID, "a dismissal does not cover another backup")
+	status.Rehearse(t, "dismissal-unused", func(p problem.Problem) {
+		require.Contains(t, p.Cause, id)
+		_, err := r.Storage().SetDismissed(t.Context(), id, false)
+		require.NoError(t, err)
+	})
 }
 
 func TestCertificateForAnotherNameIsAProblem(t *testing.T) {

@@ -7,9 +7,11 @@ import (
 	"slices"
 )
 
+var dismissalUnused = Define("dismissal-unused", Notice)
+
 // Dismissible returns the problem with an ID, by which an operator can dismiss it if its cause is
-// deliberate. subject identifies this occurrence, so that a dismissal does not hide later ones. It
-// must be the same after a restart.
+// deliberate. subject says what the problem concerns, so that a dismissal does not hide other
+// problems of its kind. It must be the same after a restart.
 func (p Problem) Dismissible(subject string) Problem {
 	sum := sha256.Sum256([]byte(subject))
 	p.ID = fmt.Sprintf("%s:%x", p.Code, sum[:4])
@@ -33,4 +35,17 @@ func Dismiss(problems []Problem, ids []string) {
 			problems[i] = p.AsNotice()
 		}
 	}
+}
+
+// UnusedDismissals returns a notice if any of the dismissed IDs matches none of the notices. Such
+// an ID is mistyped, or would silence its problem if that returned.
+func UnusedDismissals(notices []Problem, ids []string) []Problem {
+	unused := slices.DeleteFunc(slices.Clone(ids), func(id string) bool {
+		return slices.ContainsFunc(notices, func(p Problem) bool { return p.ID == id })
+	})
+	if len(unused) == 0 {
+		return nil
+	}
+	return []Problem{dismissalUnused.New("These dismissed IDs match no current problem: "+Examples(unused),
+		`If such a problem returns, it is only a notice. Unless you want that, run "dismiss --undo ID".`)}
 }
