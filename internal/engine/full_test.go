@@ -144,23 +144,44 @@ func TestIndexWaitsForRoom(t *testing.T) {
 	require.NoError(t, s.Stats().ReadOnly)
 }
 
+// storeWithBlockedCompaction returns a store whose index compaction waits for disk space. It must
+// be called in a synctest bubble.
+func storeWithBlockedCompaction(t *testing.T) (*DB, Options) {
+	fs := newFaultFS(newMemFS(), 1)
+	fs.set(fault{full: true, err: syscall.ENOSPC}, 0)
+	opt := Options{FS: fs, SegmentSize: 1 << 20, MinFree: 512 << 10, Logger: quiet}
+	s := newStore(t, opt)
+	for i := 0; s.index.fsys.delayed.Load() == 0; i++ {
+		require.Less(t, i, 100, "no index compaction has started")
+		fs.free(1 << 30)
+		require.NoError(t, set(s, key(1), pattern(i, 10)))
+		for s.diskReserve.releaseFile() {
+		}
+		fs.free(s.diskReserve.fileSize) // enough for a flush of the index, but not for a compaction
+		require.NoError(t, s.index.flush(t.Context()))
+		synctest.Wait()
+	}
+	return s, opt
+}
+
+// Pebble's Open waits for the compactions that it has started. If one of them waited for disk
+// space, the store would never open, and so nothing could free that space.
+func TestStartDoesNotWaitForBlockedIndexCompaction(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, opt := storeWithBlockedCompaction(t)
+		require.NoError(t, set(s, key(2), pattern(2, 10)))
+		require.NoError(t, s.Close())
+		within(t, time.Minute, "starting", func() { s = newStore(t, opt) })
+		requireRecord(t, s, key(2), pattern(2, 10))
+		synctest.Wait() // This returns only if pebble does not keep retrying the compaction.
+	})
+}
+
 // A change does not wait for an index compaction that is itself waiting for disk space. Otherwise a
 // remote client would report a timeout instead of the full disk. The test's clock is simulated.
 func TestChangeDoesNotWaitForBlockedIndexCompaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fs := newFaultFS(newMemFS(), 1)
-		fs.set(fault{full: true, err: syscall.ENOSPC}, 0)
-		s := newStore(t, Options{FS: fs, SegmentSize: 1 << 20, MinFree: 512 << 10, Logger: quiet})
-		for i := 0; s.index.fsys.delayed.Load() == 0; i++ {
-			require.Less(t, i, 100, "no index compaction has started")
-			fs.free(1 << 30)
-			require.NoError(t, set(s, key(1), pattern(i, 10)))
-			for s.diskReserve.releaseFile() {
-			}
-			fs.free(s.diskReserve.fileSize) // enough for a flush of the index, but not for a compaction
-			require.NoError(t, s.index.flush(t.Context()))
-			synctest.Wait()
-		}
+		s, _ := storeWithBlockedCompaction(t)
 		began := time.Now()
 		require.ErrorIs(t, setFreeing(s, key(2), pattern(2, maxReserveWrite)), ErrNoSpace)
 		require.Less(t, time.Since(began), roomRetryInterval)

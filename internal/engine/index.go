@@ -98,6 +98,8 @@ func (s *DB) openIndex(name string, create bool) (x *index, err error) {
 	for i := range opt.Levels {
 		opt.Levels[i].FilterPolicy = bloom.FilterPolicy(10)
 	}
+	h.opening.Store(true)
+	defer h.opening.Store(false)
 	err = guard(func() error {
 		db, err := pebble.Open(filepath.Join(s.dir, name), opt)
 		x.db = pebbleDB{db}

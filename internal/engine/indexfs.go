@@ -37,6 +37,9 @@ type indexFS struct {
 	onDetach func(error)
 
 	starting atomic.Bool // set during Open, when only a compaction may wait for disk space
+	// opening is set during pebble.Open, which waits for the compactions that it starts. They must
+	// therefore fail instead of waiting for disk space.
+	opening atomic.Bool
 	// noCompactions is set after damage or a fatal error in the index, to keep pebble from starting
 	// further compactions.
 	noCompactions atomic.Bool
@@ -204,8 +207,10 @@ func (fsys *indexFS) Create(name string, category vfs.DiskWriteCategory) (vfs.Fi
 		return nil, errNoCompactions
 	}
 	compacts := category == compactionCategory
-	if compacts && !fsys.awaitCompactionRoom() {
-		return nil, errNoCompactions
+	if compacts {
+		if err := fsys.awaitCompactionRoom(); err != nil {
+			return nil, err
+		}
 	}
 	f := &indexFile{fsys: fsys, name: name, compacts: compacts}
 	if !fsys.try(func() (err error) { f.file, err = fsys.FS.Create(name, category); return err }) {
@@ -225,19 +230,22 @@ func (fsys *indexFS) hasCompactionRoom() bool {
 	return !ok || n > 0
 }
 
-// awaitCompactionRoom waits until a compaction of the index may start. It returns false if the
-// index is closed first.
-func (fsys *indexFS) awaitCompactionRoom() bool {
+// awaitCompactionRoom waits until a compaction of the index may start. It fails if the index is
+// closed first, or if it would have to wait while the index is being opened.
+func (fsys *indexFS) awaitCompactionRoom() error {
 	fsys.delayed.Add(1)
 	defer fsys.delayed.Add(-1)
 	for !fsys.hasCompactionRoom() {
+		if fsys.opening.Load() {
+			return errNoIndexRoom
+		}
 		select {
 		case <-fsys.ending:
-			return false
+			return errNoCompactions
 		case <-time.After(roomRetryInterval):
 		}
 	}
-	return true
+	return nil
 }
 
 // ReuseForWrite just calls Create. Pebble reuses only the files of its write-ahead log, and that
