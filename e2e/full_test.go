@@ -171,7 +171,7 @@ var waysToEmpty = map[string]func(f *filler){
 			if err == nil {
 				break
 			}
-			require.ErrorContains(f.t, err, "until it succeeds")
+			require.ErrorContains(f.t, err, `repeat "garbage-collect --now --include-expired"`)
 		}
 		require.NoError(f.t, err)
 	},

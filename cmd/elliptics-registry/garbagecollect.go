@@ -17,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	records "github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // collectReport is what "garbage-collect" reports in JSON.
@@ -137,6 +138,9 @@ restorable for their full day, unless you add --include-expired.` + cli.ExitHelp
 	return cmd
 }
 
+const remedyFullCollection = `to erase all deleted and expired images permanently, repeat "garbage-collect --now --include-expired"; ` +
+	"if that removes nothing, remove unrelated files from the disk, or enlarge it"
+
 // collectGarbage runs a collection and reports its progress and result.
 func collectGarbage(cmd *cobra.Command, s *backend.Storage, store *images.Store, run gc.RunOptions, audit *access.Audit, flags *cli.ReportFlags) error {
 	show := cli.StartProgress(cmd, flags.Quiet)
@@ -204,6 +208,9 @@ func collectGarbage(cmd *cobra.Command, s *backend.Storage, store *images.Store,
 	if finished && err != nil {
 		err = cli.ProblemsError{Err: err}
 	}
+	if kv.IsNoSpace(err) {
+		err = fmt.Errorf("the disk is too full to finish; %s: %w", remedyFullCollection, err)
+	}
 	return errors.Join(err, flags.Write(cmd.OutOrStdout(), report))
 }
 
@@ -265,7 +272,7 @@ func printCollection(w io.Writer, r *collectReport) {
 		// deleted them, freeing the space needs --include-expired. If they were deleted while this
 		// run was in progress, it needs another run with --now.
 		if r.Now {
-			flags = "--now --include-expired, or only --now for images that were deleted during this run"
+			flags = "--now --include-expired, or only --now for images that clients deleted during this run"
 		}
 		fmt.Fprintf(w, "the space of deleted images and unfinished pushes will be free by %s; to free it immediately, use %s\n", r.FreeBy.Format(time.RFC3339), flags)
 	}

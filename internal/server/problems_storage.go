@@ -42,7 +42,10 @@ const (
 // but adds remedies and the addresses of unreachable nodes. /readyz omits these, because it is
 // public.
 func (s *Server) storageProblems(ctx context.Context) (list []problem.Problem, _ error) {
-	freeSpace := `Enlarge the disk, or delete images and run "garbage-collect --now".`
+	freeSpace := `Enlarge the disk, remove unrelated files from it, or delete images and run "garbage-collect --now".`
+	if len(s.loaded.Load().Policy.Retention) > 0 {
+		freeSpace += " Add --include-expired to also erase the images that retention rules have deleted."
+	}
 	if s.storage.Node == nil {
 		freeSpace = strings.TrimSuffix(freeSpace, ".") + "; " + kv.RemedyFullServer + "."
 	}

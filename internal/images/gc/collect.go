@@ -3,7 +3,6 @@ package gc
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -76,7 +75,7 @@ func (c *Collector) collect(ctx context.Context, opt CollectOptions) (done Colle
 	var skips store.Skips
 	var noSpace error
 	if err := retain(ctx, opt.Expired); kv.IsNoSpace(err) {
-		noSpace = fmt.Errorf("the disk is too full to finish applying the retention rules; %s: %w", remedyRetentionNoSpace, err)
+		noSpace = err
 	} else if skips.Tolerate(err) != nil {
 		return done, err
 	}
@@ -120,5 +119,3 @@ func (c *Collector) collect(ctx context.Context, opt CollectOptions) (done Colle
 	done.Unfinished, err = c.UnfinishedUploads(ctx)
 	return done, cmp.Or(skips.Tolerate(err), noSpace, skips.Err())
 }
-
-const remedyRetentionNoSpace = `to erase all deleted and expired images permanently, run "garbage-collect --now --include-expired" until it succeeds`

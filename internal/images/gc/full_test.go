@@ -152,7 +152,6 @@ func TestCollectGoesOnIfRetentionFindsNoSpace(t *testing.T) {
 	}
 	done, err := gc.New(s, gc.Options{}).Collect(t.Context(), opt)
 	require.ErrorIs(t, err, wire.ErrNoSpace)
-	require.ErrorContains(t, err, `run "garbage-collect --now --include-expired" until it succeeds`)
 	require.Positive(t, done.Blobs)
 
 	_, err = gc.New(s, gc.Options{}).Collect(t.Context(), opt)
