@@ -52,6 +52,16 @@ func (s *bucketSite) startInBackground() (client *bucketSite, result <-chan erro
 	return &bucketSite{t: s.t, base: "http://" + address}, started
 }
 
+// awaitReady waits until /readyz succeeds. A registry that has waited for its bucket already
+// answers requests, with status 503, in the moment between the end of start and Server.Run.
+func (s *bucketSite) awaitReady() {
+	s.t.Helper()
+	require.Eventually(s.t, func() bool {
+		status, _ := s.request("GET", "/readyz")
+		return status == http.StatusOK
+	}, waitTimeout, 10*time.Millisecond)
+}
+
 func isBlobRequest(r *http.Request, method string) bool {
 	return r.Method == method && strings.Contains(r.URL.Path, "/blobs/")
 }
@@ -103,6 +113,7 @@ func TestEmptyRegistryWaitsForItsBucket(t *testing.T) {
 	endSilence()
 	require.ErrorContains(t, <-results[0], "already holds a backup")
 	require.NoError(t, <-results[1])
+	recovering.awaitReady()
 	recovering.requireImage("shop/app:1.0", app, "the app")
 	require.Contains(t, recovering.run(0, "token list"), "robot:ci")
 	require.NoError(t, <-results[2])
@@ -213,6 +224,7 @@ func TestRecoveryLoadsAgain(t *testing.T) {
 	old.run(0, "bucket sync")
 	resume()
 	require.NoError(t, <-started)
+	site.awaitReady()
 	site.requireImage("shop/app:1.0", app, "the app")
 	status, _ := site.request("GET", "/v2/shop/old/manifests/1.0")
 	require.Equal(t, http.StatusNotFound, status)
