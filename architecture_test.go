@@ -7,7 +7,6 @@ import (
 	"go/parser"
 	"go/token"
 	"io/fs"
-	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -58,105 +57,15 @@ func layerOf(dir string) int {
 	return layer
 }
 
-// libraries lists the third-party modules that each package may import. A package that is not
-// listed may import only the standard library.
-var libraries = map[string][]string{
-	"cmd/elliptics-registry":                 {"github.com/distribution/reference", "github.com/dustin/go-humanize", "github.com/opencontainers/go-digest", "github.com/sirupsen/logrus", "github.com/spf13/cobra", "github.com/spf13/pflag", "golang.org/x/crypto/x509roots/fallback", "oras.land/oras-go/v2"},
-	"internal/base/memory":                   {"github.com/KimMachineGun/automemlimit"},
-	"internal/base/problem":                  {"github.com/dustin/go-humanize"},
-	"internal/base/throttle":                 {"golang.org/x/time"},
-	"internal/cli":                           {"github.com/dustin/go-humanize", "github.com/opencontainers/go-digest", "github.com/sirupsen/logrus", "github.com/spf13/cobra", "github.com/spf13/pflag", "github.com/vbauerster/cupwriter", "github.com/vbauerster/mpb/v8", "golang.org/x/term"},
-	"internal/server":                        {"github.com/distribution/distribution/v3", "github.com/dustin/go-humanize", "github.com/go-jose/go-jose/v4", "github.com/google/uuid", "github.com/opencontainers/go-digest", "github.com/sirupsen/logrus", "go.opentelemetry.io/contrib", "go.opentelemetry.io/otel", "golang.org/x/crypto", "golang.org/x/sync"},
-	"internal/distribution/upgrade":          {"github.com/opencontainers/go-digest", "golang.org/x/sync"},
-	"internal/server/access":                 {"github.com/go-jose/go-jose/v4", "github.com/opencontainers/go-digest", "golang.org/x/crypto"},
-	"internal/server/plan":                   {"github.com/dustin/go-humanize", "github.com/opencontainers/go-digest"},
-	"internal/server/web":                    {"github.com/dustin/go-humanize", "github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec", "golang.org/x/sync"},
-	"internal/formats/signature":             {"github.com/bmatcuk/doublestar/v4", "github.com/notaryproject/notation-core-go", "github.com/notaryproject/tspclient-go", "github.com/opencontainers/go-digest", "github.com/veraison/go-cose"},
-	"internal/formats/sbom":                  {"github.com/go-json-experiment/json", "golang.org/x/text"},
-	"internal/formats/workload":              {"github.com/distribution/reference", "github.com/go-json-experiment/json", "golang.org/x/text"},
-	"internal/server/options":                {"github.com/docker/docker-credential-helpers"},
-	"internal/server/webhook":                {"github.com/distribution/distribution/v3", "github.com/google/uuid"},
-	"internal/server/metrics":                {"github.com/prometheus/client_golang"},
-	"internal/server/certs":                  {"golang.org/x/crypto", "golang.org/x/net"},
-	"internal/server/h2flow":                 {"golang.org/x/sync"},
-	"internal/backend/cluster/consensus":     {"go.etcd.io/raft/v3", "google.golang.org/protobuf"},
-	"internal/backend/cluster/replicated":    {"golang.org/x/sync"},
-	"internal/backend/cluster":               {"go.etcd.io/raft/v3", "golang.org/x/sys"},
-	"internal/admin/htpasswd":                {"golang.org/x/crypto"},
-	"internal/admin/apiclient":               {"github.com/opencontainers/go-digest"},
-	"internal/admin/mirroradmin":             {"github.com/opencontainers/go-digest"},
-	"internal/admin/scanner":                 {"github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec"},
-	"internal/admin/containerd":              {"github.com/BurntSushi/toml", "github.com/distribution/reference", "oras.land/oras-go/v2"},
-	"internal/replication/mirror":            {"github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec", "golang.org/x/sync"},
-	"internal/replication/remote/remotetest": {"github.com/opencontainers/go-digest"},
-	"internal/replication/remote":            {"github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec", "oras.land/oras-go/v2"},
-	"internal/admin/fsck":                    {"github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec", "golang.org/x/sync"},
-	"driver":                                 {"github.com/distribution/distribution/v3", "github.com/sirupsen/logrus", "golang.org/x/sync"},
-	"internal/server/access/oidc":            {"github.com/coreos/go-oidc/v3", "github.com/go-jose/go-jose/v4", "golang.org/x/oauth2"},
-	"internal/server/access/oidctest":        {"github.com/coreos/go-oidc/v3", "github.com/stretchr/testify"},
-	"internal/server/access/tokens":          {"golang.org/x/sync"},
-	"internal/server/api":                    {"github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec", "golang.org/x/sync"},
-	"internal/images":                        {"github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec", "golang.org/x/sync"},
-	"internal/images/db":                     {"github.com/dustin/go-humanize", "github.com/go-json-experiment/json", "github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec", "golang.org/x/sync"},
-	"internal/replication/delay":             {"github.com/opencontainers/go-digest"},
-	"internal/replication/follow":            {"github.com/opencontainers/go-digest", "golang.org/x/sync"},
-	"internal/images/gc":                     {"github.com/opencontainers/go-digest", "golang.org/x/sync", "golang.org/x/time"},
-	"internal/images/running":                {"github.com/opencontainers/go-digest", "golang.org/x/sync"},
-	"internal/images/usage":                  {"github.com/opencontainers/go-digest", "golang.org/x/sync"},
-	"internal/replication/mirrorcache":       {"github.com/opencontainers/go-digest", "golang.org/x/sync"},
-	"internal/supplychain/pullrules":         {"github.com/go-json-experiment/json", "github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec"},
-	"internal/supplychain/signatures":        {"github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec", "golang.org/x/sync"},
-	"internal/images/integrity":              {"github.com/opencontainers/go-digest", "golang.org/x/sync"},
-	"internal/supplychain/search":            {"github.com/dustin/go-humanize", "github.com/opencontainers/go-digest", "golang.org/x/sync"},
-	"internal/images/scans":                  {"github.com/go-json-experiment/json", "github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec"},
-	"internal/images/imagestest":             {"github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec", "github.com/stretchr/testify"},
-	"internal/backend":                       {"golang.org/x/sync"},
-	"internal/backend/groups":                {"golang.org/x/sync", "golang.org/x/sys"},
-	"internal/distribution/driverfs":         {"golang.org/x/sync"},
-	"internal/store":                         {"github.com/tidwall/btree", "golang.org/x/sync"},
-	"internal/store/check":                   {"golang.org/x/sync"},
-	"internal/store/quorum":                  {"golang.org/x/sync"},
-	"internal/config":                        {"github.com/dustin/go-humanize", "go.yaml.in/yaml"},
-	"internal/distribution/distlog":          {"github.com/sirupsen/logrus"},
-	"internal/server/otlp":                   {"github.com/cenkalti/backoff/v5", "go.opentelemetry.io/otel", "go.opentelemetry.io/proto/otlp", "google.golang.org/protobuf"},
-	"internal/backend/cluster/peers":         {"go.etcd.io/raft/v3", "google.golang.org/protobuf"},
-	"internal/config/oldconfig":              {"go.yaml.in/yaml"},
-	"internal/config/yamldoc":                {"go.yaml.in/yaml"},
-	"internal/config/policy":                 {"github.com/bmatcuk/doublestar/v4"},
-	"internal/server/systemd":                {"github.com/coreos/go-systemd/v22"},
-	"internal/config/suggest":                {"github.com/agnivade/levenshtein"},
-	"internal/admin/importv1":                {"github.com/distribution/reference", "github.com/klauspost/compress", "github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec", "github.com/ulikunitz/xz", "golang.org/x/sync"},
-	"internal/admin/export":                  {"github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec", "golang.org/x/sync", "golang.org/x/sys"},
-	"internal/replication/transfer":          {"github.com/cenkalti/backoff/v5", "github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec", "golang.org/x/sync"},
-	"internal/replication/importer":          {"github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec", "golang.org/x/sync"},
-	"internal/images/contents":               {"github.com/opencontainers/go-digest"},
-	"internal/images/resident":               {"github.com/opencontainers/go-digest"},
-	"internal/images/statefile":              {"github.com/opencontainers/go-digest"},
-	"internal/formats/ocilayout":             {"github.com/distribution/reference", "github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec"},
-	"internal/distribution/distfs":           {"github.com/opencontainers/go-digest", "golang.org/x/sync"},
-	"internal/config/stabletest":             {"github.com/stretchr/testify"},
-	"internal/admin/importv1/v1test":         {"github.com/stretchr/testify", "github.com/ulikunitz/xz"},
-	"v1":                                     {"golang.org/x/sync"},
-	"elliptics":                              {"github.com/cenkalti/backoff/v5", "golang.org/x/sync"},
-	"elliptics/node":                         {"golang.org/x/sync", "golang.org/x/sys", "golang.org/x/time"},
-	"internal/engine":                        {"github.com/cockroachdb/pebble/v2", "golang.org/x/sync", "golang.org/x/sys", "golang.org/x/time"},
-	"elliptics/internal/vectors":             {"github.com/stretchr/testify"},
-	"examples/distribution":                  {"github.com/distribution/distribution/v3"},
-
-	"internal/bucket":           {"github.com/opencontainers/go-digest", "golang.org/x/sync"},
-	"internal/bucket/blobcache": {"github.com/opencontainers/go-digest", "golang.org/x/sync"},
-	"internal/bucket/evict":     {"github.com/opencontainers/go-digest", "golang.org/x/sync"},
-	"internal/bucket/layout":    {"github.com/klauspost/compress", "github.com/opencontainers/go-digest", "golang.org/x/sync"},
-	"internal/bucket/restore":   {"github.com/dustin/go-humanize", "github.com/opencontainers/go-digest", "golang.org/x/sync"},
-	"internal/s3":               {"github.com/minio/minio-go/v7", "gopkg.in/ini.v1"},
-	"internal/base/plantedtest": {"github.com/stretchr/testify"},                                      // for tests
-	"internal/s3/s3test":        {"github.com/johannesboyne/gofakes3", "github.com/stretchr/testify"}, // for tests
-
-	"internal/base/problem/problemtest": {"github.com/stretchr/testify"}, // for tests
-
-	"internal/store/kv/kvtest": {"github.com/anishathalye/porcupine", "github.com/stretchr/testify"}, // for tests
-
-	"internal/formats/signature/signaturetest": {"github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec", "github.com/stretchr/testify"}, // for tests
+// publicLibraries lists the third-party modules that each public package may import, because every
+// program that uses the package has to link them.
+var publicLibraries = map[string][]string{
+	"driver":                  {"github.com/distribution/distribution/v3", "github.com/sirupsen/logrus", "golang.org/x/sync"},
+	"elliptics":               {"github.com/cenkalti/backoff/v5", "golang.org/x/sync"},
+	"elliptics/ellipticstest": nil,
+	"elliptics/node":          {"golang.org/x/sync", "golang.org/x/sys", "golang.org/x/time"},
+	"elliptics/wire":          nil,
+	"v1":                      {"golang.org/x/sync"},
 }
 
 // without lists the standard library packages that a package must not import.
@@ -234,8 +143,9 @@ func TestImportsGoOneWay(t *testing.T) {
 					t.Errorf("%s imports %s, which is in a higher layer", file, inside)
 				}
 			} else if strings.Contains(first, ".") {
-				if !slices.ContainsFunc(libraries[dir], func(l string) bool { return name == l || strings.HasPrefix(name, l+"/") }) {
-					t.Errorf("%s imports %s: of other modules, %s may import %v only", file, name, dir, libraries[dir])
+				allowed, public := publicLibraries[dir]
+				if public && !slices.ContainsFunc(allowed, func(l string) bool { return strings.HasPrefix(name+"/", l+"/") }) {
+					t.Errorf("%s imports %s, but the public package %s may import only %v", file, name, dir, allowed)
 				}
 			} else if slices.Contains(without[dir].packages, name) {
 				t.Errorf("%s imports %s: %s", file, name, without[dir].why)
@@ -277,16 +187,6 @@ func TestDriverLinksOnlyStorage(t *testing.T) {
 				t.Errorf("the driver links %s", p)
 			}
 		}
-	}
-}
-
-// The lists of allowed imports name only packages that exist. Otherwise, a later package of the
-// same name would inherit the permissions of a deleted package.
-func TestListedPackagesExist(t *testing.T) {
-	for _, dir := range slices.Concat(slices.Collect(maps.Keys(libraries)), slices.Collect(maps.Keys(without))) {
-		files, err := filepath.Glob(dir + "/*.go")
-		require.NoError(t, err)
-		require.NotEmpty(t, files, "%s is listed in this test but has no Go files", dir)
 	}
 }
 

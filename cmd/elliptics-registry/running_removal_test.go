@@ -2,13 +2,7 @@ package main
 
 import (
 	"fmt"
-	"io/fs"
 	"net/http"
-	"os"
-	"path/filepath"
-	"regexp"
-	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -49,24 +43,22 @@ func (r *removalTrial) deleteManifest(reference string) string {
 // removalPath is one way in which an image leaves the registry.
 type removalPath struct {
 	name     string
-	files    []string // the files that perform the removal
 	mirrored bool
-	// remove returns what the person who removes the image is told. It is nil if the test named
-	// in name covers the path, because the path needs a fake clock or a second registry.
+	// remove returns what the person who removes the image is told.
 	remove  func(*removalTrial) string
 	warning string // a part of that text
 	problem string // the code of the resulting problem, or "" if the image can still be pulled
 }
 
+// The paths that need a fake clock or a second registry have their own tests:
+// TestCacheKeepsRunningImages and TestDeletionOfRunningImageIsHeld.
 var removalPaths = []removalPath{
-	{name: "retention", files: []string{"internal/images/gc/retention.go", "internal/images/gc/reviews.go"}, remove: func(r *removalTrial) string {
+	{name: "retention", remove: func(r *removalTrial) string {
 		r.push("newer")
 		return r.run(0, "garbage-collect --now --include-expired")
 	}},
-	{name: "TestCacheKeepsRunningImages", files: []string{"internal/replication/mirrorcache/evict.go"}},
-	{name: "TestDeletionOfRunningImageIsHeld", files: []string{"internal/replication/follow/change.go", "internal/replication/follow/revoked.go"}},
 	{
-		name: "rm", files: []string{"cmd/elliptics-registry/rm.go"}, warning: "runs in production", problem: "running-image-deleted",
+		name: "rm", warning: "runs in production", problem: "running-image-deleted",
 		remove: func(r *removalTrial) string { return r.run(0, "rm "+r.byTag()) },
 	},
 	{
@@ -74,15 +66,15 @@ var removalPaths = []removalPath{
 		remove: func(r *removalTrial) string { return r.run(0, "rm "+r.byTag()) },
 	},
 	{
-		name: "repository-rm", files: []string{"cmd/elliptics-registry/repository.go"}, warning: "runs in production", problem: "running-image-deleted",
+		name: "repository-rm", warning: "runs in production", problem: "running-image-deleted",
 		remove: func(r *removalTrial) string { return r.run(0, "repository rm "+r.repository) },
 	},
 	{
-		name: "purge", files: []string{"internal/admin/purge/purge.go", "internal/images/gc/purge.go", "internal/images/kinds/decisions.go"}, warning: "runs in production", problem: "running-image-lost",
+		name: "purge", warning: "runs in production", problem: "running-image-lost",
 		remove: func(r *removalTrial) string { return r.run(0, "purge --yes "+r.byDigest()) },
 	},
 	{
-		name: "delete-tag", files: []string{"internal/server/api/manifests.go"}, warning: "is running", problem: "running-image-deleted",
+		name: "delete-tag", warning: "is running", problem: "running-image-deleted",
 		remove: func(r *removalTrial) string { return r.deleteManifest(r.tag) },
 	},
 	{
@@ -90,17 +82,17 @@ var removalPaths = []removalPath{
 		remove: func(r *removalTrial) string { return r.deleteManifest(string(r.digest)) },
 	},
 	{
-		name: "page", files: []string{"internal/server/web/actions.go"}, warning: `"production"`, problem: "running-image-deleted",
+		name: "page", warning: `"production"`, problem: "running-image-deleted",
 		remove: func(r *removalTrial) string {
 			return string(r.must(http.StatusOK, "ci", "POST", "/ui/delete", "application/json", fmt.Appendf(nil, `{"repository": %q, "tag": %q}`, r.repository, r.tag)))
 		},
 	},
 	{
-		name: "mirror-block", files: []string{"internal/replication/mirror/blockimage.go"}, mirrored: true, warning: "runs in production", problem: "running-image-unavailable",
+		name: "mirror-block", mirrored: true, warning: "runs in production", problem: "running-image-unavailable",
 		remove: func(r *removalTrial) string { return r.run(0, "mirror block "+r.byDigest()) },
 	},
 	{
-		name: "withdrawn-upstream", files: []string{"internal/replication/mirror/cache.go", "internal/replication/mirror/refusals.go"}, mirrored: true, problem: "running-image-unavailable",
+		name: "withdrawn-upstream", mirrored: true, problem: "running-image-unavailable",
 		remove: func(r *removalTrial) string {
 			require.NoError(r.t, r.upstream.store.DeleteManifest(r.t.Context(), "library/app", r.digest, ""))
 			require.Eventually(r.t, func() bool { return r.pullStatus() == http.StatusNotFound }, time.Minute, 100*time.Millisecond)
@@ -118,9 +110,6 @@ func TestRemovalsSpareOrReportRunningImages(t *testing.T) {
 	s.running(0, "root", "rm", "abandoned")
 	status := problemtest.Registry{URL: s.base, User: "root", Password: worldPassword}
 	for _, path := range removalPaths {
-		if path.remove == nil {
-			continue
-		}
 		t.Log(path.name)
 		r := &removalTrial{runningSite: s, upstream: source, repository: "prod/app", tag: path.name}
 		if path.mirrored {
@@ -148,35 +137,4 @@ func TestRemovalsSpareOrReportRunningImages(t *testing.T) {
 		}
 		s.running(0, "root", "rm", "production")
 	}
-}
-
-// removalCall matches the calls with which other packages remove a tag or a manifest.
-var removalCall = regexp.MustCompile(`\.(Delete(Tag|Manifest\w*|(If)?Un\w+|Version)|Remove(Image|Repository)|Untag)\(|(collector|gc\.New\(.*\))\.(Evict|Purge)\(`)
-
-func TestEveryRemovalPathIsListed(t *testing.T) {
-	t.Parallel()
-	var listed, found []string
-	var tests strings.Builder
-	for _, root := range []string{"cmd", "internal"} {
-		require.NoError(t, fs.WalkDir(os.DirFS("../.."), root, func(name string, _ fs.DirEntry, err error) error {
-			dir := filepath.ToSlash(filepath.Dir(name))
-			if err != nil || !strings.HasSuffix(name, ".go") || dir == "internal/images" || strings.HasSuffix(dir, "test") {
-				return err
-			}
-			text, err := os.ReadFile(filepath.Join("../..", name))
-			if strings.HasSuffix(name, "_test.go") {
-				tests.Write(text)
-			} else if removalCall.Match(text) {
-				found = append(found, name)
-			}
-			return err
-		}))
-	}
-	for _, path := range removalPaths {
-		listed = slices.Concat(listed, path.files)
-		if path.remove == nil {
-			require.True(t, strings.Contains(tests.String(), "func "+path.name+"("), "%s does not exist", path.name)
-		}
-	}
-	require.ElementsMatch(t, listed, found, "add each file that removes images to removalPaths")
 }

@@ -29,8 +29,7 @@ type Registry struct {
 
 // Rehearse tests that a problem's advice works. It waits until the registry reports a problem with
 // the code, calls remedy, and waits until the problem is gone. remedy should do what the problem
-// advises. TestEveryProblemIsRehearsed requires that, for every problem code, some test calls
-// Rehearse with that code as a string literal.
+// advises.
 func (r Registry) Rehearse(t testing.TB, code string, remedy func(problem.Problem)) {
 	t.Helper()
 	remedy(r.Await(t, code))
