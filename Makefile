@@ -24,7 +24,7 @@ test-short: ## run the tests, except the slow ones
 test-elliptics: ## test the client and the driver on three local groups, or on ELLIPTICS_TEST_REMOTES
 	GO="$(GO)" tools/test-elliptics.sh
 
-test-kubernetes: ## follow docs/kubernetes.md under load, on a temporary node or on CLUSTER; see CONTRIBUTING.md
+test-kubernetes: ## follow docs/guide/10-kubernetes.md under load, on a temporary node or on CLUSTER; see CONTRIBUTING.md
 	GO="$(GO)" tools/test-kubernetes.sh
 
 # The race detector needs cgo. The build tag keeps Pebble from compiling
@@ -113,7 +113,7 @@ soak-faults: ## run each chaos test for SOAK, and the tests of damage and of ful
 nightly: ## run the slow checks: fuzzing, shifted clocks, cross builds, govulncheck, Kubernetes, and soak
 	.ci/run nightly
 
-bench: ## run the benchmarks, see docs/performance.md
+bench: ## run the benchmarks, see docs/reference/performance.md
 	$(GO) test -run '^$$' -bench . -short ./...
 
 bench-compare: ## check for performance regressions against an older binary, in ten minutes: OLD=PROGRAM

@@ -20,7 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
 )
 
-// The tests use the bucket and the prefix of docs/bucket.md.
+// The tests use the bucket and the prefix of docs/reference/bucket.md.
 const (
 	bucketName = "images"
 	bucketURL  = "s3://" + bucketName + "/production"
@@ -64,7 +64,7 @@ func runServer(t *testing.T, env []string, url string, status int, path string, 
 	}, time.Minute, 50*time.Millisecond, "%s does not start", path)
 }
 
-// startGarage creates the bucket and the keys as docs/bucket.md describes.
+// startGarage creates the bucket and the keys as docs/reference/bucket.md describes.
 func startGarage(t *testing.T) *s3Server {
 	s, dir := newS3Server(t, "garage"), t.TempDir()
 	config := filepath.Join(dir, "garage.toml")
@@ -97,8 +97,8 @@ s3_region = %[5]q
 	return s
 }
 
-// startMinIO limits the keys to the permissions that docs/bucket.md lists. They are temporary keys,
-// because creating a user needs MinIO's own client.
+// startMinIO limits the keys to the permissions that docs/reference/bucket.md lists. They are
+// temporary keys, because creating a user needs MinIO's own client.
 func startMinIO(t *testing.T) *s3Server {
 	s, root := newS3Server(t, "eu-test-1"), s3Key{id: "root", secret: secrettest.Password("root")}
 	runServer(t, []string{
@@ -114,7 +114,7 @@ func startMinIO(t *testing.T) *s3Server {
 		require.NoError(t, err)
 		return s3Key{key.AccessKeyID, key.SecretAccessKey, key.SessionToken}
 	}
-	page := readManualPage(t, "docs/bucket.md")
+	page := readManualPage(t, "docs/reference/bucket.md")
 	page.skipTo("json")
 	s.writer, s.permanent = createKey(page.next("json")), root
 	s.reader = createKey(`{"Version": "2012-10-17", "Statement": [

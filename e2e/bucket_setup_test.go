@@ -48,7 +48,7 @@ func TestBucketPage(t *testing.T) {
 
 		drill := filepath.Join(t.TempDir(), "drill")
 		env := append(s.env(s.reader), "PATH="+bin+":"+os.Getenv("PATH"))
-		out := must(t, env, "sh", "-ec", strings.ReplaceAll(markedCommands(t, "recovery.md", "drill"), "/tmp/drill", drill))
+		out := must(t, env, "sh", "-ec", strings.ReplaceAll(markedCommands(t, "guide/06-back-up-and-watch.md", "drill"), "/tmp/drill", drill))
 		require.Regexp(t, `(?m)^shop/api\s`, out)
 		require.Regexp(t, `(?m)^shop/app\s`, out)
 		require.NoDirExists(t, drill)
@@ -59,7 +59,7 @@ func TestBucketPage(t *testing.T) {
 			require.NoError(t, err)
 			return content
 		}
-		files := strings.Fields(must(t, nil, "env", "-C", dir, "sh", "-ec", markedCommands(t, "bucket.md", "extract")))
+		files := strings.Fields(must(t, nil, "env", "-C", dir, "sh", "-ec", markedCommands(t, "reference/bucket.md", "extract")))
 		require.Equal(t, string(want.manifest), string(read("manifest.json")))
 		require.Len(t, files, len(want.blobs))
 		for n, b := range want.blobs {

@@ -19,8 +19,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// runbook executes the commands of docs/cluster-changes.md. Each host is a directory and a pair of
-// loopback ports, and systemctl stops and restarts the registry that the host ran last.
+// runbook executes the commands of docs/recipes/cluster-changes.md. Each host is a directory and a
+// pair of loopback ports, and systemctl stops and restarts the registry that the host ran last.
 type runbook struct {
 	t      *testing.T
 	secret []byte
@@ -60,10 +60,10 @@ var (
 	runbookHostName = regexp.MustCompile(`\b(reg|new)\d\b`)
 )
 
-// follow executes all commands in one section of docs/cluster-changes.md.
+// follow executes all commands in one section of docs/recipes/cluster-changes.md.
 func (r *runbook) follow(heading string) {
 	r.t.Helper()
-	page, err := os.ReadFile("../docs/cluster-changes.md")
+	page, err := os.ReadFile("../docs/recipes/cluster-changes.md")
 	require.NoError(r.t, err)
 	_, section, _ := strings.Cut(string(page), "\n## "+heading+"\n")
 	section, _, _ = strings.Cut(section, "\n## ")

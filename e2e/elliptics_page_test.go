@@ -87,8 +87,9 @@ func (p *manualPage) run(dir string, env []string, readyPattern *regexp.Regexp) 
 	}
 }
 
-// Every file and command of docs/elliptics.md works as printed, with other ports. The exception is
-// ioserv.json, which is only parsed, because no Linux distribution has a package for dnet_ioserv.
+// Every file and command of docs/elliptics/driver.md works as printed, with other ports. The
+// exception is ioserv.json, which is only parsed, because no Linux distribution has a package for
+// dnet_ioserv.
 func TestEllipticsPage(t *testing.T) {
 	t.Parallel()
 	var replace []string
@@ -97,7 +98,7 @@ func TestEllipticsPage(t *testing.T) {
 		ports[printed] = ":" + freePort(t)
 		replace = append(replace, printed, ports[printed])
 	}
-	page := readManualPage(t, "docs/elliptics.md", replace...)
+	page := readManualPage(t, "docs/elliptics/driver.md", replace...)
 	dir := t.TempDir()
 	docker := startDocker(t)
 	helloImage(t, docker, "my-image", 8<<20)
@@ -159,7 +160,7 @@ func TestEllipticsInReadme(t *testing.T) {
 	nodes[0].kill()
 	must(t, nil, "skopeo", "copy", "--src-tls-verify=false", image, "dir:"+t.TempDir())
 
-	page := readManualPage(t, "docs/elliptics.md")
+	page := readManualPage(t, "docs/elliptics/driver.md")
 	page.skipTo("go")
 	require.Contains(t, page.next("go"), strings.TrimPrefix(readme.next("go"), "import "))
 }

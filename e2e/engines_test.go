@@ -127,10 +127,10 @@ func TestContainerd(t *testing.T) {
 	require.Contains(t, has, must(t, nil, "crane", "digest", p.addr+"/ctr/index:1"))
 }
 
-// containerd accepts the configuration from docs/nodes.md, without which containerd would ignore
-// certs.d.
+// containerd accepts the configuration from docs/recipes/container-runtimes.md, without which
+// containerd would ignore certs.d.
 func TestContainerdConfigPath(t *testing.T) {
-	text, err := os.ReadFile("../docs/nodes.md")
+	text, err := os.ReadFile("../docs/recipes/container-runtimes.md")
 	require.NoError(t, err)
 	_, after, ok := strings.Cut(string(text), "```toml\nversion = 2\n")
 	require.True(t, ok)

@@ -148,8 +148,8 @@ func TestGoLiveWithREADME(t *testing.T) {
 	must(t, docker, "docker", "pull", publicName+"/first")
 }
 
-// The test runs the commands of docs/install.md. The containers use the test's network instead of
-// published ports.
+// The test runs the commands of docs/guide/02-go-live.md. The containers use the test's network
+// instead of published ports.
 func TestGoLiveWithContainer(t *testing.T) {
 	if !isolated(t, "ELLIPTICS_DIST="+dist(t)) {
 		return
@@ -162,7 +162,7 @@ func TestGoLiveWithContainer(t *testing.T) {
 	_, image, _ := strings.Cut(strings.TrimSpace(loaded), "Loaded image: ")
 	t.Cleanup(func() { _, _ = command(t, docker, "docker", "rm", "-f", "registry") })
 
-	manual, err := os.ReadFile("../docs/install.md")
+	manual, err := os.ReadFile("../docs/guide/02-go-live.md")
 	require.NoError(t, err)
 	commands, _ := splitTranscript(regexp.MustCompile("(?m)^\\$ docker run .* init [^`]*").FindString(string(manual)))
 	steps := must(t, docker, "sh", "-ec", strings.NewReplacer("elliptics-registry:V", image, "--rm", "--rm --network none",

@@ -17,14 +17,15 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// mirrorGuide is the text of docs/mirror.md, with its addresses replaced by those of the test.
+// mirrorGuide is the text of docs/guide/07-cache.md, with its addresses replaced by those of the
+// test.
 type mirrorGuide struct {
 	text    string
 	replace *strings.Replacer
 }
 
 func readMirrorGuide(t *testing.T, replace ...string) *mirrorGuide {
-	text, err := os.ReadFile("../docs/mirror.md")
+	text, err := os.ReadFile("../docs/guide/07-cache.md")
 	require.NoError(t, err)
 	return &mirrorGuide{string(text), strings.NewReplacer(replace...)}
 }

@@ -38,8 +38,9 @@ func splitTranscript(block string) (commands, output string) {
 	return commands, output
 }
 
-// The commands of docs/tutorial.md print the output that the page shows. They run in a network
-// namespace, where port 5000 is free. podman replaces docker, and the program is already built.
+// The commands of docs/guide/01-start.md print the output that the page shows. They run in a
+// network namespace, where port 5000 is free. podman replaces docker, and the program is already
+// built.
 func TestTutorial(t *testing.T) {
 	t.Parallel()
 	h := newHost(t, "--net")
@@ -55,7 +56,7 @@ export HOME=/root
 docker() { podman --root /images --runroot /run/images --storage-driver vfs "$@" > /docker.log 2>&1 || { cat /docker.log; false; }; }
 cd /tutorial
 `
-	page := readManualPage(t, "docs/tutorial.md")
+	page := readManualPage(t, "docs/guide/01-start.md")
 	page.skipTo("console")
 	var registry *process
 	for len(page.blocks) > 0 {

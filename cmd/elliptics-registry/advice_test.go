@@ -142,7 +142,10 @@ func stringOf(n ast.Node) (text string, constant bool) {
 }
 
 // runbooks are the pages that operators follow when something has failed.
-var runbooks = []string{"backup.md", "cluster-changes.md", "clusters.md", "quorum-loss.md", "recovery.md", "runbooks.md"}
+var runbooks = []string{
+	"guide/06-back-up-and-watch.md", "recipes/cluster-changes.md", "guide/09-cluster.md",
+	"runbooks/lost-quorum.md", "runbooks/lost-disk.md", "runbooks/failures.md",
+}
 
 // eachAdvice calls f for each command that a message or a runbook names.
 func eachAdvice(t *testing.T, f func(position string, a advice)) {

@@ -26,7 +26,7 @@ func copyObjects(t *testing.T, from, to s3.Client) {
 	}))
 }
 
-// The test follows "Move to another bucket" in docs/bucket.md.
+// The test follows docs/recipes/move-bucket.md.
 func TestMoveToAnotherBucket(t *testing.T) {
 	t.Parallel()
 	for name, complete := range map[string]bool{"as documented": true, "with an incomplete copy": false} {

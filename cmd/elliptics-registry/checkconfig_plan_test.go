@@ -52,7 +52,7 @@ type planSite struct {
 
 func newPlanSite(t *testing.T) *planSite {
 	s := &planSite{bucketSite: bucketSite{t: t, dir: t.TempDir()}}
-	manual, err := os.ReadFile("../../docs/plan.md")
+	manual, err := os.ReadFile("../../docs/recipes/preview-rules.md")
 	require.NoError(t, err)
 	s.manual = string(manual)
 	s.proposed = strings.Replace(proposedPolicy, "KEY", signaturetest.NewSigner(t).KeyFile, 1)

@@ -151,7 +151,7 @@ func TestExportOfALostSegment(t *testing.T) {
 // The test of an export in the documentation works as written, with only the directories changed.
 func TestRestoreDrill(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile("../../docs/recovery.md")
+	text, err := os.ReadFile("../../docs/guide/06-back-up-and-watch.md")
 	require.NoError(t, err)
 	_, after, ok := strings.Cut(string(text), "<!-- test an export -->\n```console\n")
 	require.True(t, ok)

@@ -175,10 +175,10 @@ func TestEditedFollowSectionIsNotInSync(t *testing.T) {
 	require.Contains(t, r.out, "Restart the registry")
 }
 
-// TestMoveFromHarbor runs the configuration and the commands of docs/harbor.md.
+// TestMoveFromHarbor runs the configuration and the commands of docs/recipes/harbor.md.
 func TestMoveFromHarbor(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/harbor.md")
+	page, err := os.ReadFile("../../docs/recipes/harbor.md")
 	require.NoError(t, err)
 	old := imagestest.NewStore(t, imagestest.NewMemStore(1), db.Options{})
 	imagestest.PutImage(t, old, "shop/app", 1, "1.0", "latest")
@@ -214,10 +214,10 @@ func TestMoveFromHarbor(t *testing.T) {
 	require.Contains(t, r.out, "missing: shop/app:late")
 }
 
-// TestFollowManual runs the failover and the failback of docs/follow.md.
+// TestFollowManual runs the failover and the failback of docs/recipes/second-site.md.
 func TestFollowManual(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile("../../docs/follow.md")
+	text, err := os.ReadFile("../../docs/recipes/second-site.md")
 	require.NoError(t, err)
 	before, list, _ := strings.Cut(string(text), "## Failback")
 	page := before + strings.ReplaceAll(list, "\n   ", "\n") // unindent the code blocks of the failback steps

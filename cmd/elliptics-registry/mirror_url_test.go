@@ -41,7 +41,7 @@ func (s *runningSite) requireSameByURL(status int, args string) {
 	require.Equal(s.t, local, s.mirror("root", words[0], words[1:]...), args)
 }
 
-// The test follows "If an upstream image is hijacked" in docs/mirror.md.
+// The test follows docs/runbooks/hijacked-image.md.
 func TestHijackedImageManual(t *testing.T) {
 	t.Parallel()
 	var hub *pusher
@@ -62,11 +62,9 @@ func TestHijackedImageManual(t *testing.T) {
 	s.requireSameByURL(0, "waiting")
 	s.requireSameByURL(0, "waiting --json")
 
-	text, err := os.ReadFile("../../docs/mirror.md")
+	text, err := os.ReadFile("../../docs/runbooks/hijacked-image.md")
 	require.NoError(t, err)
-	_, section, _ := strings.Cut(string(text), "## If an upstream image is hijacked")
-	section, _, _ = strings.Cut(section, "\n## ")
-	section = strings.NewReplacer("\n   ", "\n", "https://mirror.example.com", s.base, "sha256:9b2a…", string(hijacked), "sha256:47c1…", string(fix)).Replace(section)
+	section := strings.NewReplacer("\n   ", "\n", "https://mirror.example.com", s.base, "sha256:9b2a…", string(hijacked), "sha256:47c1…", string(fix)).Replace(string(text))
 	steps := regexp.MustCompile("(?m)^\\$ elliptics-registry (.*)\n((?:[^$`].*\n)*)").FindAllStringSubmatch(section, -1)
 	require.Len(t, steps, 4)
 	normalize := func(output string) []string {

@@ -16,7 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 )
 
-var updateProblemList = flag.Bool("problems.update", false, "write the codes and severities in docs/problems.md")
+var updateProblemList = flag.Bool("problems.update", false, "write the codes and severities in docs/reference/problems.md")
 
 const problemListIntroduction = `# Problems
 
@@ -29,9 +29,9 @@ These are the codes that [~status~](monitoring.md#is-my-registry-healthy) can re
 | --- | --- | --- |
 `
 
-// docs/problems.md has a row for each code that the program defines.
+// docs/reference/problems.md has a row for each code that the program defines.
 func TestProblemList(t *testing.T) {
-	const path = "../../docs/problems.md"
+	const path = "../../docs/reference/problems.md"
 	page, err := os.ReadFile(path)
 	require.NoError(t, err)
 	meanings := make(map[string]string)
@@ -43,7 +43,7 @@ func TestProblemList(t *testing.T) {
 	byCode := func(a, b problem.Kind) int { return cmp.Compare(a.Code, b.Code) }
 	for _, kind := range slices.SortedFunc(slices.Values(problem.Kinds()), byCode) {
 		fmt.Fprintf(&want, "| `%s` | %s | %s |\n", kind.Code, kind.Severity, meanings[kind.Code])
-		assert.NotEmpty(t, meanings[kind.Code], "write the meaning of %s into its row of docs/problems.md", kind.Code)
+		assert.NotEmpty(t, meanings[kind.Code], "write the meaning of %s into its row of docs/reference/problems.md", kind.Code)
 	}
 	if *updateProblemList {
 		require.NoError(t, os.WriteFile(path, []byte(want.String()), 0o644))

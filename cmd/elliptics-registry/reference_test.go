@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var updateReference = flag.Bool("reference.update", false, "write docs/commands.md from the commands")
+var updateReference = flag.Bool("reference.update", false, "write docs/reference/commands.md from the commands")
 
 const referenceIntroduction = `# Commands
 
@@ -101,8 +101,8 @@ func commandRows(top *cobra.Command) (rows string) {
 	return rows
 }
 
-// commandReference renders docs/commands.md, with the commands grouped in the same way as in the
-// help.
+// commandReference renders docs/reference/commands.md, with the commands grouped in the same way as
+// in the help.
 func commandReference(root *cobra.Command) string {
 	shared := flagList(slices.Concat(commonFlags, specificFlags(root)))
 	page := fmt.Sprintf(strings.ReplaceAll(referenceIntroduction, "~", "`"), shared)
@@ -118,7 +118,7 @@ func commandReference(root *cobra.Command) string {
 }
 
 func TestCommandReference(t *testing.T) {
-	const path = "../../docs/commands.md"
+	const path = "../../docs/reference/commands.md"
 	want := commandReference(command())
 	if *updateReference {
 		require.NoError(t, os.WriteFile(path, []byte(want), 0o644))

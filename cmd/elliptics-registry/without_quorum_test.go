@@ -82,10 +82,11 @@ func TestAccessWithAllStaleReads(t *testing.T) {
 
 func first(status int, _, _ string) int { return status }
 
-// TestQuorumLossManual runs the commands of docs/quorum-loss.md on the last of three members.
+// TestQuorumLossManual runs the commands of docs/runbooks/lost-quorum.md on the last of three
+// members.
 func TestQuorumLossManual(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile("../../docs/quorum-loss.md")
+	text, err := os.ReadFile("../../docs/runbooks/lost-quorum.md")
 	require.NoError(t, err)
 	members, image := startTestCluster(t, 3)
 	m := members[2]

@@ -1,5 +1,5 @@
 # One machine of a three-machine cluster, which survives the loss of any one
-# (docs/clusters.md). Run this on each of reg1, reg2, and reg3:
+# (docs/guide/09-cluster.md). Run this on each of reg1, reg2, and reg3:
 #
 #   docker load -i elliptics-registry_V_image_amd64.tar
 #   docker run --rm elliptics-registry:V cluster secret > cluster.secret    # once; copy the file to the other machines

@@ -10,12 +10,12 @@ secretHooks: false # true: hooks create the generated Secrets, so that no rollba
 cluster:
   # The number of registries in a cluster, each with all images on its own
   # volume. With 3, the cluster survives the loss of any one. To change the
-  # number later, follow docs/kubernetes.md.
+  # number later, follow docs/guide/10-kubernetes.md.
   replicas: 0
   existingSecret: "" # a Secret whose key cluster.secret holds the output of "elliptics-registry cluster secret"; default: generated
 
 # Alternatively, the number of standalone nodes, each with a full replica:
-# docs/groups.md.
+# docs/elliptics/groups.md.
 nodes: 0
 replicas: 2 # stateless registries for these nodes
 
@@ -26,7 +26,7 @@ persistence:
   storageClassName: "" # default: the default class of the Kubernetes cluster
   existingClaim: "" # a claim for the single registry, instead of a new one
 
-# A continuous backup in an S3 bucket: docs/bucket.md.
+# A continuous backup in an S3 bucket: docs/reference/bucket.md.
 bucket:
   url: "" # such as s3://images/production
   endpoint: "" # default: AWS
@@ -56,7 +56,7 @@ tls:
   existingSecret: "" # a certificate for the registry itself (tls.crt, tls.key), unless a proxy in front has one
 
 # Keys of the registry's configuration that override those of the chart:
-# docs/configuration.md. Do not put passwords here. Changes to policy,
+# docs/reference/configuration.md. Do not put passwords here. Changes to policy,
 # signatures, and log.level take effect without a restart.
 config: {}
 configSecret: "" # an existing Secret with a complete config.yml to use instead, and other files for /etc/elliptics-registry
@@ -92,7 +92,7 @@ httpRoute:
   timeout: 0s # for an entire request; 0s: no limit, "": the gateway's default
   annotations: {}
 
-# For Prometheus Operator and Grafana: docs/monitoring.md.
+# For Prometheus Operator and Grafana: docs/reference/monitoring.md.
 metrics:
   enabled: false # serve metrics and profiles on port 5001, reachable from all pods of the Kubernetes cluster
   serviceMonitor: false # a ServiceMonitor that scrapes the metrics
@@ -112,7 +112,7 @@ maintenance:
   pod: 0 # the number of the registry whose volume the command uses
 
 # Dated exports on a separate volume, which is kept when the chart is uninstalled:
-# docs/backup.md.
+# docs/guide/06-back-up-and-watch.md.
 backup:
   enabled: false
   schedule: "0 3 * * *"
@@ -121,7 +121,7 @@ backup:
   storageClassName: "" # default: the default class of the Kubernetes cluster
   existingClaim: "" # a claim to use instead of creating one
 
-# A pod that scans images for vulnerabilities: docs/scanning.md. It needs url.
+# A pod that scans images for vulnerabilities: docs/reference/scanning.md. It needs url.
 scanner:
   enabled: false
   image: "" # your image with elliptics-registry and the scanner in its PATH

@@ -8,7 +8,7 @@
 #   kubectl -n registry port-forward service/registry 5000:5000
 #
 # Replace elliptics-registry:latest with the image that you have pushed to a
-# registry (docs/install.md). To give other machines access, add an Ingress with
+# registry (docs/guide/02-go-live.md). To give other machines access, add an Ingress with
 # TLS and authentication, or configure http.tls and auth.
 apiVersion: v1
 kind: ConfigMap
@@ -144,7 +144,7 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests: {storage: 100Gi}
-# Dated exports on a volume of their own: docs/backup.md.
+# Dated exports on a volume of their own: docs/guide/06-back-up-and-watch.md.
 ---
 apiVersion: v1
 kind: PersistentVolumeClaim

@@ -101,14 +101,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Group {{ $labels.group }} has no space left."
-          description: "Free space as docs/runbooks.md says, then run elliptics-registry scrub."
+          description: "Free space as docs/runbooks/failures.md says, then run elliptics-registry scrub."
       - alert: RegistryDiskNearlyFull
         expr: elliptics_registry_disk_free_bytes / elliptics_registry_disk_size_bytes < 0.1
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "Less than 10% of the disk of group {{ $labels.group }} is free."
-          description: "Free space as docs/runbooks.md says."
+          description: "Free space as docs/runbooks/failures.md says."
       - alert: RegistryStoreReadOnly
         expr: elliptics_registry_store_read_only == 1
         labels: {severity: critical}
@@ -185,7 +185,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The background task {{ $labels.task }} fails on {{ $labels.instance }}."
-          description: "The log and the Cluster page name the cause. docs/runbooks.md has the next step."
+          description: "The log and the Cluster page name the cause. docs/runbooks/failures.md has the next step."
       - alert: RegistryImagesWillBeRefused
         expr: sum by (rule) (max by (rule, status) (elliptics_registry_pull_rule_images{status=~"upcoming|reported"})) > 0
         labels: {severity: warning}

@@ -148,7 +148,7 @@ tests:
         alertname: RegistryGroupFull
         exp_alerts:
           - exp_labels: {"group": "2", "severity": "critical"}
-            exp_annotations: {"summary": "Group 2 has no space left.", "description": "Free space as docs/runbooks.md says, then run elliptics-registry scrub."}
+            exp_annotations: {"summary": "Group 2 has no space left.", "description": "Free space as docs/runbooks/failures.md says, then run elliptics-registry scrub."}
   - name: RegistryDiskNearlyFull
     interval: 1m
     input_series:
@@ -159,7 +159,7 @@ tests:
         alertname: RegistryDiskNearlyFull
         exp_alerts:
           - exp_labels: {"group": "1", "severity": "warning"}
-            exp_annotations: {"summary": "Less than 10% of the disk of group 1 is free.", "description": "Free space as docs/runbooks.md says."}
+            exp_annotations: {"summary": "Less than 10% of the disk of group 1 is free.", "description": "Free space as docs/runbooks/failures.md says."}
   - name: RegistryStoreReadOnly
     interval: 1m
     input_series:
@@ -232,12 +232,12 @@ tests:
         alertname: RegistryTaskFails
         exp_alerts:
           - exp_labels: {"instance": "a", "task": "retention", "severity": "warning"}
-            exp_annotations: {"summary": "The background task retention fails on a.", "description": "The log and the Cluster page name the cause. docs/runbooks.md has the next step."}
+            exp_annotations: {"summary": "The background task retention fails on a.", "description": "The log and the Cluster page name the cause. docs/runbooks/failures.md has the next step."}
       - eval_time: 55m
         alertname: RegistryTaskFails
         exp_alerts:
           - exp_labels: {"instance": "a", "task": "webhook", "severity": "warning"}
-            exp_annotations: {"summary": "The background task webhook fails on a.", "description": "The log and the Cluster page name the cause. docs/runbooks.md has the next step."}
+            exp_annotations: {"summary": "The background task webhook fails on a.", "description": "The log and the Cluster page name the cause. docs/runbooks/failures.md has the next step."}
       - {eval_time: 95m, alertname: RegistryTaskFails, exp_alerts: []}
   - name: RegistryBackupLags
     interval: 1m

@@ -1,3 +1,3 @@
 // Package kubernetes tests the Helm chart on a real Kubernetes cluster, by running the commands of
-// docs/kubernetes.md while clients push and pull. Run it with "make test-kubernetes".
+// docs/guide/10-kubernetes.md while clients push and pull. Run it with "make test-kubernetes".
 package kubernetes

@@ -39,14 +39,14 @@ kubectl rollout status deployment/scaled-down
 kubectl wait pods -l app=serving --for condition=Ready --timeout 2m`
 )
 
-// TestRunningImages follows docs/running.md.
+// TestRunningImages follows docs/recipes/running-images.md.
 func TestRunningImages(t *testing.T) {
 	s := newShell(t)
 	names := strings.NewReplacer(
 		"docker.io/acme/elliptics-registry:1.0", *image, "docker.io/alpine/kubectl:1.33.3", registryHost+"/app:kubectl",
 		"https://registry.example.com", "http://"+registryHost, "HOST", registryHost,
 	)
-	manual, err := os.ReadFile("docs/running.md")
+	manual, err := os.ReadFile("docs/recipes/running-images.md")
 	require.NoError(t, err)
 	for _, m := range regexp.MustCompile("(?s)<!-- ([^>]+) -->\n```\\w+\n(.*?)```").FindAllStringSubmatch(string(manual), -1) {
 		s.blocks[m[1]] = names.Replace(m[2])

@@ -115,7 +115,7 @@ func (s *shell) deleteNamespaceLater() {
 
 // readGuide loads the guide's code blocks, with the example names replaced by the test's own.
 func (s *shell) readGuide(names *strings.Replacer) {
-	guide, err := os.ReadFile("docs/kubernetes.md")
+	guide, err := os.ReadFile("docs/guide/10-kubernetes.md")
 	require.NoError(s, err)
 	for _, m := range regexp.MustCompile("(?s)<!-- ([^>]+) -->\n```\\w+\n(.*?)```").FindAllStringSubmatch(string(guide), -1) {
 		s.blocks[m[1]] = names.Replace(m[2])

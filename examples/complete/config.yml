@@ -1,5 +1,5 @@
 # All configuration keys. Values that are not commented out are defaults, or
-# settings that you must choose; see docs/configuration.md for details.
+# settings that you must choose; see docs/reference/configuration.md for details.
 # Environment variables can set all keys: REGISTRY_HTTP_ADDR=:5000.
 version: 0.1
 
@@ -72,7 +72,7 @@ http:
 #    autoredirect: false
 #    autoredirectpath: /auth/token/
 #auth:
-#  oidc:                   # OpenID Connect: see docs/access.md
+#  oidc:                   # OpenID Connect: see docs/recipes/single-sign-on.md
 #    - name: github        # prefix of its user names: github:acme/shop
 #      issuer: https://token.actions.githubusercontent.com
 #      audience: registry.example.com
@@ -194,7 +194,7 @@ policy:
   #  prefix: team         # total of team and all repositories below it; "home/{user}" for each home; or repositories: ["team/*"] for each
   #  bytes: 100GiB
   #  tags: 1000
-  # Retention also deletes the images of running containers, unless they are reported: see docs/running.md.
+  # Retention also deletes the images of running containers, unless they are reported: see docs/recipes/running-images.md.
   retention: []           # what to keep; the rest is deleted, and can be restored for storage.elliptics.keepdeleted:
   #- name: nightly
   #  repositories: ["ci/**"]
@@ -260,7 +260,7 @@ health:
 #      delay: 3d                    # a moved tag keeps its previous image this long; default: 0
 #      minlifetime: 12h             # a delayed tag skips an image that upstream replaces sooner; default: 0
 #      followdeletions: false
-#bucket:                  # continuous backup to S3: see docs/bucket.md
+#bucket:                  # continuous backup to S3: see docs/reference/bucket.md
 #  url: s3://images/production
 #  endpoint: https://s3.example.com   # default: AWS_ENDPOINT_URL, or AWS
 #  region: eu-central-1               # default: AWS_REGION, or ask the server
@@ -272,7 +272,7 @@ health:
 #  local: 200GiB                      # keep about this much on each disk, and the other layers only in the bucket; default: everything
 #  restore: true                      # an empty registry recovers from the bucket when it starts; default: it refuses a used bucket
 #  askowner: true                     # that recovery is refused if the previous registry still runs; default: it takes over
-#follow:                  # keep copies of other registries' repositories: see docs/follow.md
+#follow:                  # keep copies of other registries' repositories: see docs/recipes/second-site.md
 #  - name: hq
 #    url: https://hq.example.com
 #    ca: /etc/elliptics-registry/ca.pem   # if the source uses a private CA

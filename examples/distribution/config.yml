@@ -1,5 +1,5 @@
 # An unmodified Distribution registry on an Elliptics cluster.
-# docs/elliptics.md describes the keys of storage.elliptics; only
+# docs/elliptics/driver.md describes the keys of storage.elliptics; only
 # elliptics-registry supports embedded and sync.
 version: 0.1
 log:

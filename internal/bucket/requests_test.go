@@ -68,7 +68,7 @@ func TestRequestsOfAnIdleDay(t *testing.T) {
 	for range 24 * 60 * 60 {
 		m.second(1)
 	}
-	require.Less(t, m.total(), 3200, "docs/bucket.md states this cost")
+	require.Less(t, m.total(), 3200, "docs/reference/bucket.md states this cost")
 }
 
 // Each second, a new image with a new tag arrives. By default, the test extrapolates from a few

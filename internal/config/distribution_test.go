@@ -32,7 +32,7 @@ func isKnown(schema map[string]any, path []string) bool {
 // The documentation describes the effect of every Distribution key, and the keys that it lists as
 // refused are refused.
 func TestDifferencesFromDistribution(t *testing.T) {
-	text, err := os.ReadFile("../../docs/configuration.md")
+	text, err := os.ReadFile("../../docs/reference/configuration.md")
 	require.NoError(t, err)
 	_, section, _ := strings.Cut(string(text), "\n## Distribution's keys\n")
 	section, _, _ = strings.Cut(section, "\n## ")
@@ -54,7 +54,7 @@ func TestDifferencesFromDistribution(t *testing.T) {
 			}
 		}
 		if key != "storage" && key != "auth" && key != "policy" { // these are documented by subsection
-			t.Errorf("docs/configuration.md does not describe the effect of %s", key)
+			t.Errorf("docs/reference/configuration.md does not describe the effect of %s", key)
 		}
 	}
 	var schema map[string]any

@@ -38,8 +38,8 @@ const (
 	StaleAll     StaleReads = "all"     // also tags, referrers, and logins with stored tokens
 )
 
-// Parameters are the values of storage.elliptics. docs/configuration.md and docs/elliptics.md
-// document the keys.
+// Parameters are the values of storage.elliptics. docs/reference/configuration.md and
+// docs/elliptics/driver.md document the keys.
 type Parameters struct {
 	// Nodes lists the Elliptics nodes to connect to, as host:port:family. The list need not name
 	// every node. Either Nodes or Embedded is set.

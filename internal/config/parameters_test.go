@@ -342,7 +342,7 @@ func TestWindow(t *testing.T) {
 // The tables in the documentation name every key and every old name.
 func TestDocumentation(t *testing.T) {
 	var tables string
-	for page, heading := range map[string]string{"configuration.md": "storage.elliptics", "elliptics.md": "Options"} {
+	for page, heading := range map[string]string{"reference/configuration.md": "storage.elliptics", "elliptics/driver.md": "Options"} {
 		text, err := os.ReadFile("../../docs/" + page)
 		require.NoError(t, err)
 		_, section, _ := strings.Cut(string(text), "\n## "+heading+"\n")

@@ -12,7 +12,7 @@ import (
 
 // importAdvice is the advice at the end of errors about the storage settings of another registry
 // product.
-const importAdvice = "copy existing images with elliptics-registry import (see docs/migration.md)"
+const importAdvice = "copy existing images with elliptics-registry import (see docs/recipes/migration.md)"
 
 func slip(name string, fields map[string]field) bool {
 	_, ok := suggest.Slip(name, sortedKeys(fields))

@@ -76,8 +76,8 @@ func requireSameEvent(t *testing.T, want, got string) {
 
 func TestWebhookSamplesMatchRealEvents(t *testing.T) {
 	t.Parallel()
-	page, configs := manualBlocks(t, "webhooks.md", "yaml")
-	_, samples := manualBlocks(t, "webhooks.md", "json")
+	page, configs := manualBlocks(t, "reference/webhooks.md", "yaml")
+	_, samples := manualBlocks(t, "reference/webhooks.md", "json")
 	require.Len(t, configs, 2)
 	require.Len(t, samples, 2)
 

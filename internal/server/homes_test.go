@@ -22,7 +22,7 @@ import (
 // With the manual's rules, four clients named ann each reach only their own home, if they have one.
 func TestHomesInTheManual(t *testing.T) {
 	t.Parallel()
-	manual, err := os.ReadFile("../../docs/access.md")
+	manual, err := os.ReadFile("../../docs/recipes/homes.md")
 	require.NoError(t, err)
 	rules := regexp.MustCompile("(?s)<!-- homes -->\n```yaml\n(.*?)```").FindSubmatch(manual)
 	require.NotNil(t, rules)

@@ -15,8 +15,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
 )
 
-// The commands in docs/api.md work exactly as they are written, and print the output that the page
-// shows.
+// The commands in docs/reference/api.md work exactly as they are written, and print the output that
+// the page shows.
 func TestAPIManualExample(t *testing.T) {
 	t.Parallel()
 	for _, program := range []string{"sh", "curl", "jq"} {
@@ -33,7 +33,7 @@ policy:
 `, passwords(t, "alice"))}.load(t))
 	pushImage(t, r.url, "alice", "shop/checkout", "1.4.2")
 
-	_, blocks := manualBlocks(t, "api.md", "console")
+	_, blocks := manualBlocks(t, "reference/api.md", "console")
 	var script, want strings.Builder
 	continued := false
 	for line := range strings.Lines(strings.Join(blocks, "")) {

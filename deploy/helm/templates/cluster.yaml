@@ -2,7 +2,7 @@
 {{- $name := include "registry.name" . }}
 {{- if not .Values.cluster.existingSecret }}
 {{- $installed := lookup "v1" "Secret" .Release.Namespace (include "registry.secret" .) }}
-# Upgrades and rollbacks keep this secret. To rotate it, see docs/clusters.md.
+# Upgrades and rollbacks keep this secret. To rotate it, see docs/guide/09-cluster.md.
 apiVersion: v1
 kind: Secret
 metadata:

@@ -38,8 +38,8 @@ func matchesText(pattern, text string) bool {
 
 func path(s string) []string { return strings.Split(s, "/") }
 
-// naive is a simple reference implementation of docs/access.md, for patterns whose only wildcards
-// are stars.
+// naive is a simple reference implementation of docs/guide/03-people-and-ci.md, for patterns whose
+// only wildcards are stars.
 func naive(a *Access, u User, repository string, action Action) bool {
 	var listed func(list []string) bool
 	listed = func(list []string) bool {

@@ -124,7 +124,7 @@ func (c *Collector) retain(ctx context.Context, readList func(context.Context, s
 }
 
 // retainer applies retention rules to a repository. Its guarantees are described in
-// docs/policies.md.
+// docs/reference/policies.md.
 type retainer struct {
 	*Collector
 	repository string

@@ -34,7 +34,8 @@ const (
 	keepsTooMany      retentionBug = "newest keeps one tag too many"
 )
 
-// retentionHistory is a registry with a reference model of the guarantees in docs/policies.md.
+// retentionHistory is a registry with a reference model of the guarantees in
+// docs/reference/policies.md.
 type retentionHistory struct {
 	*imagestest.Registry
 	rand  *rand.Rand

@@ -30,7 +30,7 @@ const (
 	AsFacts
 	// Derived means that a restore or the running registry rebuilds the data.
 	Derived
-	// Omitted means that the data is not backed up, so a restore loses it. docs/recovery.md lists
+	// Omitted means that the data is not backed up, so a restore loses it. The manual lists
 	// the effects that users can notice.
 	Omitted
 )

@@ -94,10 +94,10 @@ func TestNamesInUseAreExported(t *testing.T) {
 		}
 	}
 	// The documentation names all exported metrics.
-	guide, err := os.ReadFile("../../../docs/monitoring.md")
+	guide, err := os.ReadFile("../../../docs/reference/monitoring.md")
 	require.NoError(t, err)
 	for _, n := range regexp.MustCompile(`(?m)^# TYPE elliptics_registry_([a-z_]+)`).FindAllStringSubmatch(exported, -1) {
-		require.True(t, strings.Contains(string(guide), "`"+n[1]+"`"), "docs/monitoring.md does not name %s", n[1])
+		require.True(t, strings.Contains(string(guide), "`"+n[1]+"`"), "docs/reference/monitoring.md does not name %s", n[1])
 	}
 }
 

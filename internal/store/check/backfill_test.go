@@ -369,7 +369,7 @@ func TestRegistryWithStaleStateBackfills(t *testing.T) {
 }
 
 // A group is removed from the configuration, and is later added again with an empty disk, as
-// docs/groups.md describes. Records that were deleted in the meantime do not come back.
+// docs/elliptics/groups.md describes. Records that were deleted in the meantime do not come back.
 func TestRemovedGroupReturns(t *testing.T) {
 	t.Parallel()
 	servers := startServers(t)

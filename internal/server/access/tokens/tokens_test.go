@@ -53,7 +53,7 @@ func TestSecret(t *testing.T) {
 		require.True(t, isSecret(s), s)
 		require.False(t, seen[s])
 		seen[s] = true
-		require.Regexp(t, regexp.MustCompile(`^ellreg_[A-Z2-7]{33}$`), s, "the pattern that docs/access.md gives for secret scanners")
+		require.Regexp(t, regexp.MustCompile(`^ellreg_[A-Z2-7]{33}$`), s, "the pattern that docs/guide/03-people-and-ci.md gives for secret scanners")
 		i := len(secretPrefix) + rand.IntN(secretLength-len(secretPrefix))
 		wrong := []byte(s)
 		wrong[i] = "ABCDEFGH"[rand.IntN(8)]
