@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -20,14 +19,9 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/backend"
-	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/memory"
-	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
-	"github.com/elliptics-registry/elliptics-registry/internal/store"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 const (
@@ -174,26 +168,6 @@ func TestLargeReview(t *testing.T) {
 		require.GreaterOrEqual(t, sum.Blobs, 9*largeDeleted, "more if a fill was interrupted")
 		fmt.Printf("read %d records of %d images in %s\n", reads.Load(), len(tags), time.Since(begun).Round(100*time.Millisecond))
 	})
-}
-
-// onLarge opens the image store with the given clock and passes the store to the given function.
-func onLarge(t *testing.T, dir string, now func() time.Time, trace kv.Tracer, do func(*images.Store)) {
-	t.Helper()
-	settings, err := config.Default(dir)
-	require.NoError(t, err)
-	settings.Storage.Sync = "none"
-	s, err := backend.OpenForTool(t.Context(), settings.Storage, slog.New(slog.DiscardHandler))
-	require.NoError(t, err)
-	defer func() { require.NoError(t, s.Close()) }()
-	require.NoError(t, s.WaitForTool(t.Context()))
-	groups := groups.New(s.Client, groups.OptionsFor(settings.Storage.Driver))
-	groups.Trace(trace)
-	files, err := store.New(groups, store.Options{Now: now})
-	require.NoError(t, err)
-	defer func() { require.NoError(t, files.Close()) }()
-	store, err := images.New(files, images.Options{Now: now})
-	require.NoError(t, err)
-	do(store)
 }
 
 // fillLarge pushes images of eleven blobs each, two of which all images share. It resumes where an
