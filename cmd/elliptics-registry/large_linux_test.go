@@ -54,7 +54,7 @@ func TestLargeRegistry(t *testing.T) {
 		dir = filepath.Join(t.TempDir(), "data")
 	}
 	begun := time.Now()
-	onLarge(t, dir, func() time.Time { return time.Now().Add(-20 * 24 * time.Hour) }, nil, func(store *images.Store) { fillLarge(t, store, many) })
+	withImageStore(t, dir, func() time.Time { return time.Now().Add(-20 * 24 * time.Hour) }, nil, func(store *images.Store) { fillLarge(t, store, many) })
 	t.Logf("filled with %d images in %s", many, time.Since(begun).Round(time.Second))
 	if os.Getenv(largeData) != "" {
 		dir = copyDir(t, dir)
@@ -143,7 +143,7 @@ func TestLargeReview(t *testing.T) {
 		}
 		return ctx, func(error) {}
 	}
-	onLarge(t, dir, now, count, func(store *images.Store) {
+	withImageStore(t, dir, now, count, func(store *images.Store) {
 		ctx := t.Context()
 		tags, _, err := store.Tags(ctx, "r", "", 1_000_000)
 		require.NoError(t, err)

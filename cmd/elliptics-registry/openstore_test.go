@@ -15,8 +15,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// onLarge opens the image store with the given clock and passes the store to the given function.
-func onLarge(t *testing.T, dir string, now func() time.Time, trace kv.Tracer, do func(*images.Store)) {
+// withImageStore opens the image store in a data directory with the given clock, and calls do.
+func withImageStore(t *testing.T, dir string, now func() time.Time, trace kv.Tracer, do func(*images.Store)) {
 	t.Helper()
 	settings, err := config.Default(dir)
 	require.NoError(t, err)

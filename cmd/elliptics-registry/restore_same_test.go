@@ -150,7 +150,7 @@ func writeRandomHistory(t *testing.T, site *bucketSite, seed int) (questions []s
 	now := func() time.Time { return time.Now().Add(-time.Duration(past.Load())) }
 	settings, err := config.Load(filepath.Join(site.dir, "registry.yml"))
 	require.NoError(t, err)
-	onLarge(t, settings.Storage.Embedded, now, nil, func(s *images.Store) {
+	withImageStore(t, settings.Storage.Embedded, now, nil, func(s *images.Store) {
 		records := s.DB().Records()
 		imagestest.CollectedUntil(t, records, now())
 		s.SetRules(&policy.Rules{Immutable: settings.Policy.Immutable})

@@ -53,7 +53,7 @@ func newRunningSite(t *testing.T, upstream string) *runningSite {
 	require.NoError(t, err)
 	s.write("users", fmt.Sprintf("ci:%s\nroot:%[1]s\n", hash))
 	past := func() time.Time { return time.Now().Add(-3 * imagestest.Day) }
-	onLarge(t, filepath.Join(s.dir, "data"), past, nil, func(store *images.Store) {
+	withImageStore(t, filepath.Join(s.dir, "data"), past, nil, func(store *images.Store) {
 		imagestest.CollectedUntil(t, store.DB().Records(), past())
 		report := running.Report{Environment: "abandoned", Images: []running.Image{{Repository: "old", Reference: "1"}}}
 		require.NoError(t, running.Replace(t.Context(), store, report))
