@@ -92,7 +92,11 @@ func TestBucketOfEarlierVersion(t *testing.T) {
 	for _, c := range []struct {
 		archive, registry string
 		evict             bool
-	}{{"d4bd9191", ".", false}, {"d4bd9191-cluster", "reg1", true}, {"eddac052", ".", true}, {"eddac052-cluster", "reg1", false}} {
+	}{
+		{"d4bd9191", ".", false}, {"d4bd9191-cluster", "reg1", true},
+		{"eddac052", ".", true}, {"eddac052-cluster", "reg1", false},
+		{"4b952b8a", ".", false}, {"4b952b8a-cluster", "reg1", true},
+	} {
 		t.Run(c.archive, func(t *testing.T) {
 			t.Parallel()
 			archive, want := storeOf(t, c.archive)
@@ -107,6 +111,9 @@ func TestBucketOfEarlierVersion(t *testing.T) {
 			requireMissing(t, address, want.Backup.Purged)
 			requirePages(t, address, want.BackedUpPages)
 			requireTokens(t, address, want)
+			if want.Decisions != nil {
+				want.Decisions.requireExceptions(t, dir, address)
+			}
 			for _, tag := range []string{"library/hello:latest", "library/hello:moved", "hq/shop/app:moved"} {
 				require.Equal(t, historyDigests(t, string(want.Histories[tag])), historyDigests(t, inStore(t, dir, "history", "--json", tag)), tag)
 			}

@@ -47,6 +47,7 @@ type storeContents struct {
 	Backup  *storeBackup
 	// BackedUpPages are pages that a restored registry shows too.
 	BackedUpPages []storePage `json:"backed_up_pages"`
+	Decisions     *storeDecisions
 }
 
 // followCounts holds the numbers that "follow status" reports for a source.
@@ -205,14 +206,11 @@ func requireUpload(t *testing.T, address string, want storeContents) {
 	require.Equal(t, u.Digest, fmt.Sprintf("sha256:%x", sha256.Sum256(body)))
 }
 
-// Stores that were written by commit ee2d9e7 or later open with all their data: images, tag
-// histories, referrers, immutable tags, restorable deletions, and an unfinished upload. For stores
-// of commit d687163 or later, this includes tokens and mirrored images. Commit b4c51f11 adds
-// followed repositories, d4bd9191 adds evicted layers, scan results, and purges, and eddac052 adds
-// running images, delayed tags, and the creators of tokens.
+// Stores that were written by commit ee2d9e7 or later open with all their data, which
+// testdata/stores/README.md lists.
 func TestStoreOfEarlierVersion(t *testing.T) {
 	t.Parallel()
-	for _, commit := range []string{"ee2d9e7", "d687163", "fa26b40", "b4c51f11", "d4bd9191", "eddac052"} {
+	for _, commit := range []string{"ee2d9e7", "d687163", "fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a"} {
 		t.Run(commit, func(t *testing.T) {
 			t.Parallel()
 			dir, want := storeOf(t, commit)
@@ -223,7 +221,7 @@ func TestStoreOfEarlierVersion(t *testing.T) {
 
 // forEachArchivedCluster runs a test on the unpacked directory of each archived cluster.
 func forEachArchivedCluster(t *testing.T, test func(t *testing.T, dir string, want storeContents)) {
-	for _, commit := range []string{"fa26b40", "b4c51f11", "d4bd9191", "eddac052"} {
+	for _, commit := range []string{"fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a"} {
 		t.Run(commit, func(t *testing.T) {
 			t.Parallel()
 			dir, want := storeOf(t, commit+"-cluster")
@@ -286,6 +284,10 @@ func testEarlierCluster(t *testing.T, dir string, want storeContents) {
 		requireAnswers(t, address, want.Answers)
 	}
 	requireUpload(t, registries[1], want)
+	if want.Decisions != nil {
+		want.Decisions.requireExceptions(t, filepath.Join(dir, "reg3"), registries[2])
+		want.Decisions.requireDismissal(t, filepath.Join(dir, "reg3"))
+	}
 	if want.Backup != nil {
 		requireBackupContinues(t, filepath.Join(dir, "reg3"), registries[2], want)
 	}
@@ -314,6 +316,10 @@ func testEarlierStore(t *testing.T, dir, sourceDir string, want storeContents) {
 		require.JSONEq(t, string(history), run("history", "--json", tag), tag)
 	}
 	requireTokens(t, address, want)
+	if want.Decisions != nil {
+		want.Decisions.requireExceptions(t, dir, address)
+		want.Decisions.requireDismissal(t, dir)
+	}
 
 	resp, body := askStore(t, http.MethodPut, address+"/v2/team/app/manifests/v1", `{"schemaVersion":2,"mediaType":"`+ociIndex+`","manifests":[]}`, "Content-Type", ociIndex)
 	require.Equal(t, http.StatusForbidden, resp.StatusCode, "the tag is immutable: %s", body)

@@ -26,10 +26,14 @@ type Page struct {
 	Fields map[string]json.RawMessage `json:"fields"`
 }
 
-// scan pushes an image with findings, an image whose scan has failed, and an image with an SBOM.
-func (w *writer) scan(program, dir string) {
+// scanner returns a client of the same registry that may store scan results.
+func (w *writer) scanner(program, dir string) *writer {
 	token := output(program, dir, "token", "create", "--config", "registry.yml", "--for", "robot:scanner")
-	scanner := writer{base: w.base, secret: strings.TrimSpace(string(token))}
+	return &writer{base: w.base, secret: strings.TrimSpace(string(token))}
+}
+
+// scan pushes an image with findings, an image whose scan has failed, and an image with an SBOM.
+func (w *writer) scan(scanner *writer) {
 	scanned := w.image("library/scanned", "vulnerable", "vulnerable")
 	scanner.must(http.StatusOK, http.MethodPost, "/ui/scans/library/scanned@"+scanned.Digest, "application/json", []byte(scanReport))
 	failed := w.image("library/scanned", "failed", "unreadable")

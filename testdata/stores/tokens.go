@@ -16,7 +16,7 @@ const (
   access:
     - {name: user, repositories: ["**"], push: [` + user + `], delete: [` + user + `], report: [` + user + `]}
     - {name: robots, repositories: ["**"], pull: ["robot:ci", "robot:leaked"]}
-    - {name: scanner, repositories: ["**"], scan: ["robot:scanner"]}
+    - {name: scanner, repositories: ["**"], scan: ["robot:scanner"], push: ["robot:scanner"]}
     - {name: deploy, repositories: ["team/**"], pull: ["` + managedRobot + `"]}
 ` + laterAdmin
 

@@ -47,7 +47,8 @@ type Contents struct {
 	Pages   []Page  `json:"pages,omitempty"`
 	Backup  *Backup `json:"backup,omitempty"`
 	// BackedUpPages are pages that a registry also shows after it was restored from the bucket.
-	BackedUpPages []Page `json:"backed_up_pages,omitempty"`
+	BackedUpPages []Page     `json:"backed_up_pages,omitempty"`
+	Decisions     *Decisions `json:"decisions,omitempty"`
 }
 
 // Answer is a recorded response to a GET.
@@ -84,13 +85,13 @@ storage:
 	// The first version does not support policies.
 	configFirst = common + `  elliptics: {embedded: data, namespace: FIXTURE}
 `
-	config = common + `  elliptics: {embedded: data, namespace: FIXTURE}
+	config = common + `  elliptics: {embedded: data, namespace: FIXTURE, hosts: [` + runningHost + `]}
 policy:
   immutable:
     - {name: releases, repositories: ["team/**"], tags: ["v*"]}
   quotas:
     - {name: team, prefix: team, bytes: 1GiB}
-` + accessConfig + `mirror:
+` + pullConfig + accessConfig + `mirror:
   registries:
     - {name: upstream.example.com, url: "` + nobody + `", username: ` + user + `, password: ` + password + `, private: ["**"], check: 1s, delay: 36500d}
 ` + followConfig + bucketConfig
@@ -189,7 +190,9 @@ func (w *writer) fill(program, dir string, upstream *writer, s *source, b *bucke
 	w.pushEvictable()
 	w.follow(program, dir, s)
 	w.purge(program, dir, b)
-	w.scan(program, dir)
+	scanner := w.scanner(program, dir)
+	w.scan(scanner)
+	w.decide(program, dir, scanner)
 	w.reportRunning()
 	w.recordRunning()
 	w.delayTag(upstream)
