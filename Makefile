@@ -7,13 +7,19 @@ GO ?= go
 # test would use the system's linker.
 export CGO_ENABLED ?= 0
 
-.PHONY: help build test test-short test-elliptics test-kubernetes race clocks e2e-clocks lint e2e fuzz chaos whole soak soak-race soak-models soak-faults nightly bench bench-compare cover dist clean
+.PHONY: help build generate test test-short test-elliptics test-kubernetes race clocks e2e-clocks lint e2e fuzz chaos whole soak soak-race soak-models soak-faults nightly bench bench-compare cover dist clean
 
 help: ## list the targets
 	@sed -nE 's/^([a-z0-9-]+):.* ## (.*)/  make \1	\2/p' Makefile
 
 build: ## build ./elliptics-registry
 	$(GO) build -trimpath -o elliptics-registry ./cmd/elliptics-registry
+
+# Each generated file has a test that compares it; see internal/base/goldentest.
+GENERATORS = $(shell git grep --untracked -lE 'goldentest\.|stabletest\.Check' -- '$(IN)*_test.go')
+generate: ## update the generated pages, stable names, and golden files, or only those of IN=cmd
+	@UPDATE_GOLDEN=1 $(GO) test -count 1 $(sort $(dir $(GENERATORS:%=./%))) \
+		-run "^($$(sed -nE 's/^func (Test[[:alnum:]_]+).*/\1/p' $(GENERATORS) </dev/null | paste -sd '|' -))$$"
 
 test: ## run the tests, which take a few minutes and need only Go
 	$(GO) test ./...

@@ -2,7 +2,6 @@ package architecture
 
 import (
 	"bytes"
-	"flag"
 	"fmt"
 	"go/ast"
 	"go/build"
@@ -10,7 +9,6 @@ import (
 	"go/format"
 	"go/parser"
 	"go/token"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -18,51 +16,23 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-)
 
-var update = flag.Bool("update", false, "write testdata/api anew")
+	"github.com/elliptics-registry/elliptics-registry/internal/base/goldentest"
+)
 
 // public lists the packages that other modules may import.
 var public = []string{"driver", "elliptics", "elliptics/ellipticstest", "elliptics/node", "elliptics/wire", "v1"}
 
 // The exported API of the public packages is recorded in testdata/api, so that every change to it
-// is deliberate. After a change, run: go test . -run TestPublicAPI -update
+// is deliberate.
 func TestPublicAPI(t *testing.T) {
 	for _, dir := range public {
 		t.Run(dir, func(t *testing.T) {
 			set, files := parsePublic(t, dir)
 			golden := filepath.Join("testdata", "api", strings.ReplaceAll(dir, "/", "-")+".txt")
-			got := exported(t, set, dir, files)
-			if *update {
-				require.NoError(t, os.MkdirAll(filepath.Dir(golden), 0o755))
-				require.NoError(t, os.WriteFile(golden, got, 0o644))
-			}
-			want, err := os.ReadFile(golden)
-			require.NoError(t, err)
-			if changes := changed(string(want), string(got)); len(changes) > 0 {
-				t.Errorf("the API of %s is another one; if that is meant: go test . -run TestPublicAPI -update\n%s", dir, strings.Join(changes, "\n"))
-			}
+			goldentest.Check(t, golden, string(exported(t, set, dir, files)))
 		})
 	}
-}
-
-// changed returns the lines that appear in only one of two texts.
-func changed(before, after string) (lines []string) {
-	old, now := strings.Split(before, "\n"), strings.Split(after, "\n")
-	for _, l := range old {
-		if !slices.Contains(now, l) {
-			lines = append(lines, "- "+l)
-		}
-	}
-	for _, l := range now {
-		if !slices.Contains(old, l) {
-			lines = append(lines, "+ "+l)
-		}
-	}
-	if len(lines) == 0 && before != after {
-		return []string{"the same lines in another order"}
-	}
-	return lines
 }
 
 // Other modules cannot import internal packages, so no internal type may appear in the public API.

@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"flag"
 	"fmt"
 	"os"
 	"regexp"
@@ -13,14 +12,13 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/goldentest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 )
 
-var updateProblemList = flag.Bool("problems.update", false, "write the codes and severities in docs/reference/problems.md")
-
 const problemListIntroduction = `# Problems
 
-<!-- Codes and severities come from: go test ./cmd/elliptics-registry -run TestProblemList -problems.update
+<!-- Codes and severities come from: make generate
      That command keeps the last column, which is edited here. -->
 
 These are the codes that [~status~](monitoring.md#is-my-registry-healthy) can report, each with its cause and its remedy. The metric ~elliptics_registry_problems~ has the same codes, except for notices. Codes never change, but later versions add more. A problem can also appear as a notice while it may be deliberate or transient.
@@ -45,9 +43,5 @@ func TestProblemList(t *testing.T) {
 		fmt.Fprintf(&want, "| `%s` | %s | %s |\n", kind.Code, kind.Severity, meanings[kind.Code])
 		assert.NotEmpty(t, meanings[kind.Code], "write the meaning of %s into its row of docs/reference/problems.md", kind.Code)
 	}
-	if *updateProblemList {
-		require.NoError(t, os.WriteFile(path, []byte(want.String()), 0o644))
-		return
-	}
-	require.Equal(t, want.String(), string(page), "to regenerate the page, run this test with -problems.update")
+	goldentest.Check(t, path, want.String())
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"flag"
 	"fmt"
 	"log/slog"
 	"os"
@@ -20,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/goldentest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -103,8 +103,6 @@ policy:
     - {name: nightly, repositories: ["ci/**"], tags: ["nightly-*"], newest: 2}
 `
 
-var updateTranscripts = flag.Bool("transcripts.update", false, "write the output of TestTranscripts into the documentation")
-
 // The transcripts in the documentation match the program's output.
 func TestTranscripts(t *testing.T) {
 	t.Parallel()
@@ -136,7 +134,7 @@ func play(t *testing.T, page string) int {
 				cmd := program(t, nil, args[1:]...)
 				cmd.Dir = dir
 				out, _ := cmd.CombinedOutput()
-				if *updateTranscripts {
+				if goldentest.Updating() && steady(want) != steady(string(out)) {
 					seen := strings.Replace(part, want, string(out), 1)
 					if want == "" {
 						seen = part + string(out)
@@ -144,11 +142,11 @@ func play(t *testing.T, page string) int {
 					text = bytes.Replace(text, []byte("$ "+part), []byte("$ "+seen), 1)
 					continue
 				}
-				require.Equal(t, steady(want), steady(string(out)), command)
+				require.Equal(t, steady(want), steady(string(out)), "the output of %q has changed; %s", command, goldentest.Advice)
 			}
 		})
 	}
-	if *updateTranscripts {
+	if goldentest.Updating() {
 		require.NoError(t, os.WriteFile(page, text, 0o644))
 	}
 	return len(blocks)

@@ -94,5 +94,5 @@
 //
 //	go test -timeout 0 ./internal/bucket -run TestSimulation -sim.seeds=1000 -sim.planted
 //
-// After adding a bug, also pass -sim.update, which records the subtest that finds it.
+// After adding a bug, also set UPDATE_GOLDEN=1, which records the subtest that finds it.
 package bucket

@@ -9,13 +9,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/goldentest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/plantedtest"
 )
 
-var (
-	simPlanted = flag.Bool("sim.planted", false, "build each planted bug, and require that TestSimulation finds it")
-	simUpdate  = flag.Bool("sim.update", false, "with -sim.planted, record which subtest finds each bug")
-)
+var simPlanted = flag.Bool("sim.planted", false, "build each planted bug, and require that TestSimulation finds it")
 
 // findersFile names the subtest that last found each bug. It is tried first, which saves a search.
 const findersFile = "testdata/finders.json"
@@ -141,7 +139,7 @@ func TestSimulationFindsPlantedBugs(t *testing.T) {
 			finders[bug.name] = subtest
 		})
 	}
-	if *simUpdate {
+	if goldentest.Updating() {
 		content, err = json.MarshalIndent(finders, "", "  ")
 		require.NoError(t, err)
 		require.NoError(t, os.WriteFile(findersFile, append(content, '\n'), 0o600))

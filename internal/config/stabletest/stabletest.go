@@ -7,7 +7,6 @@ import (
 	"encoding"
 	"encoding/json"
 	"errors"
-	"flag"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -17,14 +16,14 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-)
 
-var update = flag.Bool("stable.update", false, "add new names to testdata/stable")
+	"github.com/elliptics-registry/elliptics-registry/internal/base/goldentest"
+)
 
 // Check compares the program's current interface, given as lines, with the list in
 // testdata/stable/NAME.txt. The test always fails if a listed entry has disappeared from the
-// program. It also fails if the program has an entry that is not listed yet, unless the flag
-// -stable.update is set, which adds that entry to the file.
+// program. It also fails if the program has an entry that is not listed yet. "make generate"
+// adds such entries to the file.
 func Check(t *testing.T, name string, lines []string) {
 	t.Helper()
 	file := filepath.Join(moduleRoot(t), "testdata", "stable", name+".txt")
@@ -34,7 +33,7 @@ func Check(t *testing.T, name string, lines []string) {
 	}
 	listed := strings.FieldsFunc(string(text), func(r rune) bool { return r == '\n' })
 	lost, added := compare(listed, lines)
-	if *update && len(added) > 0 {
+	if goldentest.Updating() && len(added) > 0 {
 		all := slices.Concat(listed, added)
 		slices.Sort(all)
 		require.NoError(t, os.WriteFile(file, []byte(strings.Join(all, "\n")+"\n"), 0o644))
@@ -47,7 +46,7 @@ func Check(t *testing.T, name string, lines []string) {
 		t.Errorf("%s: new, and to be kept from now on: %s", name, l)
 	}
 	if len(added) > 0 {
-		t.Errorf("if that is meant, add it in the directory of this test: go test -run '^%s$' -stable.update", t.Name())
+		t.Error(goldentest.Advice)
 	}
 }
 
