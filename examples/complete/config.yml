@@ -149,6 +149,9 @@ validation:
 metrics:
   repositories: 20        # number of most used repositories with separate metrics, 0 to 1000
 
+status:
+  notices: [requests-refused] # warnings that count as notices; default: none
+
 catalog:
   maxentries: 10000       # per page
 tags:

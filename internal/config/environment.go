@@ -25,6 +25,15 @@ const variablePrefix = "REGISTRY_"
 // REGISTRY_PORT in every pod if the name of a service begins with "registry".
 var foreignVariable = regexp.MustCompile(`^REGISTRY_(AUTH_FILE=|(.*_)?(SERVICE_HOST=|SERVICE_PORT(_[A-Z0-9_]+)?=|PORT=[a-z]+://|PORT_[0-9]+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?=))`)
 
+// isForeign reports whether a NAME=VALUE pair is meant for another program. Scripts use names such
+// as REGISTRY_STATUS and REGISTRY_STATS, which must not be taken for the status section.
+func isForeign(variable string) bool {
+	if strings.HasPrefix(variable, variablePrefix+"STAT") {
+		return !strings.HasPrefix(variable, variablePrefix+"STATUS_NOTICE")
+	}
+	return foreignVariable.MatchString(variable)
+}
+
 // override applies the REGISTRY_ environment variables to a YAML document. An unknown variable
 // whose name resembles a key is an error, because it may be a misspelled attempt to enable
 // authentication, and ignoring it would leave the registry open. Any other unknown REGISTRY_
@@ -36,10 +45,10 @@ func (d *decoder) override(root *yaml.Node, environ []string) {
 	for _, variable := range slices.Sorted(slices.Values(environ)) {
 		name, value, _ := strings.Cut(variable, "=")
 		rest, ours := strings.CutPrefix(name, variablePrefix)
-		if meant := misspelledPrefix(name); meant != "" && !foreignVariable.MatchString(meant+"="+value) {
+		if meant := misspelledPrefix(name); meant != "" && !isForeign(meant+"="+value) {
 			d.wrong = append(d.wrong, mistake{variable: name, text: "unknown variable; did you mean " + meant + "?"})
 		}
-		if !ours || foreignVariable.MatchString(variable) {
+		if !ours || isForeign(variable) {
 			continue
 		}
 		if strings.HasPrefix(name, s3Prefix) {

@@ -162,3 +162,15 @@ func TestVariablesThatReplaceRulesAreListed(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, []string{"REGISTRY_POLICY_IMMUTABLE"}, s.RuleOverrides)
 }
+
+func TestStatusVariablesOfScriptsAreIgnored(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "config.yml")
+	require.NoError(t, os.WriteFile(file, []byte("version: 0.1\nstorage: {elliptics: {embedded: /data}}\n"), 0o600))
+	for _, name := range []string{"REGISTRY_STATUS", "REGISTRY_STATS", "REGISTRY_STATUS_URL", "registry_status"} {
+		t.Setenv(name, "up")
+	}
+	t.Setenv("REGISTRY_STATUS_NOTICES", "[requests-refused]")
+	s, err := Load(file)
+	require.NoError(t, err)
+	require.Equal(t, []string{"requests-refused"}, s.Config.Status.Notices)
+}

@@ -32,6 +32,7 @@ type Config struct {
 	Validation    Validation
 	Policy        Policy
 	Metrics       Metrics
+	Status        Status
 	// Signatures lists the keys and CAs that are trusted to sign images. The web pages show a
 	// signature by one of them as verified, and pull rules can require such a signature.
 	Signatures []Authority
@@ -344,6 +345,12 @@ type Metrics struct {
 	// Repositories is how many of the most used repositories get their own metric series. The
 	// default is 20, and 0 disables these series.
 	Repositories int
+}
+
+// Status is the status section.
+type Status struct {
+	// Notices lists the codes of the warnings that count as notices, such as requests-refused.
+	Notices []string `is:"words"`
 }
 
 // Authority is an entry of the signatures section: a public key, CA certificates, or a Sigstore
