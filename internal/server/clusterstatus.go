@@ -5,7 +5,6 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/metrics"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
 )
 
 // The health check, the metrics, and the web page all show the cluster's status. The functions in
@@ -75,19 +74,4 @@ func clusterReasons(s *cluster.Status) (problems []string) {
 		problems = append(problems, "one more failure can stop the cluster")
 	}
 	return problems
-}
-
-// machines converts the cluster status to the list of machines and the advice that the web page
-// shows.
-func machines(s *cluster.Status) (list []web.Machine, advice string) {
-	if s == nil {
-		return nil, ""
-	}
-	for _, m := range s.Machines {
-		list = append(list, web.Machine{
-			Name: m.Name, Role: string(m.Role), Votes: m.Votes, Up: m.Error == "", Complete: m.Complete, State: m.String(),
-			Lag: m.Lag, DiskFree: m.DiskFree, DiskSize: m.DiskSize, Compared: m.Compared(),
-		})
-	}
-	return list, s.Advice()
 }

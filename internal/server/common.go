@@ -1,10 +1,8 @@
 package server
 
 import (
-	"crypto/sha256"
-	"encoding/hex"
-	"encoding/json"
 	"os"
+	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
@@ -62,15 +60,14 @@ func loadedSettings(started, reloaded *config.Settings, trust *signature.TrustSt
 	})
 }
 
-func digestsOf(parts map[string]any) map[string]string {
-	digests := make(map[string]string, len(parts))
-	for name, part := range parts {
-		b, err := json.Marshal(part)
-		if err != nil {
-			continue // The value has no JSON encoding, like NaN.
-		}
-		sum := sha256.Sum256(b)
-		digests[name] = hex.EncodeToString(sum[:8])
+// passwordsChanged returns when the password file was last written, or zero if that is unknown.
+func (s *Server) passwordsChanged() time.Time {
+	if s.config.Auth.HTPasswd == nil {
+		return time.Time{}
 	}
-	return digests
+	info, err := os.Stat(s.config.Auth.HTPasswd.Path)
+	if err != nil {
+		return time.Time{}
+	}
+	return info.ModTime().UTC()
 }

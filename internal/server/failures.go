@@ -6,15 +6,12 @@ import (
 	"fmt"
 	"hash/maphash"
 	"net/http"
-	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
@@ -28,13 +25,9 @@ var (
 )
 
 const (
-	// quietPeriod is how long after its last occurrence a failure ends without any success.
-	quietPeriod = 5 * time.Minute
 	// warningsQuietPeriod is the same for a logged warning. The code retries after a warning, and
 	// logs most of them at least once a minute.
 	warningsQuietPeriod = 2 * time.Minute
-	// sweepInterval is how often watchFailures removes the failures that have ended.
-	sweepInterval = 5 * time.Second
 )
 
 // failures holds the recent failures of this process. It is an observer of requests.
@@ -45,9 +38,6 @@ type failures struct {
 	warned   *failure.Table // warnings in the log that report a failure
 	seed     maphash.Seed
 }
-
-// persistence says when most failures become problems, and when they end.
-var persistence = failure.Limits{Count: 3, Span: time.Minute, Recovery: 45 * time.Second, Quiet: quietPeriod}
 
 func newFailures() *failures {
 	return &failures{
@@ -129,10 +119,6 @@ func (x *exchange) isNormalFailure() bool {
 	return isCanceled || isCrawler || x.awaitsVerdict || isProbe(x.route)
 }
 
-func (x *exchange) isRead() bool {
-	return x.request.Method == http.MethodGet || x.request.Method == http.MethodHead
-}
-
 // classOf describes the kind of a request. The result contains no text from the client.
 func classOf(x *exchange) string {
 	verb := "Writes to "
@@ -206,38 +192,5 @@ func (s *Server) sweepFailures(ctx context.Context) {
 	if s.monitor.explainsFailures(ctx) {
 		f.requests.Clear()
 		f.logged.Clear()
-	}
-}
-
-// hasOutage reports whether the status has a critical problem that makes requests fail.
-func (s *Server) hasOutage(ctx context.Context) bool {
-	c := s.ready.condition(ctx)
-	refusesWrites := slices.ContainsFunc(c.Groups, func(g GroupState) bool { return g.State == groupFull || g.State == groupReadOnly })
-	_, err := s.readPasswords()
-	refusesWrites = refusesWrites || s.storage.Cluster == nil && s.unlinked.exist.Load()
-	return c.Status == statusUnavailable || c.noQuorum || refusesWrites || err != nil
-}
-
-// watchFailures regularly updates the evidence of problems, even if nobody asks for the
-// status. It first discards the errors of the startup.
-func (s *Server) watchFailures(ctx context.Context) (stop func()) {
-	s.failures.logged.Clear()
-	s.failures.warned.Clear()
-	ctx, cancel := context.WithCancel(ctx)
-	var loop sync.WaitGroup
-	loop.Go(func() {
-		for sleep.For(ctx, sweepInterval) == nil {
-			s.saveLosses(ctx)
-			s.syncIntermediates(ctx)
-			s.sweepFailures(ctx)
-			s.former.renew()
-			s.refusals.save(habitsInterval)
-		}
-	})
-	return func() {
-		cancel()
-		loop.Wait()
-		s.former.renew()
-		s.refusals.save(0)
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/x509"
 	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"net/http"
@@ -19,7 +18,6 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/stall"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
@@ -75,50 +73,6 @@ func TestAcceptErrorIsAFailure(t *testing.T) {
 	entries := f.logged.Entries()
 	require.Len(t, entries, 1)
 	require.Contains(t, entries[0].Message, "limit of open files")
-}
-
-// The test is not parallel, because it replaces standard output.
-func TestUnwritableAccessLogIsAFailure(t *testing.T) {
-	f := newFailures()
-	writeWith := func(flag int) {
-		file, err := os.OpenFile(os.DevNull, flag, 0)
-		require.NoError(t, err)
-		defer file.Close()
-		original := os.Stdout
-		defer func() { os.Stdout = original }()
-		os.Stdout = file
-		_, _ = stdout{f.logged}.Write([]byte("line\n"))
-	}
-	writeWith(os.O_RDONLY)
-	require.Len(t, f.logged.Entries(), 1)
-	writeWith(os.O_WRONLY)
-	require.Empty(t, f.logged.Entries())
-}
-
-func TestLostAuditRecordsAreAProblem(t *testing.T) {
-	t.Parallel()
-	shipper, out := io.Pipe()
-	defer shipper.Close()
-	s := &Server{auditGuard: stall.NewWriter(out)}
-	written := make(chan struct{})
-	go func() {
-		defer close(written)
-		_, _ = s.auditGuard.Write(make([]byte, 4<<20)) // This fills the queue.
-	}()
-	_, err := shipper.Read(make([]byte, 1))
-	require.NoError(t, err)
-	_, _ = s.auditGuard.Write([]byte("a record\n"))
-	_, err = io.CopyN(io.Discard, shipper, 4<<20-1)
-	require.NoError(t, err)
-	<-written
-	require.Eventually(t, func() bool { return s.auditGuard.State().Queued == 0 }, time.Minute, time.Millisecond)
-
-	list, err := s.logProblems(t.Context())
-	require.NoError(t, err)
-	problems, _ := problem.SplitNotices(list)
-	require.Len(t, problems, 1)
-	require.Regexp(t, `^The audit log has a gap.*: 1\.$`, problems[0].Cause)
-	require.NotEmpty(t, problems[0].ID)
 }
 
 func TestOnlyBadCertificatesCountAsFailedHandshakes(t *testing.T) {

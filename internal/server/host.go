@@ -2,18 +2,14 @@ package server
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"net/http"
-	"net/url"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
-	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
-	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
@@ -66,68 +62,6 @@ type host struct {
 	recordProtections func(*policy.Rules)
 }
 
-// hostParts holds the registry's components and options that can be created from the configuration
-// alone, before the storage is opened. newHost builds a host from them.
-type hostParts struct {
-	images  images.Options
-	logins  logins
-	trust   *signature.TrustStore
-	audit   *access.Audit
-	proxies trustedProxies
-	url     *url.URL // the public URL from http.host; if nil, each request's host is used
-
-	prefetched []mirror.Pull
-	followed   []follow.Options
-	bucket     *layout.Bucket // the S3 bucket for backups and eviction; nil if none is configured
-}
-
-// newHostParts creates the registry's components that do not need the storage. It fails if the
-// configuration is unusable.
-func newHostParts(s *config.Settings, log *slog.Logger) (p hostParts, err error) {
-	defer func() { err = s.InFile(err) }()
-	c := s.Config
-	if p.proxies, err = newTrustedProxies(&s.Config.HTTP); err != nil {
-		return p, err
-	}
-	if p.images, err = options.Images(s, log); err != nil {
-		return p, err
-	}
-	if p.prefetched, err = options.Prefetched(c); err != nil {
-		return p, err
-	}
-	if p.followed, err = options.Follow(c, log); err != nil {
-		return p, err
-	}
-	if err := options.CheckCAs(c); err != nil {
-		return p, err
-	}
-	if p.bucket, err = options.Bucket(s); err != nil {
-		return p, err
-	}
-	if p.trust, err = loadTrust(s, log); err != nil {
-		return p, err
-	}
-	options.WarnAboutLogins(c, log)
-	if p.logins, err = newLogins(c, log); err != nil {
-		return p, err
-	}
-	// With access rules, a registry that serves plain HTTP to other machines needs http.host, to
-	// tell clients where to log in. The configuration file was already checked for this, but the
-	// flag --listen may have changed http.addr since then.
-	if s.Policy.Access != nil && config.NeedsHost(c) {
-		return p, fmt.Errorf("http.host: missing; with policy.access, clients of %s need this setting to log in", c.HTTP.Addr)
-	}
-	if p.audit, err = access.OpenAudit(c.Log.Audit, log); err != nil {
-		return p, err
-	}
-	if c.HTTP.Host != "" {
-		if p.url, err = url.Parse(c.HTTP.Host); err != nil {
-			return p, fmt.Errorf("http.host: %w", err)
-		}
-	}
-	return p, nil
-}
-
 // newHost creates the registry's components that depend on the opened storage, including a
 // pull-through cache if one is configured. It fails if checkCompatibility finds that this registry
 // must not serve the stored images.
@@ -174,49 +108,6 @@ func newHost(ctx context.Context, s *config.Settings, parts hostParts, opened *b
 	h.recordProtections(s.Policy)
 	logWrongClock(ctx, h.collector, log)
 	return h, nil
-}
-
-// openMirror returns the store that the API serves: the image store itself, or a pull-through cache
-// on top of it.
-func (h *host) openMirror(c *config.Config, parts hostParts, opened *backend.Storage, log *slog.Logger) (api.ImageStore, error) {
-	if c.Proxy.RemoteURL != "" {
-		m, err := mirror.New(h.store, options.Proxy(c, log))
-		if err != nil {
-			return nil, err
-		}
-		h.proxy = m
-		h.mirror, h.closers = m.Stats, append(h.closers, m.Close)
-		return m, nil
-	}
-	if len(c.Mirror.Registries) == 0 {
-		return h.store, nil
-	}
-	if !options.ReadOnly(c) {
-		limits := options.Cache(c)
-		limits.Lacks = func() int64 { return spaceForPushes(opened) }
-		h.cache = mirrorcache.New(h.store, limits)
-	}
-	var own []string
-	if parts.url != nil {
-		own = append(own, parts.url.Host)
-	}
-	m, err := mirror.NewRegistries(h.store, options.MirroredRegistries(c, h.cache, log), own...)
-	if err != nil {
-		return nil, fmt.Errorf("mirror.registries: %w", err)
-	}
-	h.registries = m
-	h.mirror, h.closers = m.Stats, append(h.closers, m.Close, h.cache.Start())
-	if c.Mirror.HasDelay() {
-		h.waiting = m.Waiting
-	}
-	if options.ReadOnly(c) {
-		return m, nil
-	}
-	m.Poll()
-	if err := m.Prefetch(parts.prefetched); err != nil {
-		return nil, fmt.Errorf("mirror.images: %w", err)
-	}
-	return m, nil
 }
 
 func (h *host) apiOptions(s *config.Settings, parts hostParts, log *slog.Logger) api.Options {

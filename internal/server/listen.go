@@ -1,22 +1,24 @@
 package server
 
 import (
+	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"io/fs"
-	"log/slog"
 	"net"
 	"net/http"
 	"time"
 
+	"github.com/distribution/distribution/v3/health"
 	"github.com/distribution/distribution/v3/registry/listener"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/bulk"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
-	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/certs"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/h2flow"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/systemd"
 )
 
@@ -68,53 +70,6 @@ func listenError(key, address string, err error, remedy string) error {
 	return fmt.Errorf("%s: cannot listen on %s: %w; %s", key, address, err, remedy)
 }
 
-// serverTLS is the TLS configuration and the source of its certificates.
-type serverTLS struct {
-	config *tls.Config
-	files  *certs.Files   // the certificate from files; nil with http.tls.letsencrypt
-	acme   *certs.Manager // obtains certificates through ACME; nil if they come from files
-}
-
-// newServerTLS loads the files in the http.tls section. It returns nil if TLS is not configured.
-func newServerTLS(c *config.Config, log *slog.Logger) (_ *serverTLS, err error) {
-	t := c.HTTP.TLS
-	if t.Certificate == "" && t.LetsEncrypt.CacheFile == "" {
-		return nil, nil
-	}
-	conf := &tls.Config{MinVersion: config.TLSVersions[t.MinimumTLS], NextProtos: applicationProtocols(c), GetConfigForClient: awaitHandshake}
-	for _, name := range t.CipherSuites {
-		if id, ok := config.CipherSuite(name); ok {
-			conf.CipherSuites = append(conf.CipherSuites, id)
-		}
-	}
-	s := &serverTLS{config: conf}
-	if le := t.LetsEncrypt; le.CacheFile != "" {
-		s.acme, err = certs.New(certs.Options{Hosts: le.Hosts, Cache: le.CacheFile, Email: le.Email, DirectoryURL: le.DirectoryURL}, log)
-		if err != nil {
-			return nil, err
-		}
-		conf.GetCertificate = s.acme.GetCertificate
-		conf.NextProtos = append(conf.NextProtos, certs.Protocol)
-	} else {
-		s.files, err = certs.LoadFiles(t.Certificate, t.Key, log)
-		if err != nil {
-			return nil, err
-		}
-		conf.GetCertificate = s.files.GetCertificate
-	}
-	if len(t.ClientCAs) == 0 {
-		return s, nil
-	}
-	conf.ClientCAs = x509.NewCertPool()
-	for _, file := range t.ClientCAs {
-		if err := credentials.AddCertificates(conf.ClientCAs, file); err != nil {
-			return nil, fmt.Errorf("http.tls.clientcas: %w", err)
-		}
-	}
-	conf.ClientAuth = config.ClientAuth[t.ClientAuth]
-	return s, nil
-}
-
 // awaitHandshake delays the expensive part of a TLS handshake until its turn, so that a burst of
 // new connections does not delay the requests on existing ones. It leaves the configuration as it
 // is.
@@ -124,12 +79,59 @@ func awaitHandshake(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	return nil, hello.Conn.SetDeadline(time.Now().Add(headerTimeout))
 }
 
-// reload reads the certificate files again. With ACME, it instead retries the certificate orders
-// that have failed.
-func (s *serverTLS) reload() error {
-	if s.acme != nil {
-		s.acme.Retry()
-		return nil
+// listen starts the HTTP servers. Until Run is called, s.starting handles their requests.
+func (s *Server) listen(settings *config.Settings, checks *health.Registry) error {
+	// If another registry process is already running with this configuration, both the data
+	// directory and the address are in use. Check the directory first, because its error is more
+	// helpful.
+	if err := backend.InUse(settings.Storage); err != nil {
+		return err
 	}
-	return s.files.Reload()
+	var err error
+	if s.tls, err = newServerTLS(settings.Config, failure.Uncounted(s.log)); err != nil {
+		return err
+	}
+	if s.tls != nil {
+		s.onReload("certificate", s.tls.reload)
+	}
+	if s.listener, err = listen(settings.Config, s.tls); err != nil {
+		return err
+	}
+	if err := s.listenForRedirects(); err != nil {
+		return err
+	}
+	s.debug, err = newDebugServer(settings, checks, debugState{
+		storage: func(ctx context.Context) error {
+			ctx, cancel := context.WithTimeout(ctx, debugStorageTimeout)
+			defer cancel()
+			return s.host.store.Check(ctx)
+		},
+		missingGroups: func() []uint32 { return s.storage.MissingGroups() },
+	}, s.log)
+	if err != nil {
+		return err
+	}
+	if s.scheduler, err = bulk.New(); err != nil {
+		return err
+	}
+	s.starting = newStarting(settings.Storage.WithDefaults().Groups, s.log)
+	s.http = &http.Server{
+		Handler:           s.starting.before(func() http.Handler { return s.handler }),
+		ConnContext:       func(ctx context.Context, _ net.Conn) context.Context { return s.scheduler.Attach(ctx) },
+		Protocols:         protocols(settings.Config),
+		ReadHeaderTimeout: headerTimeout,
+		MaxHeaderBytes:    api.MaxHeaderBytes,
+		IdleTimeout:       idleTimeout,
+		ErrorLog:          serverLog(s.log, s.refusals.handshakeFailed),
+	}
+	go func() { s.failed <- h2flow.Serve(s.http, s.listener) }()
+	if s.tls != nil && s.tls.acme != nil {
+		s.stopRenewals = s.tls.acme.Start()
+	}
+	if s.debug != nil {
+		guarded := s.debug.http.Handler
+		s.debug.http.Handler = s.starting.before(func() http.Handler { return guarded })
+		go func() { s.failed <- s.debug.serve() }()
+	}
+	return nil
 }

@@ -15,13 +15,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 )
 
-// LocalStatusPath is the URL path that serves the registry's status to commands on the same
-// machine. A client authenticates by sending the key from ReadStatusKey as its password, which
-// proves that it can read the data directory. The request therefore needs no user account, and
-// works even if the storage does not. Like the health check paths, this path is not affected by
-// http.prefix.
-const LocalStatusPath = "/statusz"
-
 // statusKeyFile is the file in the data directory with the secret for LocalStatusPath. Each start
 // generates a new secret.
 const statusKeyFile = "status.key"

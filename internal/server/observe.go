@@ -174,3 +174,7 @@ func (w *countingResponse) Unwrap() http.ResponseWriter { return w.ResponseWrite
 
 // Flush implements http.Flusher.
 func (w *countingResponse) Flush() { _ = http.NewResponseController(w.ResponseWriter).Flush() }
+
+func (x *exchange) isRead() bool {
+	return x.request.Method == http.MethodGet || x.request.Method == http.MethodHead
+}

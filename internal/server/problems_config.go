@@ -175,3 +175,14 @@ func (s *Server) dataFileProblems() []problem.Problem {
 	}
 	return []problem.Problem{filesMissing.New("Data files were removed or replaced while the registry runs, so a restart loses their content: "+problem.Examples(files), save+rebuild)}
 }
+
+var reloadFailed = problem.Define("config-reload-failed", problem.Warning)
+
+// reloadProblems reports a problem for each component, such as the configuration, that the last
+// call of Reload failed to reload.
+func (s *Server) reloadProblems(context.Context) ([]problem.Problem, error) {
+	if problems := s.failedReloads.Load(); problems != nil {
+		return *problems, nil
+	}
+	return nil, nil
+}

@@ -2,10 +2,8 @@ package server
 
 import (
 	"context"
-	"os"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
@@ -39,18 +37,6 @@ func (s *Server) passwordProblems(hadUsers bool) []problem.Problem {
 	}
 	expectsUsers := hadUsers || namesLocalUsers(s.loaded.Load().Policy.Access)
 	return access.PasswordProblems(s.config.Auth.HTPasswd.Path, expectsUsers)
-}
-
-// passwordsChanged returns when the password file was last written, or zero if that is unknown.
-func (s *Server) passwordsChanged() time.Time {
-	if s.config.Auth.HTPasswd == nil {
-		return time.Time{}
-	}
-	info, err := os.Stat(s.config.Auth.HTPasswd.Path)
-	if err != nil {
-		return time.Time{}
-	}
-	return info.ModTime().UTC()
 }
 
 // namesLocalUsers reports whether a rule names a user of the password file.
@@ -149,4 +135,11 @@ func (s *Server) issuerProblems(ctx context.Context) ([]problem.Problem, error) 
 
 func (s *Server) unknownKeyNotices(context.Context) ([]problem.Problem, error) {
 	return s.host.logins.unknownKeys.Notices(), nil
+}
+
+func (s *Server) tokenServerProblems(ctx context.Context) ([]problem.Problem, error) {
+	if t := s.host.logins.tokenServer; t != nil {
+		return t.problems(ctx, s.monitor.grace.issuer), nil
+	}
+	return nil, nil
 }

@@ -31,8 +31,6 @@ var (
 )
 
 const (
-	// taskGrace is how long a background task may fail before it is reported.
-	taskGrace = time.Minute
 	// maxCheckAge limits the time between two runs of fsck, and between two runs of scrub. If the
 	// last run is older, the command is reported as overdue.
 	maxCheckAge = 45 * 24 * time.Hour

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -75,6 +74,8 @@ type Condition struct {
 func (c *Condition) ready() bool { return c.Status == statusOK || c.Status == statusDegraded }
 
 const (
+	// taskGrace is how long a background task may fail before it is reported.
+	taskGrace = time.Minute
 	// probeInterval limits how often the groups are probed.
 	probeInterval = time.Second
 	// probeTimeout limits how long the groups may take to answer.
@@ -290,13 +291,6 @@ func (r *readiness) numbers() metrics.Health {
 	return h
 }
 
-// These are the paths of the health checks. They need no authentication.
-const (
-	pathLive    = "/livez"
-	pathReady   = "/readyz"
-	pathStartup = "/startupz"
-)
-
 // parameterQuorum is a query parameter of /readyz. A cluster member that has lost its quorum
 // normally stays ready if it still serves pulls from its local data. With this parameter, /readyz
 // fails on such a member.
@@ -304,8 +298,6 @@ const (
 // Kubernetes readiness probes need this behavior. In a rolling restart, Kubernetes stops the next
 // pod as soon as the other pods are ready, and it must not do so while the cluster has no quorum.
 const parameterQuorum = "quorum"
-
-var healthPaths = []string{pathLive, pathReady, pathStartup}
 
 // healthChecks returns the handler for /livez, /readyz, and /startupz.
 func healthChecks(condition func(context.Context) Condition) http.Handler {
@@ -335,17 +327,3 @@ func healthChecks(condition func(context.Context) Condition) http.Handler {
 		}
 	})
 }
-
-// ownRoute returns the route name that logs and metrics use for a path outside the API.
-func ownRoute(path string) string {
-	switch {
-	case path == "/", strings.Contains(path, "/ui/"):
-		return "page"
-	case slices.Contains(healthPaths, path), path == LocalStatusPath:
-		return path[1:]
-	}
-	return "other"
-}
-
-// isProbe reports whether a route is a health check.
-func isProbe(route string) bool { return route == "livez" || route == "readyz" || route == "startupz" }

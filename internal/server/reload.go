@@ -1,7 +1,6 @@
 package server
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -63,17 +62,6 @@ func (s *Server) Reload() error {
 	s.host.audit.Write(record)
 	s.logWarning(systemd.Ready(s.status()))
 	return err
-}
-
-var reloadFailed = problem.Define("config-reload-failed", problem.Warning)
-
-// reloadProblems reports a problem for each component, such as the configuration, that the last
-// call of Reload failed to reload.
-func (s *Server) reloadProblems(context.Context) ([]problem.Problem, error) {
-	if problems := s.failedReloads.Load(); problems != nil {
-		return *problems, nil
-	}
-	return nil, nil
 }
 
 // setRules applies the policies and the trusted keys of a reloaded configuration.

@@ -27,7 +27,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/h2flow"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/systemd"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
@@ -233,63 +232,6 @@ func warn(s *config.Settings, log *slog.Logger) {
 	if message := foreignImages(s.Storage.Embedded, config.DistributionRoot); message != "" {
 		log.Warn(message)
 	}
-}
-
-// listen starts the HTTP servers. Until Run is called, s.starting handles their requests.
-func (s *Server) listen(settings *config.Settings, checks *health.Registry) error {
-	// If another registry process is already running with this configuration, both the data
-	// directory and the address are in use. Check the directory first, because its error is more
-	// helpful.
-	if err := backend.InUse(settings.Storage); err != nil {
-		return err
-	}
-	var err error
-	if s.tls, err = newServerTLS(settings.Config, failure.Uncounted(s.log)); err != nil {
-		return err
-	}
-	if s.tls != nil {
-		s.onReload("certificate", s.tls.reload)
-	}
-	if s.listener, err = listen(settings.Config, s.tls); err != nil {
-		return err
-	}
-	if err := s.listenForRedirects(); err != nil {
-		return err
-	}
-	s.debug, err = newDebugServer(settings, checks, debugState{
-		storage: func(ctx context.Context) error {
-			ctx, cancel := context.WithTimeout(ctx, debugStorageTimeout)
-			defer cancel()
-			return s.host.store.Check(ctx)
-		},
-		missingGroups: func() []uint32 { return s.storage.MissingGroups() },
-	}, s.log)
-	if err != nil {
-		return err
-	}
-	if s.scheduler, err = bulk.New(); err != nil {
-		return err
-	}
-	s.starting = newStarting(settings.Storage.WithDefaults().Groups, s.log)
-	s.http = &http.Server{
-		Handler:           s.starting.before(func() http.Handler { return s.handler }),
-		ConnContext:       func(ctx context.Context, _ net.Conn) context.Context { return s.scheduler.Attach(ctx) },
-		Protocols:         protocols(settings.Config),
-		ReadHeaderTimeout: headerTimeout,
-		MaxHeaderBytes:    api.MaxHeaderBytes,
-		IdleTimeout:       idleTimeout,
-		ErrorLog:          serverLog(s.log, s.refusals.handshakeFailed),
-	}
-	go func() { s.failed <- h2flow.Serve(s.http, s.listener) }()
-	if s.tls != nil && s.tls.acme != nil {
-		s.stopRenewals = s.tls.acme.Start()
-	}
-	if s.debug != nil {
-		guarded := s.debug.http.Handler
-		s.debug.http.Handler = s.starting.before(func() http.Handler { return guarded })
-		go func() { s.failed <- s.debug.serve() }()
-	}
-	return nil
 }
 
 // ShowPushes replaces the access log with a summary for a terminal. It writes one line to out for

@@ -128,10 +128,3 @@ func (t *tokenServer) requestToken(ctx context.Context) (string, error) {
 	_ = json.NewDecoder(io.LimitReader(response.Body, maxTokenResponse)).Decode(&body) // A refusal has no token.
 	return cmp.Or(body.Token, body.AccessToken), nil
 }
-
-func (s *Server) tokenServerProblems(ctx context.Context) ([]problem.Problem, error) {
-	if t := s.host.logins.tokenServer; t != nil {
-		return t.problems(ctx, s.monitor.grace.issuer), nil
-	}
-	return nil, nil
-}
