@@ -143,17 +143,17 @@ func failingUsers(uploads []startedUpload, span time.Duration) (users []string) 
 	return slices.Compact(users)
 }
 
-func (s *Server) abandonedUploadProblems(ctx context.Context) ([]problem.Problem, error) {
-	candidates, limits := s.uploads.recent()
+func (w *watcher) abandonedUploadProblems(ctx context.Context) ([]problem.Problem, error) {
+	candidates, limits := w.uploads.recent()
 	// A wrong http.host has the same effect, and a problem of its own.
-	if !s.publicHost.isRight.Load() || len(failingUsers(candidates, limits.Span)) == 0 {
+	if !w.publicHost.isRight.Load() || len(failingUsers(candidates, limits.Span)) == 0 {
 		return nil, nil
 	}
 	// Behind a load balancer, another registry may have received the data, and then the manifest.
 	// Data that has arrived there therefore ends the user's earlier failures.
 	var abandoned []startedUpload
 	for _, u := range candidates {
-		stored, err := s.host.store.Upload(ctx, u.repository, u.id)
+		stored, err := w.host.store.Upload(ctx, u.repository, u.id)
 		switch {
 		case err != nil && !errors.Is(err, images.ErrUploadUnknown):
 			return nil, err
@@ -162,7 +162,7 @@ func (s *Server) abandonedUploadProblems(ctx context.Context) ([]problem.Problem
 		default:
 			isEnded := func(other startedUpload) bool { return other.user == u.user && !other.at.After(u.at) }
 			abandoned = slices.DeleteFunc(abandoned, isEnded)
-			s.uploads.forget(isEnded)
+			w.uploads.forget(isEnded)
 		}
 	}
 	users := failingUsers(abandoned, limits.Span)

@@ -8,9 +8,6 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// FailedAttempts is how many abandoned uploads are a problem.
-const FailedAttempts = failedAttempts
-
 func TestOnlyRepeatedAttemptsCountAsFailingUploads(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {

@@ -16,10 +16,10 @@ import (
 // agreedSettings returns the settings in effect that should be the same on all members of a
 // cluster. Add new keys here: commonSettings cannot gain any, because earlier versions would take
 // them for differences.
-func (s *Server) agreedSettings(ctx context.Context) map[string]cluster.Setting {
-	c := s.config
+func (m *monitor) agreedSettings(ctx context.Context) map[string]cluster.Setting {
+	c := m.config
 	settings := map[string]cluster.Setting{
-		"storage.elliptics.namespace":       {Value: s.settings.Storage.WithDefaults().Namespace, IsRequired: true},
+		"storage.elliptics.namespace":       {Value: m.settings.Storage.WithDefaults().Namespace, IsRequired: true},
 		"http.prefix":                       {Value: c.HTTP.Prefix},
 		"storage.delete":                    {Value: fmt.Sprint(c.Storage.Delete.Enabled)},
 		"storage.maintenance.readonly":      {Value: fmt.Sprint(options.ReadOnly(c))},
@@ -31,7 +31,7 @@ func (s *Server) agreedSettings(ctx context.Context) map[string]cluster.Setting 
 		return settings // This machine takes no uploads, so its http.secret does not matter.
 	}
 	// Without a quorum, the hash is unavailable, and the status has a more urgent problem.
-	if hash, err := s.hashSecret(ctx, c.HTTP.Secret); err == nil {
+	if hash, err := m.hashSecret(ctx, c.HTTP.Secret); err == nil {
 		settings["http.secret"] = cluster.Setting{Value: hash, IsRequired: true}
 	}
 	return settings
@@ -49,7 +49,7 @@ func describeWebhooks(endpoints []config.Endpoint) string {
 
 // hashSecret returns a hash that is keyed with the registry's random secret, so that it is useless
 // for guessing. It returns "" for an empty secret.
-func (s *Server) hashSecret(ctx context.Context, secret string) (string, error) {
+func (m *monitor) hashSecret(ctx context.Context, secret string) (string, error) {
 	if secret == "" {
 		return "", nil
 	}
@@ -59,7 +59,7 @@ func (s *Server) hashSecret(ctx context.Context, secret string) (string, error) 
 	}
 	read := make(chan result, 1)
 	go func() { // SharedSecret has its own deadline, which is too long for a report.
-		key, err := s.host.store.SharedSecret(ctx)
+		key, err := m.host.store.SharedSecret(ctx)
 		read <- result{key, err}
 	}()
 	select {

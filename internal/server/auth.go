@@ -113,6 +113,7 @@ func (l *logins) areNeeded(s *config.Settings) bool {
 	return s.Policy.Access != nil || len(l.sources) > 0 || l.external != nil
 }
 
+// close stops the background work of the issuers.
 func (l *logins) close() {
 	if l.issuers != nil {
 		l.issuers.Close()
@@ -122,13 +123,14 @@ func (l *logins) close() {
 // newAuthorizer returns the authorizer, or nil if every client has full access. The authorizer
 // tries robot tokens and personal tokens before the other login methods, because their format makes
 // them cheap to recognize.
-func newAuthorizer(s *config.Settings, parts hostParts, stored *tokens.Store, secret func(context.Context) ([]byte, error), log *slog.Logger) *access.Authorizer {
-	if !parts.logins.areNeeded(s) {
+func newAuthorizer(methods *logins, stored *tokens.Store, parts loginOptions) *access.Authorizer {
+	s := parts.settings
+	if !methods.areNeeded(s) {
 		return nil
 	}
 	opt := access.Options{
-		Rules: s.Policy.Access, Sources: append([]access.Source{stored}, parts.logins.sources...), External: parts.logins.external,
-		Secret: secret, SignOuts: stored, Host: parts.url, Prefix: s.Config.HTTP.Prefix, Audit: parts.audit, Logger: log,
+		Rules: s.Policy.Access, Sources: append([]access.Source{stored}, methods.sources...), External: methods.external,
+		Secret: parts.secret, SignOuts: stored, Host: parts.url, Prefix: s.Config.HTTP.Prefix, Audit: parts.audit, Logger: parts.log,
 		Client:        func(r *http.Request) string { return exchangeOf(r).client },
 		ID:            func(r *http.Request) string { return exchangeOf(r).id },
 		Forwarded:     parts.proxies.unconfirmed,
@@ -166,7 +168,7 @@ func isPublic(a *access.Authorizer) func(repository string) bool {
 
 // recordClaimedUser sets exchange.claimedUser, if the context belongs to a client's request.
 func recordClaimedUser(ctx context.Context, user string) {
-	if x, ok := ctx.Value(exchangeKey{}).(*exchange); ok {
+	if x := exchangeIn(ctx); x != nil {
 		x.claimedUser = user
 	}
 }

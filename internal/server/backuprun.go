@@ -16,14 +16,14 @@ import (
 // startBackup runs the backup in the background. Call the returned function at shutdown, after the
 // last requests have finished. That function backs up the remaining changes, and waits until the
 // backup has stopped.
-func (s *Server) startBackup(ctx context.Context) (stop func()) {
-	b := s.host.backup
+func (h *host) startBackup(ctx context.Context) (stop func()) {
+	b := h.backup
 	if b == nil {
 		return func() {}
 	}
 	running, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	var backup sync.WaitGroup
-	if options.ReadOnly(s.config) {
+	if options.ReadOnly(h.settings.Config) {
 		backup.Go(func() { b.Watch(running) })
 		return func() { cancel(); backup.Wait() }
 	}
@@ -42,7 +42,7 @@ func (s *Server) startBackup(ctx context.Context) (stop func()) {
 		if !skipAnnouncement() {
 			<-announced
 		}
-		s.finishBackup(running, b)
+		h.finishBackup(running, b)
 		cancel()
 		backup.Wait()
 	}
@@ -52,14 +52,16 @@ const announceTimeout = 2 * time.Second
 
 // finishBackup backs up the last changes before a shutdown, and logs whether the bucket now has all
 // changes.
-func (s *Server) finishBackup(ctx context.Context, b *bucket.Backup) {
-	timeout := cmp.Or(s.config.Bucket.StopTimeout, config.DefaultStopTimeout)
+func (h *host) finishBackup(ctx context.Context, b *bucket.Backup) {
+	timeout := cmp.Or(h.settings.Config.Bucket.StopTimeout, config.DefaultStopTimeout)
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	s.logWarning(systemd.Stopping("backing up the last changes"))
+	if err := systemd.Stopping("backing up the last changes"); err != nil {
+		h.log.Warn(err.Error())
+	}
 	// Only a configured timeout is used up by retries, so that an outage of the bucket does not
 	// delay the shutdown of a registry whose disk keeps the changes anyway.
-	status, err := b.Finish(ctx, s.config.Bucket.StopTimeout)
+	status, err := b.Finish(ctx, h.settings.Config.Bucket.StopTimeout)
 	if err != nil && ctx.Err() != nil {
 		err = fmt.Errorf("not finished within bucket.stoptimeout (%v)", timeout)
 		if status.Error != "" {
@@ -73,11 +75,11 @@ func (s *Server) finishBackup(ctx context.Context, b *bucket.Backup) {
 		if !status.Synced.IsZero() {
 			synced = status.Synced.Format(time.RFC3339)
 		}
-		s.log.Warn(`the bucket may lack the last changes; run "bucket sync" before you discard the registry's data`,
+		h.log.Warn(`the bucket may lack the last changes; run "bucket sync" before you discard the registry's data`,
 			"synced", synced, "pending_blobs", status.PendingBlobs, "pending_bytes", status.PendingBytes, "error", err)
 	case status.ProblemCount > 0:
-		s.log.Warn(`the bucket has all changes, except for damaged items; "bucket status" lists them`, "snapshot", status.Snapshot, "items", status.ProblemCount)
+		h.log.Warn(`the bucket has all changes, except for damaged items; "bucket status" lists them`, "snapshot", status.Snapshot, "items", status.ProblemCount)
 	default:
-		s.log.Info("the bucket has all changes", "snapshot", status.Snapshot)
+		h.log.Info("the bucket has all changes", "snapshot", status.Snapshot)
 	}
 }

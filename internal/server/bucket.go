@@ -71,19 +71,19 @@ func unavailable(err error) string {
 // newBackup sets up the backup to the bucket b, but does not start the backup.
 //
 // b is nil if no bucket is configured.
-func (s *Server) newBackup(ctx context.Context, b *layout.Bucket) error {
-	h, standalone := s.host, s.storage.Cluster == nil && s.storage.Node != nil
+func (h *host) newBackup(ctx context.Context, b *layout.Bucket) error {
+	standalone := h.storage.Cluster == nil && h.storage.Node != nil
 	if b == nil {
-		return s.checkWithoutBucket(ctx, standalone)
+		return h.checkWithoutBucket(ctx, standalone)
 	}
-	resident, _ := options.BucketLocal(s.config)
+	resident, _ := options.BucketLocal(h.settings.Config)
 	h.backup = bucket.New(h.store, b, bucket.Options{
-		Local: resident, Shortage: s.storage.Shortage, Free: s.storage.Free, MayEvict: s.storage.CheckEvictedRecords,
-		History: options.BucketHistory(s.config), Tokens: h.tokens.Save, Exclusive: standalone, Member: s.storage.Cluster != nil, KeepInPlace: s.storage.Node == nil,
-		HasPeers: s.hasPeers, Server: !options.ReadOnly(s.config), Tasks: h.records.Tasks(), Logger: s.log,
+		Local: resident, Shortage: h.storage.Shortage, Free: h.storage.Free, MayEvict: h.storage.CheckEvictedRecords,
+		History: options.BucketHistory(h.settings.Config), Tokens: h.tokens.Save, Exclusive: standalone, Member: h.storage.Cluster != nil, KeepInPlace: h.storage.Node == nil,
+		HasPeers: h.hasPeers, Server: !options.ReadOnly(h.settings.Config), Tasks: h.records.Tasks(), Logger: h.log,
 	})
 	h.tokens.Withhold(h.backup.Withholds)
-	if c := s.storage.Cluster; c != nil {
+	if c := h.storage.Cluster; c != nil {
 		c.ReportEviction(func() (bool, int64) { return resident > 0, h.backup.Status().EvictedBytes })
 	}
 	refresh := func() error {
@@ -103,25 +103,24 @@ func (s *Server) newBackup(ctx context.Context, b *layout.Bucket) error {
 }
 
 // hasPeers reports whether this server is known to belong to a cluster of several machines.
-func (s *Server) hasPeers() bool {
-	if s.storage.Cluster == nil {
+func (h *host) hasPeers() bool {
+	if h.storage.Cluster == nil {
 		return false
 	}
-	status := s.storage.Cluster.Watched()
+	status := h.storage.Cluster.Watched()
 	return status != nil && len(status.Machines) > 1
 }
 
 // checkWithoutBucket fails if a registry without a bucket cannot serve its storage: a restore into
 // the storage has not finished, or a single server has evicted layers.
-func (s *Server) checkWithoutBucket(ctx context.Context, standalone bool) error {
-	h := s.host
+func (h *host) checkWithoutBucket(ctx context.Context, standalone bool) error {
 	read := func(ctx context.Context) error { return h.marks.read(ctx, h.store) }
-	if s.storage.Node == nil {
+	if h.storage.Node == nil {
 		h.marks.retry = newCompatibilityCheck(read)
 		read = h.marks.retry.check
 	} else if !standalone {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(tolerateStale(ctx, &s.settings.Storage), firstStatusTimeout)
+		ctx, cancel = context.WithTimeout(tolerateStale(ctx, &h.settings.Storage), firstStatusTimeout)
 		defer cancel()
 	}
 	// Any other error is harmless, because requests that need the storage then fail anyway.

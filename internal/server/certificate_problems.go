@@ -16,15 +16,15 @@ import (
 
 var noCipherSuite = problem.Define("certificate-no-cipher-suite", problem.Warning)
 
-func (s *Server) certificateProblems(ctx context.Context) ([]problem.Problem, error) {
+func (m *monitor) certificateProblems(ctx context.Context) ([]problem.Problem, error) {
 	switch {
-	case s.tls == nil:
+	case m.tls == nil:
 		return nil, nil
-	case s.tls.files != nil:
-		s.syncIntermediates(ctx)
-		return s.tls.files.Problems(), nil
+	case m.tls.files != nil:
+		m.syncIntermediates(ctx)
+		return m.tls.files.Problems(), nil
 	}
-	return s.tls.acme.Problems(), nil
+	return m.tls.acme.Problems(), nil
 }
 
 // intermediatesKey names the record with the intermediate certificates that a registry last served.
@@ -37,7 +37,7 @@ type intermediatesMemory struct {
 }
 
 func (m intermediatesMemory) Load(ctx context.Context) ([]byte, error) {
-	return readInline(m.records)(ctx, intermediatesKey)
+	return m.records.Load(ctx, intermediatesKey)
 }
 
 func (m intermediatesMemory) Save(ctx context.Context, value []byte) error {
@@ -49,20 +49,20 @@ func (m intermediatesMemory) Save(ctx context.Context, value []byte) error {
 
 // syncIntermediates ignores errors, because other checks report the storage, and the next call
 // tries again.
-func (s *Server) syncIntermediates(ctx context.Context) {
-	if s.tls == nil || s.tls.files == nil {
+func (m *monitor) syncIntermediates(ctx context.Context) {
+	if m.tls == nil || m.tls.files == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	_ = s.tls.files.SyncIntermediates(ctx, intermediatesMemory{s.host.records, options.ReadOnly(s.config)})
+	_ = m.tls.files.SyncIntermediates(ctx, intermediatesMemory{m.host.records, options.ReadOnly(m.config)})
 }
 
 // newClientCACheck returns a check of the CAs that verify the certificates of clients.
-func (s *Server) newClientCACheck() func(context.Context) ([]problem.Problem, error) {
+func (m *monitor) newClientCACheck() func(context.Context) ([]problem.Problem, error) {
 	var cas []*x509.Certificate
-	for _, f := range s.startFiles {
-		if f.key == "http.tls.clientcas" && s.tls != nil && s.tls.config.ClientAuth >= tls.VerifyClientCertIfGiven {
+	for _, f := range m.startFiles {
+		if f.key == "http.tls.clientcas" && m.tls != nil && m.tls.config.ClientAuth >= tls.VerifyClientCertIfGiven {
 			list, _ := credentials.ReadCertificates(f.path) // The start has just read it.
 			cas = append(cas, list...)
 		}
@@ -71,23 +71,23 @@ func (s *Server) newClientCACheck() func(context.Context) ([]problem.Problem, er
 }
 
 // certificateNameProblems reports a certificate file that is not valid for the registry's name.
-func (s *Server) certificateNameProblems(context.Context) ([]problem.Problem, error) {
-	public, err := url.Parse(s.config.HTTP.Host)
-	if err != nil || s.tls == nil || s.tls.files == nil {
+func (m *monitor) certificateNameProblems(context.Context) ([]problem.Problem, error) {
+	public, err := url.Parse(m.config.HTTP.Host)
+	if err != nil || m.tls == nil || m.tls.files == nil {
 		return nil, err
 	}
 	if public.Scheme != "https" {
-		return s.tls.files.RenamedProblems(), nil
+		return m.tls.files.RenamedProblems(), nil
 	}
-	return s.tls.files.NameProblems(public.Hostname(), len(s.config.HTTP.TrustedProxies) > 0)
+	return m.tls.files.NameProblems(public.Hostname(), len(m.config.HTTP.TrustedProxies) > 0)
 }
 
 // cipherSuiteProblems reports a certificate that none of the configured suites of TLS 1.2 can use.
-func (s *Server) cipherSuiteProblems(context.Context) ([]problem.Problem, error) {
-	if s.tls == nil || s.tls.files == nil || s.tls.config.MinVersion >= tls.VersionTLS13 {
+func (m *monitor) cipherSuiteProblems(context.Context) ([]problem.Problem, error) {
+	if m.tls == nil || m.tls.files == nil || m.tls.config.MinVersion >= tls.VersionTLS13 {
 		return nil, nil
 	}
-	certificate, err := s.tls.files.GetCertificate(nil)
+	certificate, err := m.tls.files.GetCertificate(nil)
 	if err != nil {
 		return nil, err
 	}
@@ -95,7 +95,7 @@ func (s *Server) cipherSuiteProblems(context.Context) ([]problem.Problem, error)
 	if certificate.Leaf.PublicKeyAlgorithm == x509.RSA {
 		algorithm = "RSA"
 	}
-	suites := strings.Join(s.config.HTTP.TLS.CipherSuites, " ")
+	suites := strings.Join(m.config.HTTP.TLS.CipherSuites, " ")
 	hasTLS12 := strings.Contains(suites, "_WITH_") // The names in TLS 1.3 lack this word.
 	if !hasTLS12 || strings.Contains(suites, "_"+algorithm+"_") {
 		return nil, nil

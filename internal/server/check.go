@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"log/slog"
 	"net"
@@ -73,7 +74,7 @@ func Warnings(s *config.Settings) []string {
 	var w warnings
 	log := slog.New(&w)
 	_, _ = newHostParts(s, log) // Only the warnings matter here; the function Check reports errors.
-	_, _ = newServerTLS(s.Config, log)
+	_, _ = newServerTLS(s.Config, new(tls.Config), log)
 	if s.Storage.Secret != "" {
 		if keys, err := peers.ReadSecrets(s.Storage.Secret); err == nil && keys.Warning() != "" {
 			log.Warn(keys.Warning())

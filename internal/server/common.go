@@ -4,10 +4,20 @@ import (
 	"os"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
+
+// shareSettings lets the other members of a cluster compare their settings with this member's.
+func shareSettings(c *cluster.Cluster, s *config.Settings, trust *signature.TrustStore) {
+	c.CompareSettings(func() map[string]string {
+		c.SetUsersChanged(passwordsChanged(s.Config))
+		return commonSettings(s)
+	})
+	c.SetLoaded(loadedSettings(s, s, trust))
+}
 
 // commonSettings returns digests of the settings that should be identical on all members of a
 // cluster, so that the members can detect differences. It reads the current content of the
@@ -61,11 +71,11 @@ func loadedSettings(started, reloaded *config.Settings, trust *signature.TrustSt
 }
 
 // passwordsChanged returns when the password file was last written, or zero if that is unknown.
-func (s *Server) passwordsChanged() time.Time {
-	if s.config.Auth.HTPasswd == nil {
+func passwordsChanged(c *config.Config) time.Time {
+	if c.Auth.HTPasswd == nil {
 		return time.Time{}
 	}
-	info, err := os.Stat(s.config.Auth.HTPasswd.Path)
+	info, err := os.Stat(c.Auth.HTPasswd.Path)
 	if err != nil {
 		return time.Time{}
 	}

@@ -37,10 +37,12 @@ type compatibilityCheck struct {
 	err   error
 }
 
+// newCompatibilityCheck returns a check that calls test.
 func newCompatibilityCheck(test func(context.Context) error) *compatibilityCheck {
 	return &compatibilityCheck{run: test, lock: semaphore.NewWeighted(1)}
 }
 
+// check returns nil at once if the test has ever succeeded.
 func (c *compatibilityCheck) check(ctx context.Context) error {
 	if c.known.Load() {
 		return nil

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
@@ -19,18 +19,18 @@ const conversionReportInterval = 5 * time.Second
 // registry's first versions. It does nothing if the registry is read-only or uses external
 // Elliptics nodes. In these two cases, the operator must run the conversion separately, and the
 // registry refuses to serve until the conversion is done.
-func (s *Server) convert(ctx context.Context, settings *config.Settings) error {
-	if s.storage.Node == nil || options.ReadOnly(s.config) {
+func (l *loader) convert(ctx context.Context, storage *backend.Storage) error {
+	if storage.Node == nil || options.ReadOnly(l.settings.Config) {
 		return nil
 	}
-	records := s.storage.Store()
+	records := storage.Store()
 	if err := upgrade.Check(ctx, records); !errors.Is(err, upgrade.ErrNeeded) {
 		// Either no conversion is needed, or the format could not be checked. In the second case,
-		// newHost checks the format again.
+		// the registry checks the format again.
 		return nil
 	}
-	opt := upgrade.Options{Logger: s.log}
-	parts, err := options.Images(settings, s.log)
+	opt := upgrade.Options{Logger: l.log}
+	parts, err := options.Images(l.settings, l.log)
 	if err != nil {
 		return err
 	}
@@ -39,15 +39,15 @@ func (s *Server) convert(ctx context.Context, settings *config.Settings) error {
 	if err != nil {
 		return err
 	}
-	s.log.Warn("converting the images of an earlier version, which cannot read them afterwards: a downgrade needs a copy of the directory made before",
-		"directory", settings.Storage.Embedded)
+	l.log.Warn("converting the images of an earlier version, which cannot read them afterwards: a downgrade needs a copy of the directory made before",
+		"directory", l.settings.Storage.Embedded)
 	ended := make(chan struct{})
 	defer close(ended)
 	go func() {
 		for tick := time.NewTicker(conversionReportInterval); ; {
 			select {
 			case <-tick.C:
-				s.starting.say(conversionStatus(c.Progress()))
+				l.starting.say(conversionStatus(c.Progress()))
 			case <-ended:
 				tick.Stop()
 				return
@@ -62,7 +62,7 @@ func (s *Server) convert(ctx context.Context, settings *config.Settings) error {
 	if err != nil {
 		return fmt.Errorf("cannot convert the images of an earlier version: %w; the next start continues the conversion", err)
 	}
-	s.log.Warn("converted the images of an earlier version", "repositories", report.Repositories, "manifests", report.Manifests,
+	l.log.Warn("converted the images of an earlier version", "repositories", report.Repositories, "manifests", report.Manifests,
 		"tags", report.Tags, "blobs", report.Blobs, "problems", len(report.Problems), "took", time.Since(began).Round(time.Millisecond).String())
 	return nil
 }

@@ -6,17 +6,12 @@ import (
 	"encoding/json"
 	"expvar"
 	"fmt"
-	"log/slog"
 	"net"
 	"net/http"
 	"net/http/pprof"
 	"net/url"
 	"strings"
 	"time"
-
-	"github.com/distribution/distribution/v3/health"
-
-	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
 // debugServer serves http.debug.addr: health, metrics, and profiles. It exposes internals of the
@@ -24,37 +19,30 @@ import (
 type debugServer struct {
 	http     *http.Server
 	listener net.Listener
-	metrics  http.Handler
-	ready    *readiness
-}
-
-// debugState holds the functions with which /debug/health checks the storage.
-type debugState struct {
-	storage       func(ctx context.Context) error // checks that a majority of the groups answers
-	missingGroups func() []uint32
 }
 
 // debugStorageTimeout limits how long /debug/health waits for the storage.
 const debugStorageTimeout = 5 * time.Second
 
-// newDebugServer listens on http.debug.addr, or returns nil if that key is not set. The caller must
-// set the result's fields metrics and ready before requests reach its handlers.
-func newDebugServer(settings *config.Settings, checks *health.Registry, state debugState, log *slog.Logger) (*debugServer, error) {
-	c := settings.Config
+// newDebugServer listens on http.debug.addr, or returns nil if that key is not set. Its handlers
+// work only once the startup has finished.
+func (s *Server) newDebugServer() (*debugServer, error) {
+	c := s.config
 	if c.HTTP.Debug.Addr == "" {
 		return nil, nil
 	}
-	d := &debugServer{}
 	mux := http.NewServeMux()
 	for _, path := range healthPaths {
-		mux.Handle(path, healthChecks(func(ctx context.Context) Condition { return d.ready.condition(ctx) }))
+		mux.Handle(path, healthChecks(func(ctx context.Context) Condition { return s.ready.condition(ctx) }))
 	}
 	mux.HandleFunc("/debug/health", func(w http.ResponseWriter, r *http.Request) {
-		failing := checks.CheckStatus(r.Context())
+		failing := s.ready.healthErrors(r.Context())
 		if failing == nil {
 			failing = make(map[string]string)
 		}
-		if err := state.storage(r.Context()); err != nil {
+		ctx, cancel := context.WithTimeout(r.Context(), debugStorageTimeout)
+		defer cancel()
+		if err := s.host.store.Check(ctx); err != nil {
 			failing["storage"] = err.Error()
 		}
 		status := http.StatusOK
@@ -63,7 +51,7 @@ func newDebugServer(settings *config.Settings, checks *health.Registry, state de
 		}
 		// List the unreachable groups in the response without changing the HTTP status, because the
 		// registry still works if only a minority of the groups is unreachable.
-		for _, g := range state.missingGroups() {
+		for _, g := range s.storage.MissingGroups() {
 			failing[fmt.Sprintf("group %d", g)] = "no reachable node has it"
 		}
 		w.Header().Set("Content-Type", "application/json")
@@ -84,16 +72,15 @@ func newDebugServer(settings *config.Settings, checks *health.Registry, state de
 		if _, taken := mux.Handler(&http.Request{Method: http.MethodGet, URL: &url.URL{Path: path}}); taken == path {
 			return nil, fmt.Errorf("http.debug.prometheus.path: %s is already in use; choose another path, such as /metrics", p.Path)
 		}
-		mux.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) { d.metrics.ServeHTTP(w, r) })
+		mux.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) { s.monitor.metrics.handler().ServeHTTP(w, r) })
 	}
 	ln, err := net.Listen("tcp", c.HTTP.Debug.Addr)
 	if err != nil {
 		return nil, fmt.Errorf("http.debug.addr: cannot listen on %s: %w", c.HTTP.Debug.Addr, err)
 	}
-	log.Info("serving health, metrics, and profiles", "address", ln.Addr().String())
-	guarded := gate(mux, newHostGuard(settings, ln.Addr(), log).check)
-	d.http, d.listener = &http.Server{Handler: guarded, ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout}, ln
-	return d, nil
+	s.log.Info("serving health, metrics, and profiles", "address", ln.Addr().String())
+	guarded := gate(mux, newHostGuard(s.settings, ln.Addr(), s.log).check)
+	return &debugServer{http: &http.Server{Handler: guarded, ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout}, listener: ln}, nil
 }
 
 func (d *debugServer) serve() error { return d.http.Serve(d.listener) }

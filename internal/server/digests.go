@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 )
 
+// digestsOf returns a short hash of the JSON encoding of each part of a configuration.
 func digestsOf(parts map[string]any) map[string]string {
 	digests := make(map[string]string, len(parts))
 	for name, part := range parts {

@@ -23,7 +23,6 @@ type requests struct {
 	mu                      sync.Mutex
 	all, uploads, downloads int
 	idle                    chan struct{} // closed when no request is left; nil unless wait was called
-	watch                   *terminal     // prints the progress of a shutdown; may be nil
 }
 
 func (q *requests) begun(x *exchange) { q.add(x.request.Method, 1) }
@@ -68,7 +67,7 @@ func (q *requests) wait(d time.Duration) bool {
 }
 
 // logProgress logs the number of requests in progress.
-func (q *requests) logProgress(log *slog.Logger, level slog.Level, message string, args ...any) {
+func (q *requests) logProgress(watch *terminal, log *slog.Logger, level slog.Level, message string, args ...any) {
 	q.mu.Lock()
 	all := q.all
 	uploads := q.uploads
@@ -77,17 +76,18 @@ func (q *requests) logProgress(log *slog.Logger, level slog.Level, message strin
 	args = append(args, "requests", all, "uploads", uploads, "downloads", downloads)
 	// Print the progress on the terminal too. Skip warnings and errors, because the terminal
 	// already shows log messages of these levels.
-	if q.watch != nil && level < slog.LevelWarn {
-		q.watch.waiting(all, uploads, downloads)
+	if watch != nil && level < slog.LevelWarn {
+		watch.waiting(all, uploads, downloads)
 	}
 	log.Log(context.Background(), level, message, args...)
 }
 
 // drain shuts down an http.Server gracefully. It stops accepting requests, waits up to timeout for
 // the requests in progress, and then closes their connections. It returns once the aborted requests
-// have stored the data they received, so that the storage can be closed.
-func (q *requests) drain(server *http.Server, timeout time.Duration, log *slog.Logger) error {
-	q.logProgress(log, slog.LevelInfo, "stopping: waiting for requests; a second signal stops immediately", "within", timeout)
+// have stored the data they received, so that the storage can be closed. It also prints its
+// progress on watch, unless that is nil.
+func (q *requests) drain(server *http.Server, timeout time.Duration, watch *terminal, log *slog.Logger) error {
+	q.logProgress(watch, log, slog.LevelInfo, "stopping: waiting for requests; a second signal stops immediately", "within", timeout)
 	news := time.NewTicker(drainLogInterval)
 	told := make(chan struct{})
 	ended := make(chan struct{})
@@ -98,7 +98,7 @@ func (q *requests) drain(server *http.Server, timeout time.Duration, log *slog.L
 			case <-ended:
 				return
 			case <-news.C:
-				q.logProgress(log, slog.LevelInfo, "stopping: still waiting for requests")
+				q.logProgress(watch, log, slog.LevelInfo, "stopping: still waiting for requests")
 			}
 		}
 	}()
@@ -113,10 +113,10 @@ func (q *requests) drain(server *http.Server, timeout time.Duration, log *slog.L
 	if !errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
-	q.logProgress(log, slog.LevelWarn, "closing connections: requests took longer than http.draintimeout; clients can resume uploads", "draintimeout", timeout)
+	q.logProgress(watch, log, slog.LevelWarn, "closing connections: requests took longer than http.draintimeout; clients can resume uploads", "draintimeout", timeout)
 	err = server.Close()
 	if !q.wait(storeTimeout) {
-		q.logProgress(log, slog.LevelError, "requests did not end; data that they have not stored is lost", "waited", storeTimeout)
+		q.logProgress(watch, log, slog.LevelError, "requests did not end; data that they have not stored is lost", "waited", storeTimeout)
 	}
 	return err
 }

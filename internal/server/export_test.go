@@ -1,14 +1,12 @@
 package server
 
 import (
-	"context"
 	"log/slog"
 	"net/http"
 	"testing"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/webhook"
 )
 
@@ -30,15 +28,16 @@ func (s *Server) SetHandler(h http.Handler) { s.handler = h }
 
 // SetDefaultAccessLog sends the access log to log if the configuration disables it.
 func (s *Server) SetDefaultAccessLog(log *slog.Logger) {
-	if s.requestLog == nil {
-		s.requestLog = accessLog{log}
+	if s.logs.accessLog == nil {
+		s.logs.accessLog = accessLog{log: log}
 	}
 }
 
 // WithoutGracePeriods makes a registry report its problems at once. It must be called before Run.
 // Requests to a followed registry or a bucket always take a while, so their periods remain.
 func WithoutGracePeriods(s *Server) {
-	s.monitor.grace = gracePeriods{source: defaultGrace.source, backup: defaultGrace.backup, webhook: defaultGrace.webhook}
+	former := s.monitor.grace
+	s.monitor.grace = gracePeriods{source: former.source, backup: former.backup, webhook: former.webhook}
 }
 
 // WithoutWebhookLag makes a registry report every event that waits.
@@ -53,40 +52,25 @@ func WithoutPatience(s *Server) {
 // WithFailureLimits returns a function that sets when failed requests and logged errors become
 // problems, and when they end. The function must be called before Run.
 func WithFailureLimits(limits failure.Limits) func(*Server) {
-	return func(s *Server) {
-		s.failures.requests.SetLimits(limits)
-		s.failures.logged.SetLimits(limits)
-		s.failures.warned.SetLimits(limits)
-		s.refusals.regressions.SetLimits(limits)
-		s.uploads.mu.Lock()
-		s.uploads.limits = limits
-		s.uploads.mu.Unlock()
-		s.refusals.misses.SetLimits(limits)
-		s.host.logins.issuerRefusals.SetLimits(limits)
-		s.publicHost.abandoned.SetLimits(limits)
-		s.realm.challenges.SetLimits(limits)
-		s.droppedLogins.challenges.SetLimits(limits)
-	}
+	return func(s *Server) { s.traffic.SetLimitsInTests(limits) }
 }
 
 // HasSeenPull reports whether the registry has recorded a user's pull from a repository. It does so
 // only after the client has received the response.
 func (s *Server) HasSeenPull(user, repository string) bool {
 	pull := &exchange{user: user, repository: repository, route: "manifest", request: &http.Request{Method: http.MethodGet}}
-	return s.refusals.regressions.HasWorked(rightHabit(pull))
+	return s.traffic.HasSeenInTests(pull)
 }
 
 // WithoutDirectChecks leaves only the recent failures in the status. It must be called before Run.
-func WithoutDirectChecks(s *Server) {
-	s.monitor.close()
-	s.monitor.shared = problem.NewMonitor()
-	s.monitor.local = problem.NewMonitor(problem.Source{Name: "the recent failures", Check: s.failureProblems})
-	s.monitor.explainsFailures = func(context.Context) bool { return false }
-}
+func WithoutDirectChecks(s *Server) { s.monitor.SkipDirectChecksInTests() }
 
 // WithoutRecentFailures leaves only the direct checks in the status.
 func WithoutRecentFailures(s *Server) {
-	s.failures.requests.SetLimits(failure.Limits{})
-	s.failures.quotas.SetLimits(failure.Limits{})
-	s.failures.logged.SetLimits(failure.Limits{})
+	s.traffic.failures.requests.SetLimits(failure.Limits{})
+	s.traffic.failures.quotas.SetLimits(failure.Limits{})
+	s.traffic.failures.logged.SetLimits(failure.Limits{})
 }
+
+// FailedAttempts is how many abandoned uploads are a problem.
+const FailedAttempts = failedAttempts

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"hash/maphash"
@@ -39,6 +38,7 @@ type failures struct {
 	seed     maphash.Seed
 }
 
+// newFailures returns empty tables of failures.
 func newFailures() *failures {
 	return &failures{
 		requests: failure.NewTable(persistence),
@@ -69,7 +69,7 @@ func (f *failures) ended(x *exchange) {
 		// The client gets a 4xx status in these cases, although it is not at fault.
 		isFailure = isFailure || cause.IsLimit() || cause.IsLoginRefused()
 	}
-	if !isFailure || x.isNormalFailure() {
+	if !isFailure || isNormalFailure(x) {
 		return
 	}
 	message := "status " + strconv.Itoa(x.status)
@@ -111,7 +111,7 @@ func (f *failures) succeeded(x *exchange) {
 }
 
 // isNormalFailure reports whether a request can fail in this way although the server works.
-func (x *exchange) isNormalFailure() bool {
+func isNormalFailure(x *exchange) bool {
 	isCanceled := x.cut || x.request.Context().Err() != nil
 	isAnonymous := x.user == "" && x.request.Header.Get("Authorization") == ""
 	// The pages refuse a crawler with 503 if it reads too much at once.
@@ -144,8 +144,7 @@ func (f *failures) hash(x *exchange) uint64 {
 }
 
 // failureProblems reports the persistent failures as problems, and the others as notices.
-func (s *Server) failureProblems(ctx context.Context) (list []problem.Problem, _ error) {
-	s.sweepFailures(ctx)
+func (f *failures) failureProblems() (list []problem.Problem) {
 	add := func(e failure.Entry, p problem.Problem) {
 		if !e.IsPersistent {
 			p = p.AsNotice()
@@ -153,43 +152,42 @@ func (s *Server) failureProblems(ctx context.Context) (list []problem.Problem, _
 		list = append(list, p)
 	}
 	const ending = "This ends when a failed request succeeds, or five minutes after the last failure."
-	for _, e := range s.failures.requests.Entries() {
+	for _, e := range f.requests.Entries() {
 		cause := fmt.Sprintf("%s fail with %s", e.Class, e.Message)
 		add(e, requestsFailing.New(cause+e.DescribeCount(), e.Remedy+" "+ending))
 	}
-	for _, e := range s.failures.quotas.Entries() {
+	for _, e := range f.quotas.Entries() {
 		add(e, quotaFull.New(fmt.Sprintf("The quota %q is full, and refuses pushes", e.Cause)+e.DescribeCount(),
 			`Raise the quota and reload the registry, or make room on the web page Space. `+ending))
 	}
-	for _, e := range s.failures.logged.Entries() {
+	for _, e := range f.logged.Entries() {
 		add(e, errorsLogged.New(fmt.Sprintf("The log has the error %q", e.Message)+e.DescribeCount(),
 			"Read the details in the log, and remove the cause. This ends five minutes after the last error."))
 	}
-	for _, e := range s.failures.warned.Entries() {
+	for _, e := range f.warned.Entries() {
 		if e.IsPersistent { // A single warning is not even worth a notice.
 			list = append(list, errorsLogged.New(fmt.Sprintf("The log has the warning %q", e.Message)+e.DescribeCount(),
 				"Read the details in the log, and remove the cause. This ends two minutes after the last warning.").Dismissible(e.Class))
 		}
 	}
-	return list, nil
+	return list
 }
 
 // sweepFailures removes the failures that have ended. It removes all failures while a critical
 // problem explains them, so that a repaired registry is healthy at once.
-func (s *Server) sweepFailures(ctx context.Context) {
-	f := s.failures
+func (f *failures) sweepFailures(isDegraded, isExplained func() bool) {
 	f.quotas.Sweep()
 	f.requests.Sweep()
 	f.logged.Sweep()
 	f.warned.Sweep()
 	// Storage that is degraded causes warnings, and has a problem of its own.
-	if !f.warned.IsEmpty() && s.ready.condition(ctx).Status != statusOK {
+	if !f.warned.IsEmpty() && isDegraded() {
 		f.warned.Clear()
 	}
 	if f.requests.IsEmpty() && f.logged.IsEmpty() {
 		return
 	}
-	if s.monitor.explainsFailures(ctx) {
+	if isExplained() {
 		f.requests.Clear()
 		f.logged.Clear()
 	}

@@ -23,8 +23,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 )
 
+func refusalsWithoutStorage(hasLogins bool) *refusals {
+	known := readHabits(&config.Settings{Config: new(config.Config)})
+	return &refusals{habits: known, hasLogins: hasLogins}
+}
+
 func TestSuccessAllocatesNothingInTheFailures(t *testing.T) {
-	f, r := newFailures(), newRefusals(&config.Settings{Config: new(config.Config)}, true)
+	f, r := newFailures(), refusalsWithoutStorage(true)
 	path := "/v2/app/manifests/sha256:" + strings.Repeat("0", 64)
 	x := &exchange{request: httptest.NewRequest(http.MethodGet, path, nil), route: "manifest", user: "alice", status: http.StatusOK}
 	require.Zero(t, testing.AllocsPerRun(100, func() {
@@ -76,7 +81,7 @@ func TestAcceptErrorIsAFailure(t *testing.T) {
 }
 
 func TestOnlyBadCertificatesCountAsFailedHandshakes(t *testing.T) {
-	r := newRefusals(&config.Settings{Config: new(config.Config)}, false)
+	r := refusalsWithoutStorage(false)
 	r.regressions.SetLimits(failure.Limits{Count: 1, Quiet: time.Hour})
 	succeed := func(route string) {
 		r.ended(&exchange{request: httptest.NewRequest(http.MethodGet, "/", nil), route: route, status: http.StatusOK, began: time.Now()})
@@ -93,7 +98,7 @@ func TestOnlyBadCertificatesCountAsFailedHandshakes(t *testing.T) {
 }
 
 func TestFailedHandshakesOfAKnownNetworkAreAProblem(t *testing.T) {
-	r := newRefusals(&config.Settings{Config: new(config.Config)}, false)
+	r := refusalsWithoutStorage(false)
 	r.regressions.SetLimits(failure.Limits{Count: 1, Quiet: time.Hour})
 	succeed := func() {
 		request := httptest.NewRequest(http.MethodGet, "https://registry.test/v2/", nil)
@@ -103,7 +108,7 @@ func TestFailedHandshakesOfAKnownNetworkAreAProblem(t *testing.T) {
 	}
 	problemsAfterFailure := func(address string) []problem.Problem {
 		serverLog(slog.New(slog.DiscardHandler), r.handshakeFailed).Print("http: TLS handshake error from " + address + ": tls: failed to verify certificate")
-		list, err := (&Server{refusals: r}).refusalProblems(t.Context())
+		list, err := (&watcher{refusals: r}).refusalProblems(t.Context())
 		require.NoError(t, err)
 		problems, _ := problem.SplitNotices(list)
 		return problems
@@ -117,7 +122,7 @@ func TestFailedHandshakesOfAKnownNetworkAreAProblem(t *testing.T) {
 
 func TestPullOfAnExpiredImageIsARegression(t *testing.T) {
 	for deleter, want := range map[gc.Deleter]int{gc.Rule: 1, gc.Client: 0, gc.Nobody: 0} {
-		r := newRefusals(&config.Settings{Config: new(config.Config)}, false)
+		r := refusalsWithoutStorage(false)
 		r.regressions.SetLimits(failure.Limits{Count: 1, Quiet: time.Hour})
 		r.deleterOf = func(context.Context, string, string) (gc.Deleter, error) { return deleter, nil }
 		for _, status := range []int{http.StatusOK, http.StatusNotFound} {

@@ -26,21 +26,20 @@ import (
 // newFollowers creates one follow.Follower for each source registry, but does not start the
 // followers. Each follower copies repositories from its source. If this registry is read-only, no
 // followers are created.
-func (s *Server) newFollowers(sources []follow.Options) error {
-	h := s.host
-	if options.ReadOnly(s.config) {
+func (h *host) newFollowers(sources []follow.Options) error {
+	if options.ReadOnly(h.settings.Config) {
 		return nil
 	}
 	var room *transfer.Room
-	if s.config.Bucket.Local > 0 {
-		room = bucket.NewRoom(h.store, s.storage.Headroom)
+	if h.settings.Config.Bucket.Local > 0 {
+		room = bucket.NewRoom(h.store, h.storage.Headroom)
 	}
 	for i, opt := range sources {
 		opt.Room = room
-		if s.config.Follow[i].Tokens {
+		if h.settings.Config.Follow[i].Tokens {
 			opt.Tokens = h.mergeTokens(opt.Name)
 		}
-		opt.Exclusive = s.storage.Cluster == nil && s.storage.Node != nil
+		opt.Exclusive = h.storage.Cluster == nil && h.storage.Node != nil
 		if opt.Client.Credentials != nil {
 			opt.Public = func(repository string) bool {
 				_, public := h.authorizer.May(access.Identity{}, repository, policy.Pull)
@@ -48,7 +47,7 @@ func (s *Server) newFollowers(sources []follow.Options) error {
 			}
 		}
 		opt.Changed = func(repository, reference string, d digest.Digest) {
-			s.pages.Changed(repository)
+			h.hooks.changed(repository)
 			action := policy.Push
 			if d == "" {
 				action = policy.Delete

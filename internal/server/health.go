@@ -91,13 +91,16 @@ func failingChecks(ctx context.Context, checks *health.Registry) []string {
 	return names
 }
 
-// isHealthy returns a check that refuses requests while any check in the configuration's health
-// section fails, so that load balancers use another registry.
-func isHealthy(checks *health.Registry) check {
-	return func(r *http.Request) *api.Problem {
-		if names := failingChecks(r.Context(), checks); len(names) > 0 {
-			return api.Unavailable("a health check is failing", names)
-		}
-		return nil
+// healthErrors returns the error of each failing check of the health section, by the check's name.
+func (r *readiness) healthErrors(ctx context.Context) map[string]string {
+	return r.checks.CheckStatus(ctx)
+}
+
+// isHealthy refuses requests while any check in the configuration's health section fails, so that
+// load balancers use another registry.
+func (r *readiness) isHealthy(request *http.Request) *api.Problem {
+	if names := failingChecks(request.Context(), r.checks); len(names) > 0 {
+		return api.Unavailable("a health check is failing", names)
 	}
+	return nil
 }

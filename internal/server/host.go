@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"net/http"
+	"net/url"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
@@ -17,29 +18,31 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirrorcache"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/webhook"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	storecheck "github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 )
 
-// host holds the registry's components that depend on the open storage. HTTP routing is in
-// Server.routes.
+// host holds the registry's components that depend on the open storage.
 type host struct {
+	loginService
+
+	settings   *config.Settings // the settings of the start
+	storage    *backend.Storage
+	url        *url.URL // the public URL from http.host; nil if that is not set
 	api        http.Handler
-	signIn     http.Handler // serves the OIDC sign-in; nil if no issuer is configured
+	search     *search.Index
 	compatible check
 	records    *store.Records
 	store      *images.Store
 	collector  *gc.Collector
 	pullRules  *pullrules.Checker
 	logins     logins
-	tokens     *tokens.Store
 	writes     options.Writes
-	authorizer *access.Authorizer  // nil if every client has full access
 	mirror     func() mirror.Stats // returns the pull-through cache's statistics; nil without one
 	// registries is the pull-through cache for the upstream registries in the configuration's
 	// mirror section. It is nil if that section lists none.
@@ -56,17 +59,29 @@ type host struct {
 	backup    *bucket.Backup // backs up the registry to its bucket; nil without a bucket
 	marks     restoreMarks   // used only without a bucket
 	audit     *access.Audit
-	event     func(method string, e api.Event) // called for each pull and change; set before requests arrive
-	closers   []func()
+
+	hooks    hooks
+	unlinked unlinked
+	closers  []func()
+	log      *slog.Logger
 
 	recordProtections func(*policy.Rules)
+}
+
+// hooks tell the server what happens in a registry. They are called only while it serves.
+type hooks struct {
+	event   func(method string, e api.Event) // gets each pull and change of a client
+	changed func(repository string)          // gets each repository that a follower has changed
 }
 
 // newHost creates the registry's components that depend on the opened storage, including a
 // pull-through cache if one is configured. It fails if checkCompatibility finds that this registry
 // must not serve the stored images.
-func newHost(ctx context.Context, s *config.Settings, parts hostParts, opened *backend.Storage, log *slog.Logger) (_ *host, err error) {
-	h := &host{records: opened.Store(), logins: parts.logins, audit: parts.audit, closers: []func(){parts.logins.close}}
+func newHost(ctx context.Context, s *config.Settings, parts hostParts, opened *backend.Storage, notify hooks, log *slog.Logger) (_ *host, err error) {
+	h := &host{
+		settings: s, storage: opened, records: opened.Store(), url: parts.url, logins: parts.logins, audit: parts.audit,
+		hooks: notify, closers: []func(){parts.logins.close}, log: log,
+	}
 	h.writes = options.Writes{Config: s.Config, Suspended: h.suspended}
 	defer func() {
 		if err != nil {
@@ -83,12 +98,9 @@ func newHost(ctx context.Context, s *config.Settings, parts hostParts, opened *b
 	if h.notifier != nil {
 		h.store.Watch(h.notifyOfChange)
 	}
-	if parts.logins.issuers != nil {
-		parts.logins.issuers.SetCache(issuerMemory{h.records, options.ReadOnly(s.Config)})
-	}
-	h.tokens = parts.logins.tokens(s, h.records, log)
-	h.authorizer = newAuthorizer(s, parts, h.tokens, h.store.SharedSecret, log)
-	h.signIn = newSignIn(s.Config, parts, h.authorizer, h.tokens, log)
+	h.loginService = newLoginService(&h.logins, loginOptions{
+		settings: s, records: h.records, secret: h.store.SharedSecret, url: parts.url, proxies: parts.proxies, audit: parts.audit, log: log,
+	})
 	h.collector = gc.New(h.store, collectOptions(s, opened, parts))
 	served, err := h.openMirror(s.Config, parts, opened, log)
 	if err != nil {
@@ -101,12 +113,20 @@ func newHost(ctx context.Context, s *config.Settings, parts hostParts, opened *b
 	}
 	h.api = api.New(served, h.apiOptions(s, parts, log))
 	h.compatible = isCompatible(h.checkCompatibility, log)
-	if err := h.checkCompatibility(ctx); isRefused(err) {
+	checking := tolerateStale(ctx, &s.Storage)
+	if err := h.checkCompatibility(checking); isRefused(err) {
 		return nil, err
 	}
 	h.recordProtections = protectionsRecorder(s.Storage, log)
 	h.recordProtections(s.Policy)
-	logWrongClock(ctx, h.collector, log)
+	logWrongClock(checking, h.collector, log)
+	if err := h.newFollowers(parts.followed); err != nil {
+		return nil, err
+	}
+	if err := h.newBackup(ctx, parts.bucket); err != nil {
+		return nil, err
+	}
+	h.search = search.New(h.store, search.Options{})
 	return h, nil
 }
 
@@ -139,12 +159,9 @@ func (h *host) apiOptions(s *config.Settings, parts hostParts, log *slog.Logger)
 	}
 }
 
-// onEvent reports a pull or a change to the callback h.event, to the webhooks, and to the audit
-// log.
+// onEvent reports a pull or a change to the hooks, to the webhooks, and to the audit log.
 func (h *host) onEvent(r *http.Request, e api.Event) {
-	if h.event != nil {
-		h.event(r.Method, e)
-	}
+	h.hooks.event(r.Method, e)
 	changesImage := !e.Blob && (e.Action == api.ActionPush || e.Action == api.ActionDelete)
 	// Send no webhook event for a change of a manifest or a tag, because it would be a duplicate.
 	// The image store calls notifyOfChange for these changes, which sends the event.
@@ -161,7 +178,7 @@ func (h *host) notifyOfChange(ctx context.Context, c images.Change) {
 		e.Action = api.ActionDelete
 	}
 	var cause *http.Request
-	if x, ok := ctx.Value(exchangeKey{}).(*exchange); ok {
+	if x := exchangeIn(ctx); x != nil {
 		cause = x.request
 	}
 	h.notifier.Notify(cause, e)
@@ -195,6 +212,21 @@ func (h *host) checkCompatibility(ctx context.Context) error {
 	return h.store.CheckOrigin(ctx)
 }
 
+// start runs the followers and the backup. Call stop after the last request has ended: it backs up
+// the remaining changes.
+func (h *host) start(ctx context.Context) (stop func()) {
+	stopFollowing := h.startFollowers(ctx)
+	stopBackup := h.startBackup(ctx)
+	return func() {
+		stopFollowing()
+		stopBackup()
+	}
+}
+
+// checks returns the checks that refuse requests while the storage is not fit to serve them.
+func (h *host) checks() []check { return []check{h.compatible, h.isComplete, h.hasDataFiles} }
+
+// close stops the background work. It does not close the storage.
 func (h *host) close() {
 	for _, f := range h.closers {
 		f()
@@ -202,18 +234,6 @@ func (h *host) close() {
 	// Close the notifier last, because the background work that was stopped above can send events.
 	if h.notifier != nil {
 		h.notifier.Close()
-	}
-}
-
-// readInline returns a function that reads the content of a small record, which is stored inline
-// rather than in chunks. The function returns nil if the record does not exist.
-func readInline(records *store.Records) func(ctx context.Context, name string) ([]byte, error) {
-	return func(ctx context.Context, name string) ([]byte, error) {
-		rec, err := records.Read(ctx, name)
-		if err != nil || rec == nil || !rec.Exists() {
-			return nil, err
-		}
-		return rec.Inline, nil
 	}
 }
 

@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/distribution/distribution/v3/health"
 	"github.com/distribution/distribution/v3/registry/listener"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
@@ -80,49 +79,39 @@ func awaitHandshake(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 }
 
 // listen starts the HTTP servers. Until Run is called, s.starting handles their requests.
-func (s *Server) listen(settings *config.Settings, checks *health.Registry) error {
+func (s *Server) listen(onBadCertificate func(client string)) error {
 	// If another registry process is already running with this configuration, both the data
 	// directory and the address are in use. Check the directory first, because its error is more
 	// helpful.
-	if err := backend.InUse(settings.Storage); err != nil {
+	if err := backend.InUse(s.settings.Storage); err != nil {
 		return err
 	}
+	base := &tls.Config{NextProtos: applicationProtocols(s.config), GetConfigForClient: awaitHandshake}
 	var err error
-	if s.tls, err = newServerTLS(settings.Config, failure.Uncounted(s.log)); err != nil {
+	if s.tls, err = newServerTLS(s.config, base, failure.Uncounted(s.log)); err != nil {
 		return err
 	}
-	if s.tls != nil {
-		s.onReload("certificate", s.tls.reload)
-	}
-	if s.listener, err = listen(settings.Config, s.tls); err != nil {
+	if s.listener, err = listen(s.config, s.tls); err != nil {
 		return err
 	}
 	if err := s.listenForRedirects(); err != nil {
 		return err
 	}
-	s.debug, err = newDebugServer(settings, checks, debugState{
-		storage: func(ctx context.Context) error {
-			ctx, cancel := context.WithTimeout(ctx, debugStorageTimeout)
-			defer cancel()
-			return s.host.store.Check(ctx)
-		},
-		missingGroups: func() []uint32 { return s.storage.MissingGroups() },
-	}, s.log)
-	if err != nil {
+	if s.debug, err = s.newDebugServer(); err != nil {
 		return err
 	}
 	if s.scheduler, err = bulk.New(); err != nil {
 		return err
 	}
-	s.starting = newStarting(settings.Storage.WithDefaults().Groups, s.log)
+	s.starting = newStarting(s.settings.Storage.WithDefaults().Groups, s.log)
 	s.http = &http.Server{
 		Handler:           s.starting.before(func() http.Handler { return s.handler }),
 		ConnContext:       func(ctx context.Context, _ net.Conn) context.Context { return s.scheduler.Attach(ctx) },
-		Protocols:         protocols(settings.Config),
+		Protocols:         protocols(s.config),
 		ReadHeaderTimeout: headerTimeout,
 		MaxHeaderBytes:    api.MaxHeaderBytes,
 		IdleTimeout:       idleTimeout,
-		ErrorLog:          serverLog(s.log, s.refusals.handshakeFailed),
+		ErrorLog:          serverLog(s.log, onBadCertificate),
 	}
 	go func() { s.failed <- h2flow.Serve(s.http, s.listener) }()
 	if s.tls != nil && s.tls.acme != nil {

@@ -79,9 +79,9 @@ func (s *Server) serveLocalStatus(w http.ResponseWriter, r *http.Request) {
 
 // blockedStatus returns the handler for LocalStatusPath while an error blocks the startup. The
 // handler reports that error as the registry's only problem.
-func (s *Server) blockedStatus(reason string, err error) *localStatus {
+func (s *Server) blockedStatus(reason string, err error) http.Handler {
 	p := Unavailable.New(reason+": "+err.Error(),
 		"Remove the cause of the error, and the registry starts on its own. If you change its configuration or environment, restart it.")
-	status := problem.NewStatus([]problem.Problem{p}, []problem.Machine{{Version: s.version}})
+	status := problem.NewStatus([]problem.Problem{p}, []problem.Machine{{Version: s.settings.Version}})
 	return &localStatus{key: s.statusKey, check: func(context.Context) problem.Status { return status }}
 }

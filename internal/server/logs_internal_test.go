@@ -8,13 +8,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/stall"
 )
 
 // The test is not parallel, because it replaces standard output.
 func TestUnwritableAccessLogIsAFailure(t *testing.T) {
-	f := newFailures()
+	failures := failure.NewTable(persistence)
 	writeWith := func(flag int) {
 		file, err := os.OpenFile(os.DevNull, flag, 0)
 		require.NoError(t, err)
@@ -22,19 +23,19 @@ func TestUnwritableAccessLogIsAFailure(t *testing.T) {
 		original := os.Stdout
 		defer func() { os.Stdout = original }()
 		os.Stdout = file
-		_, _ = stdout{f.logged}.Write([]byte("line\n"))
+		_, _ = stdout{failures}.Write([]byte("line\n"))
 	}
 	writeWith(os.O_RDONLY)
-	require.Len(t, f.logged.Entries(), 1)
+	require.Len(t, failures.Entries(), 1)
 	writeWith(os.O_WRONLY)
-	require.Empty(t, f.logged.Entries())
+	require.Empty(t, failures.Entries())
 }
 
 func TestLostAuditRecordsAreAProblem(t *testing.T) {
 	t.Parallel()
 	shipper, out := io.Pipe()
 	defer shipper.Close()
-	s := &Server{auditGuard: stall.NewWriter(out)}
+	s := &logOutputs{auditGuard: stall.NewWriter(out)}
 	written := make(chan struct{})
 	go func() {
 		defer close(written)

@@ -26,11 +26,11 @@ type losses struct {
 
 // saveLosses stores the time if this process has quarantined more content. It returns when that
 // last happened, or zero.
-func (s *Server) saveLosses(ctx context.Context) time.Time {
-	l := &s.losses
+func (m *monitor) saveLosses(ctx context.Context) time.Time {
+	l := &m.losses
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if n := s.host.records.Stats().Quarantined; n > l.count {
+	if n := m.host.records.Stats().Quarantined; n > l.count {
 		l.count = n
 		l.noticed = time.Now()
 		l.isSaved = false
@@ -39,23 +39,23 @@ func (s *Server) saveLosses(ctx context.Context) time.Time {
 		ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 		defer cancel()
 		// After an error, the next call tries again.
-		l.isSaved = s.host.records.Save(ctx, lossKey, []byte(l.noticed.Format(time.RFC3339Nano))) == nil
+		l.isSaved = m.host.records.Save(ctx, lossKey, []byte(l.noticed.Format(time.RFC3339Nano))) == nil
 	}
 	return l.noticed
 }
 
 // lostContentProblems reports lost content until the next complete run of fsck. From then on,
 // maintenanceProblems reports any damage that remains.
-func (s *Server) lostContentProblems(ctx context.Context) ([]problem.Problem, error) {
-	noticed := s.saveLosses(ctx)
-	stored, err := readInline(s.host.records)(ctx, lossKey)
+func (m *monitor) lostContentProblems(ctx context.Context) ([]problem.Problem, error) {
+	noticed := m.saveLosses(ctx)
+	stored, err := m.host.records.Load(ctx, lossKey)
 	if saved, _ := time.Parse(time.RFC3339Nano, string(stored)); saved.After(noticed) {
 		noticed = saved
 	}
 	if noticed.IsZero() {
 		return nil, err
 	}
-	runs, err := s.metrics.readChecks(ctx)
+	runs, err := m.metrics.readChecks(ctx)
 	if slices.ContainsFunc(runs, func(r metrics.Check) bool { return r.Command == "fsck" && r.Complete && r.Ended.After(noticed) }) {
 		return nil, nil
 	}

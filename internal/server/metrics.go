@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"net/http"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -10,7 +11,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
-	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
@@ -58,14 +58,16 @@ type periodicRead struct {
 	next    time.Time
 }
 
-func newRegistryMetrics(s *config.Settings, opened *backend.Storage, h *host, ready *readiness, status *monitor) *registryMetrics {
-	n := &registryMetrics{tasks: h.records.Tasks(), store: h.store, read: readInline(h.records)}
+func newRegistryMetrics(h *host, state *readiness, status func(context.Context) problem.Status) *registryMetrics {
+	s := h.settings
+	opened := h.storage
+	n := &registryMetrics{tasks: h.records.Tasks(), store: h.store, read: h.records.Load}
 	n.ctx, n.stop = context.WithCancel(context.Background())
 	sources := metrics.Sources{
-		Version: s.Version, Commit: s.Commit, Health: ready.numbers, Nodes: opened.Nodes, Missing: opened.MissingGroups, Checks: n.lastChecks,
+		Version: s.Version, Commit: s.Commit, Health: state.numbers, Nodes: opened.Nodes, Missing: opened.MissingGroups, Checks: n.lastChecks,
 		Storage: h.records.Stats, Garbage: h.collector.Stats, Mirror: h.mirror, Follow: h.followStatus,
 		Tasks: h.records.Tasks().Statuses, Violations: n.lastViolations,
-		Problems: func() []problem.Problem { return status.recent(n.ctx).Problems },
+		Problems: func() []problem.Problem { return status(n.ctx).Problems },
 	}
 	if h.notifier != nil {
 		sources.Queued, sources.Lost = h.notifier.Queued, h.notifier.Lost
@@ -85,6 +87,9 @@ func newRegistryMetrics(s *config.Settings, opened *backend.Storage, h *host, re
 	n.metrics = metrics.New(sources, s.Config.Metrics.Repositories)
 	return n
 }
+
+// handler returns the handler that serves the metrics to Prometheus.
+func (n *registryMetrics) handler() http.Handler { return n.metrics.Handler() }
 
 func (n *registryMetrics) begun(x *exchange) { n.metrics.Begin(x.route) }
 

@@ -6,16 +6,16 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 )
 
-func (s *Server) delayProblems(ctx context.Context) ([]problem.Problem, error) {
-	if s.host.registries == nil {
+func (m *monitor) delayProblems(ctx context.Context) ([]problem.Problem, error) {
+	if m.host.registries == nil {
 		return nil, nil
 	}
-	return s.host.registries.StorageProblems(ctx)
+	return m.host.registries.StorageProblems(ctx)
 }
 
-func (s *Server) delayedPullProblems(ctx context.Context) ([]problem.Problem, error) {
-	if s.host.registries == nil {
+func (m *monitor) delayedPullProblems(ctx context.Context) ([]problem.Problem, error) {
+	if m.host.registries == nil {
 		return nil, nil
 	}
-	return s.host.registries.PullProblems(ctx)
+	return m.host.registries.PullProblems(ctx)
 }

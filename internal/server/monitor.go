@@ -7,8 +7,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
 const (
@@ -43,38 +45,76 @@ var defaultGrace = gracePeriods{
 
 // monitor computes the status of the registry.
 type monitor struct {
-	version string
-	cluster *cluster.Cluster // nil unless this is a cluster member
+	metrics *registryMetrics
+	grace   gracePeriods // may be changed only before the registry serves
+
+	settings   *config.Settings // the settings of the start
+	config     *config.Config
+	storage    *backend.Storage
+	host       *host
+	ready      *readiness
+	traffic    *watcher
+	logs       *logOutputs
+	tls        *serverTLS
+	startFiles []startFile
+	started    time.Time
+
 	// local runs the checks that concern only this machine. shared runs the checks that concern the
 	// whole registry.
 	local, shared *problem.Monitor
-	started       time.Time
-	grace         gracePeriods
-	members       atomic.Pointer[[]problem.Machine] // the cluster's members, as clusterProblems last saw them
 	// explainsFailures reports whether a critical problem accounts for the recent failures.
 	explainsFailures func(context.Context) bool
-	// settings returns the settings that the members of a cluster compare.
-	settings func(context.Context) map[string]cluster.Setting
-	// readiness returns the response of /readyz.
-	readiness func(context.Context) Condition
-	// dismissals returns the IDs of the dismissed problems.
-	dismissals func(context.Context) ([]string, error)
-	dismissed  atomic.Pointer[[]string] // the last successful result of dismissals
+
+	losses        losses
+	members       atomic.Pointer[[]problem.Machine] // the cluster's members, as clusterProblems last saw them
+	dismissed     atomic.Pointer[[]string]          // the IDs of the dismissed problems, as they were last read
+	failedReloads atomic.Pointer[[]problem.Problem] // the result of the last reload
+	loaded        atomic.Pointer[config.Settings]   // the settings of the last successful reload, or of the start
 }
 
-func (s *Server) newMonitor() *monitor {
+// monitorOptions holds the parts of a server that a monitor checks.
+type monitorOptions struct {
+	host       *host
+	ready      *readiness
+	traffic    *watcher
+	logs       *logOutputs
+	tls        *serverTLS // nil without TLS
+	startFiles []startFile
+}
+
+// newMonitor returns a monitor. In a cluster, it also answers the other members' requests for this
+// member's problems.
+func newMonitor(opt monitorOptions) *monitor {
+	h := opt.host
+	m := &monitor{
+		grace: defaultGrace, started: time.Now(),
+		settings: h.settings, config: h.settings.Config, storage: h.storage, host: h,
+		ready: opt.ready, traffic: opt.traffic, logs: opt.logs, tls: opt.tls, startFiles: opt.startFiles,
+	}
+	m.loaded.Store(h.settings)
+	m.explainsFailures = m.hasOutage
 	var local, shared []problem.Source
-	for _, source := range s.problemSources() {
+	for _, source := range slices.Concat(m.problemSources(), m.traffic.problemSources()) {
 		if source.Shared {
 			shared = append(shared, source)
 		} else {
 			local = append(local, source)
 		}
 	}
-	return &monitor{
-		version: s.version, cluster: s.storage.Cluster, local: problem.NewMonitor(local...), shared: problem.NewMonitor(shared...),
-		started: time.Now(), grace: defaultGrace, settings: s.agreedSettings,
-		explainsFailures: s.hasOutage, readiness: s.ready.condition, dismissals: s.storage.Dismissals,
+	m.local = problem.NewMonitor(local...)
+	m.shared = problem.NewMonitor(shared...)
+	m.metrics = newRegistryMetrics(h, m.ready, m.recent)
+	if c := m.storage.Cluster; c != nil {
+		c.ServeReport(m.report)
+	}
+	return m
+}
+
+// reloaded must be called after the registry has applied the rules of a reloaded configuration.
+func (m *monitor) reloaded(s *config.Settings) {
+	m.loaded.Store(s)
+	if c := m.storage.Cluster; c != nil {
+		c.SetLoaded(loadedSettings(m.settings, s, m.host.pullRules.Trust()))
 	}
 }
 
@@ -90,7 +130,7 @@ func (m *monitor) check(ctx context.Context) problem.Status {
 		return status
 	}
 	// The status must never be more optimistic than /readyz, even if no check knows the reason.
-	c := m.readiness(ctx)
+	c := m.ready.condition(ctx)
 	if c.Status == statusOK {
 		return status
 	}
@@ -111,9 +151,9 @@ func (m *monitor) status(ctx context.Context, timeout time.Duration, list func(*
 	shared := make(chan []problem.Problem)
 	go func() { shared <- list(m.shared, ctx) }()
 	local := list(m.local, ctx)
-	if m.cluster != nil {
+	if m.storage.Cluster != nil {
 		for i := range local {
-			local[i].Machines = []string{m.cluster.Self().Name}
+			local[i].Machines = []string{m.storage.Cluster.Self().Name}
 		}
 	}
 	problems := slices.Concat(local, <-shared)
@@ -121,7 +161,7 @@ func (m *monitor) status(ctx context.Context, timeout time.Duration, list func(*
 	if members := m.members.Load(); members != nil {
 		return problem.NewStatus(problems, *members)
 	}
-	return problem.NewStatus(problems, []problem.Machine{{Version: m.version}})
+	return problem.NewStatus(problems, []problem.Machine{{Version: m.settings.Version}})
 }
 
 // dismiss turns the dismissed problems into notices. If the dismissals cannot be read in time, it
@@ -130,7 +170,7 @@ func (m *monitor) dismiss(ctx context.Context, problems []problem.Problem) {
 	if !slices.ContainsFunc(problems, func(p problem.Problem) bool { return p.ID != "" }) {
 		return
 	}
-	if ids, err := m.dismissals(ctx); err == nil {
+	if ids, err := m.storage.Dismissals(ctx); err == nil {
 		m.dismissed.Store(&ids)
 	}
 	if ids := m.dismissed.Load(); ids != nil {
@@ -143,7 +183,7 @@ func (m *monitor) dismiss(ctx context.Context, problems []problem.Problem) {
 func (m *monitor) unusedDismissals(ctx context.Context, notices []problem.Problem) []problem.Problem {
 	ctx, cancel := context.WithTimeout(ctx, recentTimeout)
 	defer cancel()
-	ids, err := m.dismissals(ctx)
+	ids, err := m.storage.Dismissals(ctx)
 	if err != nil {
 		return nil
 	}
@@ -153,12 +193,14 @@ func (m *monitor) unusedDismissals(ctx context.Context, notices []problem.Proble
 // report returns this machine's version and its own problems, for another cluster member that is
 // computing the status of the whole cluster.
 func (m *monitor) report(ctx context.Context) cluster.Report {
-	settings := m.settings(ctx)
+	settings := m.agreedSettings(ctx)
 	problems, notices := problem.SplitNotices(m.local.Check(ctx))
-	return cluster.Report{Version: m.version, Problems: problems, Notices: notices, Settings: settings}
+	return cluster.Report{Version: m.settings.Version, Problems: problems, Notices: notices, Settings: settings}
 }
 
+// close stops the checks and the background reads of the metrics.
 func (m *monitor) close() {
 	m.shared.Close()
 	m.local.Close()
+	m.metrics.close()
 }

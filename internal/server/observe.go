@@ -57,10 +57,12 @@ type observer interface {
 
 type exchangeKey struct{}
 
-// exchangeOf returns the exchange that records the request r and its response. It returns nil if
-// the request did not pass through the handler that observe returns.
-func exchangeOf(r *http.Request) *exchange {
-	x, _ := r.Context().Value(exchangeKey{}).(*exchange)
+// exchangeOf returns the exchange of a request, or nil if the request is not observed.
+func exchangeOf(r *http.Request) *exchange { return exchangeIn(r.Context()) }
+
+// exchangeIn returns the exchange of the request that a context belongs to, or nil.
+func exchangeIn(ctx context.Context) *exchange {
+	x, _ := ctx.Value(exchangeKey{}).(*exchange)
 	return x
 }
 
@@ -175,6 +177,7 @@ func (w *countingResponse) Unwrap() http.ResponseWriter { return w.ResponseWrite
 // Flush implements http.Flusher.
 func (w *countingResponse) Flush() { _ = http.NewResponseController(w.ResponseWriter).Flush() }
 
+// isRead reports whether the request is a GET or a HEAD.
 func (x *exchange) isRead() bool {
 	return x.request.Method == http.MethodGet || x.request.Method == http.MethodHead
 }

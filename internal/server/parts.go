@@ -16,7 +16,7 @@ import (
 )
 
 // hostParts holds the registry's components and options that can be created from the configuration
-// alone, before the storage is opened. newHost builds a host from them.
+// alone, before the storage is opened.
 type hostParts struct {
 	images  images.Options
 	logins  logins

@@ -12,6 +12,7 @@ const (
 	pathStartup = "/startupz"
 )
 
+// healthPaths lists the paths of all health checks.
 var healthPaths = []string{pathLive, pathReady, pathStartup}
 
 // LocalStatusPath is the URL path that serves the registry's status to commands on the same

@@ -32,22 +32,22 @@ var (
 )
 
 // configFileProblems compares the configuration file with the settings that are in effect.
-func (s *Server) configFileProblems(context.Context) ([]problem.Problem, error) {
-	loaded := s.loaded.Load()
-	if keys := s.settings.NeedRestart(loaded); len(keys) > 0 {
+func (m *monitor) configFileProblems(context.Context) ([]problem.Problem, error) {
+	loaded := m.loaded.Load()
+	if keys := m.settings.NeedRestart(loaded); len(keys) > 0 {
 		return []problem.Problem{pendingRestart(keys)}, nil
 	}
-	if failed := s.failedReloads.Load(); s.settings.File == "" || failed != nil && len(*failed) > 0 {
+	if failed := m.failedReloads.Load(); m.settings.File == "" || failed != nil && len(*failed) > 0 {
 		return nil, nil
 	}
-	if _, err := os.Stat(s.settings.File); err != nil {
-		return []problem.Problem{missingConfig(s.settings.File, err)}, nil
+	if _, err := os.Stat(m.settings.File); err != nil {
+		return []problem.Problem{missingConfig(m.settings.File, err)}, nil
 	}
-	if isPipe(s.settings.File) {
+	if isPipe(m.settings.File) {
 		return nil, nil // A pipe cannot be read twice.
 	}
-	list := s.compareConfigFile(loaded)
-	if s.isFreshlyEdited(s.settings.File) || slices.ContainsFunc(loaded.Config.Signatures, func(a config.Authority) bool { return s.isFreshlyEdited(a.File) }) {
+	list := m.compareConfigFile(loaded)
+	if m.isFreshlyEdited(m.settings.File) || slices.ContainsFunc(loaded.Config.Signatures, func(a config.Authority) bool { return m.isFreshlyEdited(a.File) }) {
 		for i := range list {
 			list[i] = list[i].AsNotice()
 		}
@@ -57,9 +57,9 @@ func (s *Server) configFileProblems(context.Context) ([]problem.Problem, error) 
 
 // isFreshlyEdited reports whether a file has just been saved. Its author is probably about to apply
 // it.
-func (s *Server) isFreshlyEdited(file string) bool {
+func (m *monitor) isFreshlyEdited(file string) bool {
 	info, err := os.Stat(file)
-	return err == nil && time.Since(info.ModTime()).Abs() < s.monitor.grace.edit
+	return err == nil && time.Since(info.ModTime()).Abs() < m.grace.edit
 }
 
 // missingConfig reports a configuration file that is gone. That is only a notice for a descriptor
@@ -73,8 +73,8 @@ func missingConfig(file string, err error) problem.Problem {
 
 // compareConfigFile reports how the configuration file, and the keys and CAs that it names, differ
 // from the loaded settings.
-func (s *Server) compareConfigFile(loaded *config.Settings) (list []problem.Problem) {
-	written, err := config.Load(s.settings.File)
+func (m *monitor) compareConfigFile(loaded *config.Settings) (list []problem.Problem) {
+	written, err := config.Load(m.settings.File)
 	if err != nil {
 		return []problem.Problem{unusableConfig(err)}
 	}
@@ -82,11 +82,11 @@ func (s *Server) compareConfigFile(loaded *config.Settings) (list []problem.Prob
 	if err := cmp.Or(err, options.CheckCAs(written.Config)); err != nil {
 		return []problem.Problem{unusableConfig(err)}
 	}
-	if keys := s.settings.NeedRestart(written); len(keys) > 0 {
+	if keys := m.settings.NeedRestart(written); len(keys) > 0 {
 		list = append(list, pendingRestart(keys))
 	}
 	keys := loaded.NeedReload(written)
-	if len(keys) == 0 && trust.Digest() != s.host.pullRules.Trust().Digest() {
+	if len(keys) == 0 && trust.Digest() != m.host.pullRules.Trust().Digest() {
 		keys = []string{"the files of signatures"}
 	}
 	if len(keys) == 0 {
@@ -107,8 +107,8 @@ func pendingRestart(keys []string) problem.Problem {
 const restartAdvice = `If the changes are intended, test them with "check-config", and restart the registry, one machine at a time. Otherwise, undo them.`
 
 // configNotices reports the settings that are doubtful, but may be deliberate.
-func (s *Server) configNotices(context.Context) (list []problem.Problem, _ error) {
-	loaded := s.loaded.Load()
+func (m *monitor) configNotices(context.Context) (list []problem.Problem, _ error) {
+	loaded := m.loaded.Load()
 	// A tolerated mistake can be harmless, so it must not change the exit status after an upgrade.
 	if warnings := slices.Concat(loaded.Tolerated, loaded.Warnings); len(warnings) > 0 {
 		list = append(list, configWarning.New("The configuration had warnings when it was loaded: "+problem.Examples(warnings),
@@ -123,13 +123,13 @@ func (s *Server) configNotices(context.Context) (list []problem.Problem, _ error
 		list = append(list, configWarning.New("These environment variables replace rules of the configuration file: "+problem.Examples(loaded.RuleOverrides),
 			"If the file's rules should apply, unset the variables, and restart the registry. Otherwise, remove those rules from the file."))
 	}
-	if options.ReadOnly(s.config) {
-		origin := s.settings.InFile(errors.New("storage.maintenance.readonly.enabled"))
+	if options.ReadOnly(m.config) {
+		origin := m.settings.InFile(errors.New("storage.maintenance.readonly.enabled"))
 		list = append(list, configReadOnly.New("The registry is read-only, and refuses pushes, because of "+origin.Error(),
 			"To accept pushes, turn that setting off, and restart the registry."))
 	}
-	for _, r := range s.config.Mirror.Registries {
-		if r.Delay > 0 && s.host.authorizer != nil {
+	for _, r := range m.config.Mirror.Registries {
+		if r.Delay > 0 && m.host.authorizer != nil {
 			list = append(list, mirror.BypassNotices(loaded.Policy.Access, r.Name)...)
 		}
 	}
@@ -139,14 +139,14 @@ func (s *Server) configNotices(context.Context) (list []problem.Problem, _ error
 // newDirectoryCheck returns a check that the data directory and its data files are still the ones
 // that were opened. After their removal, the registry keeps serving from the open files, and loses
 // them when it stops.
-func (s *Server) newDirectoryCheck() func(context.Context) ([]problem.Problem, error) {
-	dir := s.settings.Storage.Embedded
+func (m *monitor) newDirectoryCheck() func(context.Context) ([]problem.Problem, error) {
+	dir := m.settings.Storage.Embedded
 	opened, _ := os.Stat(dir) // It is nil if the registry has no data directory.
 	return func(context.Context) ([]problem.Problem, error) {
 		if opened == nil {
 			return nil, nil
 		}
-		ofFiles := s.dataFileProblems()
+		ofFiles := m.dataFileProblems()
 		now, err := os.Stat(dir)
 		if err == nil && os.SameFile(opened, now) {
 			return ofFiles, nil
@@ -161,15 +161,15 @@ func (s *Server) newDirectoryCheck() func(context.Context) ([]problem.Problem, e
 }
 
 // dataFileProblems reports the data files that exist only as long as this process keeps them open.
-func (s *Server) dataFileProblems() []problem.Problem {
-	files := s.findUnlinked()
+func (m *monitor) dataFileProblems() []problem.Problem {
+	files := m.host.findUnlinked()
 	if len(files) == 0 {
 		return nil
 	}
 	const save = `Do not stop or restart the registry yet. If the files were moved, move them back. Otherwise, stop any pushes, and run "export DIRECTORY" here. ` +
 		`If that fails, copy the tagged images with "import URL --data NEW-DIRECTORY", and export them from there. Once the images are saved, `
 	rebuild := `stop the registry, move its data directory aside, start it (with --restore if it has a bucket), and import the saved images, with --tokens to keep the tokens.`
-	if s.storage.Cluster != nil {
+	if m.storage.Cluster != nil {
 		rebuild = `stop this machine, move its data directory aside, and start it again. If most machines have this problem, ` +
 			`import the saved images into a new cluster instead.`
 	}
@@ -178,10 +178,20 @@ func (s *Server) dataFileProblems() []problem.Problem {
 
 var reloadFailed = problem.Define("config-reload-failed", problem.Warning)
 
+// setReloadErrors records the errors of the last reload, by the name of the component.
+func (m *monitor) setReloadErrors(errs map[string]error) {
+	var list []problem.Problem
+	for name, err := range errs {
+		list = append(list, reloadFailed.New(fmt.Sprintf("The reload of %s failed, so the previous settings still apply: %v", name, err),
+			"Correct the error, and reload the registry again with SIGHUP."))
+	}
+	m.failedReloads.Store(&list)
+}
+
 // reloadProblems reports a problem for each component, such as the configuration, that the last
 // call of Reload failed to reload.
-func (s *Server) reloadProblems(context.Context) ([]problem.Problem, error) {
-	if problems := s.failedReloads.Load(); problems != nil {
+func (m *monitor) reloadProblems(context.Context) ([]problem.Problem, error) {
+	if problems := m.failedReloads.Load(); problems != nil {
 		return *problems, nil
 	}
 	return nil, nil

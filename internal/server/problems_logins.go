@@ -15,28 +15,28 @@ import (
 var noAdministrator = problem.Define("auth-no-administrator", problem.Warning)
 
 // readPasswords reads the password file, if there is one.
-func (s *Server) readPasswords() (credentials.Passwords, error) {
-	if s.config.Auth.HTPasswd == nil {
+func (m *monitor) readPasswords() (credentials.Passwords, error) {
+	if m.config.Auth.HTPasswd == nil {
 		return nil, nil
 	}
-	users, _, err := credentials.ReadPasswords(s.config.Auth.HTPasswd.Path)
+	users, _, err := credentials.ReadPasswords(m.config.Auth.HTPasswd.Path)
 	return users, err
 }
 
 // newPasswordCheck returns a check for a password file that does not let its users log in.
-func (s *Server) newPasswordCheck() func(context.Context) ([]problem.Problem, error) {
-	users, _ := s.readPasswords() // The check reports an error.
+func (m *monitor) newPasswordCheck() func(context.Context) ([]problem.Problem, error) {
+	users, _ := m.readPasswords() // The check reports an error.
 	hadUsers := len(users) > 0
-	return func(context.Context) ([]problem.Problem, error) { return s.passwordProblems(hadUsers), nil }
+	return func(context.Context) ([]problem.Problem, error) { return m.passwordProblems(hadUsers), nil }
 }
 
 // passwordProblems checks the password file. hadUsers says whether it had users at the start.
-func (s *Server) passwordProblems(hadUsers bool) []problem.Problem {
-	if s.config.Auth.HTPasswd == nil {
+func (m *monitor) passwordProblems(hadUsers bool) []problem.Problem {
+	if m.config.Auth.HTPasswd == nil {
 		return nil
 	}
-	expectsUsers := hadUsers || namesLocalUsers(s.loaded.Load().Policy.Access)
-	return access.PasswordProblems(s.config.Auth.HTPasswd.Path, expectsUsers)
+	expectsUsers := hadUsers || namesLocalUsers(m.loaded.Load().Policy.Access)
+	return access.PasswordProblems(m.config.Auth.HTPasswd.Path, expectsUsers)
 }
 
 // namesLocalUsers reports whether a rule names a user of the password file.
@@ -65,8 +65,8 @@ func clientsOf(rules *policy.Access, list func(*policy.AccessRule) []string) (cl
 }
 
 // administratorProblems reports access rules under which nobody can log in as an administrator.
-func (s *Server) administratorProblems(ctx context.Context) ([]problem.Problem, error) {
-	rules := s.loaded.Load().Policy.Access
+func (m *monitor) administratorProblems(ctx context.Context) ([]problem.Problem, error) {
+	rules := m.loaded.Load().Policy.Access
 	if rules == nil {
 		return nil, nil
 	}
@@ -75,7 +75,7 @@ func (s *Server) administratorProblems(ctx context.Context) ([]problem.Problem, 
 		return []problem.Problem{noAdministrator.New("No access rule grants the permission admin.",
 			"To use the status and the tokens from another machine, grant it in policy.access, and reload the registry.").AsNotice()}, nil
 	}
-	exists, err := s.hasAdministrator(ctx, admins)
+	exists, err := m.hasAdministrator(ctx, admins)
 	if exists || err != nil {
 		return nil, err
 	}
@@ -87,18 +87,18 @@ func (s *Server) administratorProblems(ctx context.Context) ([]problem.Problem, 
 
 // hasAdministrator reports whether any of the clients in admins can log in. It assumes that the
 // users of an issuer or of an external token server can, because only that server knows them.
-func (s *Server) hasAdministrator(ctx context.Context, admins []string) (bool, error) {
+func (m *monitor) hasAdministrator(ctx context.Context, admins []string) (bool, error) {
 	isOfIssuer := func(client string) bool {
 		return client == "users" || strings.Contains(client, ":") && !strings.HasPrefix(client, "robot:")
 	}
-	if s.config.Auth.Token != nil || len(s.config.Auth.OIDC) > 0 && slices.ContainsFunc(admins, isOfIssuer) {
+	if m.config.Auth.Token != nil || len(m.config.Auth.OIDC) > 0 && slices.ContainsFunc(admins, isOfIssuer) {
 		return true, nil
 	}
 	isAdmin := func(id access.Identity) bool {
-		_, ok := s.host.authorizer.May(id, "", policy.Admin)
+		_, ok := m.host.authorizer.May(id, "", policy.Admin)
 		return ok
 	}
-	users, err := s.readPasswords()
+	users, err := m.readPasswords()
 	if err != nil {
 		return false, err
 	}
@@ -107,7 +107,7 @@ func (s *Server) hasAdministrator(ctx context.Context, admins []string) (bool, e
 			return true, nil
 		}
 	}
-	list, err := s.host.tokens.List(ctx)
+	list, err := m.host.tokens.List(ctx)
 	return slices.ContainsFunc(list, func(t tokens.Token) bool {
 		owner := t.For
 		owner.Delegated = t.Creator == tokens.Manager
@@ -115,31 +115,31 @@ func (s *Server) hasAdministrator(ctx context.Context, admins []string) (bool, e
 	}), err
 }
 
-func (s *Server) expiredTokenProblems(ctx context.Context) ([]problem.Problem, error) {
-	if s.host.authorizer == nil {
+func (m *monitor) expiredTokenProblems(ctx context.Context) ([]problem.Problem, error) {
+	if m.host.authorizer == nil {
 		return nil, nil
 	}
-	return s.host.tokens.ExpiredProblems(ctx)
+	return m.host.tokens.ExpiredProblems(ctx)
 }
 
-func (s *Server) auditProblems(context.Context) ([]problem.Problem, error) {
-	return s.host.audit.Problems(), nil
+func (m *monitor) auditProblems(context.Context) ([]problem.Problem, error) {
+	return m.host.audit.Problems(), nil
 }
 
-func (s *Server) issuerProblems(ctx context.Context) ([]problem.Problem, error) {
-	if s.host.logins.issuers == nil {
+func (m *monitor) issuerProblems(ctx context.Context) ([]problem.Problem, error) {
+	if m.host.logins.issuers == nil {
 		return nil, nil
 	}
-	return s.host.logins.issuers.Problems(ctx, s.monitor.grace.issuer), nil
+	return m.host.logins.issuers.Problems(ctx, m.grace.issuer), nil
 }
 
-func (s *Server) unknownKeyNotices(context.Context) ([]problem.Problem, error) {
-	return s.host.logins.unknownKeys.Notices(), nil
+func (m *monitor) unknownKeyNotices(context.Context) ([]problem.Problem, error) {
+	return m.host.logins.unknownKeys.Notices(), nil
 }
 
-func (s *Server) tokenServerProblems(ctx context.Context) ([]problem.Problem, error) {
-	if t := s.host.logins.tokenServer; t != nil {
-		return t.problems(ctx, s.monitor.grace.issuer), nil
+func (m *monitor) tokenServerProblems(ctx context.Context) ([]problem.Problem, error) {
+	if t := m.host.logins.tokenServer; t != nil {
+		return t.problems(ctx, m.grace.issuer), nil
 	}
 	return nil, nil
 }

@@ -4,14 +4,17 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"sync/atomic"
 	"time"
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/stall"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
 var logStalled = problem.Define("log-stalled", problem.Warning)
@@ -27,26 +30,40 @@ func SetLogOutput(out io.Writer) {
 	logrus.SetOutput(guarded)
 }
 
-// accessOutput returns the output of the access log. It guards only a pipe or a socket, because a
-// guard costs a goroutine switch for each request.
-func (s *Server) accessOutput() io.Writer {
-	out := stdout{s.failures.logged}
-	if info, err := os.Stdout.Stat(); err != nil || info.Mode()&(os.ModeNamedPipe|os.ModeSocket) == 0 {
-		return out
+// logOutputs watches the outputs of the main log, the access log, and the audit log.
+type logOutputs struct {
+	// accessLog writes the access log. It is nil if that log is disabled.
+	accessLog observer
+
+	accessGuard *stall.Writer // queues the access log; nil unless that goes to a pipe or a socket
+	auditGuard  *stall.Writer // queues the audit log; nil without one
+}
+
+// newLogOutputs opens the access log, which records its failed writes in failures.
+func newLogOutputs(section config.Log, auditGuard *stall.Writer, failures *failure.Table) *logOutputs {
+	l := &logOutputs{auditGuard: auditGuard}
+	if section.AccessLog.Disabled {
+		return l
 	}
-	s.accessGuard = stall.NewWriter(out)
-	return s.accessGuard
+	var out io.Writer = stdout{failures}
+	// Only a pipe or a socket is guarded, because that costs a goroutine switch for each request.
+	if info, err := os.Stdout.Stat(); err == nil && info.Mode()&(os.ModeNamedPipe|os.ModeSocket) != 0 {
+		l.accessGuard = stall.NewWriter(out)
+		out = l.accessGuard
+	}
+	l.accessLog = accessLog{accessLogger(section, out)}
+	return l
 }
 
 const auditLogName = "audit log"
 
-func (s *Server) logStates() map[string]stall.State {
-	return map[string]stall.State{"log": mainLog.Load().State(), "access log": s.accessGuard.State(), auditLogName: s.auditGuard.State()}
+func (l *logOutputs) logStates() map[string]stall.State {
+	return map[string]stall.State{"log": mainLog.Load().State(), "access log": l.accessGuard.State(), auditLogName: l.auditGuard.State()}
 }
 
 // logProblems reports the logs whose output blocks, and the lines that they have lost.
-func (s *Server) logProblems(context.Context) (list []problem.Problem, _ error) {
-	for name, state := range s.logStates() {
+func (l *logOutputs) logProblems(context.Context) (list []problem.Problem, _ error) {
+	for name, state := range l.logStates() {
 		if state.IsStalled {
 			list = append(list, logStalled.New(fmt.Sprintf("The output of the %s is blocked. Lines that wait in memory: %d", name, state.Queued),
 				"Repair the program that reads the output, such as a log shipper, or the disk of the file. A restart of the registry would lose the waiting lines."))
@@ -67,10 +84,10 @@ func (s *Server) logProblems(context.Context) (list []problem.Problem, _ error) 
 }
 
 // logLostLines leaves a trace of the losses that end with this process.
-func (s *Server) logLostLines() {
-	for name, state := range s.logStates() {
+func (l *logOutputs) logLostLines(log *slog.Logger) {
+	for name, state := range l.logStates() {
 		if state.IsStalled || state.Lost > 0 {
-			s.log.Error("lines of a log are lost, because its output was blocked", "log", name, "lines", state.Queued+state.Lost)
+			log.Error("lines of a log are lost, because its output was blocked", "log", name, "lines", state.Queued+state.Lost)
 		}
 	}
 }

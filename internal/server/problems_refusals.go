@@ -49,9 +49,9 @@ var refusalRemedies = map[string]string{
 }
 
 // refusalProblems reports the requests that used to work, and that keep being refused.
-func (s *Server) refusalProblems(context.Context) (list []problem.Problem, _ error) {
+func (w *watcher) refusalProblems(context.Context) (list []problem.Problem, _ error) {
 	byCause := make(map[string][]failure.Entry)
-	for _, e := range s.refusals.regressions.Persistent() {
+	for _, e := range w.refusals.regressions.Persistent() {
 		byCause[e.Cause] = append(byCause[e.Cause], e)
 	}
 	if len(byCause) > 1 {
@@ -75,16 +75,16 @@ func (s *Server) refusalProblems(context.Context) (list []problem.Problem, _ err
 
 // emptyStorageProblems reports a registry without images, from which clients keep trying to pull.
 // It probably has the wrong storage, which does not remember what used to work.
-func (s *Server) emptyStorageProblems(ctx context.Context) ([]problem.Problem, error) {
-	if !slices.ContainsFunc(s.refusals.misses.Entries(), func(e failure.Entry) bool { return e.IsPersistent }) {
+func (w *watcher) emptyStorageProblems(ctx context.Context) ([]problem.Problem, error) {
+	if !slices.ContainsFunc(w.refusals.misses.Entries(), func(e failure.Entry) bool { return e.IsPersistent }) {
 		return nil, nil
 	}
-	repositories, _, err := s.host.store.Repositories(ctx, "", 1)
+	repositories, _, err := w.host.store.Repositories(ctx, "", 1)
 	if err != nil || len(repositories) > 0 {
 		return nil, err
 	}
 	p := storageEmpty.New("The registry has no images, but clients keep trying to pull one.",
 		"If it should have images, stop any pushes. Then mount its disk, or correct embedded, nodes, groups, or namespace in storage.elliptics, and restart it. "+
 			"If the registry is new, this ends with the first push.")
-	return []problem.Problem{p.Dismissible(s.settings.Storage.Embedded + " " + s.settings.Storage.Namespace)}, nil
+	return []problem.Problem{p.Dismissible(w.host.settings.Storage.Embedded + " " + w.host.settings.Storage.Namespace)}, nil
 }

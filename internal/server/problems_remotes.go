@@ -9,43 +9,43 @@ import (
 
 // The checks in this file report remote servers whose failure causes no error, or only a late one.
 
-func (s *Server) upstreamProblems(ctx context.Context) ([]problem.Problem, error) {
-	switch h := s.host; {
+func (m *monitor) upstreamProblems(ctx context.Context) ([]problem.Problem, error) {
+	switch h := m.host; {
 	case h.proxy != nil:
-		return h.proxy.UpstreamProblems(ctx, s.monitor.grace.upstream), nil
+		return h.proxy.UpstreamProblems(ctx, m.grace.upstream), nil
 	case h.registries != nil:
-		return h.registries.UpstreamProblems(ctx, s.monitor.grace.upstream), nil
+		return h.registries.UpstreamProblems(ctx, m.grace.upstream), nil
 	}
 	return nil, nil
 }
 
-func (s *Server) stalledSourceProblems(context.Context) (list []problem.Problem, _ error) {
-	for _, f := range s.host.followers {
-		list = append(list, f.StallProblems(s.monitor.grace.source)...)
+func (m *monitor) stalledSourceProblems(context.Context) (list []problem.Problem, _ error) {
+	for _, f := range m.host.followers {
+		list = append(list, f.StallProblems(m.grace.source)...)
 	}
 	return list, nil
 }
 
-func (s *Server) newBucketSpotCheck() func(context.Context) ([]problem.Problem, error) {
+func (m *monitor) newBucketSpotCheck() func(context.Context) ([]problem.Problem, error) {
 	var check bucket.SpotCheck
 	return func(ctx context.Context) ([]problem.Problem, error) {
-		if s.host.backup == nil {
+		if m.host.backup == nil {
 			return nil, nil
 		}
-		return check.Problems(ctx, s.host.backup), nil
+		return check.Problems(ctx, m.host.backup), nil
 	}
 }
 
-func (s *Server) stalledBucketProblems(ctx context.Context) ([]problem.Problem, error) {
-	if s.host.backup == nil || s.monitor.isStarting() {
+func (m *monitor) stalledBucketProblems(ctx context.Context) ([]problem.Problem, error) {
+	if m.host.backup == nil || m.isStarting() {
 		return nil, nil
 	}
-	return s.host.backup.StallProblems(ctx, s.monitor.grace.backup), nil
+	return m.host.backup.StallProblems(ctx, m.grace.backup), nil
 }
 
-func (s *Server) webhookProblems(context.Context) ([]problem.Problem, error) {
-	if s.host.notifier == nil {
+func (m *monitor) webhookProblems(context.Context) ([]problem.Problem, error) {
+	if m.host.notifier == nil {
 		return nil, nil
 	}
-	return s.host.notifier.Problems(s.monitor.grace.webhook), nil
+	return m.host.notifier.Problems(m.grace.webhook), nil
 }

@@ -41,12 +41,12 @@ func protectionsOf(rules *policy.Rules) (list []protection) {
 
 // unusedRuleProblems reports the protective rules that match no repository. Such a rule may be
 // meant for future repositories, so it is only a notice, unless it names this registry's host.
-func (s *Server) unusedRuleProblems(ctx context.Context) (list []problem.Problem, _ error) {
+func (m *monitor) unusedRuleProblems(ctx context.Context) (list []problem.Problem, _ error) {
 	const pageSize = 1000
-	unused := protectionsOf(s.loaded.Load().Policy)
+	unused := protectionsOf(m.loaded.Load().Policy)
 	last := ""
 	for more := true; more && len(unused) > 0; {
-		page, hasMore, err := s.host.store.Repositories(ctx, last, pageSize)
+		page, hasMore, err := m.host.store.Repositories(ctx, last, pageSize)
 		if err != nil {
 			return nil, err
 		}
@@ -59,7 +59,7 @@ func (s *Server) unusedRuleProblems(ctx context.Context) (list []problem.Problem
 	}
 	var names []string
 	for _, p := range unused {
-		if !slices.ContainsFunc(p.patterns, s.beginsWithOwnHost) {
+		if !slices.ContainsFunc(p.patterns, m.beginsWithOwnHost) {
 			names = append(names, p.name)
 			continue
 		}
@@ -75,12 +75,12 @@ func (s *Server) unusedRuleProblems(ctx context.Context) (list []problem.Problem
 }
 
 // beginsWithOwnHost reports whether a pattern begins with a qualified name of this registry.
-func (s *Server) beginsWithOwnHost(pattern string) bool {
+func (m *monitor) beginsWithOwnHost(pattern string) bool {
 	host, _, _ := strings.Cut(pattern, "/")
-	own := slices.Concat(s.settings.Storage.Hosts, s.config.HTTP.TLS.LetsEncrypt.Hosts)
-	if public, err := url.Parse(s.config.HTTP.Host); err == nil {
+	own := slices.Concat(m.settings.Storage.Hosts, m.config.HTTP.TLS.LetsEncrypt.Hosts)
+	if public, err := url.Parse(m.config.HTTP.Host); err == nil {
 		own = append(own, public.Hostname())
 	}
-	isMirrored := slices.ContainsFunc(s.config.Mirror.Registries, func(r config.MirroredRegistry) bool { return r.Name == host })
+	isMirrored := slices.ContainsFunc(m.config.Mirror.Registries, func(r config.MirroredRegistry) bool { return r.Name == host })
 	return strings.Contains(host, ".") && slices.Contains(own, host) && !isMirrored
 }

@@ -11,8 +11,8 @@ import (
 
 // runningProblems reports the problems of the list of running images, and the running images whose
 // next pull would fail.
-func (s *Server) runningProblems(ctx context.Context) ([]problem.Problem, error) {
-	l, err := running.Read(ctx, s.host.store)
+func (m *monitor) runningProblems(ctx context.Context) ([]problem.Problem, error) {
+	l, err := running.Read(ctx, m.host.store)
 	if err != nil {
 		return nil, err
 	}
@@ -22,7 +22,7 @@ func (s *Server) runningProblems(ctx context.Context) ([]problem.Problem, error)
 	}
 	var pushed, mirrored []running.Image
 	for _, image := range l.All() {
-		if s.host.mirroredRepository(ctx, "", image.Repository) == "" {
+		if m.host.mirroredRepository(ctx, "", image.Repository) == "" {
 			pushed = append(pushed, image)
 		} else {
 			mirrored = append(mirrored, image)
@@ -32,15 +32,15 @@ func (s *Server) runningProblems(ctx context.Context) ([]problem.Problem, error)
 	if err != nil {
 		return nil, err
 	}
-	var cache mirror.Prober = s.host.registries
-	if s.host.proxy != nil {
-		cache = s.host.proxy
+	var cache mirror.Prober = m.host.registries
+	if m.host.proxy != nil {
+		cache = m.host.proxy
 	}
 	unavailable, err := mirror.RunningProblems(ctx, cache, l, mirrored)
 	if err != nil {
 		return nil, err
 	}
 	// Pull rules do not refuse mirrored images.
-	refused, err := s.host.pullRules.RunningProblems(ctx, pushed)
+	refused, err := m.host.pullRules.RunningProblems(ctx, pushed)
 	return slices.Concat(list, missing, unavailable, refused), err
 }

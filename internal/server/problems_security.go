@@ -14,11 +14,11 @@ import (
 // The checks in this file have to read the storage. To avoid a second read, they also update the
 // related metrics from the data that they have read.
 
-func (s *Server) tokenProblems(ctx context.Context) ([]problem.Problem, error) {
-	if s.host.authorizer == nil {
+func (m *monitor) tokenProblems(ctx context.Context) ([]problem.Problem, error) {
+	if m.host.authorizer == nil {
 		return nil, nil
 	}
-	list, err := s.host.tokens.Expiring(ctx, metrics.MaxTokens)
+	list, err := m.host.tokens.Expiring(ctx, metrics.MaxTokens)
 	if err != nil {
 		return nil, err
 	}
@@ -26,25 +26,25 @@ func (s *Server) tokenProblems(ctx context.Context) ([]problem.Problem, error) {
 	for _, t := range list {
 		expiries = append(expiries, metrics.Token{Owner: t.For.Name, ID: t.ID, Created: t.Created, Expires: t.Expires})
 	}
-	s.metrics.metrics.SetTokens(expiries)
+	m.metrics.metrics.SetTokens(expiries)
 	return tokens.ExpiringProblems(list), nil
 }
 
 // scanProblems reports a problem if images await a vulnerability scan, but scan results have
 // stopped arriving. If there are access rules, it ignores repositories for which no rule grants the
 // scan permission. It reports nothing if no image has ever been scanned.
-func (s *Server) scanProblems(ctx context.Context) ([]problem.Problem, error) {
-	began, err := scans.New(s.host.store).Began(ctx)
+func (m *monitor) scanProblems(ctx context.Context) ([]problem.Problem, error) {
+	began, err := scans.New(m.host.store).Began(ctx)
 	if err != nil || began.IsZero() {
 		return nil, err
 	}
-	rules := s.host.store.Rules()
+	rules := m.host.store.Rules()
 	hasScanner := func(repository string) bool {
 		return rules.Access == nil || slices.ContainsFunc(rules.Access.Rules, func(r policy.AccessRule) bool {
 			return len(r.Scan) > 0 && r.Repositories.Match(repository)
 		})
 	}
-	backlog, err := s.search.Backlog(ctx, hasScanner, s.monitor.grace.scan)
+	backlog, err := m.host.search.Backlog(ctx, hasScanner, m.grace.scan)
 	if err != nil {
 		return nil, err
 	}
@@ -53,19 +53,19 @@ func (s *Server) scanProblems(ctx context.Context) ([]problem.Problem, error) {
 	if backlog.LastAttempt.IsZero() {
 		backlog.LastAttempt = began
 	}
-	s.metrics.metrics.SetScans(backlog.Due, backlog.LastAttempt)
-	return backlog.Problems(rules, s.monitor.grace.scan), nil
+	m.metrics.metrics.SetScans(backlog.Due, backlog.LastAttempt)
+	return backlog.Problems(rules, m.grace.scan), nil
 }
 
-func (s *Server) forecastProblems(ctx context.Context) ([]problem.Problem, error) {
-	forecast, err := s.host.pullRules.Forecast(ctx)
+func (m *monitor) forecastProblems(ctx context.Context) ([]problem.Problem, error) {
+	forecast, err := m.host.pullRules.Forecast(ctx)
 	if err != nil {
 		return nil, err
 	}
-	s.metrics.violations.Store(&forecast.Counts)
+	m.metrics.violations.Store(&forecast.Counts)
 	return forecast.Problems(), nil
 }
 
-func (s *Server) blockedPullProblems(ctx context.Context) ([]problem.Problem, error) {
-	return s.host.pullRules.BlockedProblems(ctx, s.monitor.grace.verdict)
+func (m *monitor) blockedPullProblems(ctx context.Context) ([]problem.Problem, error) {
+	return m.host.pullRules.BlockedProblems(ctx, m.grace.verdict)
 }

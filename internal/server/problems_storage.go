@@ -39,23 +39,23 @@ const (
 // storageProblems reports the problems of the storage. It is based on the same state as /readyz,
 // but adds remedies and the addresses of unreachable nodes. /readyz omits these, because it is
 // public.
-func (s *Server) storageProblems(ctx context.Context) (list []problem.Problem, _ error) {
+func (m *monitor) storageProblems(ctx context.Context) (list []problem.Problem, _ error) {
 	freeSpace := `Enlarge the disk, remove unrelated files from it, or delete images and run "garbage-collect --now".`
-	if len(s.loaded.Load().Policy.Retention) > 0 {
+	if len(m.loaded.Load().Policy.Retention) > 0 {
 		freeSpace += " Add --include-expired to also erase the images that retention rules have deleted."
 	}
-	if s.storage.Node == nil {
+	if m.storage.Node == nil {
 		freeSpace = strings.TrimSuffix(freeSpace, ".") + "; " + kv.RemedyFullServer + "."
 	}
-	c := s.ready.condition(ctx)
+	c := m.ready.condition(ctx)
 	// If a cluster is unavailable because it has no quorum, add no problem here, because
 	// clusterProblems reports that case.
-	if c.Status == statusUnavailable && (s.storage.Cluster == nil || !c.noQuorum) {
+	if c.Status == statusUnavailable && (m.storage.Cluster == nil || !c.noQuorum) {
 		list = append(list, Unavailable.New("The registry is unavailable: "+strings.Join(c.Reasons, "; "),
 			"Start any storage that is down, and fix any failing check of the configuration's health section."))
 	}
 	var unreachable []string
-	for _, n := range s.storage.Nodes() {
+	for _, n := range m.storage.Nodes() {
 		if n.Connections == 0 {
 			unreachable = append(unreachable, fmt.Sprintf("node %s is not connected", n.Address))
 		}
@@ -78,17 +78,17 @@ func (s *Server) storageProblems(ctx context.Context) (list []problem.Problem, _
 		case groupBackfilling:
 			// The groups of a newly created storage all begin by backfilling. So while the registry
 			// is starting, report a backfill only if something blocks it.
-			if s.monitor.isStarting() && c.backfillObstacle == "" {
+			if m.isStarting() && c.backfillObstacle == "" {
 				continue
 			}
 			list = append(list, storageBackfilling.New(fmt.Sprintf("Group %d has a new or wiped disk, and is not part of the quorum until it is backfilled.", g.Group),
-				cmp.Or(c.backfillObstacle, s.backfillAdvice())))
+				cmp.Or(c.backfillObstacle, m.backfillAdvice())))
 		}
 	}
-	if len(unreachable) > 0 && s.storage.Cluster == nil {
+	if len(unreachable) > 0 && m.storage.Cluster == nil {
 		list = append(list, storageUnreachable.New(problem.Examples(unreachable), reconnect))
 	}
-	if free, low := s.storage.LowSpace(); low && !slices.ContainsFunc(c.Groups, func(g GroupState) bool { return g.State == groupFull }) {
+	if free, low := m.storage.LowSpace(); low && !slices.ContainsFunc(c.Groups, func(g GroupState) bool { return g.State == groupFull }) {
 		list = append(list, storageNearlyFull.New(fmt.Sprintf("Only %s of the disk is free.", humanize.IBytes(uint64(free))), freeSpace))
 	}
 	return list, nil
@@ -96,10 +96,10 @@ func (s *Server) storageProblems(ctx context.Context) (list []problem.Problem, _
 
 // omittedGroupProblems reports a configuration with fewer groups than the store has had. The store
 // keeps that number after a group was removed on purpose, so only a minority of it is a problem.
-func (s *Server) omittedGroupProblems(ctx context.Context) ([]problem.Problem, error) {
+func (m *monitor) omittedGroupProblems(ctx context.Context) ([]problem.Problem, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second) // A group that hangs is a problem of its own.
 	defer cancel()
-	listed, recorded := len(s.storage.Parameters.Groups), s.storage.RecordedGroups(ctx)
+	listed, recorded := len(m.storage.Parameters.Groups), m.storage.RecordedGroups(ctx)
 	if listed >= recorded {
 		return nil, nil
 	}
@@ -108,12 +108,12 @@ func (s *Server) omittedGroupProblems(ctx context.Context) ([]problem.Problem, e
 	if 2*listed >= recorded {
 		return []problem.Problem{p.AsNotice()}, nil
 	}
-	return []problem.Problem{p.Dismissible(fmt.Sprint(s.storage.Parameters.Groups, recorded))}, nil
+	return []problem.Problem{p.Dismissible(fmt.Sprint(m.storage.Parameters.Groups, recorded))}, nil
 }
 
 // backfillAdvice returns the remedy for a backfill that has all the nodes that it needs.
-func (s *Server) backfillAdvice() string {
-	for _, t := range s.host.records.Tasks().Statuses() {
+func (m *monitor) backfillAdvice() string {
+	for _, t := range m.host.records.Tasks().Statuses() {
 		if t.Name == "backfill" && t.Error != "" {
 			return "Keep all nodes running. The last attempt has failed: " + t.Error
 		}
@@ -123,8 +123,8 @@ func (s *Server) backfillAdvice() string {
 
 // maintenanceProblems reports damage that the last run of fsck or scrub could not repair. It also
 // reports if either command is overdue.
-func (s *Server) maintenanceProblems(ctx context.Context) (list []problem.Problem, err error) {
-	runs, err := s.metrics.readChecks(ctx)
+func (m *monitor) maintenanceProblems(ctx context.Context) (list []problem.Problem, err error) {
+	runs, err := m.metrics.readChecks(ctx)
 	for _, run := range runs {
 		if run.Left > 0 {
 			list = append(list, damageLeft.New(fmt.Sprintf("Problems that the last %s could not repair: %d.", run.Command, run.Left),
@@ -135,21 +135,21 @@ func (s *Server) maintenanceProblems(ctx context.Context) (list []problem.Proble
 				fmt.Sprintf("Run %q, and schedule it at least monthly.", run.Command)))
 		}
 	}
-	return append(list, s.missedWriteNotices(runs)...), err
+	return append(list, m.missedWriteNotices(runs)...), err
 }
 
 var writesMissed = problem.Define("storage-writes-missed", problem.Notice)
 
 // missedWriteNotices reports the groups that have missed writes of this process since the last
 // complete scrub began. Every restart of a node has that effect, so it is only a notice.
-func (s *Server) missedWriteNotices(runs []metrics.Check) (list []problem.Problem) {
+func (m *monitor) missedWriteNotices(runs []metrics.Check) (list []problem.Problem) {
 	var scrubbed time.Time
 	for _, run := range runs {
 		if run.Command == "scrub" && run.Complete {
 			scrubbed = run.Ended.Add(-run.Took)
 		}
 	}
-	for _, g := range s.host.records.Stats().Groups {
+	for _, g := range m.host.records.Stats().Groups {
 		if g.LastMissed.After(scrubbed) {
 			list = append(list, writesMissed.New(fmt.Sprintf("Group %d has missed writes, which therefore have fewer replicas.", g.Group),
 				`Run "scrub" while all nodes are up, and before you take a disk out of service.`))
@@ -159,10 +159,10 @@ func (s *Server) missedWriteNotices(runs []metrics.Check) (list []problem.Proble
 }
 
 // taskProblems reports the background tasks that keep failing.
-func (s *Server) taskProblems(context.Context) (list []problem.Problem, _ error) {
-	for _, t := range s.host.records.Tasks().Statuses() {
+func (m *monitor) taskProblems(context.Context) (list []problem.Problem, _ error) {
+	for _, t := range m.host.records.Tasks().Statuses() {
 		hasOwnProblem := t.Name == "backup" || t.Name == "follow"
-		if t.FailingFor() > s.monitor.grace.task && !hasOwnProblem {
+		if t.FailingFor() > m.grace.task && !hasOwnProblem {
 			remedy := "Remove the cause of the error. The task retries on its own."
 			if t.Name == "webhook" {
 				remedy += " If the endpoint has rejected the last event, this ends when it accepts another one."

@@ -16,6 +16,7 @@ type trustedProxies struct {
 	unix     bool // trust all connections to a Unix socket
 }
 
+// newTrustedProxies parses http.trustedproxies.
 func newTrustedProxies(h *config.HTTP) (trustedProxies, error) {
 	networks, err := h.Trusted()
 	return trustedProxies{networks, slices.Contains(h.TrustedProxies, config.TrustUnix)}, err

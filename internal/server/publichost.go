@@ -47,11 +47,11 @@ func (p *publicHost) ended(x *exchange) {
 	}
 }
 
-func (s *Server) publicHostProblems(context.Context) ([]problem.Problem, error) {
-	entries := s.publicHost.abandoned.Entries()
-	if s.publicHost.isRight.Load() || len(entries) == 0 || !entries[0].IsPersistent {
+func (w *watcher) publicHostProblems(context.Context) ([]problem.Problem, error) {
+	entries := w.publicHost.abandoned.Entries()
+	if w.publicHost.isRight.Load() || len(entries) == 0 || !entries[0].IsPersistent {
 		return nil, nil
 	}
-	return []problem.Problem{hostUnused.New("Clients start uploads, but none has ever arrived at "+s.publicHost.host+" to continue one"+entries[0].DescribeCount(),
+	return []problem.Problem{hostUnused.New("Clients start uploads, but none has ever arrived at "+w.publicHost.host+" to continue one"+entries[0].DescribeCount(),
 		"Make that address lead to this registry, or correct http.host and restart the registry.")}, nil
 }

@@ -120,12 +120,12 @@ func pullRefusal(ctx context.Context, v pullrules.Violation) error {
 		return api.Unavailable(fmt.Sprintf("the pull rule %q cannot be checked: %v", v.Rule, cause), nil)
 	}
 	if v.Status == pullrules.Undecided {
-		if x, ok := ctx.Value(exchangeKey{}).(*exchange); ok {
+		if x := exchangeIn(ctx); x != nil {
 			x.awaitsVerdict = v.Err == nil
 		}
 		return api.Unavailable(fmt.Sprintf("the pull rule %q cannot accept this image yet: %s", v.Rule, v.Reason), nil)
 	}
-	if x, ok := ctx.Value(exchangeKey{}).(*exchange); ok {
+	if x := exchangeIn(ctx); x != nil {
 		x.pullRule = v.Rule
 	}
 	message := fmt.Sprintf("the pull rule %q refuses this image: %s", v.Rule, v.Reason)

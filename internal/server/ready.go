@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"slices"
 	"sync"
@@ -14,10 +15,14 @@ import (
 	"github.com/distribution/distribution/v3/health"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/lag"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/metrics"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
@@ -100,8 +105,9 @@ type readiness struct {
 	tasks    *task.Runner
 	stopping atomic.Bool
 
-	outdated  func() string // returns why this copy of the registry is outdated, or ""
-	hasBucket bool
+	stopChecks context.CancelFunc
+	outdated   func() string // returns why this copy of the registry is outdated, or ""
+	hasBucket  bool
 
 	servesStale bool // whether this cluster member may serve pulls without a quorum
 	readOnly    bool // whether the registry is in read-only mode
@@ -110,6 +116,33 @@ type readiness struct {
 	asked  time.Time
 	probes []quorum.Probe
 }
+
+// newReadiness starts the checks of the configuration's health section, which run until Close.
+// whyOutdated returns the reason why this copy of the registry must not be ready, or "".
+func newReadiness(ctx context.Context, s *config.Settings, storage *backend.Storage, store *images.Store, whyOutdated func() string, log *slog.Logger) *readiness {
+	ctx, cancel := context.WithCancel(ctx)
+	checks := health.NewRegistry()
+	registerChecks(tolerateStale(ctx, &s.Storage), s.Config, checks, store.Check, log)
+	return &readiness{
+		probe:       storage.Store().Probe,
+		storage:     storage,
+		nodes:       storage.Nodes,
+		checks:      checks,
+		cluster:     storage.Cluster,
+		tasks:       storage.Store().Tasks(),
+		stopChecks:  cancel,
+		outdated:    whyOutdated,
+		hasBucket:   s.Config.Bucket.URL != "",
+		servesStale: servesStale(&s.Storage),
+		readOnly:    options.ReadOnly(s.Config),
+	}
+}
+
+// setStopping makes the registry unready for the rest of its shutdown.
+func (r *readiness) setStopping() { r.stopping.Store(true) }
+
+// close stops the checks of the health section.
+func (r *readiness) close() { r.stopChecks() }
 
 // groups returns the result of probing each Elliptics group. The results are cached for
 // probeInterval.

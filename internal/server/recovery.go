@@ -25,7 +25,7 @@ import (
 
 // An empty registry must not serve requests until it has checked whether its bucket holds a backup.
 // Otherwise it would respond with 404 for images that are in the backup. The functions in this file
-// make that check during startup, while Server.starting still handles all requests.
+// make that check during startup, while Progress still handles all requests.
 
 const (
 	// maxStartPause is the longest pause before a starting registry retries the check of its
@@ -51,9 +51,9 @@ var errNoGroups = errors.New("cannot check whether the groups are empty")
 // although the bucket b holds a backup, checkOpened fails, so that clients do not see an empty
 // registry. On a single server with bucket.restore, it restores the backup instead of failing. b is
 // nil if no bucket is configured.
-func (s *Server) checkOpened(ctx context.Context, b *layout.Bucket) error {
-	if s.storage.Node != nil && s.storage.Cluster == nil {
-		return s.prepare(ctx, s.storage, b)
+func (l *loader) checkOpened(ctx context.Context, storage *backend.Storage, b *layout.Bucket) error {
+	if storage.Node != nil && storage.Cluster == nil {
+		return l.prepare(ctx, storage, b)
 	}
 	if b == nil {
 		return nil
@@ -62,14 +62,14 @@ func (s *Server) checkOpened(ctx context.Context, b *layout.Bucket) error {
 	// that storage, so this process cannot restore a backup into it. If the storage is empty
 	// although the bucket holds a backup, fail with instructions for the operator.
 	//
-	// A cluster rarely fails here, because Server.prepare checks the bucket before the cluster is
+	// A cluster rarely fails here, because Loader.prepare checks the bucket before the cluster is
 	// bootstrapped. A cluster has missed that check if it was formed without this bucket, or by an
 	// earlier version of the registry.
 	remedy := `empty the data directories of all machines, and start them with --restore (bucket.restore)`
-	if s.storage.Cluster == nil {
+	if storage.Cluster == nil {
 		remedy = fmt.Sprintf(`run "restore %s --claim --tokens" with this configuration`, b)
 	}
-	return s.awaitStore(ctx, s.storage, func(_ *store.Records, store *images.Store) error {
+	return l.awaitStore(ctx, storage, func(_ *store.Records, store *images.Store) error {
 		var stale kv.StaleReads
 		err := bucket.CheckUnused(kv.WithStaleReads(ctx, &stale), store, b)
 		isRefused := errors.Is(err, bucket.ErrUsed) || errors.Is(err, bucket.ErrForeign)
@@ -80,7 +80,7 @@ func (s *Server) checkOpened(ctx context.Context, b *layout.Bucket) error {
 			return usedBucketError(b, remedy)
 		case isRefused, errors.Is(err, s3.ErrUnavailable), errors.Is(err, bucket.ErrUnchecked), errors.Is(err, bucket.ErrUnfinished), ctx.Err() != nil:
 			return err
-		case images.IsUnavailable(err) && s.storage.Cluster == nil:
+		case images.IsUnavailable(err) && storage.Cluster == nil:
 			return fmt.Errorf("%w: %w", errNoGroups, err)
 		}
 		// Ignore any other error. A cluster member that cannot read its records must still start,
@@ -96,11 +96,11 @@ func (s *Server) checkOpened(ctx context.Context, b *layout.Bucket) error {
 //
 // If the directory is empty and the bucket holds a backup, prepare restores the backup if
 // bucket.restore is set, and fails otherwise. It waits while the bucket is unavailable.
-func (s *Server) prepare(ctx context.Context, storage *backend.Storage, b *layout.Bucket) error {
-	return s.awaitStore(ctx, storage, func(records *store.Records, store *images.Store) error {
+func (l *loader) prepare(ctx context.Context, storage *backend.Storage, b *layout.Bucket) error {
+	return l.awaitStore(ctx, storage, func(records *store.Records, store *images.Store) error {
 		if upgrade.Check(ctx, records) != nil {
 			// Either the store holds images in an older format, and so is not empty, or the check
-			// has failed. Continue the startup in both cases. newHost repeats the check, and
+			// has failed. Continue the startup in both cases. The registry repeats the check, and
 			// handles its error.
 			return nil
 		}
@@ -108,13 +108,13 @@ func (s *Server) prepare(ctx context.Context, storage *backend.Storage, b *layou
 		// minute if the bucket is unreachable, so tell the operator what the startup is waiting
 		// for.
 		slow := time.AfterFunc(slowAnswer, func() {
-			s.starting.say(waitsForBucket)
-			s.log.Warn(waitsForBucket)
+			l.starting.say(waitsForBucket)
+			l.log.Warn(waitsForBucket)
 		})
 		err := bucket.CheckUnused(ctx, store, b)
 		slow.Stop()
-		if s.config.Bucket.Restore && (errors.Is(err, bucket.ErrUsed) || errors.Is(err, bucket.ErrUnfinished)) {
-			return s.recoverFrom(ctx, b, storage, records, store)
+		if l.settings.Config.Bucket.Restore && (errors.Is(err, bucket.ErrUsed) || errors.Is(err, bucket.ErrUnfinished)) {
+			return l.recoverFrom(ctx, b, storage, records, store)
 		}
 		if errors.Is(err, bucket.ErrUsed) {
 			return usedBucketError(b, fmt.Sprintf(`add --restore (bucket.restore), or run "restore %s --claim --tokens" on this data directory`, b))
@@ -137,11 +137,11 @@ func usedBucketError(b *layout.Bucket, remedy string) error {
 
 // awaitStore calls attempt with a temporary store, and retries with backoff for as long as the
 // error is temporary, such as an unavailable bucket or a missing quorum.
-func (s *Server) awaitStore(ctx context.Context, storage *backend.Storage, attempt func(*store.Records, *images.Store) error) error {
-	defer s.starting.blocked.Store(nil)
+func (l *loader) awaitStore(ctx context.Context, storage *backend.Storage, attempt func(*store.Records, *images.Store) error) error {
+	defer l.starting.blocked.Store(nil)
 	var logged string
 	for pause := time.Second; ; pause = min(2*pause, maxStartPause) {
-		err := s.withOwnStore(storage, attempt)
+		err := l.withOwnStore(storage, attempt)
 		reason := waitReason(err)
 		if err != nil && ctx.Err() != nil {
 			return ctx.Err()
@@ -151,11 +151,11 @@ func (s *Server) awaitStore(ctx context.Context, storage *backend.Storage, attem
 		}
 		// Show the error itself only in the log and in the local status. Clients cannot be
 		// authenticated during startup, so they get only the general reason.
-		s.starting.blocked.Store(s.blockedStatus(reason, err))
-		s.starting.say(reason + "; the log has the details")
+		l.starting.blocked.Store(new(l.blockedStatus(reason, err)))
+		l.starting.say(reason + "; the log has the details")
 		if err.Error() != logged {
 			logged = err.Error()
-			s.log.Warn(reason, "error", err)
+			l.log.Warn(reason, "error", err)
 		}
 		if err := sleep.For(ctx, pause); err != nil {
 			return err
@@ -182,8 +182,8 @@ func waitReason(err error) string {
 // withOwnStore calls f with a new, temporary store, so that f sees no cached data. The store
 // enforces no policies, because the current policies must not prevent the restore of images that
 // were accepted earlier.
-func (s *Server) withOwnStore(storage *backend.Storage, f func(*store.Records, *images.Store) error) (err error) {
-	opt, err := options.Images(s.settings, s.log)
+func (l *loader) withOwnStore(storage *backend.Storage, f func(*store.Records, *images.Store) error) (err error) {
+	opt, err := options.Images(l.settings, l.log)
 	if err != nil {
 		return err
 	}
@@ -202,54 +202,54 @@ func (s *Server) withOwnStore(storage *backend.Storage, f func(*store.Records, *
 }
 
 // recoverFrom makes one attempt to restore the backup in the bucket b into the empty store.
-func (s *Server) recoverFrom(ctx context.Context, b *layout.Bucket, storage *backend.Storage, records *store.Records, store *images.Store) error {
+func (l *loader) recoverFrom(ctx context.Context, b *layout.Bucket, storage *backend.Storage, records *store.Records, store *images.Store) error {
 	opt := restore.Options{
-		Claim: !options.ReadOnly(s.config), Jobs: restore.DefaultJobs, Room: storage.Free, Erase: storage.Erase,
-		Tokens: tokens.New(records, tokens.Options{}).Restore, TempDir: s.settings.Storage.Embedded,
+		Claim: !options.ReadOnly(l.settings.Config), Jobs: restore.DefaultJobs, Room: storage.Free, Erase: storage.Erase,
+		Tokens: tokens.New(records, tokens.Options{}).Restore, TempDir: l.settings.Storage.Embedded,
 	}
-	if s.config.Bucket.Local > 0 {
+	if l.settings.Config.Bucket.Local > 0 {
 		opt.CopyUpTo = evict.MaxResident
 	}
-	if s.config.Bucket.AskOwner {
+	if l.settings.Config.Bucket.AskOwner {
 		opt.AskOwner = bucket.RollCallTimeout
 	}
 	r := restore.New(store, b, opt)
-	s.log.Info("the registry is empty, and recovers from its bucket", "bucket", b.String())
+	l.log.Info("the registry is empty, and recovers from its bucket", "bucket", b.String())
 	began := time.Now()
-	stop := s.reportRecovery(ctx, r)
+	stop := l.reportRecovery(ctx, r)
 	report, err := r.Recover(ctx)
 	stop()
 	if err != nil {
 		return err
 	}
-	s.starting.say("the registry is starting")
+	l.starting.say("the registry is starting")
 	for _, p := range report.Problems {
-		s.log.Warn("not recovered: " + p.String())
+		l.log.Warn("not recovered: " + p.String())
 	}
 	for _, note := range report.Notes {
-		s.log.Warn(note)
+		l.log.Warn(note)
 	}
 	if report.Unclean {
-		s.log.Warn("the previous registry did not stop cleanly, so its last changes may be lost", "after", report.Time.Format(time.RFC3339))
+		l.log.Warn("the previous registry did not stop cleanly, so its last changes may be lost", "after", report.Time.Format(time.RFC3339))
 	}
-	s.log.Info("recovered from the bucket", "snapshot", report.Snapshot.String(), "taken", report.Time.Format(time.RFC3339),
+	l.log.Info("recovered from the bucket", "snapshot", report.Snapshot.String(), "taken", report.Time.Format(time.RFC3339),
 		"repositories", len(report.Repositories), "manifests", report.Total.Manifests, "tags", report.Total.Tags, "problems", report.ProblemCount,
 		"in_bucket", humanize.IBytes(uint64(report.EvictedBytes)), "took", time.Since(began).Round(time.Millisecond).String())
 	return nil
 }
 
 // reportRecovery reports the progress of a recovery until the returned function is called.
-func (s *Server) reportRecovery(ctx context.Context, r *restore.Restore) (stop func()) {
+func (l *loader) reportRecovery(ctx context.Context, r *restore.Restore) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
-	s.starting.blocked.Store(nil)
-	s.starting.say(recoveryStatus(r))
+	l.starting.blocked.Store(nil)
+	l.starting.say(recoveryStatus(r))
 	go func() {
 		defer close(done)
 		for sleep.For(ctx, recoveryReportInterval) == nil {
 			status := recoveryStatus(r)
-			s.starting.say(status)
-			s.log.Info(status)
+			l.starting.say(status)
+			l.log.Info(status)
 		}
 	}()
 	return func() {

@@ -70,28 +70,29 @@ func (h *host) isComplete(r *http.Request) *api.Problem {
 }
 
 // whyOutdated returns the reason why this copy must not be ready, or "".
-func (s *Server) whyOutdated() string {
-	standing := s.host.backupStatus().Standing
-	if standing == bucket.Behind && options.ReadOnly(s.config) {
+func (h *host) whyOutdated() string {
+	standing := h.backupStatus().Standing
+	if standing == bucket.Behind && options.ReadOnly(h.settings.Config) {
 		return "" // An operator may serve an old copy on purpose.
 	}
 	return outdatedReasons[standing]
 }
 
 // recoveryAdvice says how to replace the registry's data with the backup at url.
-func (s *Server) recoveryAdvice(url string) string {
+func (h *host) recoveryAdvice(url string) string {
 	const omissions = " The backup omits mirrored and deleted images, and sessions."
 	switch {
-	case s.storage.Cluster != nil:
+	case h.storage.Cluster != nil:
 		return "To recover from the bucket, stop all machines, move their data directories aside, and start them with --restore (bucket.restore)." + omissions
-	case s.storage.Node != nil:
+	case h.storage.Node != nil:
 		return "To recover from the bucket, stop the registry, move its data directory aside, and start it with --restore (bucket.restore)." + omissions
 	}
 	return fmt.Sprintf(`To recover from the bucket, stop all registries, move the data directories of all nodes aside, and run "restore %s --claim --tokens".`, url) +
 		omissions + " It also omits the images of docker-registry 0.9."
 }
 
-func (s *Server) standingProblems() []problem.Problem {
-	b := s.host.backupStatus()
-	return b.StandingProblems(s.recoveryAdvice(b.URL))
+// standingProblems reports a copy of the registry that is outdated, emptied, or partly restored.
+func (h *host) standingProblems() []problem.Problem {
+	b := h.backupStatus()
+	return b.StandingProblems(h.recoveryAdvice(b.URL))
 }

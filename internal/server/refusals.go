@@ -36,10 +36,17 @@ const (
 	deleterTimeout = 2 * time.Second
 )
 
+// habits remembers which requests work, even across restarts.
+type habits struct {
+	regressions *failure.Regressions
+	file        string    // the path of habitsFile; "" if it is not written
+	saved       time.Time // when save last wrote the file
+}
+
 // refusals is an observer that tells an operator's accident from a client's mistake, although both
 // get a 4xx status: after an accident, the registry refuses what used to work.
 type refusals struct {
-	regressions *failure.Regressions
+	*habits
 	// wasRemoved reports whether a user who has logged in before is missing from the password file.
 	wasRemoved func(user string) bool
 	// deleterOf returns who has deleted a tag or a digest.
@@ -51,19 +58,31 @@ type refusals struct {
 	// hasFixedKeys is true if tokens are checked with keys that do not follow their signer's.
 	hasFixedKeys bool
 
-	file  string    // the path of habitsFile; "" if it is not written
-	saved time.Time // when save last wrote the file
-
 	// mayBeEmpty is true until a manifest is served or stored. It is always false for a cache.
 	mayBeEmpty atomic.Bool
 	misses     *failure.Table // the pulls of unknown manifests until then, by a hash of the path
 	seed       maphash.Seed
 }
 
-func newRefusals(s *config.Settings, hasLogins bool) *refusals {
-	f := &refusals{hasLogins: hasLogins, misses: failure.NewTable(persistence), seed: maphash.MakeSeed()}
+func newRefusals(h *host, known *habits, former *formerSettings) *refusals {
+	s := h.settings
+	f := &refusals{
+		habits:     known,
+		wasRemoved: h.logins.lacksPassword,
+		deleterOf:  h.collector.DeleterOf,
+		isNewRule:  former.isNewRule,
+		hasLogins:  h.logins.areNeeded(s),
+		misses:     failure.NewTable(persistence),
+		seed:       maphash.MakeSeed(),
+	}
 	f.hasFixedKeys = s.Config.Auth.Token != nil || slices.ContainsFunc(s.Config.Auth.OIDC, func(i config.OIDC) bool { return i.JWKS != "" })
 	f.mayBeEmpty.Store(s.Config.Proxy.RemoteURL == "" && len(s.Config.Mirror.Registries) == 0)
+	return f
+}
+
+// readHabits reads the habits from the data directory. It needs no open storage.
+func readHabits(s *config.Settings) *habits {
+	h := new(habits)
 	var snapshot []byte
 	if dir := s.Storage.Embedded; dir != "" {
 		file := filepath.Join(dir, habitsFile)
@@ -71,21 +90,21 @@ func newRefusals(s *config.Settings, hasLogins bool) *refusals {
 			snapshot, _ = os.ReadFile(file) // Without the file, the habits are learned again.
 		}
 		if !options.ReadOnly(s.Config) {
-			f.file = file
+			h.file = file
 		}
 	}
-	f.regressions = failure.NewRegressions(persistence, snapshot)
-	return f
+	h.regressions = failure.NewRegressions(persistence, snapshot)
+	return h
 }
 
 // save writes the habits if they have changed, unless it has done so within the given interval.
-func (f *refusals) save(interval time.Duration) {
-	if f.file == "" || time.Since(f.saved) < interval {
+func (h *habits) save(interval time.Duration) {
+	if h.file == "" || time.Since(h.saved) < interval {
 		return
 	}
-	if snapshot, hasChanged := f.regressions.Snapshot(); hasChanged {
-		f.saved = time.Now()
-		_ = atomicfile.Write(f.file, snapshot, 0o600) // A failing disk is a problem of its own.
+	if snapshot, hasChanged := h.regressions.Snapshot(); hasChanged {
+		h.saved = time.Now()
+		_ = atomicfile.Write(h.file, snapshot, 0o600) // A failing disk is a problem of its own.
 	}
 }
 
@@ -236,12 +255,13 @@ func (f *refusals) strangerRefused(x *exchange) {
 	}
 }
 
-func (f *refusals) handshakeFailed(client string) {
-	if habit := certificateHabit(client); f.regressions.HasWorked(habit) {
-		f.regressions.Fail(habit, refusedCertificate, client)
+// handshakeFailed counts a TLS handshake that has failed because of a certificate.
+func (h *habits) handshakeFailed(client string) {
+	if habit := certificateHabit(client); h.regressions.HasWorked(habit) {
+		h.regressions.Fail(habit, refusedCertificate, client)
 		return
 	}
-	f.regressions.Fail(entryHabit, refusedHandshake, "a certificate is missing or untrusted")
+	h.regressions.Fail(entryHabit, refusedHandshake, "a certificate is missing or untrusted")
 }
 
 func (f *refusals) succeeded(x *exchange) {

@@ -8,7 +8,6 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/systemd"
@@ -30,6 +29,22 @@ func (s *Server) onReload(partName string, reload func() error) {
 	s.reloaders = append(s.reloaders, reloader{partName, reload})
 }
 
+// registerReloaders registers the components whose files can change while the registry runs.
+func (s *Server) registerReloaders() {
+	if s.tls != nil {
+		s.onReload("certificate", s.tls.reload)
+	}
+	if c := s.storage.Cluster; c != nil {
+		s.onReload("the secret of the cluster", c.Reload)
+	}
+	if s.settings.File != "" {
+		s.onReload("log.level, policy, and signatures", func() error {
+			defer s.pages.RulesChanged()
+			return reloadConfiguration(s.settings, s.setRules, s.log)
+		})
+	}
+}
+
 // Reload reloads the registry's files, such as the configuration and the TLS certificate, while the
 // registry keeps serving. SIGHUP triggers it. If the files of one component cannot be loaded, that
 // component keeps its previous settings. Failures are logged and returned.
@@ -38,19 +53,18 @@ func (s *Server) Reload() error {
 	defer s.reloading.Unlock()
 	s.logWarning(systemd.Reloading())
 	var errs []error
-	var problems []problem.Problem
+	failed := make(map[string]error)
 	done := make([]string, 0, len(s.reloaders))
 	for _, r := range s.reloaders {
 		if err := r.reload(); err != nil {
 			failure.Uncounted(s.log).Error("reload failed: this part is unchanged", "part", r.name, "error", err.Error())
 			errs = append(errs, fmt.Errorf("reload: %s: %w", r.name, err))
-			problems = append(problems, reloadFailed.New(fmt.Sprintf("The reload of %s failed, so the previous settings still apply: %v", r.name, err),
-				"Correct the error, and reload the registry again with SIGHUP."))
+			failed[r.name] = err
 			continue
 		}
 		done = append(done, r.name)
 	}
-	s.failedReloads.Store(&problems)
+	s.monitor.setReloadErrors(failed)
 	if len(done) > 0 {
 		s.log.Info("reloaded", "parts", done)
 	}
@@ -69,12 +83,8 @@ func (s *Server) setRules(reloaded *config.Settings, log *slog.Logger) error {
 	if err := s.host.setRules(reloaded, log); err != nil {
 		return err
 	}
-	s.loaded.Store(reloaded)
-	s.former.load(s.config, reloaded, s.host.pullRules.Trust())
-	s.failures.quotas.Clear() // If a quota is still full, the next refusal reports it again.
-	if c := s.storage.Cluster; c != nil {
-		c.SetLoaded(loadedSettings(s.settings, reloaded, s.host.pullRules.Trust()))
-	}
+	s.monitor.reloaded(reloaded)
+	s.traffic.reloaded(reloaded)
 	return nil
 }
 

@@ -8,8 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/distribution/distribution/v3/health"
-
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/signin"
@@ -17,15 +15,16 @@ import (
 
 // routes returns the handler for http.addr. The paths below /v2/ are defined in
 // internal/server/api/route.go, and the paths of http.debug.addr are defined in newDebugServer.
-func (s *Server) routes(checks *health.Registry) http.Handler {
+func (s *Server) routes() http.Handler {
 	c, h := s.config, s.host
 	known := newHostGuard(s.settings, s.listener.Addr(), s.log).check
-	ready := func(next http.Handler) http.Handler {
-		return withStaleReads(gate(next, known, isHealthy(checks), clockIsSet(time.Now), h.compatible, h.isComplete, s.hasDataFiles), &s.settings.Storage)
+	checks := append([]check{known, s.ready.isHealthy, clockIsSet(time.Now)}, h.checks()...)
+	whenReady := func(next http.Handler) http.Handler {
+		return withStaleReads(gate(next, checks...), &s.settings.Storage)
 	}
 	prefix := strings.TrimRight(c.HTTP.Prefix, "/")
 	root := literal(prefix)
-	images := ready(h.api)
+	images := whenReady(h.api)
 
 	table := map[string]http.Handler{
 		"/":           images, // /v2/, and 404 for unknown paths
@@ -45,18 +44,18 @@ func (s *Server) routes(checks *health.Registry) http.Handler {
 	alive := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}) // Load balancers request "/" as a health check.
 	table["/{$}"] = gate(s.toPages(alive), known)
 	if h.authorizer.IssuesTokens() {
-		table[root+access.TokenPath] = ready(withHeader(c.HTTP.Headers, h.authorizer))
+		table[root+access.TokenPath] = whenReady(withHeader(c.HTTP.Headers, h.authorizer))
 	}
 	if h.authorizer != nil {
-		table["GET "+root+follow.TokensPath] = ready(withHeader(c.HTTP.Headers, http.HandlerFunc(h.serveTokens)))
+		table["GET "+root+follow.TokensPath] = whenReady(withHeader(c.HTTP.Headers, http.HandlerFunc(h.serveTokens)))
 	}
 	if h.signIn != nil {
-		table[root+signin.Path] = ready(withHeader(c.HTTP.Headers, http.StripPrefix(prefix, h.signIn)))
+		table[root+signin.Path] = whenReady(withHeader(c.HTTP.Headers, http.StripPrefix(prefix, h.signIn)))
 		table[root+signin.Path+"/"] = table[root+signin.Path]
 	}
 	for _, r := range c.Mirror.Registries {
 		address := "GET " + root + "/" + r.Name + "/v2"
-		table[address] = ready(mirroredRegistry(prefix, r.Name, h.api))
+		table[address] = whenReady(mirroredRegistry(prefix, r.Name, h.api))
 		table[address+"/"] = table[address]
 	}
 	for _, path := range healthPaths {

@@ -13,77 +13,53 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
-
-	"github.com/distribution/distribution/v3/health"
-	"go.opentelemetry.io/otel"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/bulk"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/stall"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/systemd"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
-	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 )
 
-// Server is a running registry.
+// Server serves a registry over HTTP.
 type Server struct {
-	settings  *config.Settings
-	config    *config.Config
-	log       *slog.Logger
-	storage   *backend.Storage
-	host      *host
+	settings *config.Settings
+	config   *config.Config
+	log      *slog.Logger
+
+	storage *backend.Storage
+	host    *host
+	ready   *readiness
+	traffic *watcher
+	monitor *monitor
+	pages   *web.Handler
+
 	http      *http.Server
-	handler   http.Handler // serves requests once Run has been called
-	proxies   trustedProxies
 	listener  net.Listener
+	starting  *starting       // handles requests until Run is called
+	handler   http.Handler    // handles requests from then on
 	scheduler *bulk.Scheduler // lets small requests go before the transfers and handshakes of s.http
-	starting  *starting
-	failed    chan error   // errors of the HTTP servers
-	debug     *debugServer // serves health, metrics, and profiles; nil without http.debug.addr
-	version   string       // version of the program
-	statusKey string       // the secret for LocalStatusPath; "" without a data directory
-	announced string       // the file that holds the registry's address; "" if not written
+	failed    chan error      // errors of the HTTP servers
+	debug     *debugServer    // serves health, metrics, and profiles; nil without http.debug.addr
+	statusKey string          // the secret for LocalStatusPath; "" without a data directory
+	announced string          // the file that holds the registry's address; "" if not written
 
 	tls          *serverTLS   // the TLS configuration and certificates; nil without TLS
 	redirects    *http.Server // redirects plain HTTP to HTTPS; nil without http.tls.redirect
 	local        *http.Server // serves local commands; nil unless client certificates are required
 	stopRenewals func()       // stops the renewal of certificates; nil without http.tls.letsencrypt
 
-	endChecks     context.CancelFunc
-	requests      requests
-	requestLog    observer // the access log or the terminal summary; nil if both are off
-	ready         *readiness
-	metrics       *registryMetrics
-	monitor       *monitor
-	failures      *failures
-	refusals      *refusals
-	former        *formerSettings
-	uploads       abandonedUploads
-	losses        losses
-	unlinked      unlinked
-	publicHost    *publicHost
-	realm         *realm
-	droppedLogins *droppedLogins
-	startFiles    []startFile
-	pages         *web.Handler
-	search        *search.Index
-	flush         func() error // sends the last traces; nil without tracing
+	proxies  trustedProxies
+	requests requests
+	logs     *logOutputs
+	terminal *terminal // replaces the access log; nil unless ShowPushes was called
+	tracing  *tracing  // nil without tracing
 
-	accessGuard *stall.Writer // queues the access log; nil unless that goes to a pipe or a socket
-	auditGuard  *stall.Writer // queues the audit log; nil without one
-
-	reloading     sync.Mutex // serializes Reload
-	reloaders     []reloader
-	failedReloads atomic.Pointer[[]problem.Problem] // the result of the last reload
-	loaded        atomic.Pointer[config.Settings]   // the settings of the last successful reload, or of the start
+	reloading sync.Mutex // serializes Reload
+	reloaders []reloader
 }
 
 const (
@@ -102,123 +78,90 @@ const (
 //
 // The server writes its messages to log. Only the packages of CNCF Distribution write to the global
 // logger instead, which Logging configures.
-func New(ctx context.Context, s *config.Settings, log *slog.Logger) (_ *Server, err error) {
-	if len(s.Ignored) > 0 {
+func New(ctx context.Context, settings *config.Settings, log *slog.Logger) (_ *Server, err error) {
+	if len(settings.Ignored) > 0 {
 		log.Warn("the configuration file is from docker-registry; unsupported keys are ignored, see elliptics-registry convert-config",
-			"ignored", strings.Join(s.Ignored, "; "))
+			"ignored", strings.Join(settings.Ignored, "; "))
 	}
-	warn(s, log)
+	warn(settings, log)
 	failures := newFailures()
 	log = failure.Counting(log, failures.logged, failures.warned)
-	server := &Server{settings: s, config: s.Config, log: log, version: s.Version, failures: failures, failed: make(chan error, 3)}
-	server.loaded.Store(s)
-	server.publicHost = newPublicHost(s.Config)
-	server.uploads.limits = persistence
-	server.startFiles = readStartFiles(s.Config)
-	defer func() {
-		if err != nil {
-			_ = server.close()
-		}
-	}()
+
 	// Detect errors before the storage is opened: a failed start should not leave a data directory
 	// behind.
-	parts, err := newHostParts(s, log)
+	startFiles := readStartFiles(settings.Config)
+	parts, err := newHostParts(settings, log)
 	if err != nil {
 		return nil, err
 	}
-	server.auditGuard = parts.audit.Guard()
-	server.realm = newRealm(s, parts.url)
-	server.droppedLogins = newDroppedLogins(parts.url, s.Config.HTTP.Prefix)
-	server.refusals = newRefusals(s, parts.logins.areNeeded(s))
-	server.refusals.wasRemoved = parts.logins.lacksPassword
-	server.former = newFormerSettings(s, parts.trust, server.refusals.regressions)
-	server.refusals.isNewRule = server.former.isNewRule
-	checks := health.NewRegistry()
-	if err := server.listen(s, checks); err != nil {
-		return nil, err
+	s := &Server{
+		settings: settings, config: settings.Config, log: log, proxies: parts.proxies, failed: make(chan error, 3),
+		logs: newLogOutputs(settings.Config.Log, parts.audit.Guard(), failures.logged),
 	}
-	var exports atomic.Pointer[task.Task]
-	if tracingWanted() {
-		if server.flush, err = startTraces(ctx, s.Version, &exports); err != nil {
-			return nil, err
+	defer func() {
+		if err != nil {
+			_ = s.close()
 		}
-	}
-	parameters := s.Storage
-	parameters.Progress, parameters.Waits = server.starting.report, server.starting.waits
-	prepare := func(ctx context.Context, storage *backend.Storage) error {
-		return server.prepare(ctx, storage, parts.bucket)
-	}
-	if server.storage, err = backend.OpenPrepared(ctx, parameters, prepare, log); err != nil {
+	}()
+	habits := readHabits(settings)
+	if err := s.listen(habits.handshakeFailed); err != nil {
 		return nil, err
 	}
-	server.writeStatusKey(s.Storage.Embedded) // A command that finds the address needs the key.
-	server.announce(s.Storage.Embedded, server.listener.Addr())
-	if server.flush != nil {
-		server.storage.Trace(traceGroups())
-		exports.Store(server.storage.Store().Tasks().Task("traces"))
-	}
-	server.uploads.hasPeers = server.storage.Cluster != nil || s.Storage.Embedded == ""
-	server.storage.Wait(ctx)
-	if err := server.convert(tolerateStale(ctx, &s.Storage), s); err != nil {
+	if s.tracing, err = startTraces(ctx, settings.Version); err != nil {
 		return nil, err
 	}
-	if err := server.checkOpened(ctx, parts.bucket); err != nil {
+	if err := s.openStorage(ctx, parts); err != nil {
 		return nil, err
 	}
+
 	ctx = context.WithoutCancel(ctx)
-	if server.host, err = newHost(tolerateStale(ctx, &s.Storage), s, parts, server.storage, log); err != nil {
+	if s.host, err = newHost(ctx, settings, parts, s.storage, s.hooks(), log); err != nil {
 		return nil, err
 	}
-	server.refusals.deleterOf = server.host.collector.DeleterOf
-	if c := server.storage.Cluster; c != nil {
-		server.onReload("the secret of the cluster", c.Reload)
-		c.CompareSettings(func() map[string]string {
-			c.SetUsersChanged(server.passwordsChanged())
-			return commonSettings(s)
-		})
-		c.SetLoaded(loadedSettings(s, s, parts.trust))
+	s.ready = newReadiness(ctx, settings, s.storage, s.host.store, s.host.whyOutdated, log)
+	s.traffic = newWatcher(s.host, failures, habits)
+	s.monitor = newMonitor(monitorOptions{
+		host: s.host, ready: s.ready, traffic: s.traffic, logs: s.logs, tls: s.tls, startFiles: startFiles,
+	})
+	s.pages = newPages(s.host, s.ready, s.monitor, log)
+	s.handler = s.routes()
+	s.registerReloaders()
+	return s, nil
+}
+
+// openStorage opens the storage, tells local commands where the server listens, and waits until the
+// storage is fit to serve.
+func (s *Server) openStorage(ctx context.Context, parts hostParts) (err error) {
+	loader := newLoader(s.settings, parts.bucket, s.starting, s.blockedStatus, s.log)
+	if s.storage, err = loader.open(ctx); err != nil {
+		return err
 	}
-	if s.File != "" {
-		server.onReload("log.level, policy, and signatures", func() error {
-			defer server.pages.RulesChanged()
-			return reloadConfiguration(s, server.setRules, log)
-		})
+	dir := s.settings.Storage.Embedded
+	s.writeStatusKey(dir) // A command that finds the address needs the key.
+	s.announce(dir, s.listener.Addr())
+	if s.tracing != nil {
+		s.tracing.traceStorage(s.storage)
 	}
-	if err := server.newFollowers(parts.followed); err != nil {
-		return nil, err
+	if err := loader.load(ctx, s.storage); err != nil {
+		return err
 	}
-	if err := server.newBackup(ctx, parts.bucket); err != nil {
-		return nil, err
+	if c := s.storage.Cluster; c != nil {
+		shareSettings(c, s.settings, parts.trust)
 	}
-	checking, endChecks := context.WithCancel(ctx)
-	server.endChecks = endChecks
-	registerChecks(tolerateStale(checking, &s.Storage), s.Config, checks, server.host.store.Check, log)
-	server.ready = &readiness{
-		probe: server.host.records.Probe, storage: server.storage, nodes: server.storage.Nodes, checks: checks,
-		cluster: server.storage.Cluster, servesStale: servesStale(&s.Storage),
-		outdated: server.whyOutdated, hasBucket: parts.bucket != nil,
+	return nil
+}
+
+// hooks keeps the metrics and the caches of the pages up to date.
+func (s *Server) hooks() hooks {
+	return hooks{
+		event: func(method string, e api.Event) {
+			s.monitor.metrics.event(method, e)
+			if !e.Blob {
+				s.pages.Changed(e.Repository)
+			}
+		},
+		changed: func(repository string) { s.pages.Changed(repository) },
 	}
-	server.ready.tasks, server.ready.readOnly = server.host.records.Tasks(), options.ReadOnly(s.Config)
-	server.monitor = server.newMonitor()
-	server.metrics = newRegistryMetrics(s, server.storage, server.host, server.ready, server.monitor)
-	server.pages = server.newPages(parts)
-	server.host.event = func(method string, e api.Event) {
-		server.metrics.event(method, e)
-		if !e.Blob {
-			server.pages.Changed(e.Repository)
-		}
-	}
-	if server.debug != nil {
-		server.debug.metrics, server.debug.ready = server.metrics.metrics.Handler(), server.ready
-	}
-	if !s.Config.Log.AccessLog.Disabled {
-		server.requestLog = accessLog{accessLogger(s.Config.Log, server.accessOutput())}
-	}
-	if c := server.storage.Cluster; c != nil {
-		c.ServeReport(server.monitor.report)
-	}
-	server.handler, server.proxies = server.routes(checks), parts.proxies
-	return server, nil
 }
 
 // warn logs the warnings that check-config prints for a valid configuration.
@@ -237,19 +180,19 @@ func warn(s *config.Settings, log *slog.Logger) {
 // ShowPushes replaces the access log with a summary for a terminal. It writes one line to out for
 // each push and pull, and also writes the progress of a shutdown to out. It must be called before
 // Run.
-func (s *Server) ShowPushes(out io.Writer) {
-	t := newTerminal(out)
-	s.requestLog, s.requests.watch = t, t
-}
+func (s *Server) ShowPushes(out io.Writer) { s.terminal = newTerminal(out) }
 
 // observers returns the observers that are notified of all requests.
 func (s *Server) observers() []observer {
-	list := []observer{&s.requests, s.metrics, s.failures, s.refusals, s.publicHost, &s.uploads, s.realm, s.droppedLogins}
-	if s.requestLog != nil {
-		list = append(list, s.requestLog)
+	list := append([]observer{&s.requests, s.monitor.metrics}, s.traffic.observers()...)
+	switch {
+	case s.terminal != nil:
+		list = append(list, s.terminal)
+	case s.logs.accessLog != nil:
+		list = append(list, s.logs.accessLog)
 	}
-	if s.flush != nil {
-		list = append(list, requestSpans{otel.Tracer(tracerName)})
+	if s.tracing != nil {
+		list = append(list, s.tracing)
 	}
 	return list
 }
@@ -264,25 +207,24 @@ func (s *Server) Storage() *backend.Storage { return s.storage }
 // aborts the remaining requests, lets them store the data they received, and closes the server. It
 // must be called exactly once.
 func (s *Server) Run(ctx context.Context) error {
-	s.log.Info("serving", "address", s.listener.Addr().String(), "version", s.version)
+	s.log.Info("serving", "address", s.listener.Addr().String(), "version", s.settings.Version)
 	s.handler = observe(s.handler, s.config.HTTP.Prefix, s.proxies, s.observers())
-	stopWatching := s.watchFailures(ctx)
-	close(s.starting.serves)
+	stopWatching := s.monitor.watchFailures(ctx)
+	s.starting.finish()
 	warnWithoutAuthentication(s.settings, s.listener.Addr(), s.log)
 	s.logWarning(systemd.Ready(s.status()))
-	stopFollowing, stopBackup := s.host.startFollowers(ctx), s.startBackup(ctx)
+	stopRegistry := s.host.start(ctx)
 	var err error
 	select {
 	case err = <-s.failed:
 		err = fmt.Errorf("serve: %w", err)
 	case <-ctx.Done():
-		s.ready.stopping.Store(true)
+		s.ready.setStopping()
 		s.logWarning(systemd.Stopping("waiting for requests"))
-		err = s.requests.drain(s.http, s.config.HTTP.DrainTimeout, s.log)
+		err = s.requests.drain(s.http, s.config.HTTP.DrainTimeout, s.terminal, s.log)
 	}
 	stopWatching()
-	stopFollowing()
-	stopBackup()
+	stopRegistry()
 	return errors.Join(err, s.close())
 }
 
@@ -315,11 +257,11 @@ func (s *Server) close() error {
 	if s.debug != nil {
 		errs = append(errs, s.debug.close())
 	}
-	if s.endChecks != nil {
-		s.endChecks()
+	if s.ready != nil {
+		s.ready.close()
 	}
-	if s.requests.watch != nil {
-		s.requests.watch.close()
+	if s.terminal != nil {
+		s.terminal.close()
 	}
 	if s.monitor != nil {
 		s.monitor.close()
@@ -327,18 +269,15 @@ func (s *Server) close() error {
 	if s.pages != nil {
 		s.pages.Close()
 	}
-	if s.metrics != nil {
-		s.metrics.close()
-	}
 	if s.host != nil {
 		s.host.close()
 	}
 	if s.storage != nil {
 		errs = append(errs, s.storage.Close())
 	}
-	if s.flush != nil {
-		s.logWarning(s.flush())
+	if s.tracing != nil {
+		s.logWarning(s.tracing.close())
 	}
-	s.logLostLines()
+	s.logs.logLostLines(s.log)
 	return errors.Join(errs...)
 }

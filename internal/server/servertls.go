@@ -19,12 +19,14 @@ type serverTLS struct {
 }
 
 // newServerTLS loads the files in the http.tls section. It returns nil if TLS is not configured.
-func newServerTLS(c *config.Config, log *slog.Logger) (_ *serverTLS, err error) {
+// The result extends base, which holds the protocols and the hooks of the listener.
+func newServerTLS(c *config.Config, base *tls.Config, log *slog.Logger) (_ *serverTLS, err error) {
 	t := c.HTTP.TLS
 	if t.Certificate == "" && t.LetsEncrypt.CacheFile == "" {
 		return nil, nil
 	}
-	conf := &tls.Config{MinVersion: config.TLSVersions[t.MinimumTLS], NextProtos: applicationProtocols(c), GetConfigForClient: awaitHandshake}
+	conf := base.Clone()
+	conf.MinVersion = config.TLSVersions[t.MinimumTLS]
 	for _, name := range t.CipherSuites {
 		if id, ok := config.CipherSuite(name); ok {
 			conf.CipherSuites = append(conf.CipherSuites, id)

@@ -32,6 +32,12 @@ type sessions struct {
 	log        *slog.Logger
 }
 
+// newSessions returns the sessions of a registry. authorizer is nil if there are no users, issuers
+// is nil without auth.oidc, and public is nil without http.host.
+func newSessions(writes options.Writes, authorizer *access.Authorizer, issuers *oidc.Source, public *url.URL, log *slog.Logger) *sessions {
+	return &sessions{config: writes.Config, writes: writes, authorizer: authorizer, issuers: issuers, host: public, log: log}
+}
+
 const sessionCookie = "elliptics-registry"
 
 // publicPath returns the part of the URL path that precedes /ui/, as the browser sees it.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/x509"
 	"fmt"
-	"log/slog"
 	"net/http"
 	"net/url"
 	"strings"
@@ -52,32 +51,33 @@ func checkKeySet(i int, o config.OIDC) error {
 }
 
 // newSignIn returns the handler for OIDC sign-in, or nil if no issuer is configured.
-func newSignIn(c *config.Config, parts hostParts, a *access.Authorizer, stored *tokens.Store, log *slog.Logger) http.Handler {
-	if parts.logins.issuers == nil {
+func newSignIn(issuers *oidc.Source, a *access.Authorizer, stored *tokens.Store, opt loginOptions) http.Handler {
+	c := opt.settings.Config
+	if issuers == nil {
 		return nil
 	}
 	// The registry's public URL is needed only for sign-in with a browser, which cannot be enabled
 	// without http.host. An empty URL therefore suffices if that key is not set.
 	host := new(url.URL)
-	if parts.url != nil {
-		host = parts.url
+	if opt.url != nil {
+		host = opt.url
 		if strings.Trim(host.Path, "/") == "" {
 			host = host.JoinPath(c.HTTP.Prefix)
 		}
 	}
 	return signin.New(signin.Options{
-		Issuers: parts.logins.issuers, Tokens: stored, Host: host, Identify: a.Identify, Logger: log,
+		Issuers: issuers, Tokens: stored, Host: host, Identify: a.Identify, Logger: opt.log,
 		Session: func(w http.ResponseWriter, r *http.Request, who access.Identity) error {
 			session, err := a.Session(r.Context(), who)
 			if err == nil {
-				(&sessions{config: c, host: parts.url}).setCookie(w, r, session, int(access.SessionLifetime.Seconds()))
+				(&sessions{config: c, host: opt.url}).setCookie(w, r, session, int(access.SessionLifetime.Seconds()))
 			}
 			return err
 		},
 		OnToken: func(r *http.Request, t tokens.Token) {
 			x := exchangeOf(r)
 			x.user = t.By
-			parts.audit.Write(access.Record{Action: access.ActionTokenCreate, User: t.By, Client: x.client, Request: x.id, Credential: t.Credential(), For: t.For.Name})
+			opt.audit.Write(access.Record{Action: access.ActionTokenCreate, User: t.By, Client: x.client, Request: x.id, Credential: t.Credential(), For: t.For.Name})
 		},
 	})
 }
@@ -91,7 +91,7 @@ type issuerMemory struct {
 func issuerRecord(issuer string) string { return "issuer:" + issuer }
 
 func (m issuerMemory) Load(ctx context.Context, issuer string) ([]byte, error) {
-	return readInline(m.records)(ctx, issuerRecord(issuer))
+	return m.records.Load(ctx, issuerRecord(issuer))
 }
 
 func (m issuerMemory) Save(ctx context.Context, issuer string, description []byte) error {

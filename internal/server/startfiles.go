@@ -55,25 +55,25 @@ func readStartFiles(c *config.Config) (files []startFile) {
 
 // startFileProblems reports the files that would prevent the next start, or that have changed in
 // vain.
-func (s *Server) startFileProblems(context.Context) ([]problem.Problem, error) {
-	if err := s.checkNamedFiles(); err != nil {
+func (m *monitor) startFileProblems(context.Context) ([]problem.Problem, error) {
+	if err := m.checkNamedFiles(); err != nil {
 		return []problem.Problem{unusableConfig(err)}, nil
 	}
 	var changed []string
 	isFresh := true
-	for _, f := range s.startFiles {
+	for _, f := range m.startFiles {
 		content, err := os.ReadFile(f.path)
 		if err == nil && bytes.Equal(content, f.content) {
 			continue
 		}
 		if err == nil {
-			err = s.checkContent(f)
+			err = m.checkContent(f)
 		}
 		if err != nil {
 			return []problem.Problem{unusableConfig(fmt.Errorf("%s: %w", f.key, err))}, nil
 		}
 		changed = append(changed, f.key)
-		isFresh = isFresh && s.isFreshlyEdited(f.path)
+		isFresh = isFresh && m.isFreshlyEdited(f.path)
 	}
 	if len(changed) == 0 {
 		return nil, nil
@@ -86,9 +86,9 @@ func (s *Server) startFileProblems(context.Context) ([]problem.Problem, error) {
 }
 
 // checkContent returns the error with which the next start would refuse a changed file.
-func (s *Server) checkContent(f startFile) error {
-	if t := s.config.Auth.Token; t != nil && (f.path == t.RootCertBundle || f.path == t.JWKS) {
-		_, _, err := tokenChecks(t, s.config.Auth.Parameters())
+func (m *monitor) checkContent(f startFile) error {
+	if t := m.config.Auth.Token; t != nil && (f.path == t.RootCertBundle || f.path == t.JWKS) {
+		_, _, err := tokenChecks(t, m.config.Auth.Parameters())
 		return err
 	}
 	_, err := credentials.ReadCertificates(f.path)
@@ -96,21 +96,21 @@ func (s *Server) checkContent(f startFile) error {
 }
 
 // checkNamedFiles returns the error with which the next start would refuse one of the files that
-// are not in Server.startFiles. The registry needs them only now and then while it runs.
-func (s *Server) checkNamedFiles() error {
+// are not in Monitor.startFiles. The registry needs them only now and then while it runs.
+func (m *monitor) checkNamedFiles() error {
 	log := slog.New(slog.DiscardHandler)
-	if p := s.settings.Storage; len(p.Cluster) > 0 && p.Secret != "" && !isPipe(p.Secret) {
+	if p := m.settings.Storage; len(p.Cluster) > 0 && p.Secret != "" && !isPipe(p.Secret) {
 		if err := cluster.Check(p.Cluster, p.Secret); err != nil {
 			return err
 		}
 	}
 	// Opening a pipe would block, or end the input of its reader.
-	if path := s.config.Log.Audit; s.host.audit.LastError() == nil && !isPipe(path) {
+	if path := m.config.Log.Audit; m.host.audit.LastError() == nil && !isPipe(path) {
 		if _, err := access.OpenAudit(path, log); err != nil {
 			return err
 		}
 	}
-	for i, issuer := range s.config.Auth.OIDC {
+	for i, issuer := range m.config.Auth.OIDC {
 		if isPipe(issuer.JWKS) {
 			continue
 		}
@@ -122,8 +122,8 @@ func (s *Server) checkNamedFiles() error {
 }
 
 // clusterSecretProblems reports a secret file with which this machine could not rejoin its cluster.
-func (s *Server) clusterSecretProblems(context.Context) ([]problem.Problem, error) {
-	c, file := s.storage.Cluster, s.settings.Storage.Secret
+func (m *monitor) clusterSecretProblems(context.Context) ([]problem.Problem, error) {
+	c, file := m.storage.Cluster, m.settings.Storage.Secret
 	if c == nil || isPipe(file) || !c.IsSecretReplaced() {
 		return nil, nil
 	}

@@ -28,16 +28,20 @@ type starting struct {
 	groups   []uint32
 	log      *slog.Logger
 	waited   <-chan struct{} // closed when startWait has passed since the startup began
-	serves   chan struct{}   // closed when Server.Run begins to serve
+	serves   chan struct{}   // closed when the registry begins to serve
 	progress atomic.Pointer[string]
-	blocked  atomic.Pointer[localStatus] // nil unless an error blocks the startup
+	blocked  atomic.Pointer[http.Handler] // nil unless an error blocks the startup
 }
 
+// newStarting begins the startup of a registry with the given Elliptics groups.
 func newStarting(groups []uint32, log *slog.Logger) *starting {
 	waited := make(chan struct{})
 	time.AfterFunc(startWait, func() { close(waited) })
 	return &starting{groups: groups, log: log, waited: waited, serves: make(chan struct{})}
 }
+
+// finish passes the waiting requests, and all later ones, to the final handler.
+func (s *starting) finish() { close(s.serves) }
 
 // report publishes the progress of the startup while the embedded node reads the data of a group.
 // done is the number of bytes read so far, and total is the number of bytes to read.
@@ -87,7 +91,7 @@ func (s *starting) before(finalHandler func() http.Handler) http.Handler {
 		default:
 		}
 		if blocked := s.blocked.Load(); blocked != nil && r.URL.Path == LocalStatusPath {
-			blocked.ServeHTTP(w, r)
+			(*blocked).ServeHTTP(w, r)
 			return
 		}
 		if r.URL.Path != pathLive {

@@ -40,7 +40,7 @@ func TestStarting(t *testing.T) {
 		require.Equal(t, "5", api.Header().Get("Retry-After"))
 		require.Contains(t, api.Body.String(), "45%")
 
-		close(s.serves)
+		s.finish()
 		require.Equal(t, "served", ask("/v2/").Body.String())
 		require.Equal(t, "served", ask("/readyz").Body.String())
 	})
@@ -50,7 +50,7 @@ func TestStarting(t *testing.T) {
 func TestRequestWaitsForTheStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStarting([]uint32{1}, slog.New(slog.DiscardHandler))
-		time.AfterFunc(startWait/2, func() { close(s.serves) })
+		time.AfterFunc(startWait/2, s.finish)
 		w := httptest.NewRecorder()
 		s.before(func() http.Handler { return http.NotFoundHandler() }).ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/v2/", nil))
 		require.Equal(t, http.StatusNotFound, w.Code)

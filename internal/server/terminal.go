@@ -45,6 +45,7 @@ type visit struct {
 	idle    *time.Timer
 }
 
+// newTerminal returns a terminal that writes to out.
 func newTerminal(out io.Writer) *terminal {
 	return &terminal{out: out, now: time.Now, visits: make(map[visitKey]*visit)}
 }

@@ -20,6 +20,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/httperr"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/otlp"
@@ -41,10 +42,20 @@ func tracingWanted() bool {
 		os.Getenv("OTEL_EXPORTER_OTLP_ENDPOINT") != "" || os.Getenv("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT") != "")
 }
 
-// startTraces enables tracing according to the environment. The returned function flush sends the
-// remaining traces. Each export is reported to the task in exports, once there is one.
-func startTraces(ctx context.Context, version string, exports *atomic.Pointer[task.Task]) (flush func() error, err error) {
-	// Give the exporter a context that flush cancels. This stops the exporter's retries, so that a
+// tracing is an observer that sends traces to an OpenTelemetry collector.
+type tracing struct {
+	requestSpans
+	provider     *sdktrace.TracerProvider
+	stopRetrying context.CancelFunc
+	exports      *atomic.Pointer[task.Task] // gets the result of each export; empty until the storage is open
+}
+
+// startTraces enables tracing according to the environment. It returns nil if tracing is off.
+func startTraces(ctx context.Context, version string) (_ *tracing, err error) {
+	if !tracingWanted() {
+		return nil, nil
+	}
+	// Give the exporter a context that Close cancels. This stops the exporter's retries, so that a
 	// shutdown does not wait for them.
 	retryCtx, stopRetrying := context.WithCancel(context.WithoutCancel(ctx))
 	defer func() {
@@ -61,15 +72,26 @@ func startTraces(ctx context.Context, version string, exports *atomic.Pointer[ta
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("tracing (OTEL_* in the environment): %w", err), exporter.Shutdown(ctx))
 	}
+	exports := new(atomic.Pointer[task.Task])
 	provider := sdktrace.NewTracerProvider(sdktrace.WithBatcher(reportingExporter{exporter, retryCtx, exports}), sdktrace.WithResource(about))
 	otel.SetTracerProvider(provider)
 	otel.SetTextMapPropagator(propagation.NewCompositeTextMapPropagator(propagation.TraceContext{}, propagation.Baggage{}))
-	return func() error {
-		stopRetrying()
-		ctx, cancel := context.WithTimeout(context.Background(), tracesTimeout)
-		defer cancel()
-		return provider.Shutdown(ctx)
-	}, nil
+	return &tracing{requestSpans: requestSpans{otel.Tracer(tracerName)}, provider: provider, stopRetrying: stopRetrying, exports: exports}, nil
+}
+
+// traceStorage traces the requests to the storage, and reports failed exports among its tasks. It
+// must be called before the first request.
+func (t *tracing) traceStorage(storage *backend.Storage) {
+	storage.Trace(traceGroups())
+	t.exports.Store(storage.Store().Tasks().Task("traces"))
+}
+
+// close sends the remaining traces.
+func (t *tracing) close() error {
+	t.stopRetrying()
+	ctx, cancel := context.WithTimeout(context.Background(), tracesTimeout)
+	defer cancel()
+	return t.provider.Shutdown(ctx)
 }
 
 // reportingExporter reports each export to a task, so that the status shows a failing collector.

@@ -22,26 +22,29 @@ type unlinked struct {
 }
 
 // findUnlinked returns the data files that were removed, and remembers whether there are any.
-func (s *Server) findUnlinked() []string {
-	files := s.storage.UnlinkedFiles()
-	s.unlinked.exist.Store(len(files) > 0)
+func (h *host) findUnlinked() []string {
+	files := h.storage.UnlinkedFiles()
+	h.unlinked.exist.Store(len(files) > 0)
 	return files
 }
 
+// hasUnlinked reports whether the last search has found removed data files.
+func (h *host) hasUnlinked() bool { return h.unlinked.exist.Load() }
+
 // hasDataFiles is a check that refuses pushes into removed files, which the next restart would
 // lose. A cluster accepts them, because the other machines have replicas.
-func (s *Server) hasDataFiles(r *http.Request) *api.Problem {
-	if r.Method == http.MethodGet || r.Method == http.MethodHead || s.storage.Cluster != nil {
+func (h *host) hasDataFiles(r *http.Request) *api.Problem {
+	if r.Method == http.MethodGet || r.Method == http.MethodHead || h.storage.Cluster != nil {
 		return nil
 	}
 	if x := exchangeOf(r); x == nil || x.repository == "" {
 		return nil // A login stores nothing.
 	}
-	u := &s.unlinked
+	u := &h.unlinked
 	// One request searches, and the others use the previous result.
 	if u.searching.TryLock() {
 		if began := time.Now(); began.After(u.next) {
-			s.findUnlinked()
+			h.findUnlinked()
 			u.next = time.Now().Add(max(minUnlinkedInterval, 100*time.Since(began)))
 		}
 		u.searching.Unlock()

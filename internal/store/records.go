@@ -139,6 +139,15 @@ func (s *Records) Save(ctx context.Context, name string, value []byte) error {
 	return s.Write(ctx, &format.Record{State: format.StateLive, Timestamp: ts, Mtime: ts, Name: name, Inline: value})
 }
 
+// Load returns the value that Save has stored under a name, or nil if there is none.
+func (s *Records) Load(ctx context.Context, name string) ([]byte, error) {
+	rec, err := s.Read(ctx, name)
+	if err != nil || rec == nil || !rec.Exists() {
+		return nil, err
+	}
+	return rec.Inline, nil
+}
+
 // Replace is a compare-and-swap. It writes rec as the direct successor of the version "base", which
 // is nil if the record did not exist. It ignores the timestamp in rec.
 //
