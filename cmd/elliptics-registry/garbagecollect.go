@@ -14,8 +14,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
-	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/registry"
 	records "github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -153,7 +153,7 @@ func collectGarbage(cmd *cobra.Command, s *backend.Storage, store *images.Store,
 		show.Update(cli.Stage{Name: string(gc.StageReviews), Done: int64(done), Total: int64(all), Unit: "checks"})
 	}
 	opt.Expired = func(e gc.Expired) {
-		audit.Write(server.ExpiredRecord(e))
+		audit.Write(registry.ExpiredRecord(e))
 		report.Expired++
 		if report.Expired <= maxExpired {
 			report.Retention = append(report.Retention, e)

@@ -21,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/certs"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/ready"
 )
 
 func healthCommand() *cobra.Command {
@@ -72,7 +73,7 @@ Exit status: 0 healthy, 1 not healthy or not running, 2 wrong usage.`,
 }
 
 // printProblems prints the problems of a registry that is able to serve pulls.
-func printProblems(w io.Writer, c *server.Condition) {
+func printProblems(w io.Writer, c *ready.Condition) {
 	if len(c.Reasons) > 0 {
 		fmt.Fprintf(w, "%s: %s\n", c.Status, strings.Join(c.Reasons, "; "))
 	}
@@ -82,7 +83,7 @@ func printProblems(w io.Writer, c *server.Condition) {
 }
 
 // findHealth finds the address of the local registry and queries its health.
-func findHealth(ctx context.Context, flags *settingsFlags, settings *config.Settings, listen string) (*server.Condition, error) {
+func findHealth(ctx context.Context, flags *settingsFlags, settings *config.Settings, listen string) (*ready.Condition, error) {
 	if listen != "" {
 		return askHealth(ctx, settings)
 	}
@@ -147,7 +148,7 @@ func isRefusedConnection(err error) bool {
 
 // askHealth requests /readyz, and returns an error unless the registry is ready. It also returns
 // the registry's own description of its health, or nil if the response contains none.
-func askHealth(ctx context.Context, s *config.Settings) (*server.Condition, error) {
+func askHealth(ctx context.Context, s *config.Settings) (*ready.Condition, error) {
 	network, address, base, err := selfAddress(s)
 	if err != nil {
 		return nil, err
@@ -167,7 +168,7 @@ func askHealth(ctx context.Context, s *config.Settings) (*server.Condition, erro
 	}
 	defer resp.Body.Close()
 	detail, _ := io.ReadAll(io.LimitReader(resp.Body, 64<<10))
-	condition := new(server.Condition)
+	condition := new(ready.Condition)
 	why := strings.Join(strings.Fields(string(detail)), " ")
 	if json.Unmarshal(detail, condition) != nil || condition.Status == "" {
 		condition = nil // The response is from another program, or from a proxy.

@@ -14,7 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/boot"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
 
@@ -24,7 +24,7 @@ func (f *importFlags) isOwnStore(source string) bool {
 	// A directory with images in the file layout of registry:2 counts as an ordinary source, even
 	// if it is also the registry's data directory. One directory can be both, because "serve" may
 	// have been started on the volume of a registry:2 container.
-	if err != nil || server.HasDistributionImages(source) {
+	if err != nil || boot.HasDistributionImages(source) {
 		return false
 	}
 	settings, err := f.settings.load()

@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
-	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
 )
 
 // logFormat is the value of --log-format. If the value is empty, the configuration decides.
@@ -37,11 +37,11 @@ func (*logFormat) Type() string { return "format" }
 
 // startLog sets up logging to the command's standard error, according to the flags and the log
 // section of the configuration.
-func startLog(cmd *cobra.Command, section server.LogSection) (*slog.Logger, error) {
+func startLog(cmd *cobra.Command, section observe.LogSection) (*slog.Logger, error) {
 	if f := cmd.Flag(logFormatFlag); f != nil && f.Changed {
 		section.Formatter = f.Value.String()
 	}
-	log, err := server.Logging(section)
+	log, err := observe.Logging(section)
 	if err != nil {
 		return nil, cli.UsageError{Err: err}
 	}
@@ -52,7 +52,7 @@ func startLog(cmd *cobra.Command, section server.LogSection) (*slog.Logger, erro
 
 // startToolLog is like startLog, but omits informational messages. It is for all commands except
 // the servers, "serve" and "node".
-func startToolLog(cmd *cobra.Command, section server.LogSection) (*slog.Logger, error) {
+func startToolLog(cmd *cobra.Command, section observe.LogSection) (*slog.Logger, error) {
 	if section.Level == "info" {
 		section.Level = "warn"
 	}

@@ -17,7 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
-	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/systemd"
 )
 
@@ -83,7 +83,7 @@ any one.`,
 					return cli.Usagef("--peer: %w", err)
 				}
 			}
-			log, err := startLog(cmd, server.LogSection{Level: "info"})
+			log, err := startLog(cmd, observe.LogSection{Level: "info"})
 			if err != nil {
 				return err
 			}

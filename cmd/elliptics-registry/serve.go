@@ -17,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
 )
 
 func serveCommand() *cobra.Command {
@@ -91,7 +92,7 @@ Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configurati
 			if err != nil {
 				return err
 			}
-			server.SetLogOutput(cmd.ErrOrStderr())
+			observe.SetLogOutput(cmd.ErrOrStderr())
 			settings.Version, settings.Commit = programVersion(), programCommit()
 			var running atomic.Pointer[server.Server]
 			defer onHangup(func() {

@@ -20,8 +20,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/registry"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -152,7 +152,7 @@ func openTool(cmd *cobra.Command, settings *config.Settings) (*backend.Storage, 
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := server.ApplyProtections(settings); err != nil && !onlyReads(cmd) {
+	if err := registry.ApplyProtections(settings); err != nil && !onlyReads(cmd) {
 		return nil, nil, explainPermission(err)
 	}
 	warnWithoutEmbeddedNode(cmd, &settings.Storage, "data")

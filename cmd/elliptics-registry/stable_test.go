@@ -31,8 +31,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
-	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/plan"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/ready"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 )
 
@@ -97,7 +97,7 @@ var jsonDocuments = map[string]struct {
 	"exception withdraw":             {"", exceptions.Exception{}},
 	"fsck":                           {"fsck", fsck.Report{}},
 	"garbage-collect":                {"garbage-collect", collectReport{}},
-	"health":                         {"health", server.Condition{}},
+	"health":                         {"health", ready.Condition{}},
 	"history":                        {"history shop/app:1.0", tagVersion{}},
 	"ls":                             {"ls shop/app", imageList{}},
 	"rm":                             {"rm shop/other:1.0", imageRemovalReport{}},

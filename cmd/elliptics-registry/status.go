@@ -22,6 +22,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/certs"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
+	serverstatus "github.com/elliptics-registry/elliptics-registry/internal/server/status"
 )
 
 const statusHelp = `List the problems of the registry at URL, each with its cause and its remedy. The login needs the
@@ -145,7 +147,7 @@ func requestLocalStatus(ctx context.Context, settings *config.Settings, api *api
 	if key != "" {
 		limited, cancel := context.WithTimeout(ctx, localStatusTimeout)
 		defer cancel()
-		err = client.GetRoot(limited, server.LocalStatusPath, &status)
+		err = client.GetRoot(limited, observe.LocalStatusPath, &status)
 	} else {
 		status, err = client.Problems(ctx)
 	}
@@ -194,9 +196,9 @@ func completeStatus(ctx context.Context, api *apiFlags, client *apiclient.Client
 	var p problem.Problem
 	switch {
 	case readyErr == nil && !ready && len(reasons) > 0:
-		p = server.Unavailable.New("The registry is unavailable: "+strings.Join(reasons, "; "), remedy)
+		p = serverstatus.Unavailable.New("The registry is unavailable: "+strings.Join(reasons, "; "), remedy)
 	case apiclient.IsLoginUnchecked(err):
-		p = server.Unavailable.New("The registry cannot check the login: "+cmp.Or(strings.Join(reasons, "; "), "its storage, password file, or issuer fails"), remedy)
+		p = serverstatus.Unavailable.New("The registry cannot check the login: "+cmp.Or(strings.Join(reasons, "; "), "its storage, password file, or issuer fails"), remedy)
 	case readyErr == nil && ready && apiclient.Status(err) == http.StatusNotFound:
 		p = problem.Incomplete.New("The registry has no status at this URL. Its health check reports: "+cmp.Or(strings.Join(reasons, "; "), "ok"),
 			"If it runs an earlier version, upgrade it. If it has an http.prefix, add that to the URL.")

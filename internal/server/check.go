@@ -11,7 +11,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/boot"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/certs"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/registry"
 )
 
 // Check validates the settings without starting a registry. It opens no port and changes nothing.
@@ -20,7 +24,7 @@ import (
 // about the list of cluster machines and the signatures section: New only logs mistakes in them,
 // but Check returns an error.
 func Check(s *config.Settings) error {
-	if _, err := newHostParts(s, slog.New(slog.DiscardHandler)); err != nil {
+	if _, err := registry.NewParts(s, slog.New(slog.DiscardHandler)); err != nil {
 		return err
 	}
 	if _, mistakes, _ := options.TrustStore(s.Config); len(mistakes) > 0 {
@@ -42,7 +46,7 @@ func Check(s *config.Settings) error {
 			}
 		}
 	}
-	return checkTraces()
+	return observe.CheckTracing()
 }
 
 // checkMachines returns an error if the configured list of cluster machines has an entry with port
@@ -73,14 +77,14 @@ func checkMachines(machines []string) error {
 func Warnings(s *config.Settings) []string {
 	var w warnings
 	log := slog.New(&w)
-	_, _ = newHostParts(s, log) // Only the warnings matter here; the function Check reports errors.
-	_, _ = newServerTLS(s.Config, new(tls.Config), log)
+	_, _ = registry.NewParts(s, log) // Only the warnings matter here; the function Check reports errors.
+	_, _ = certs.LoadTLS(s.Config, new(tls.Config), log)
 	if s.Storage.Secret != "" {
 		if keys, err := peers.ReadSecrets(s.Storage.Secret); err == nil && keys.Warning() != "" {
 			log.Warn(keys.Warning())
 		}
 	}
-	if message := foreignImages(s.Storage.Embedded, config.DistributionRoot); message != "" {
+	if message := boot.ForeignImages(s.Storage.Embedded, config.DistributionRoot); message != "" {
 		log.Warn(message)
 	}
 	return w.messages

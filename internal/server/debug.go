@@ -12,6 +12,9 @@ import (
 	"net/url"
 	"strings"
 	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/ready"
 )
 
 // debugServer serves http.debug.addr: health, metrics, and profiles. It exposes internals of the
@@ -32,17 +35,17 @@ func (s *Server) newDebugServer() (*debugServer, error) {
 		return nil, nil
 	}
 	mux := http.NewServeMux()
-	for _, path := range healthPaths {
-		mux.Handle(path, healthChecks(func(ctx context.Context) Condition { return s.ready.condition(ctx) }))
+	for _, path := range observe.HealthPaths {
+		mux.Handle(path, ready.Handler(func(ctx context.Context) ready.Condition { return s.ready.Condition(ctx) }))
 	}
 	mux.HandleFunc("/debug/health", func(w http.ResponseWriter, r *http.Request) {
-		failing := s.ready.healthErrors(r.Context())
+		failing := s.ready.HealthErrors(r.Context())
 		if failing == nil {
 			failing = make(map[string]string)
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), debugStorageTimeout)
 		defer cancel()
-		if err := s.host.store.Check(ctx); err != nil {
+		if err := s.registry.Images.Check(ctx); err != nil {
 			failing["storage"] = err.Error()
 		}
 		status := http.StatusOK
@@ -72,14 +75,14 @@ func (s *Server) newDebugServer() (*debugServer, error) {
 		if _, taken := mux.Handler(&http.Request{Method: http.MethodGet, URL: &url.URL{Path: path}}); taken == path {
 			return nil, fmt.Errorf("http.debug.prometheus.path: %s is already in use; choose another path, such as /metrics", p.Path)
 		}
-		mux.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) { s.monitor.metrics.handler().ServeHTTP(w, r) })
+		mux.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) { s.monitor.Metrics.Handler().ServeHTTP(w, r) })
 	}
 	ln, err := net.Listen("tcp", c.HTTP.Debug.Addr)
 	if err != nil {
 		return nil, fmt.Errorf("http.debug.addr: cannot listen on %s: %w", c.HTTP.Debug.Addr, err)
 	}
 	s.log.Info("serving health, metrics, and profiles", "address", ln.Addr().String())
-	guarded := gate(mux, newHostGuard(s.settings, ln.Addr(), s.log).check)
+	guarded := ready.Gate(mux, newHostGuard(s.settings, ln.Addr(), s.log).check)
 	return &debugServer{http: &http.Server{Handler: guarded, ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout}, listener: ln}, nil
 }
 

@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/status"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/traffic"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/webhook"
 )
 
@@ -28,25 +31,25 @@ func (s *Server) SetHandler(h http.Handler) { s.handler = h }
 
 // SetDefaultAccessLog sends the access log to log if the configuration disables it.
 func (s *Server) SetDefaultAccessLog(log *slog.Logger) {
-	if s.logs.accessLog == nil {
-		s.logs.accessLog = accessLog{log: log}
+	if s.logs.AccessLog == nil {
+		s.logs.AccessLog = observe.AccessLog{Log: log}
 	}
 }
 
 // WithoutGracePeriods makes a registry report its problems at once. It must be called before Run.
 // Requests to a followed registry or a bucket always take a while, so their periods remain.
 func WithoutGracePeriods(s *Server) {
-	former := s.monitor.grace
-	s.monitor.grace = gracePeriods{source: former.source, backup: former.backup, webhook: former.webhook}
+	former := s.monitor.Grace
+	s.monitor.Grace = status.GracePeriods{Source: former.Source, Backup: former.Backup, Webhook: former.Webhook}
 }
 
 // WithoutWebhookLag makes a registry report every event that waits.
-func WithoutWebhookLag(s *Server) { s.monitor.grace.webhook = 0 }
+func WithoutWebhookLag(s *Server) { s.monitor.Grace.Webhook = 0 }
 
 // WithoutPatience makes a registry suspect a followed registry or a bucket after two seconds.
 func WithoutPatience(s *Server) {
-	s.monitor.grace.source = 2 * time.Second
-	s.monitor.grace.backup = 2 * time.Second
+	s.monitor.Grace.Source = 2 * time.Second
+	s.monitor.Grace.Backup = 2 * time.Second
 }
 
 // WithFailureLimits returns a function that sets when failed requests and logged errors become
@@ -58,7 +61,7 @@ func WithFailureLimits(limits failure.Limits) func(*Server) {
 // HasSeenPull reports whether the registry has recorded a user's pull from a repository. It does so
 // only after the client has received the response.
 func (s *Server) HasSeenPull(user, repository string) bool {
-	pull := &exchange{user: user, repository: repository, route: "manifest", request: &http.Request{Method: http.MethodGet}}
+	pull := &observe.Exchange{User: user, Repository: repository, Route: "manifest", Request: &http.Request{Method: http.MethodGet}}
 	return s.traffic.HasSeenInTests(pull)
 }
 
@@ -67,10 +70,10 @@ func WithoutDirectChecks(s *Server) { s.monitor.SkipDirectChecksInTests() }
 
 // WithoutRecentFailures leaves only the direct checks in the status.
 func WithoutRecentFailures(s *Server) {
-	s.traffic.failures.requests.SetLimits(failure.Limits{})
-	s.traffic.failures.quotas.SetLimits(failure.Limits{})
-	s.traffic.failures.logged.SetLimits(failure.Limits{})
+	s.traffic.Failures.Requests.SetLimits(failure.Limits{})
+	s.traffic.Failures.Quotas.SetLimits(failure.Limits{})
+	s.traffic.Failures.Logged.SetLimits(failure.Limits{})
 }
 
 // FailedAttempts is how many abandoned uploads are a problem.
-const FailedAttempts = failedAttempts
+const FailedAttempts = traffic.FailedAttempts

@@ -17,7 +17,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/boot"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/certs"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/h2flow"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/systemd"
 )
 
@@ -43,7 +46,7 @@ func applicationProtocols(c *config.Config) []string {
 
 // listen listens on http.addr, with TLS unless t is nil. If the service manager has passed a
 // socket, that socket is used instead of http.addr.
-func listen(c *config.Config, t *serverTLS) (net.Listener, error) {
+func listen(c *config.Config, t *certs.TLS) (net.Listener, error) {
 	ln, err := systemd.Listener()
 	if err != nil {
 		return nil, err
@@ -55,7 +58,7 @@ func listen(c *config.Config, t *serverTLS) (net.Listener, error) {
 		return nil, listenError("http.addr", c.HTTP.Addr, err, "choose another address with --listen or http.addr")
 	}
 	if t != nil {
-		ln = tls.NewListener(ln, t.config)
+		ln = tls.NewListener(ln, t.Config)
 	}
 	return ln, nil
 }
@@ -88,7 +91,7 @@ func (s *Server) listen(onBadCertificate func(client string)) error {
 	}
 	base := &tls.Config{NextProtos: applicationProtocols(s.config), GetConfigForClient: awaitHandshake}
 	var err error
-	if s.tls, err = newServerTLS(s.config, base, failure.Uncounted(s.log)); err != nil {
+	if s.tls, err = certs.LoadTLS(s.config, base, failure.Uncounted(s.log)); err != nil {
 		return err
 	}
 	if s.listener, err = listen(s.config, s.tls); err != nil {
@@ -103,23 +106,23 @@ func (s *Server) listen(onBadCertificate func(client string)) error {
 	if s.scheduler, err = bulk.New(); err != nil {
 		return err
 	}
-	s.starting = newStarting(s.settings.Storage.WithDefaults().Groups, s.log)
+	s.starting = boot.NewProgress(s.settings.Storage.WithDefaults().Groups, s.log)
 	s.http = &http.Server{
-		Handler:           s.starting.before(func() http.Handler { return s.handler }),
+		Handler:           s.starting.Handler(func() http.Handler { return s.handler }),
 		ConnContext:       func(ctx context.Context, _ net.Conn) context.Context { return s.scheduler.Attach(ctx) },
 		Protocols:         protocols(s.config),
 		ReadHeaderTimeout: headerTimeout,
 		MaxHeaderBytes:    api.MaxHeaderBytes,
 		IdleTimeout:       idleTimeout,
-		ErrorLog:          serverLog(s.log, onBadCertificate),
+		ErrorLog:          observe.ServerLog(s.log, onBadCertificate),
 	}
 	go func() { s.failed <- h2flow.Serve(s.http, s.listener) }()
-	if s.tls != nil && s.tls.acme != nil {
-		s.stopRenewals = s.tls.acme.Start()
+	if s.tls != nil && s.tls.ACME != nil {
+		s.stopRenewals = s.tls.ACME.Start()
 	}
 	if s.debug != nil {
 		guarded := s.debug.http.Handler
-		s.debug.http.Handler = s.starting.before(func() http.Handler { return guarded })
+		s.debug.http.Handler = s.starting.Handler(func() http.Handler { return guarded })
 		go func() { s.failed <- s.debug.serve() }()
 	}
 	return nil

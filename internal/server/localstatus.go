@@ -13,6 +13,8 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/atomicfile"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/status"
 )
 
 // statusKeyFile is the file in the data directory with the secret for LocalStatusPath. Each start
@@ -39,7 +41,7 @@ func (s *Server) writeStatusKey(dir string) {
 // listenLocally serves LocalStatusPath and the health checks on a loopback port if http.addr
 // requires a client certificate, which local commands lack. It returns the address, or "".
 func (s *Server) listenLocally() string {
-	if s.tls == nil || s.tls.config.ClientAuth != tls.RequireAnyClientCert && s.tls.config.ClientAuth != tls.RequireAndVerifyClientCert {
+	if s.tls == nil || s.tls.Config.ClientAuth != tls.RequireAnyClientCert && s.tls.Config.ClientAuth != tls.RequireAndVerifyClientCert {
 		return ""
 	}
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -48,7 +50,7 @@ func (s *Server) listenLocally() string {
 		return ""
 	}
 	mux := http.NewServeMux()
-	for _, path := range append([]string{LocalStatusPath}, healthPaths...) {
+	for _, path := range append([]string{observe.LocalStatusPath}, observe.HealthPaths...) {
 		mux.Handle(path, s.http.Handler)
 	}
 	s.local = &http.Server{Handler: mux, ReadTimeout: headerTimeout, IdleTimeout: headerTimeout, ErrorLog: s.http.ErrorLog}
@@ -74,13 +76,13 @@ func (l *localStatus) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *Server) serveLocalStatus(w http.ResponseWriter, r *http.Request) {
-	(&localStatus{key: s.statusKey, check: s.monitor.check}).ServeHTTP(w, r)
+	(&localStatus{key: s.statusKey, check: s.monitor.Check}).ServeHTTP(w, r)
 }
 
 // blockedStatus returns the handler for LocalStatusPath while an error blocks the startup. The
 // handler reports that error as the registry's only problem.
 func (s *Server) blockedStatus(reason string, err error) http.Handler {
-	p := Unavailable.New(reason+": "+err.Error(),
+	p := status.Unavailable.New(reason+": "+err.Error(),
 		"Remove the cause of the error, and the registry starts on its own. If you change its configuration or environment, restart it.")
 	status := problem.NewStatus([]problem.Problem{p}, []problem.Machine{{Version: s.settings.Version}})
 	return &localStatus{key: s.statusKey, check: func(context.Context) problem.Status { return status }}

@@ -31,6 +31,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
@@ -138,7 +139,7 @@ type running struct {
 func run(t testing.TB, s *config.Settings, prepare ...func(*server.Server)) *running {
 	t.Helper()
 	ctx, stop := context.WithCancel(context.Background())
-	log, err := server.Logging(s.Config.Log)
+	log, err := observe.Logging(s.Config.Log)
 	require.NoError(t, err)
 	_, isTest := t.(*testing.T) // The checks for secrets would distort a benchmark.
 	if isTest {

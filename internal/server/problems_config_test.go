@@ -21,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
 )
 
 // editFile replaces the first occurrence of old in a file. If old is empty, it inserts at the top.
@@ -189,7 +190,7 @@ func TestMissingAdministratorIsAProblem(t *testing.T) {
 	r := runFile(t, file)
 	key, err := server.ReadStatusKey(dir)
 	require.NoError(t, err)
-	status := problemtest.Registry{URL: r.url, Path: server.LocalStatusPath, Password: key}
+	status := problemtest.Registry{URL: r.url, Path: observe.LocalStatusPath, Password: key}
 	r.createToken(t, tokens.Token{For: policy.User{Name: "robot:monitor"}, Creator: tokens.Manager}, 0)
 	status.Rehearse(t, "auth-no-administrator", func(problem.Problem) {
 		editFile(t, file, `"robot:monitor"`, "alice")

@@ -26,6 +26,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
 )
 
 func (r *running) status() problemtest.Registry { return problemtest.Registry{URL: r.url} }
@@ -192,7 +193,7 @@ func TestStoppedScannerIsAProblem(t *testing.T) {
 				require.Equal(t, http.StatusForbidden, resp.StatusCode, user)
 				require.NotContains(t, string(page), "problem", user)
 			}
-			resp, _ := as(t, user, "GET", r.url+server.LocalStatusPath, nil)
+			resp, _ := as(t, user, "GET", r.url+observe.LocalStatusPath, nil)
 			require.Equal(t, http.StatusNotFound, resp.StatusCode, user)
 		}
 		require.Equal(t, http.StatusOK, storeScan(t, r.url, "scanner", "shop/second", second))

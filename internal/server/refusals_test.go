@@ -24,6 +24,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidctest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
 )
 
 // endByTime lets the failures of a registry end at once, as if their quiet period had passed.
@@ -34,7 +35,7 @@ func localStatus(t *testing.T, url, dir string) problemtest.Registry {
 	t.Helper()
 	key, err := server.ReadStatusKey(dir)
 	require.NoError(t, err)
-	return problemtest.Registry{URL: url, Path: server.LocalStatusPath, User: "status", Password: key}
+	return problemtest.Registry{URL: url, Path: observe.LocalStatusPath, User: "status", Password: key}
 }
 
 func TestRefusalOfWhatWorkedIsAProblem(t *testing.T) {

@@ -32,7 +32,7 @@ func (s *Server) onReload(partName string, reload func() error) {
 // registerReloaders registers the components whose files can change while the registry runs.
 func (s *Server) registerReloaders() {
 	if s.tls != nil {
-		s.onReload("certificate", s.tls.reload)
+		s.onReload("certificate", s.tls.Reload)
 	}
 	if c := s.storage.Cluster; c != nil {
 		s.onReload("the secret of the cluster", c.Reload)
@@ -64,7 +64,7 @@ func (s *Server) Reload() error {
 		}
 		done = append(done, r.name)
 	}
-	s.monitor.setReloadErrors(failed)
+	s.monitor.SetReloadErrors(failed)
 	if len(done) > 0 {
 		s.log.Info("reloaded", "parts", done)
 	}
@@ -73,18 +73,18 @@ func (s *Server) Reload() error {
 	if err != nil {
 		record.Reason = err.Error()
 	}
-	s.host.audit.Write(record)
+	s.registry.Audit.Write(record)
 	s.logWarning(systemd.Ready(s.status()))
 	return err
 }
 
-// setRules applies the policies and the trusted keys of a reloaded configuration.
+// SetRules applies the policies and the trusted keys of a reloaded configuration.
 func (s *Server) setRules(reloaded *config.Settings, log *slog.Logger) error {
-	if err := s.host.setRules(reloaded, log); err != nil {
+	if err := s.registry.SetRules(reloaded, log); err != nil {
 		return err
 	}
-	s.monitor.reloaded(reloaded)
-	s.traffic.reloaded(reloaded)
+	s.monitor.Reloaded(reloaded)
+	s.traffic.Reloaded(reloaded)
 	return nil
 }
 

@@ -7,6 +7,9 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/server/registry"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/status"
 )
 
 // If one component fails to reload, the other components are still reloaded.
@@ -14,7 +17,7 @@ func TestReloadOfPartsWhenOneFails(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer ln.Close()
-	s := &Server{host: new(host), monitor: new(monitor), listener: ln, log: slog.New(slog.DiscardHandler)}
+	s := &Server{registry: new(registry.Registry), monitor: new(status.Monitor), listener: ln, log: slog.New(slog.DiscardHandler)}
 	var certificates, policies int
 	s.onReload("certificates", func() error { certificates++; return nil })
 	s.onReload("htpasswd", func() error { return errors.New("users: line 3: no password") })

@@ -11,25 +11,27 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/signin"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/ready"
 )
 
 // routes returns the handler for http.addr. The paths below /v2/ are defined in
 // internal/server/api/route.go, and the paths of http.debug.addr are defined in newDebugServer.
 func (s *Server) routes() http.Handler {
-	c, h := s.config, s.host
+	c, h := s.config, s.registry
 	known := newHostGuard(s.settings, s.listener.Addr(), s.log).check
-	checks := append([]check{known, s.ready.isHealthy, clockIsSet(time.Now)}, h.checks()...)
+	checks := append([]ready.Check{known, s.ready.RequireHealthy, ready.RequireClock(time.Now)}, h.Checks()...)
 	whenReady := func(next http.Handler) http.Handler {
-		return withStaleReads(gate(next, checks...), &s.settings.Storage)
+		return ready.WithStaleReads(ready.Gate(next, checks...), &s.settings.Storage)
 	}
 	prefix := strings.TrimRight(c.HTTP.Prefix, "/")
 	root := literal(prefix)
-	images := whenReady(h.api)
+	images := whenReady(h.API)
 
 	table := map[string]http.Handler{
 		"/":           images, // /v2/, and 404 for unknown paths
-		root + "/ui/": gate(http.StripPrefix(prefix, s.pages), known),
-		root + "/ui":  gate(s.toPages(images), known),
+		root + "/ui/": ready.Gate(http.StripPrefix(prefix, s.pages), known),
+		root + "/ui":  ready.Gate(s.toPages(images), known),
 	}
 	if root != "" {
 		table[root] = table[root+"/ui"]
@@ -39,29 +41,29 @@ func (s *Server) routes() http.Handler {
 	// normally strips it from requests. Serve the pages below that path too, so that the links also
 	// work in a browser that bypasses the proxy.
 	if host, err := url.Parse(c.HTTP.Host); err == nil && strings.Trim(host.Path, "/") != "" {
-		table[literal(host.Path)+"/ui/"] = gate(http.StripPrefix(strings.TrimRight(host.Path, "/"), s.pages), known)
+		table[literal(host.Path)+"/ui/"] = ready.Gate(http.StripPrefix(strings.TrimRight(host.Path, "/"), s.pages), known)
 	}
 	alive := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}) // Load balancers request "/" as a health check.
-	table["/{$}"] = gate(s.toPages(alive), known)
-	if h.authorizer.IssuesTokens() {
-		table[root+access.TokenPath] = whenReady(withHeader(c.HTTP.Headers, h.authorizer))
+	table["/{$}"] = ready.Gate(s.toPages(alive), known)
+	if h.Authorizer.IssuesTokens() {
+		table[root+access.TokenPath] = whenReady(withHeader(c.HTTP.Headers, h.Authorizer))
 	}
-	if h.authorizer != nil {
-		table["GET "+root+follow.TokensPath] = whenReady(withHeader(c.HTTP.Headers, http.HandlerFunc(h.serveTokens)))
+	if h.Authorizer != nil {
+		table["GET "+root+follow.TokensPath] = whenReady(withHeader(c.HTTP.Headers, http.HandlerFunc(h.ServeTokens)))
 	}
-	if h.signIn != nil {
-		table[root+signin.Path] = whenReady(withHeader(c.HTTP.Headers, http.StripPrefix(prefix, h.signIn)))
+	if h.SignIn != nil {
+		table[root+signin.Path] = whenReady(withHeader(c.HTTP.Headers, http.StripPrefix(prefix, h.SignIn)))
 		table[root+signin.Path+"/"] = table[root+signin.Path]
 	}
 	for _, r := range c.Mirror.Registries {
 		address := "GET " + root + "/" + r.Name + "/v2"
-		table[address] = whenReady(mirroredRegistry(prefix, r.Name, h.api))
+		table[address] = whenReady(mirroredRegistry(prefix, r.Name, h.API))
 		table[address+"/"] = table[address]
 	}
-	for _, path := range healthPaths {
-		table[path] = healthChecks(s.ready.condition)
+	for _, path := range observe.HealthPaths {
+		table[path] = ready.Handler(s.ready.Condition)
 	}
-	table["GET "+LocalStatusPath] = http.HandlerFunc(s.serveLocalStatus)
+	table["GET "+observe.LocalStatusPath] = http.HandlerFunc(s.serveLocalStatus)
 
 	mux := http.NewServeMux()
 	for pattern, handler := range table {

@@ -20,7 +20,15 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/boot"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/certs"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/pages"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/ready"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/registry"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/status"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/systemd"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/traffic"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
 )
 
@@ -30,16 +38,16 @@ type Server struct {
 	config   *config.Config
 	log      *slog.Logger
 
-	storage *backend.Storage
-	host    *host
-	ready   *readiness
-	traffic *watcher
-	monitor *monitor
-	pages   *web.Handler
+	storage  *backend.Storage
+	registry *registry.Registry
+	ready    *ready.Readiness
+	traffic  *traffic.Watcher
+	monitor  *status.Monitor
+	pages    *web.Handler
 
 	http      *http.Server
 	listener  net.Listener
-	starting  *starting       // handles requests until Run is called
+	starting  *boot.Progress  // handles requests until Run is called
 	handler   http.Handler    // handles requests from then on
 	scheduler *bulk.Scheduler // lets small requests go before the transfers and handshakes of s.http
 	failed    chan error      // errors of the HTTP servers
@@ -47,16 +55,16 @@ type Server struct {
 	statusKey string          // the secret for LocalStatusPath; "" without a data directory
 	announced string          // the file that holds the registry's address; "" if not written
 
-	tls          *serverTLS   // the TLS configuration and certificates; nil without TLS
+	tls          *certs.TLS   // the TLS configuration and certificates; nil without TLS
 	redirects    *http.Server // redirects plain HTTP to HTTPS; nil without http.tls.redirect
 	local        *http.Server // serves local commands; nil unless client certificates are required
 	stopRenewals func()       // stops the renewal of certificates; nil without http.tls.letsencrypt
 
-	proxies  trustedProxies
-	requests requests
-	logs     *logOutputs
-	terminal *terminal // replaces the access log; nil unless ShowPushes was called
-	tracing  *tracing  // nil without tracing
+	proxies  observe.TrustedProxies
+	requests observe.InFlight
+	logs     *observe.LogOutputs
+	terminal *observe.Terminal // replaces the access log; nil unless ShowPushes was called
+	tracing  *observe.Tracing  // nil without tracing
 
 	reloading sync.Mutex // serializes Reload
 	reloaders []reloader
@@ -84,30 +92,30 @@ func New(ctx context.Context, settings *config.Settings, log *slog.Logger) (_ *S
 			"ignored", strings.Join(settings.Ignored, "; "))
 	}
 	warn(settings, log)
-	failures := newFailures()
-	log = failure.Counting(log, failures.logged, failures.warned)
+	failures := traffic.NewFailures()
+	log = failure.Counting(log, failures.Logged, failures.Warned)
 
 	// Detect errors before the storage is opened: a failed start should not leave a data directory
 	// behind.
-	startFiles := readStartFiles(settings.Config)
-	parts, err := newHostParts(settings, log)
+	startFiles := status.ReadStartFiles(settings.Config)
+	parts, err := registry.NewParts(settings, log)
 	if err != nil {
 		return nil, err
 	}
 	s := &Server{
-		settings: settings, config: settings.Config, log: log, proxies: parts.proxies, failed: make(chan error, 3),
-		logs: newLogOutputs(settings.Config.Log, parts.audit.Guard(), failures.logged),
+		settings: settings, config: settings.Config, log: log, proxies: parts.Proxies, failed: make(chan error, 3),
+		logs: observe.NewLogOutputs(settings.Config.Log, parts.Audit.Guard(), failures.Logged),
 	}
 	defer func() {
 		if err != nil {
 			_ = s.close()
 		}
 	}()
-	habits := readHabits(settings)
-	if err := s.listen(habits.handshakeFailed); err != nil {
+	habits := traffic.ReadHabits(settings)
+	if err := s.listen(habits.HandshakeFailed); err != nil {
 		return nil, err
 	}
-	if s.tracing, err = startTraces(ctx, settings.Version); err != nil {
+	if s.tracing, err = observe.StartTracing(ctx, settings.Version); err != nil {
 		return nil, err
 	}
 	if err := s.openStorage(ctx, parts); err != nil {
@@ -115,15 +123,15 @@ func New(ctx context.Context, settings *config.Settings, log *slog.Logger) (_ *S
 	}
 
 	ctx = context.WithoutCancel(ctx)
-	if s.host, err = newHost(ctx, settings, parts, s.storage, s.hooks(), log); err != nil {
+	if s.registry, err = registry.New(ctx, settings, parts, s.storage, s.hooks(), log); err != nil {
 		return nil, err
 	}
-	s.ready = newReadiness(ctx, settings, s.storage, s.host.store, s.host.whyOutdated, log)
-	s.traffic = newWatcher(s.host, failures, habits)
-	s.monitor = newMonitor(monitorOptions{
-		host: s.host, ready: s.ready, traffic: s.traffic, logs: s.logs, tls: s.tls, startFiles: startFiles,
+	s.ready = ready.New(ctx, settings, s.storage, s.registry.Images, s.registry.WhyOutdated, log)
+	s.traffic = traffic.NewWatcher(s.registry, failures, habits)
+	s.monitor = status.New(status.Options{
+		Registry: s.registry, Ready: s.ready, Traffic: s.traffic, Logs: s.logs, TLS: s.tls, StartFiles: startFiles,
 	})
-	s.pages = newPages(s.host, s.ready, s.monitor, log)
+	s.pages = pages.New(s.registry, s.ready, s.monitor, log)
 	s.handler = s.routes()
 	s.registerReloaders()
 	return s, nil
@@ -131,36 +139,36 @@ func New(ctx context.Context, settings *config.Settings, log *slog.Logger) (_ *S
 
 // openStorage opens the storage, tells local commands where the server listens, and waits until the
 // storage is fit to serve.
-func (s *Server) openStorage(ctx context.Context, parts hostParts) (err error) {
-	loader := newLoader(s.settings, parts.bucket, s.starting, s.blockedStatus, s.log)
-	if s.storage, err = loader.open(ctx); err != nil {
+func (s *Server) openStorage(ctx context.Context, parts registry.Parts) (err error) {
+	loader := boot.NewLoader(s.settings, parts.Bucket, s.starting, s.blockedStatus, s.log)
+	if s.storage, err = loader.Open(ctx); err != nil {
 		return err
 	}
 	dir := s.settings.Storage.Embedded
 	s.writeStatusKey(dir) // A command that finds the address needs the key.
 	s.announce(dir, s.listener.Addr())
 	if s.tracing != nil {
-		s.tracing.traceStorage(s.storage)
+		s.tracing.TraceStorage(s.storage)
 	}
-	if err := loader.load(ctx, s.storage); err != nil {
+	if err := loader.Load(ctx, s.storage); err != nil {
 		return err
 	}
 	if c := s.storage.Cluster; c != nil {
-		shareSettings(c, s.settings, parts.trust)
+		status.ShareSettings(c, s.settings, parts.Trust)
 	}
 	return nil
 }
 
 // hooks keeps the metrics and the caches of the pages up to date.
-func (s *Server) hooks() hooks {
-	return hooks{
-		event: func(method string, e api.Event) {
-			s.monitor.metrics.event(method, e)
+func (s *Server) hooks() registry.Hooks {
+	return registry.Hooks{
+		Event: func(method string, e api.Event) {
+			s.monitor.Metrics.Event(method, e)
 			if !e.Blob {
 				s.pages.Changed(e.Repository)
 			}
 		},
-		changed: func(repository string) { s.pages.Changed(repository) },
+		Changed: func(repository string) { s.pages.Changed(repository) },
 	}
 }
 
@@ -172,7 +180,7 @@ func warn(s *config.Settings, log *slog.Logger) {
 	if err := checkMachines(s.Storage.Cluster); err != nil {
 		log.Warn("the list of cluster machines is invalid: " + err.Error())
 	}
-	if message := foreignImages(s.Storage.Embedded, config.DistributionRoot); message != "" {
+	if message := boot.ForeignImages(s.Storage.Embedded, config.DistributionRoot); message != "" {
 		log.Warn(message)
 	}
 }
@@ -180,16 +188,16 @@ func warn(s *config.Settings, log *slog.Logger) {
 // ShowPushes replaces the access log with a summary for a terminal. It writes one line to out for
 // each push and pull, and also writes the progress of a shutdown to out. It must be called before
 // Run.
-func (s *Server) ShowPushes(out io.Writer) { s.terminal = newTerminal(out) }
+func (s *Server) ShowPushes(out io.Writer) { s.terminal = observe.NewTerminal(out) }
 
 // observers returns the observers that are notified of all requests.
-func (s *Server) observers() []observer {
-	list := append([]observer{&s.requests, s.monitor.metrics}, s.traffic.observers()...)
+func (s *Server) observers() []observe.Observer {
+	list := append([]observe.Observer{&s.requests, s.monitor.Metrics}, s.traffic.Observers()...)
 	switch {
 	case s.terminal != nil:
 		list = append(list, s.terminal)
-	case s.logs.accessLog != nil:
-		list = append(list, s.logs.accessLog)
+	case s.logs.AccessLog != nil:
+		list = append(list, s.logs.AccessLog)
 	}
 	if s.tracing != nil {
 		list = append(list, s.tracing)
@@ -208,20 +216,20 @@ func (s *Server) Storage() *backend.Storage { return s.storage }
 // must be called exactly once.
 func (s *Server) Run(ctx context.Context) error {
 	s.log.Info("serving", "address", s.listener.Addr().String(), "version", s.settings.Version)
-	s.handler = observe(s.handler, s.config.HTTP.Prefix, s.proxies, s.observers())
-	stopWatching := s.monitor.watchFailures(ctx)
-	s.starting.finish()
+	s.handler = observe.Handler(s.handler, s.config.HTTP.Prefix, s.proxies, s.observers())
+	stopWatching := s.monitor.Start(ctx)
+	s.starting.Finish()
 	warnWithoutAuthentication(s.settings, s.listener.Addr(), s.log)
 	s.logWarning(systemd.Ready(s.status()))
-	stopRegistry := s.host.start(ctx)
+	stopRegistry := s.registry.Start(ctx)
 	var err error
 	select {
 	case err = <-s.failed:
 		err = fmt.Errorf("serve: %w", err)
 	case <-ctx.Done():
-		s.ready.setStopping()
+		s.ready.SetStopping()
 		s.logWarning(systemd.Stopping("waiting for requests"))
-		err = s.requests.drain(s.http, s.config.HTTP.DrainTimeout, s.terminal, s.log)
+		err = s.requests.Drain(s.http, s.config.HTTP.DrainTimeout, s.terminal, s.log)
 	}
 	stopWatching()
 	stopRegistry()
@@ -258,26 +266,26 @@ func (s *Server) close() error {
 		errs = append(errs, s.debug.close())
 	}
 	if s.ready != nil {
-		s.ready.close()
+		s.ready.Close()
 	}
 	if s.terminal != nil {
-		s.terminal.close()
+		s.terminal.Close()
 	}
 	if s.monitor != nil {
-		s.monitor.close()
+		s.monitor.Close()
 	}
 	if s.pages != nil {
 		s.pages.Close()
 	}
-	if s.host != nil {
-		s.host.close()
+	if s.registry != nil {
+		s.registry.Close()
 	}
 	if s.storage != nil {
 		errs = append(errs, s.storage.Close())
 	}
 	if s.tracing != nil {
-		s.logWarning(s.tracing.close())
+		s.logWarning(s.tracing.Close())
 	}
-	s.logs.logLostLines(s.log)
+	s.logs.LogLostLines(s.log)
 	return errors.Join(errs...)
 }

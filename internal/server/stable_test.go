@@ -14,6 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/ready"
 )
 
 // For compatibility with probes and scripts, no path and no field of /readyz is removed.
@@ -21,6 +23,7 @@ import (
 func TestPathsAreStable(t *testing.T) {
 	files, err := filepath.Glob("*.go")
 	require.NoError(t, err)
+	files = append(files, "observe/paths.go")
 	path := regexp.MustCompile(`^/([a-z]+(/[a-z]+)*/?)?$`)
 	var lines []string
 	for _, name := range files {
@@ -38,9 +41,9 @@ func TestPathsAreStable(t *testing.T) {
 			return true
 		})
 	}
-	require.Contains(t, lines, pathReady)
-	for _, f := range stabletest.Fields(reflect.TypeFor[Condition]()) {
-		lines = append(lines, pathReady+" "+f)
+	require.Contains(t, lines, observe.PathReady)
+	for _, f := range stabletest.Fields(reflect.TypeFor[ready.Condition]()) {
+		lines = append(lines, observe.PathReady+" "+f)
 	}
 	stabletest.Check(t, "paths", lines)
 }

@@ -1,0 +1,46 @@
+package boot
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/ready"
+)
+
+// Loader opens the storage, and makes it fit to serve.
+type Loader struct {
+	settings      *config.Settings
+	bucket        *layout.Bucket
+	starting      *Progress
+	blockedStatus func(reason string, err error) http.Handler
+	log           *slog.Logger
+}
+
+// NewLoader returns a loader that reports to progress. b is nil if no bucket is configured.
+// blockedStatus returns the handler of the local status while an error blocks the startup.
+func NewLoader(s *config.Settings, b *layout.Bucket, progress *Progress, blockedStatus func(reason string, err error) http.Handler, log *slog.Logger) *Loader {
+	return &Loader{settings: s, bucket: b, starting: progress, blockedStatus: blockedStatus, log: log}
+}
+
+// Open opens the storage, which must then be passed to Load. Unreachable nodes are not an error.
+func (l *Loader) Open(ctx context.Context) (*backend.Storage, error) {
+	parameters := l.settings.Storage
+	parameters.Progress = l.starting.report
+	parameters.Waits = l.starting.waits
+	prepare := func(ctx context.Context, storage *backend.Storage) error { return l.prepare(ctx, storage, l.bucket) }
+	return backend.OpenPrepared(ctx, parameters, prepare, l.log)
+}
+
+// Load blocks until it is safe to serve from the storage. It converts the images of an earlier
+// version, and compares an empty storage with its bucket.
+func (l *Loader) Load(ctx context.Context, storage *backend.Storage) error {
+	storage.Wait(ctx)
+	if err := l.convert(ready.TolerateStale(ctx, &l.settings.Storage), storage); err != nil {
+		return err
+	}
+	return l.checkOpened(ctx, storage, l.bucket)
+}

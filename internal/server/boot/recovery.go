@@ -1,0 +1,271 @@
+package boot
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/dustin/go-humanize"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/restore"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/s3"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// An empty registry must not serve requests until it has checked whether its bucket holds a backup.
+// Otherwise it would respond with 404 for images that are in the backup. The functions in this file
+// make that check during startup, while Progress still handles all requests.
+
+const (
+	// maxStartPause is the longest pause before a starting registry retries the check of its
+	// storage and its bucket.
+	maxStartPause = 8 * time.Second
+	// slowAnswer is how long a starting registry waits for its bucket to respond before it logs a
+	// warning.
+	slowAnswer = 5 * time.Second
+	// recoveryReportInterval is how often the progress of a recovery is reported.
+	recoveryReportInterval = 2 * time.Second
+)
+
+const waitsForBucket = "the registry is empty, and waits for its bucket"
+
+// errNoQuorum means that a cluster member has no records, and cannot reach a quorum to learn
+// whether the rest of the cluster is empty too.
+var errNoQuorum = errors.New("this machine is empty, and cannot reach a quorum")
+
+// errNoGroups means that too few Elliptics groups have answered to tell whether they are empty.
+var errNoGroups = errors.New("cannot check whether the groups are empty")
+
+// checkOpened blocks until it is safe to serve from the opened storage. If the storage is empty
+// although the bucket b holds a backup, checkOpened fails, so that clients do not see an empty
+// registry. On a single server with bucket.restore, it restores the backup instead of failing. b is
+// nil if no bucket is configured.
+func (l *Loader) checkOpened(ctx context.Context, storage *backend.Storage, b *layout.Bucket) error {
+	if storage.Node != nil && storage.Cluster == nil {
+		return l.prepare(ctx, storage, b)
+	}
+	if b == nil {
+		return nil
+	}
+	// The storage is a running cluster or a set of Elliptics groups. Other processes already use
+	// that storage, so this process cannot restore a backup into it. If the storage is empty
+	// although the bucket holds a backup, fail with instructions for the operator.
+	//
+	// A cluster rarely fails here, because Loader.prepare checks the bucket before the cluster is
+	// bootstrapped. A cluster has missed that check if it was formed without this bucket, or by an
+	// earlier version of the registry.
+	remedy := `empty the data directories of all machines, and start them with --restore (bucket.restore)`
+	if storage.Cluster == nil {
+		remedy = fmt.Sprintf(`run "restore %s --claim --tokens" with this configuration`, b)
+	}
+	return l.awaitStore(ctx, storage, func(_ *store.Records, store *images.Store) error {
+		var stale kv.StaleReads
+		err := bucket.CheckUnused(kv.WithStaleReads(ctx, &stale), store, b)
+		isRefused := errors.Is(err, bucket.ErrUsed) || errors.Is(err, bucket.ErrForeign)
+		switch {
+		case isRefused && stale.Used() != nil:
+			return errNoQuorum
+		case errors.Is(err, bucket.ErrUsed):
+			return usedBucketError(b, remedy)
+		case isRefused, errors.Is(err, s3.ErrUnavailable), errors.Is(err, bucket.ErrUnchecked), errors.Is(err, bucket.ErrUnfinished), ctx.Err() != nil:
+			return err
+		case images.IsUnavailable(err) && storage.Cluster == nil:
+			return fmt.Errorf("%w: %w", errNoGroups, err)
+		}
+		// Ignore any other error. A cluster member that cannot read its records must still start,
+		// so that it can be repaired. If the cluster is empty although the bucket holds a backup,
+		// the other members detect that, because they run the same check.
+		return nil
+	})
+}
+
+// prepare keeps the registry from starting with an empty data directory when the bucket b holds a
+// backup. It runs before a single server serves from the directory, and before a member bootstraps
+// a cluster with the directory. b is nil if no bucket is configured.
+//
+// If the directory is empty and the bucket holds a backup, prepare restores the backup if
+// bucket.restore is set, and fails otherwise. It waits while the bucket is unavailable.
+func (l *Loader) prepare(ctx context.Context, storage *backend.Storage, b *layout.Bucket) error {
+	return l.awaitStore(ctx, storage, func(records *store.Records, store *images.Store) error {
+		if upgrade.Check(ctx, records) != nil {
+			// Either the store holds images in an older format, and so is not empty, or the check
+			// has failed. Continue the startup in both cases. The registry repeats the check, and
+			// handles its error.
+			return nil
+		}
+		// If the registry is empty, CheckUnused contacts the bucket. That call can block for a
+		// minute if the bucket is unreachable, so tell the operator what the startup is waiting
+		// for.
+		slow := time.AfterFunc(slowAnswer, func() {
+			l.starting.say(waitsForBucket)
+			l.log.Warn(waitsForBucket)
+		})
+		err := bucket.CheckUnused(ctx, store, b)
+		slow.Stop()
+		if l.settings.Config.Bucket.Restore && (errors.Is(err, bucket.ErrUsed) || errors.Is(err, bucket.ErrUnfinished)) {
+			return l.recoverFrom(ctx, b, storage, records, store)
+		}
+		if errors.Is(err, bucket.ErrUsed) {
+			return usedBucketError(b, fmt.Sprintf(`add --restore (bucket.restore), or run "restore %s --claim --tokens" on this data directory`, b))
+		}
+		if errors.Is(err, bucket.ErrUnfinished) && b != nil {
+			return fmt.Errorf("%w, or add --restore (bucket.restore) to load the newest snapshot", err)
+		}
+		if images.IsLost(err) {
+			// A damaged store is not empty. Let the registry start, because fsck may need a running
+			// registry to repair the store.
+			return nil
+		}
+		return err
+	})
+}
+
+func usedBucketError(b *layout.Bucket, remedy string) error {
+	return fmt.Errorf("this registry is empty, but %s already holds a backup; to recover it, %s; to begin a new backup, choose another prefix", b, remedy)
+}
+
+// awaitStore calls attempt with a temporary store, and retries with backoff for as long as the
+// error is temporary, such as an unavailable bucket or a missing quorum.
+func (l *Loader) awaitStore(ctx context.Context, storage *backend.Storage, attempt func(*store.Records, *images.Store) error) error {
+	defer l.starting.blocked.Store(nil)
+	var logged string
+	for pause := time.Second; ; pause = min(2*pause, maxStartPause) {
+		err := l.withOwnStore(storage, attempt)
+		reason := waitReason(err)
+		if err != nil && ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if reason == "" {
+			return err
+		}
+		// Show the error itself only in the log and in the local status. Clients cannot be
+		// authenticated during startup, so they get only the general reason.
+		l.starting.blocked.Store(new(l.blockedStatus(reason, err)))
+		l.starting.say(reason + "; the log has the details")
+		if err.Error() != logged {
+			logged = err.Error()
+			l.log.Warn(reason, "error", err)
+		}
+		if err := sleep.For(ctx, pause); err != nil {
+			return err
+		}
+	}
+}
+
+// waitReason returns a message that says what the startup is waiting for, if err is a temporary
+// error. It returns "" if err is nil, or if a retry would not help.
+func waitReason(err error) string {
+	switch {
+	case errors.Is(err, s3.ErrUnavailable):
+		return waitsForBucket + ", which is unavailable"
+	case errors.Is(err, bucket.ErrOvertaken):
+		return "the recovery waits until the previous registry has stopped writing to the bucket"
+	case errors.Is(err, errNoQuorum):
+		return "the registry waits for other machines of its cluster"
+	case errors.Is(err, errNoGroups):
+		return "the registry waits for its Elliptics groups"
+	}
+	return ""
+}
+
+// withOwnStore calls f with a new, temporary store, so that f sees no cached data. The store
+// enforces no policies, because the current policies must not prevent the restore of images that
+// were accepted earlier.
+func (l *Loader) withOwnStore(storage *backend.Storage, f func(*store.Records, *images.Store) error) (err error) {
+	opt, err := options.Images(l.settings, l.log)
+	if err != nil {
+		return err
+	}
+	opt.Rules = nil
+	opt.ReadOnly = false
+	records, err := storage.NewStore()
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, records.Close()) }()
+	store, err := images.New(records, opt)
+	if err != nil {
+		return err
+	}
+	return f(records, store)
+}
+
+// recoverFrom makes one attempt to restore the backup in the bucket b into the empty store.
+func (l *Loader) recoverFrom(ctx context.Context, b *layout.Bucket, storage *backend.Storage, records *store.Records, store *images.Store) error {
+	opt := restore.Options{
+		Claim: !options.ReadOnly(l.settings.Config), Jobs: restore.DefaultJobs, Room: storage.Free, Erase: storage.Erase,
+		Tokens: tokens.New(records, tokens.Options{}).Restore, TempDir: l.settings.Storage.Embedded,
+	}
+	if l.settings.Config.Bucket.Local > 0 {
+		opt.CopyUpTo = evict.MaxResident
+	}
+	if l.settings.Config.Bucket.AskOwner {
+		opt.AskOwner = bucket.RollCallTimeout
+	}
+	r := restore.New(store, b, opt)
+	l.log.Info("the registry is empty, and recovers from its bucket", "bucket", b.String())
+	began := time.Now()
+	stop := l.reportRecovery(ctx, r)
+	report, err := r.Recover(ctx)
+	stop()
+	if err != nil {
+		return err
+	}
+	l.starting.say("the registry is starting")
+	for _, p := range report.Problems {
+		l.log.Warn("not recovered: " + p.String())
+	}
+	for _, note := range report.Notes {
+		l.log.Warn(note)
+	}
+	if report.Unclean {
+		l.log.Warn("the previous registry did not stop cleanly, so its last changes may be lost", "after", report.Time.Format(time.RFC3339))
+	}
+	l.log.Info("recovered from the bucket", "snapshot", report.Snapshot.String(), "taken", report.Time.Format(time.RFC3339),
+		"repositories", len(report.Repositories), "manifests", report.Total.Manifests, "tags", report.Total.Tags, "problems", report.ProblemCount,
+		"in_bucket", humanize.IBytes(uint64(report.EvictedBytes)), "took", time.Since(began).Round(time.Millisecond).String())
+	return nil
+}
+
+// reportRecovery reports the progress of a recovery until the returned function is called.
+func (l *Loader) reportRecovery(ctx context.Context, r *restore.Restore) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	done := make(chan struct{})
+	l.starting.blocked.Store(nil)
+	l.starting.say(recoveryStatus(r))
+	go func() {
+		defer close(done)
+		for sleep.For(ctx, recoveryReportInterval) == nil {
+			status := recoveryStatus(r)
+			l.starting.say(status)
+			l.log.Info(status)
+		}
+	}()
+	return func() {
+		cancel()
+		<-done
+	}
+}
+
+func recoveryStatus(r *restore.Restore) string {
+	const prefix = "the registry is recovering from its bucket: "
+	if r.IsAsking() {
+		return prefix + "asking whether the previous registry still runs"
+	}
+	p, _ := r.Progress()
+	if p.Repositories == 0 {
+		return prefix + "reading the snapshot"
+	}
+	return fmt.Sprintf(prefix+"loaded %d manifests, and %d of %d repositories", p.Manifests, p.RepositoriesDone, p.Repositories)
+}

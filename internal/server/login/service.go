@@ -1,0 +1,43 @@
+package login
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+	"net/url"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+)
+
+// Options holds what logins need from the rest of the registry.
+type Options struct {
+	Settings  *config.Settings
+	Records   *store.Records
+	Secret    func(context.Context) ([]byte, error) // returns the key that signs sessions
+	PublicURL *url.URL                              // the public URL from http.host; nil if that is not set
+	Proxies   observe.TrustedProxies
+	Audit     *access.Audit
+	Log       *slog.Logger
+}
+
+// Service authenticates and authorizes the clients of a registry.
+type Service struct {
+	Tokens     *tokens.Store
+	Authorizer *access.Authorizer // nil if every client has full access
+	SignIn     http.Handler       // serves the OIDC sign-in; nil if no issuer is configured
+}
+
+// NewService connects the authentication methods to the opened storage.
+func NewService(methods *Methods, opt Options) Service {
+	if methods.Issuers != nil {
+		methods.Issuers.SetCache(issuerMemory{opt.Records, options.ReadOnly(opt.Settings.Config)})
+	}
+	stored := methods.tokens(opt.Settings, opt.Records, opt.Log)
+	authorizer := newAuthorizer(methods, stored, opt)
+	return Service{Tokens: stored, Authorizer: authorizer, SignIn: newSignIn(methods.Issuers, authorizer, stored, opt)}
+}

@@ -1,0 +1,196 @@
+package login
+
+import (
+	"cmp"
+	"errors"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"strings"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidc"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/signin"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
+)
+
+// Sessions authenticates users of the web pages. Users have the same permissions on the web pages
+// as in the API.
+type Sessions struct {
+	config     *config.Config
+	writes     options.Writes
+	authorizer *access.Authorizer // checks logins and permissions; nil if there are no users
+	issuers    *oidc.Source       // the OIDC issuers to sign in with; nil if none is configured
+	host       *url.URL
+	log        *slog.Logger
+}
+
+// NewSessions returns the sessions of a registry. authorizer is nil if there are no users, issuers
+// is nil without auth.oidc, and public is nil without http.host.
+func NewSessions(writes options.Writes, authorizer *access.Authorizer, issuers *oidc.Source, public *url.URL, log *slog.Logger) *Sessions {
+	return &Sessions{config: writes.Config, writes: writes, authorizer: authorizer, issuers: issuers, host: public, log: log}
+}
+
+const sessionCookie = "elliptics-registry"
+
+// PublicPath returns the part of the URL path that precedes /ui/, as the browser sees it.
+func (s *Sessions) PublicPath(r *http.Request) string {
+	return api.PublicPath(r, s.host, s.config.HTTP.Prefix)
+}
+
+// Viewer returns the user who is requesting a page.
+func (s *Sessions) Viewer(r *http.Request) *web.Viewer {
+	v := &web.Viewer{
+		Why:              capitalized(s.writes.WhyRefused(policy.Push)),
+		WhyNoRelease:     capitalized(s.writes.WhyRefused(policy.Report)),
+		ReadOnly:         options.ReadOnly(s.config),
+		DeletionDisabled: !s.config.Storage.Delete.Enabled,
+		Users:            s.authorizer != nil,
+	}
+	var id access.Identity
+	isStranger := !v.Users && !isLocal(r)
+	switch {
+	case v.Users:
+		id, v.Refused = s.identify(r)
+		v.Name = id.Name
+		v.ByToken = id.Limits != nil || strings.HasPrefix(id.Credential, tokens.CredentialPrefix)
+		v.Manages = s.authorizer.Manages(id)
+	case isStranger:
+		v.Why = cmp.Or(v.Why, whyOnlyLocal(r))
+		v.WhyNoRelease = cmp.Or(v.WhyNoRelease, whyOnlyLocal(r))
+	}
+	if v.Name != "" {
+		observe.ExchangeOf(r).User = v.Name
+	}
+	isRefused := func(action string) bool {
+		if action == web.Push { // The pages never push. They show quotas to those who normally may.
+			return false
+		}
+		return isStranger && action == web.Scan || s.writes.WhyRefused(policy.Action(action)) != ""
+	}
+	v.May = func(action, repository string) bool {
+		_, ok := s.authorizer.May(id, repository, policy.Action(action))
+		return ok && !isRefused(action)
+	}
+	v.MaySomewhere = func(action string) bool {
+		return s.authorizer.MaySomewhere(id, policy.Action(action)) && !isRefused(action)
+	}
+	v.Approves = func(rule *policy.PullRule, repository string) bool {
+		return s.authorizer.Approves(id, rule, repository)
+	}
+	_, v.Admin = s.authorizer.May(id, "", policy.Admin)
+	v.MayRevoke = v.Users && v.Admin && (s.authorizer.HasRules() || !tokens.IsRobot(id.Name))
+	return v
+}
+
+// identify authenticates a request by its session cookie or its Authorization header. If the header
+// is rejected, identify returns the reason.
+func (s *Sessions) identify(r *http.Request) (id access.Identity, refused string) {
+	if cookie, err := r.Cookie(sessionCookie); err == nil {
+		if id, err = s.authorizer.SignedIn(r.Context(), cookie.Value); err != nil {
+			s.log.Debug("invalid session", "remote", r.RemoteAddr, "error", err)
+		}
+	}
+	if id.Name != "" || r.Header.Get("Authorization") == "" {
+		return id, ""
+	}
+	id, err := s.authorizer.Identify(r)
+	var refusal *api.Refusal
+	switch {
+	case errors.As(err, &refusal):
+		return id, refusal.Message
+	case err != nil:
+		s.log.Error("cannot check a login", "error", err)
+		return id, "the login cannot be checked now: try again later"
+	}
+	return id, ""
+}
+
+// whyOnlyLocal explains the refusal of a remote change in a registry without authentication.
+func whyOnlyLocal(r *http.Request) string {
+	why := "Without authentication, changes can be made only on the registry's own machine"
+	if r.Close {
+		why += `, and not with "Connection: close", which a proxy or Python's urllib sends; use a client that keeps its connection, such as curl`
+	}
+	return why
+}
+
+// capitalized returns a message with its first letter in upper case.
+func capitalized(message string) string {
+	first := min(len(message), 1)
+	return strings.ToUpper(message[:first]) + message[first:]
+}
+
+// isLocal reports whether a request comes from a loopback address, and is known not to have passed
+// through a proxy.
+func isLocal(r *http.Request) bool {
+	host, _, err := net.SplitHostPort(r.RemoteAddr)
+	address, aerr := netip.ParseAddr(host)
+	return err == nil && aerr == nil && address.Unmap().IsLoopback() && api.Direct(r) != ""
+}
+
+// Providers returns the OIDC issuers that users can sign in with.
+func (s *Sessions) Providers(r *http.Request) (list []web.Provider) {
+	if s.issuers == nil {
+		return nil
+	}
+	for _, name := range s.issuers.SignIns() {
+		list = append(list, web.Provider{Name: name, URL: s.PublicPath(r) + signin.PagesLink(name)})
+	}
+	return list
+}
+
+// Login checks a password and sets the session cookie.
+func (s *Sessions) Login(w http.ResponseWriter, r *http.Request, name, password string) error {
+	if s.authorizer == nil {
+		return errors.New("This registry has no users: nobody has to sign in.") //nolint:staticcheck // The message is shown on a page.
+	}
+	if !s.isEncrypted(r) && !isLocal(r) && s.host == nil {
+		return errors.New("The password would be sent unencrypted. Use https. If a proxy terminates TLS, an administrator must set http.host.") //nolint:staticcheck // The message is shown on a page.
+	}
+	_, session, err := s.authorizer.SignIn(r, name, password)
+	var refusal *api.Refusal
+	switch {
+	case errors.As(err, &refusal) && refusal.Status == http.StatusTooManyRequests:
+		return errors.New("Too many wrong passwords. Try again in a moment.") //nolint:staticcheck // The message is shown on a page.
+	case errors.As(err, &refusal) && refusal.Message != access.ErrRefused.Error():
+		return errors.New(strings.ToUpper(refusal.Message[:1]) + refusal.Message[1:] + ".")
+	case errors.As(err, &refusal):
+		return errors.New("The name or the password is wrong.") //nolint:staticcheck // The message is shown on a page.
+	case err != nil:
+		s.log.Error("cannot check a login", "error", err)
+		return errors.New("The password cannot be checked now. Try again in a moment.") //nolint:staticcheck // The message is shown on a page.
+	}
+	s.setCookie(w, r, session, int(access.SessionLifetime.Seconds()))
+	return nil
+}
+
+// Logout ends the session and removes its cookie.
+func (s *Sessions) Logout(w http.ResponseWriter, r *http.Request) error {
+	s.setCookie(w, r, "", -1)
+	cookie, err := r.Cookie(sessionCookie)
+	if err != nil || s.authorizer == nil {
+		return nil //nolint:nilerr // there is no session
+	}
+	return s.authorizer.SignOut(r.Context(), cookie.Value)
+}
+
+func (s *Sessions) setCookie(w http.ResponseWriter, r *http.Request, value string, age int) {
+	http.SetCookie(w, &http.Cookie{
+		Name: sessionCookie, Value: value, Path: s.PublicPath(r) + "/ui/", MaxAge: age,
+		HttpOnly: true, Secure: s.isEncrypted(r), SameSite: http.SameSiteLaxMode,
+	})
+}
+
+// isEncrypted reports whether the browser uses TLS, as far as the registry can tell.
+func (s *Sessions) isEncrypted(r *http.Request) bool {
+	return r.TLS != nil || s.host != nil && s.host.Scheme == "https" || r.Header.Get("X-Forwarded-Proto") == "https"
+}

@@ -1,0 +1,121 @@
+package pages
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
+)
+
+// tokenPage gives the web pages access to the token store and to the audit log.
+type tokenPage struct {
+	store     *tokens.Store
+	passwords *access.Passwords // the users of the htpasswd file; nil without auth.htpasswd
+	audit     *access.Audit
+	rules     func() *policy.Rules // the current rules
+}
+
+func (p *tokenPage) List(ctx context.Context) ([]web.Token, error) {
+	stored, err := p.store.List(ctx)
+	if err != nil && len(stored) == 0 {
+		return nil, err
+	}
+	list := make([]web.Token, 0, len(stored))
+	rules, now := p.rules(), time.Now()
+	for _, t := range stored {
+		one := web.Token{
+			ID: t.ID, Name: t.Name, For: t.For.Name, Created: t.Created, By: t.By, Expires: t.Expires, ExpiresSoon: t.ExpiresSoon(now), Used: t.Used, Ended: t.Ended,
+		}
+		if !t.Ended {
+			one.Warnings = t.Warnings(rules)
+		}
+		if t.Limits != nil {
+			one.Repositories = t.Limits.Repositories
+			for _, a := range t.Limits.Actions {
+				one.Actions = append(one.Actions, string(a))
+			}
+		}
+		list = append(list, one)
+	}
+	return list, err
+}
+
+func (p *tokenPage) Create(r *http.Request, t web.Token, creator *web.Viewer) (web.NewToken, error) {
+	if strings.Contains(t.For, ":") && !tokens.IsRobot(t.For) {
+		return web.NewToken{}, &web.Problem{Status: http.StatusBadRequest, Message: "Names of robots can only have letters, digits, and . _ - /, such as shop-ci."}
+	}
+	request := tokens.Request{Name: t.Name, For: t.For, By: creator.Name, Expires: t.Expires, Repositories: t.Repositories, Actions: t.Actions}
+	rules := p.rules()
+	switch {
+	case !tokens.IsRobot(t.For):
+	case creator.Admin:
+		request.Creator = tokens.Administrator
+	default:
+		request.Creator = tokens.Manager
+	}
+	if key := rules.Privilege(policy.User{Name: t.For}); key != "" && request.Creator == tokens.Manager {
+		message := fmt.Sprintf("Only an administrator can create a token for %s, because a rule lists it under %s.", t.For, key)
+		return web.NewToken{}, &web.Problem{Status: http.StatusForbidden, Message: message}
+	}
+	if p.passwords != nil && !tokens.IsRobot(t.For) {
+		var err error
+		if request.OwnerCredential, err = p.passwords.Credential(t.For); err != nil && !errors.Is(err, access.ErrUnknown) {
+			return web.NewToken{}, err
+		}
+	}
+	var secret string
+	made, err := request.Token(rules.Access, time.Now())
+	if err == nil {
+		made, secret, err = p.store.Create(r.Context(), made)
+	}
+	if errors.Is(err, tokens.ErrInvalid) {
+		return web.NewToken{}, &web.Problem{Status: http.StatusBadRequest, Message: err.Error()}
+	}
+	if err != nil {
+		return web.NewToken{}, err
+	}
+	p.write(r, access.ActionTokenCreate, creator.Name, &made)
+	return web.NewToken{ID: made.ID, For: made.For.Name, Secret: secret, Expires: made.Expires, Warnings: made.Warnings(rules)}, nil
+}
+
+func (p *tokenPage) Revoke(r *http.Request, id, user string) error {
+	t, err := p.store.Revoke(r.Context(), id)
+	if errors.Is(err, tokens.ErrTokenUnknown) {
+		return nil // already revoked
+	}
+	if err == nil {
+		p.write(r, access.ActionTokenRevoke, user, &t)
+	}
+	return err
+}
+
+func (p *tokenPage) write(r *http.Request, action, user string, t *tokens.Token) {
+	x := observe.ExchangeOf(r)
+	p.audit.Write(access.Record{Action: action, User: user, Client: x.Client, Request: x.ID, Credential: t.Credential(), For: t.For.Name})
+}
+
+func (p *tokenPage) Events(before time.Time, each func(web.Event) bool) error {
+	return p.audit.Backward(before, func(r access.Record) bool {
+		e := web.Event{Time: r.Time, User: r.User, Client: r.Client, Action: r.Action, Denied: r.Denied, Failed: !r.Denied && r.Reason != "", Rule: r.Rule, What: r.Repository}
+		switch {
+		case r.Exception != nil:
+			e.What = fmt.Sprintf("%s in %s: %s", r.Exception.Target, r.Repository, r.Exception.Reason)
+			e.Rule = r.Exception.Rule
+		case len(r.Tags) > 0:
+			e.What += ":" + strings.Join(r.Tags, ", ")
+		case r.Digest != "":
+			e.What += "@" + string(r.Digest)
+		case r.For != "":
+			e.What = r.For
+		}
+		return each(e)
+	})
+}

@@ -1,0 +1,72 @@
+package registry
+
+import (
+	"fmt"
+	"log/slog"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirrorcache"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
+)
+
+// MirrorOperator returns the operator for the routes that block and release mirrored images.
+func (h *Registry) MirrorOperator() mirroradmin.Operator {
+	operator := mirroradmin.Operator{Store: h.Images, Await: mirror.AwaitBlocks}
+	switch {
+	case h.Proxy != nil:
+		operator.Cache = h.Proxy
+	case h.Mirrors != nil:
+		operator.Cache = h.Mirrors
+	}
+	if h.Waiting != nil {
+		operator.Delayed = h.Mirrors
+	}
+	return operator
+}
+
+// openMirror returns the store that the API serves: the image store itself, or a pull-through cache
+// on top of it.
+func (h *Registry) openMirror(c *config.Config, parts Parts, opened *backend.Storage, log *slog.Logger) (api.ImageStore, error) {
+	if c.Proxy.RemoteURL != "" {
+		m, err := mirror.New(h.Images, options.Proxy(c, log))
+		if err != nil {
+			return nil, err
+		}
+		h.Proxy = m
+		h.MirrorStats, h.closers = m.Stats, append(h.closers, m.Close)
+		return m, nil
+	}
+	if len(c.Mirror.Registries) == 0 {
+		return h.Images, nil
+	}
+	if !options.ReadOnly(c) {
+		limits := options.Cache(c)
+		limits.Lacks = func() int64 { return spaceForPushes(opened) }
+		h.Cache = mirrorcache.New(h.Images, limits)
+	}
+	var own []string
+	if parts.publicURL != nil {
+		own = append(own, parts.publicURL.Host)
+	}
+	m, err := mirror.NewRegistries(h.Images, options.MirroredRegistries(c, h.Cache, log), own...)
+	if err != nil {
+		return nil, fmt.Errorf("mirror.registries: %w", err)
+	}
+	h.Mirrors = m
+	h.MirrorStats, h.closers = m.Stats, append(h.closers, m.Close, h.Cache.Start())
+	if c.Mirror.HasDelay() {
+		h.Waiting = m.Waiting
+	}
+	if options.ReadOnly(c) {
+		return m, nil
+	}
+	m.Poll()
+	if err := m.Prefetch(parts.prefetched); err != nil {
+		return nil, fmt.Errorf("mirror.images: %w", err)
+	}
+	return m, nil
+}

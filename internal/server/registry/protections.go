@@ -1,0 +1,96 @@
+package registry
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/atomicfile"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+)
+
+// protectionsFile is the file in the data directory that holds the protections of the registry that
+// last ran there. It is missing if that registry had none.
+const protectionsFile = "protections.json"
+
+// protections are the settings that commands enforce even without the registry's configuration.
+// Retention rules are not among them, because they would make "garbage-collect --data" delete
+// images. A path to the configuration would not work across containers or in a copy.
+type protections struct {
+	Immutable   []policy.Immutable `json:"immutable,omitempty"`
+	Quotas      []policy.Quota     `json:"quotas,omitempty"`
+	KeepDeleted time.Duration      `json:"keepdeleted,omitempty"`
+}
+
+// ApplyProtections adds the immutable rules, the quotas, and keepdeleted that the registry has
+// recorded in its data directory to the settings of a command. It keeps those that the environment
+// has set. It does nothing if the settings come from a file, or if their Policy is nil.
+func ApplyProtections(s *config.Settings) error {
+	if s.File != "" || s.Policy == nil || s.Storage.Embedded == "" {
+		return nil
+	}
+	name := filepath.Join(s.Storage.Embedded, protectionsFile)
+	text, err := os.ReadFile(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	var recorded protections
+	if err == nil {
+		err = json.Unmarshal(text, &recorded)
+	}
+	if err != nil {
+		return fmt.Errorf("cannot read the registry's rules from %s: %w; give the registry's configuration with --config", name, err)
+	}
+	if len(s.Policy.Immutable) == 0 {
+		s.Policy.Immutable = recorded.Immutable
+	}
+	if len(s.Policy.Quotas) == 0 {
+		s.Policy.Quotas = recorded.Quotas
+	}
+	if s.Storage.KeepDeleted == 0 {
+		s.Storage.KeepDeleted = recorded.KeepDeleted
+	}
+	return nil
+}
+
+// protectionsRecorder returns a function that stores the protections for ApplyProtections. Only the
+// rules can change while the registry runs.
+func protectionsRecorder(storage config.Parameters, log *slog.Logger) func(*policy.Rules) {
+	return func(rules *policy.Rules) {
+		if storage.Embedded == "" {
+			return
+		}
+		p := protections{KeepDeleted: storage.KeepDeleted}
+		if rules != nil {
+			p.Immutable = rules.Immutable
+			p.Quotas = rules.Quotas
+		}
+		if err := p.write(filepath.Join(storage.Embedded, protectionsFile)); err != nil {
+			log.Warn("cannot store the rules in the data directory: commands need --config to obey them", "error", err)
+		}
+	}
+}
+
+// write leaves an up-to-date file alone, so that a start on a full disk needs no space for it.
+func (p protections) write(name string) error {
+	text, err := json.MarshalIndent(p, "", "  ")
+	if err != nil {
+		return err
+	}
+	old, err := os.ReadFile(name)
+	isEmpty := string(text) == "{}"
+	switch {
+	case bytes.Equal(old, text), isEmpty && errors.Is(err, fs.ErrNotExist):
+		return nil
+	case isEmpty:
+		return os.Remove(name)
+	}
+	return atomicfile.Write(name, text, 0o644)
+}

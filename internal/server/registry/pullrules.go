@@ -1,0 +1,137 @@
+package registry
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
+)
+
+// newPullRules returns the checker that applies the rules in policy.pull to the images in store.
+// served is what the API reads from: either store itself or a pull-through cache on top of it. If
+// it is a cache, the checker asks it which repositories are mirrored.
+func newPullRules(s *config.Settings, trust *signature.TrustStore, store *images.Store, served api.ImageStore, withheld func(id string) bool) *pullrules.Checker {
+	opt := pullrules.Options{Withheld: withheld}
+	if cache, ok := served.(interface{ Mirrored(string) (string, error) }); ok {
+		opt.Mirrored = func(repository string) bool {
+			_, err := cache.Mirrored(repository)
+			return err == nil
+		}
+	}
+	checker := pullrules.New(store, opt)
+	checker.Configure(s.Policy, trust)
+	return checker
+}
+
+// withholds reports whether a newer copy of the registry has withdrawn an exception.
+func (h *Registry) withholds(id string) bool { return h.Backup != nil && h.Backup.Withholds(id) }
+
+// loadTrust reads the trusted keys and CAs, and logs the mistakes in their settings.
+func loadTrust(s *config.Settings, log *slog.Logger) (*signature.TrustStore, error) {
+	trust, mistakes, err := options.TrustStore(s.Config)
+	for _, m := range mistakes {
+		log.Warn(s.InFile(m).Error())
+	}
+	return trust, err
+}
+
+// checkPull returns the callback api.Options.CheckPull, which applies the pull rules.
+func checkPull(checker *pullrules.Checker, authorizer *access.Authorizer, log *slog.Logger) func(*http.Request, api.Pull) error {
+	return func(r *http.Request, p api.Pull) error {
+		// Do not apply pull rules to the reads that a client makes as part of a push, because a new
+		// image cannot have a signature or a scan result yet. Such a client sends a HEAD request
+		// for the manifest before the push, and may read the manifest back afterwards.
+		if !checker.HasRules() || p.Grant.Pusher && (r.Method == http.MethodHead || isReadBack(r, p)) {
+			return nil
+		}
+		pull := pullrules.Pull{
+			Repository: p.Repository, Tag: p.Tag, Manifest: p.Manifest,
+			User:    policy.User{Name: p.Grant.User, Groups: p.Grant.Groups, Delegated: p.Grant.Delegated},
+			MayPush: p.Grant.Pusher, MayScan: p.Grant.Scanner,
+		}
+		violations := checker.Check(r.Context(), pull)
+		if err := r.Context().Err(); err != nil {
+			return err
+		}
+		if len(violations) == 0 {
+			checker.Record(pull, nil)
+			return nil
+		}
+		v := violations[0]
+		// Before refusing an anonymous client, ask it to log in with a WWW-Authenticate challenge.
+		// Many clients send their credentials only after a challenge, and a pull from a public
+		// repository normally triggers no challenge. Without this step, the registry would never
+		// recognize scanners and other clients that are exempt from the rule.
+		if challenge := authorizer.Challenge(r, p.Repository); challenge != nil && v.Blocks() {
+			message := fmt.Sprintf("the pull rule %q serves this image only to exempt clients: %s", v.Rule, v.Reason)
+			return &api.Refusal{Status: http.StatusUnauthorized, Header: challenge, Message: message}
+		}
+		checker.Record(pull, violations)
+		attrs := []any{"rule", v.Rule, "repository", p.Repository, "tag", p.Tag, "digest", p.Manifest.Digest, "user", p.Grant.User, "reason", v.Reason}
+		if v.Err != nil {
+			attrs = append(attrs, "error", v.Err)
+		}
+		if !v.Blocks() {
+			log.Info("a pull rule would refuse this pull", attrs...)
+			return nil
+		}
+		// Log the refusal, because containerd does not show the response's message to its user.
+		log.Warn("a pull rule has refused a pull", attrs...)
+		return pullRefusal(r.Context(), v)
+	}
+}
+
+// readBackPeriod is how long a user may read back a manifest after pushing it. Pull rules do not
+// apply to such a read (see isReadBack).
+const readBackPeriod = 10 * time.Minute
+
+// isReadBack reports whether a client requests, by digest, a manifest that the same user has just
+// pushed. "oras copy" does this before it copies the image's signature. Pull rules need not apply
+// to such a request, because the client already has the manifest.
+//
+// A request counts as a read-back only if its Accept header names just the manifest's media type.
+// Container runtimes list several types in that header, so their pulls stay subject to the rules
+// even if they log in as the user who pushed.
+func isReadBack(r *http.Request, p api.Pull) bool {
+	m := p.Manifest
+	isOwn := p.Grant.User != "" && m.By == images.Author(p.Grant.User) && time.Since(m.Pushed) < readBackPeriod
+	return isOwn && p.Tag == "" && slices.Equal(r.Header.Values("Accept"), []string{m.MediaType})
+}
+
+// pullRefusal returns the error that a client gets when a pull rule blocks its pull. If the verdict
+// may still change, the error is a 503, so that the client retries.
+func pullRefusal(ctx context.Context, v pullrules.Violation) error {
+	// If this cluster member has no quorum, the rule was checked against local data that may be out
+	// of date. Another member may have the signature that the rule requires, so let the client
+	// retry.
+	if cause := kv.StaleReadsOf(ctx).Used(); cause != nil {
+		return api.Unavailable(fmt.Sprintf("the pull rule %q cannot be checked: %v", v.Rule, cause), nil)
+	}
+	if v.Status == pullrules.Undecided {
+		if x := observe.FromContext(ctx); x != nil {
+			x.AwaitsVerdict = v.Err == nil
+		}
+		return api.Unavailable(fmt.Sprintf("the pull rule %q cannot accept this image yet: %s", v.Rule, v.Reason), nil)
+	}
+	if x := observe.FromContext(ctx); x != nil {
+		x.PullRule = v.Rule
+	}
+	message := fmt.Sprintf("the pull rule %q refuses this image: %s", v.Rule, v.Reason)
+	if v.HasApprovers {
+		message += `; the image's page in the registry's web interface says who can approve an exception, there or with "elliptics-registry exception add"`
+	}
+	return &images.PolicyError{Rule: v.Rule, Message: message}
+}

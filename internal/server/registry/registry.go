@@ -1,0 +1,254 @@
+package registry
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+	"net/url"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirrorcache"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/login"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/ready"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/webhook"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	storecheck "github.com/elliptics-registry/elliptics-registry/internal/store/check"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
+)
+
+// Registry holds the registry's components that depend on the open storage.
+type Registry struct {
+	login.Service
+
+	Settings    *config.Settings // the settings of the start
+	Storage     *backend.Storage
+	PublicURL   *url.URL // the public URL from http.host; nil if that is not set
+	API         http.Handler
+	Search      *search.Index
+	compatible  ready.Check
+	Records     *store.Records
+	Images      *images.Store
+	Collector   *gc.Collector
+	PullRules   *pullrules.Checker
+	Logins      login.Methods
+	Writes      options.Writes
+	MirrorStats func() mirror.Stats // returns the pull-through cache's statistics; nil without one
+	// Mirrors is the pull-through cache for the upstream registries in the configuration's
+	// mirror section. It is nil if that section lists none.
+	Mirrors *mirror.Registries
+	Proxy   *mirror.Mirror // the pull-through cache of the proxy section; nil without one
+	// Cache limits the disk space that mirrored images use. It is nil if the configuration's mirror
+	// section lists no registries, or if the registry is read-only.
+	Cache *mirrorcache.Cache
+	// Waiting lists the new upstream images that the pull-through cache is holding back: it serves
+	// them under their tags only after the configured delay. It is nil if no delay is configured.
+	Waiting   func(ctx context.Context, repository string) ([]delay.Image, error)
+	Notifier  *webhook.Notifier // sends webhook events; nil if no endpoint is configured
+	Followers []*follow.Follower
+	Backup    *bucket.Backup // backs up the registry to its bucket; nil without a bucket
+	marks     restoreMarks   // used only without a bucket
+	Audit     *access.Audit
+
+	hooks    Hooks
+	unlinked unlinked
+	closers  []func()
+	log      *slog.Logger
+
+	recordProtections func(*policy.Rules)
+}
+
+// Hooks tell the server what happens in a registry. They are called only while it serves.
+type Hooks struct {
+	Event   func(method string, e api.Event) // gets each pull and change of a client
+	Changed func(repository string)          // gets each repository that a follower has changed
+}
+
+// New creates the registry's components that depend on the opened storage, including a
+// pull-through cache if one is configured. It fails if checkCompatibility finds that this registry
+// must not serve the stored images.
+func New(ctx context.Context, s *config.Settings, parts Parts, opened *backend.Storage, notify Hooks, log *slog.Logger) (_ *Registry, err error) {
+	h := &Registry{
+		Settings: s, Storage: opened, Records: opened.Store(), PublicURL: parts.publicURL, Logins: parts.logins, Audit: parts.Audit,
+		hooks: notify, closers: []func(){parts.logins.Close}, log: log,
+	}
+	h.Writes = options.Writes{Config: s.Config, Suspended: h.suspended}
+	defer func() {
+		if err != nil {
+			h.Close()
+		}
+	}()
+	if h.Images, err = images.New(h.Records, parts.images); err != nil {
+		return nil, err
+	}
+	if err := h.attachBucket(s, parts.Bucket, opened); err != nil {
+		return nil, err
+	}
+	h.Notifier = webhook.New(s.Config, parts.publicURL, h.Records.Tasks(), log)
+	if h.Notifier != nil {
+		h.Images.Watch(h.notifyOfChange)
+	}
+	h.Service = login.NewService(&h.Logins, login.Options{
+		Settings: s, Records: h.Records, Secret: h.Images.SharedSecret, PublicURL: parts.publicURL, Proxies: parts.Proxies, Audit: parts.Audit, Log: log,
+	})
+	h.Collector = gc.New(h.Images, collectOptions(s, opened, parts))
+	served, err := h.openMirror(s.Config, parts, opened, log)
+	if err != nil {
+		return nil, err
+	}
+	h.PullRules = newPullRules(s, parts.Trust, h.Images, served, h.withholds)
+	h.closers = append(h.closers, h.Collector.Start())
+	if !options.ReadOnly(s.Config) {
+		h.closers = append(h.closers, storecheck.StartBackfill(h.Records))
+	}
+	h.API = api.New(served, h.apiOptions(s, parts, log))
+	h.compatible = ready.RequireCompatible(h.checkCompatibility, log)
+	checking := ready.TolerateStale(ctx, &s.Storage)
+	if err := h.checkCompatibility(checking); ready.IsIncompatible(err) {
+		return nil, err
+	}
+	h.recordProtections = protectionsRecorder(s.Storage, log)
+	h.recordProtections(s.Policy)
+	ready.LogWrongClock(checking, h.Collector, log)
+	if err := h.newFollowers(parts.followed); err != nil {
+		return nil, err
+	}
+	if err := h.newBackup(ctx, parts.Bucket); err != nil {
+		return nil, err
+	}
+	h.Search = search.New(h.Images, search.Options{})
+	return h, nil
+}
+
+func (h *Registry) apiOptions(s *config.Settings, parts Parts, log *slog.Logger) api.Options {
+	c := s.Config
+	return api.Options{
+		Prefix:            c.HTTP.Prefix,
+		RelativeLocations: c.HTTP.RelativeURLs,
+		Header:            c.HTTP.Headers,
+		TagsMax:           c.Tags.MaxTags,
+		CatalogMax:        c.Catalog.MaxEntries,
+		MaxChunk:          int64(c.HTTP.MaxChunk),
+		WhyRefused:        h.Writes.WhyRefused,
+		Secret:            []byte(c.HTTP.Secret),
+		UploadExpiry:      parts.images.UploadExpiry,
+		StallTimeout:      s.Storage.StallTimeout,
+		Authorize:         login.Authorize(h.Authorizer),
+		Public:            login.IsPublic(h.Authorizer),
+		PullsUnknown:      c.Auth.Token != nil,
+		Followable:        h.Images,
+		CheckUpload:       h.checkUpload,
+		CheckPull:         checkPull(h.PullRules, h.Authorizer, log),
+		Host:              parts.publicURL,
+		Unavailable:       unavailable,
+		Logger:            log,
+		Running:           h.countEnvironments,
+		DeletedTags:       h.Audit != nil,
+		Event:             h.onEvent,
+		Refused:           func(r *http.Request, e api.Event, reason string) { auditRefusal(h.Audit, r, e, reason) },
+	}
+}
+
+// onEvent reports a pull or a change to the hooks, to the webhooks, and to the audit log.
+func (h *Registry) onEvent(r *http.Request, e api.Event) {
+	h.hooks.Event(r.Method, e)
+	changesImage := !e.Blob && (e.Action == api.ActionPush || e.Action == api.ActionDelete)
+	// Send no webhook event for a change of a manifest or a tag, because it would be a duplicate.
+	// The image store calls notifyOfChange for these changes, which sends the event.
+	if h.Notifier != nil && !changesImage {
+		h.Notifier.Notify(r, e)
+	}
+	audit(h.Audit, r, e)
+}
+
+// notifyOfChange sends the webhook event for a change of a manifest or a tag.
+func (h *Registry) notifyOfChange(ctx context.Context, c images.Change) {
+	e := api.Event{Action: api.ActionPush, Repository: c.Repository, Digest: c.Digest, Tags: c.Tags, MediaType: c.MediaType, Size: c.Size, User: c.By}
+	if c.Deleted {
+		e.Action = api.ActionDelete
+	}
+	var cause *http.Request
+	if x := observe.FromContext(ctx); x != nil {
+		cause = x.Request
+	}
+	h.Notifier.Notify(cause, e)
+}
+
+// SetRules replaces the policies and the trusted keys.
+func (h *Registry) SetRules(s *config.Settings, log *slog.Logger) error {
+	trust, err := loadTrust(s, log)
+	if err != nil {
+		return s.InFile(err)
+	}
+	rules := s.Policy
+	if h.Authorizer != nil || rules.Access != nil {
+		if err := h.Authorizer.SetRules(rules.Access); err != nil {
+			return err
+		}
+	}
+	h.Images.SetRules(rules)
+	h.PullRules.Configure(rules, trust)
+	h.recordProtections(rules)
+	return nil
+}
+
+// checkCompatibility returns an error if the stored images need a conversion from an older format,
+// or if their origin does not match the configuration. For example, a pull-through cache must not
+// serve images that were pushed, or that came from a different upstream registry.
+func (h *Registry) checkCompatibility(ctx context.Context) error {
+	if err := upgrade.Check(ctx, h.Records); err != nil {
+		return err
+	}
+	return h.Images.CheckOrigin(ctx)
+}
+
+// Start runs the followers and the backup. Call stop after the last request has ended: it backs up
+// the remaining changes.
+func (h *Registry) Start(ctx context.Context) (stop func()) {
+	stopFollowing := h.startFollowers(ctx)
+	stopBackup := h.startBackup(ctx)
+	return func() {
+		stopFollowing()
+		stopBackup()
+	}
+}
+
+// Checks returns the checks that refuse requests while the storage is not fit to serve them.
+func (h *Registry) Checks() []ready.Check {
+	return []ready.Check{h.compatible, h.isComplete, h.hasDataFiles}
+}
+
+// Close stops the background work. It does not close the storage.
+func (h *Registry) Close() {
+	for _, f := range h.closers {
+		f()
+	}
+	// Close the notifier last, because the background work that was stopped above can send events.
+	if h.Notifier != nil {
+		h.Notifier.Close()
+	}
+}
+
+func collectOptions(s *config.Settings, opened *backend.Storage, parts Parts) gc.Options {
+	opt := gc.Options{
+		Rate: s.Storage.ReviewRate, Refused: opened.LastRefusal, AwaitPulls: true,
+		Expired: func(e gc.Expired) { parts.Audit.Write(ExpiredRecord(e)) },
+	}
+	if w := s.Storage.ReviewWindow; w != nil {
+		opt.Window = w.Left
+	}
+	return opt
+}

@@ -1,0 +1,51 @@
+package status
+
+import (
+	"context"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
+)
+
+// The checks in this file report remote servers whose failure causes no error, or only a late one.
+
+func (m *Monitor) upstreamProblems(ctx context.Context) ([]problem.Problem, error) {
+	switch h := m.registry; {
+	case h.Proxy != nil:
+		return h.Proxy.UpstreamProblems(ctx, m.Grace.Upstream), nil
+	case h.Mirrors != nil:
+		return h.Mirrors.UpstreamProblems(ctx, m.Grace.Upstream), nil
+	}
+	return nil, nil
+}
+
+func (m *Monitor) stalledSourceProblems(context.Context) (list []problem.Problem, _ error) {
+	for _, f := range m.registry.Followers {
+		list = append(list, f.StallProblems(m.Grace.Source)...)
+	}
+	return list, nil
+}
+
+func (m *Monitor) newBucketSpotCheck() func(context.Context) ([]problem.Problem, error) {
+	var check bucket.SpotCheck
+	return func(ctx context.Context) ([]problem.Problem, error) {
+		if m.registry.Backup == nil {
+			return nil, nil
+		}
+		return check.Problems(ctx, m.registry.Backup), nil
+	}
+}
+
+func (m *Monitor) stalledBucketProblems(ctx context.Context) ([]problem.Problem, error) {
+	if m.registry.Backup == nil || m.isStarting() {
+		return nil, nil
+	}
+	return m.registry.Backup.StallProblems(ctx, m.Grace.Backup), nil
+}
+
+func (m *Monitor) webhookProblems(context.Context) ([]problem.Problem, error) {
+	if m.registry.Notifier == nil {
+		return nil, nil
+	}
+	return m.registry.Notifier.Problems(m.Grace.Webhook), nil
+}

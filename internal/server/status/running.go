@@ -1,0 +1,46 @@
+package status
+
+import (
+	"context"
+	"slices"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
+)
+
+// runningProblems reports the problems of the list of running images, and the running images whose
+// next pull would fail.
+func (m *Monitor) runningProblems(ctx context.Context) ([]problem.Problem, error) {
+	l, err := running.Read(ctx, m.registry.Images)
+	if err != nil {
+		return nil, err
+	}
+	list := l.Problems()
+	if l.Damaged() || l.Empty() {
+		return list, nil
+	}
+	var pushed, mirrored []running.Image
+	for _, image := range l.All() {
+		if m.registry.MirroredRepository(ctx, "", image.Repository) == "" {
+			pushed = append(pushed, image)
+		} else {
+			mirrored = append(mirrored, image)
+		}
+	}
+	missing, err := l.MissingProblems(ctx, pushed)
+	if err != nil {
+		return nil, err
+	}
+	var cache mirror.Prober = m.registry.Mirrors
+	if m.registry.Proxy != nil {
+		cache = m.registry.Proxy
+	}
+	unavailable, err := mirror.RunningProblems(ctx, cache, l, mirrored)
+	if err != nil {
+		return nil, err
+	}
+	// Pull rules do not refuse mirrored images.
+	refused, err := m.registry.PullRules.RunningProblems(ctx, pushed)
+	return slices.Concat(list, missing, unavailable, refused), err
+}
