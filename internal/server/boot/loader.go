@@ -20,7 +20,7 @@ type Loader struct {
 	log           *slog.Logger
 }
 
-// NewLoader returns a loader that reports to progress. b is nil if no bucket is configured.
+// NewLoader returns a Loader that reports to progress. b is nil if no bucket is configured.
 // blockedStatus returns the handler of the local status while an error blocks the startup.
 func NewLoader(s *config.Settings, b *layout.Bucket, progress *Progress, blockedStatus func(reason string, err error) http.Handler, log *slog.Logger) *Loader {
 	return &Loader{settings: s, bucket: b, starting: progress, blockedStatus: blockedStatus, log: log}

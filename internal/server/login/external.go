@@ -161,7 +161,7 @@ func (h header) Header() http.Header       { return http.Header(h) }
 func (header) Write(p []byte) (int, error) { return len(p), nil }
 func (header) WriteHeader(int)             {}
 
-// recordLackOfScope sets exchange.LacksScope and exchange.user. The request's token must have been
+// recordLackOfScope sets Exchange.LacksScope and Exchange.User. The request's token must have been
 // verified.
 func recordLackOfScope(r *http.Request) {
 	_, claims, ok := parseBearer(r)

@@ -21,8 +21,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
-// Methods holds the authentication methods that the configuration's auth section sets up, such as an
-// htpasswd file and OIDC issuers. These methods can be set up before the storage is opened.
+// Methods holds the authentication methods that the configuration's auth section sets up, such as
+// an htpasswd file and OIDC issuers. These methods can be set up before the storage is opened.
 type Methods struct {
 	sources []access.Source
 	// Passwords checks logins against the htpasswd file, and is also listed in sources. It is nil
@@ -167,7 +167,7 @@ func IsPublic(a *access.Authorizer) func(repository string) bool {
 	}
 }
 
-// recordClaimedUser sets exchange.ClaimedUser, if the context belongs to a client's request.
+// recordClaimedUser sets Exchange.ClaimedUser, if the context belongs to a client's request.
 func recordClaimedUser(ctx context.Context, user string) {
 	if x := observe.FromContext(ctx); x != nil {
 		x.ClaimedUser = user

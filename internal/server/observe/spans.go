@@ -19,7 +19,7 @@ import (
 )
 
 // requestSpans is an observer that creates an OpenTelemetry span for each request. It replaces
-// OpenTelemetry's own HTTP handler, which would repeat the work of the function observe by
+// OpenTelemetry's own HTTP handler, which would repeat the work of Handler by
 // measuring the status, sizes, and duration of each request.
 type requestSpans struct{ tracer trace.Tracer }
 

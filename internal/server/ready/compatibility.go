@@ -18,10 +18,10 @@ import (
 // compatibilityTimeout limits how long a request waits for the compatibility check.
 const compatibilityTimeout = 10 * time.Second
 
-// IsIncompatible reports whether err means that this registry must not serve the stored images. There
-// are two such cases. The images may need a conversion from an older format. Or their origin may
-// not match the configuration, as when a pull-through cache finds images that were pushed or that
-// came from a different upstream registry.
+// IsIncompatible reports whether err means that this registry must not serve the stored images.
+// There are two such cases. The images may need a conversion from an older format. Or their origin
+// may not match the configuration, as when a pull-through cache finds images that were pushed or
+// that came from a different upstream registry.
 func IsIncompatible(err error) bool {
 	return errors.Is(err, upgrade.ErrNeeded) || errors.Is(err, images.ErrOrigin)
 }
@@ -65,9 +65,9 @@ func (c *CompatibilityCheck) Run(ctx context.Context) error {
 	return c.err
 }
 
-// RequireCompatible returns a check that refuses requests if this registry must not serve the stored
-// images (see IsIncompatible). The server normally finds that out during startup. This check covers the
-// case that the storage was unavailable then.
+// RequireCompatible returns a check that refuses requests if this registry must not serve the
+// stored images (see IsIncompatible). The server normally finds that out during startup. This check
+// covers the case that the storage was unavailable then.
 func RequireCompatible(run func(context.Context) error, log *slog.Logger) Check {
 	c := NewCompatibilityCheck(run)
 	return func(r *http.Request) *api.Problem {

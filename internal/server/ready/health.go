@@ -96,8 +96,8 @@ func (r *Readiness) HealthErrors(ctx context.Context) map[string]string {
 	return r.checks.CheckStatus(ctx)
 }
 
-// RequireHealthy refuses requests while any check in the configuration's health section fails, so that
-// load balancers use another registry.
+// RequireHealthy refuses requests while any check in the configuration's health section fails, so
+// that load balancers use another registry.
 func (r *Readiness) RequireHealthy(request *http.Request) *api.Problem {
 	if names := failingChecks(request.Context(), r.checks); len(names) > 0 {
 		return api.Unavailable("a health check is failing", names)

@@ -144,7 +144,7 @@ func (m *Monitor) Check(ctx context.Context) problem.Status {
 	return problem.NewStatus(append(status.Notices, unexplained), status.Machines)
 }
 
-// Recent returns the status for web pages and metrics. It is cheaper than the method check, because
+// Recent returns the status for web pages and metrics. It is cheaper than Check, because
 // it reuses the result of each check until that result is outdated.
 func (m *Monitor) Recent(ctx context.Context) problem.Status {
 	return m.status(ctx, recentTimeout, (*problem.Monitor).Recent)
