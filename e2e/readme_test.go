@@ -40,12 +40,12 @@ rm -rf "$0/registry-data" "$0/elliptics-registry"`, checkout, scratch)
 		t.Fatalf("the registry did not start:\n%s", registry.output())
 	}
 
-	require.Contains(t, readme.next("console"), "go test ./...", "the second command runs the tests")
-
 	docker := startDocker(t)
 	helloImage(t, docker, "my-image", 1)
 	push, _ := splitTranscript(readme.next("console"))
 	must(t, docker, "sh", "-ec", push)
 	must(t, docker, "docker", "rmi", "my-image", "localhost:5000/my-image")
 	must(t, docker, "docker", "pull", "localhost:5000/my-image")
+
+	require.Contains(t, readme.next("console"), "go test ./...", "the next command runs the tests")
 }

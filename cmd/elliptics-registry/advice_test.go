@@ -144,7 +144,7 @@ func stringOf(n ast.Node) (text string, constant bool) {
 // runbooks are the pages that operators follow when something has failed.
 var runbooks = []string{
 	"guide/06-back-up-and-watch.md", "recipes/cluster-changes.md", "guide/09-cluster.md",
-	"runbooks/lost-quorum.md", "runbooks/lost-disk.md", "runbooks/failures.md",
+	"runbooks/lost-quorum.md", "runbooks/lost-disk.md", "runbooks/failures.md", "runbooks/two-registries.md",
 }
 
 // eachAdvice calls f for each command that a message or a runbook names.

@@ -169,7 +169,7 @@ func TestRestoreDrill(t *testing.T) {
 	here := strings.NewReplacer("/var/backups/elliptics-registry", backup, "/tmp/test", scratch)
 	var last string
 	for line := range strings.Lines(drill) {
-		args := strings.Fields(here.Replace(strings.TrimPrefix(line, "$ ")))
+		args := strings.Fields(here.Replace(strings.TrimPrefix(line, "# ")))
 		if args[0] == "rm" {
 			require.Equal(t, []string{"rm", "-r", scratch}, args)
 			require.NoError(t, os.RemoveAll(scratch))

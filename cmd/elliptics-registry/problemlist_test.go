@@ -21,7 +21,7 @@ const problemListIntroduction = `# Problems
 <!-- Codes and severities come from: make generate
      That command keeps the last column, which is edited here. -->
 
-These are the codes that [~status~](monitoring.md#is-my-registry-healthy) can report, each with its cause and its remedy. The metric ~elliptics_registry_problems~ has the same codes, except for notices. Codes never change, but later versions add more. A problem can also appear as a notice while it may be deliberate or transient.
+These are the codes that [~status~](monitoring.md#status) can report. Its output adds the cause and the remedy. The metric ~elliptics_registry_problems~ has the same codes, except for notices. Codes never change, but later versions add more. A problem can also appear as a notice while it may be deliberate or transient.
 
 | code | severity | meaning |
 | --- | --- | --- |

@@ -22,7 +22,7 @@ const referenceIntroduction = `# Commands
 | --- | --- |
 | 0 | The command succeeded. |
 | 1 | The command finished, but reported problems. |
-| 2 | The usage or the configuration is wrong. |
+| 2 | The usage or the configuration is wrong. ~check-config~ reports a wrong file with status 1. |
 | 3 | The command did not finish. |
 
 These flags can lose data, so read the command's help first:
@@ -30,9 +30,12 @@ These flags can lose data, so read the command's help first:
 | flag | what it can lose |
 | --- | --- |
 | ~bucket claim --take-over~ | It claims the bucket of an unrelated registry, or a bucket that lacks this registry's evicted layers. Those layers are then lost. |
-| ~cluster recover --accept-loss~ | It recovers a data directory with missing files, whose records are then lost. |
+| ~bucket drop --yes~ | It deletes snapshots, and the changes that only they hold. |
+| ~--accept-loss~ of ~serve~, ~node~, ~export~, and ~cluster recover~ | It opens a data directory with missing files, whose records are then lost. |
+| ~cluster rejoin --accept-loss~ | It discards the pushes that only this machine has. |
 | ~garbage-collect --now~ | It frees space immediately, so deleted images can no longer be restored. |
 | ~merge --gone~ | It gives up the unreachable nodes, and the data that only they had. |
+| ~purge --yes~ | It removes a manifest or a blob permanently. |
 | ~purge --backups~ | It also deletes the purged blobs from the bucket, so earlier snapshots lose the images that need them. |
 | ~scrub --accept-loss~ | It discards data that no group can read. |
 `

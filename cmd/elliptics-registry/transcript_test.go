@@ -70,9 +70,8 @@ func (p *pusher) delete(repository string, d v1.Descriptor, by string) {
 	require.NoError(p.t, p.store.DeleteManifest(p.t.Context(), repository, d.Digest, by))
 }
 
-// transcripts maps the name of each transcript in docs/guide/04-everyday-work.md and
-// docs/guide/05-space-and-retention.md to the function that sets up its registry. In these pages, a
-// comment above each transcript gives its name.
+// transcripts maps the name of each transcript in the manual to the function that sets up its
+// registry. A comment above each transcript gives its name.
 var transcripts = map[string]func(p *pusher){
 	"undelete": func(p *pusher) {
 		p.image("shop/app", "1.0", "anna", "the first app", nil)
@@ -110,7 +109,7 @@ func TestTranscripts(t *testing.T) {
 		t.Skip("the race detector does not change the output, and makes this test take minutes")
 	}
 	shown := 0
-	for _, page := range []string{"guide/04-everyday-work.md", "guide/05-space-and-retention.md"} {
+	for _, page := range []string{"guide/04-everyday-work.md", "guide/05-space-and-retention.md", "reference/policies.md"} {
 		shown += play(t, filepath.Join("../../docs", page))
 	}
 	require.Len(t, transcripts, shown)

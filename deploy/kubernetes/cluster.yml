@@ -8,7 +8,7 @@
 #   kubectl -n registry port-forward service/registry 5000:5000
 #
 # Replace elliptics-registry:latest with the image that you have pushed to a
-# registry (docs/guide/02-go-live.md). To give other machines access, add an Ingress with
+# registry (docs/guide/10-kubernetes.md). To give other machines access, add an Ingress with
 # TLS and authentication, or configure http.tls and auth.
 apiVersion: v1
 kind: ConfigMap
@@ -22,6 +22,7 @@ data:
       level: info
       formatter: json
     http:
+      # Warning: there are no logins, so every pod can push and delete images.
       addr: :5000
       draintimeout: 25s
     storage:

@@ -113,14 +113,23 @@ func (s *shell) deleteNamespaceLater() {
 	})
 }
 
+// guidePages are the pages whose code blocks the tests run.
+var guidePages = []string{
+	"docs/guide/10-kubernetes.md", "docs/runbooks/kubernetes.md", "docs/recipes/pulls-without-a-secret.md",
+}
+
 // readGuide loads the guide's code blocks, with the example names replaced by the test's own.
 func (s *shell) readGuide(names *strings.Replacer) {
-	guide, err := os.ReadFile("docs/guide/10-kubernetes.md")
-	require.NoError(s, err)
-	for _, m := range regexp.MustCompile("(?s)<!-- ([^>]+) -->\n```\\w+\n(.*?)```").FindAllStringSubmatch(string(guide), -1) {
+	var guide string
+	for _, page := range guidePages {
+		text, err := os.ReadFile(page)
+		require.NoError(s, err)
+		guide += string(text)
+	}
+	for _, m := range regexp.MustCompile("(?s)<!-- ([^>]+) -->\n```\\w+\n(.*?)```").FindAllStringSubmatch(guide, -1) {
 		s.blocks[m[1]] = names.Replace(m[2])
 	}
-	require.Len(s, s.blocks, strings.Count(string(guide), "```")/2, "every code block needs a comment with its own name")
+	require.Len(s, s.blocks, strings.Count(guide, "```")/2, "every code block needs a comment with its own name")
 }
 
 // follow runs code blocks of the guide. It merges a block of values into values.yaml.

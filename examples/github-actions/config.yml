@@ -23,6 +23,8 @@ policy:
       repositories: ["shop/**"]
       pull: [users]
       push: ["github:acme/shop"]
+status:
+  notices: [requests-refused]   # a removed user's client that keeps retrying is not a problem
 storage:
   elliptics:
     embedded: /var/lib/elliptics-registry

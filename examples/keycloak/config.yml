@@ -39,6 +39,8 @@ policy:
     - name: jobs
       repositories: ["team/**"]
       push: ["jobs:ci"]
+status:
+  notices: [requests-refused]   # a removed user's client that keeps retrying is not a problem
 storage:
   elliptics:
     embedded: /var/lib/elliptics-registry

@@ -8,6 +8,8 @@ auth:
   htpasswd:
     realm: registry.example.com
     path: /etc/elliptics-registry/htpasswd
+status:
+  notices: [requests-refused]   # a removed user's client that keeps retrying is not a problem
 storage:
   delete:
     enabled: true

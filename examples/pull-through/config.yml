@@ -3,6 +3,8 @@
 #   {"registry-mirrors": ["http://mirror.example.com:5000"]}
 version: 0.1
 http:
+  # Warning: anyone who can reach this port can pull through the cache without
+  # a login, so limit access with a firewall.
   addr: :5000
 proxy:
   remoteurl: https://registry-1.docker.io

@@ -13,6 +13,8 @@ auth:
     service: registry.example.com                    # audience of the tokens
     issuer: auth.example.com                         # issuer of the tokens
     rootcertbundle: /etc/elliptics-registry/auth.pem # certificates of the server's signing keys; or jwks: a JSON Web Key Set
+status:
+  notices: [requests-refused]   # a removed user's client that keeps retrying is not a problem
 storage:
   delete:
     enabled: true
