@@ -381,10 +381,9 @@ func (a *Authorizer) permits(id Identity, want api.Access) (rule string, ok bool
 	if want == api.PullAny {
 		return "", a.opt.Rules == nil && id.Name != "" && id.Limits == nil
 	}
-	// The only remaining case is a request for the catalog. With rules, every client may request
-	// the catalog, because it lists only the repositories that the client may pull. Without rules,
-	// the client must be logged in.
-	return "", a.opt.Rules != nil || id.Name != ""
+	// The only remaining case is the catalog, which lists only what the client may pull. If nothing
+	// is public, an anonymous client is asked to log in, so that the registry does not look empty.
+	return "", id.Name != "" || a.MaySomewhere(id, policy.Pull)
 }
 
 // visible returns a function that reports whether an identity may pull a repository, for

@@ -496,3 +496,17 @@ func TestRefusalsNameTheirReason(t *testing.T) {
 		require.Equal(t, want, [2]string{refusal.Message, logged})
 	}
 }
+
+func TestCatalogNeedsALoginIfNothingIsPublic(t *testing.T) {
+	f := newFixture(t, nil)
+	catalog := []api.Access{{Type: "registry", Name: "catalog", Action: "*"}}
+	anonymous := f.token(t, "", "registry:catalog:*")
+	status, _ := f.status(anonymous, catalog)
+	require.Equal(t, http.StatusOK, status)
+
+	require.NoError(t, f.SetRules(&policy.Access{Rules: rules.Rules[1:]}))
+	status, _ = f.status(anonymous, catalog)
+	require.Equal(t, http.StatusUnauthorized, status)
+	status, _ = f.status("bob:bob", catalog)
+	require.Equal(t, http.StatusOK, status)
+}
