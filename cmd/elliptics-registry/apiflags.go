@@ -46,13 +46,8 @@ func (f *apiFlags) connect(ctx context.Context, address string) (*apiclient.Clie
 		// Omit the address, which may contain a password.
 		return nil, opt, cli.Usagef("the first argument must be the URL of the registry without a login, such as https://registry.example.com")
 	}
-	if f.ca != "" {
-		if opt.RootCAs, err = x509.SystemCertPool(); err != nil {
-			opt.RootCAs = x509.NewCertPool()
-		}
-		if err := credentials.AddCertificates(opt.RootCAs, f.ca); err != nil {
-			return nil, opt, cli.Usagef("--ca: %v", err)
-		}
+	if opt.RootCAs, err = trustedCAs(address, f.ca); err != nil {
+		return nil, opt, cli.Usagef("--ca: %v", err)
 	}
 	login := &cachedLogin{read: func(ctx context.Context) (string, string, error) { return f.readLogin(ctx, address) }}
 	if _, _, err := login.get(ctx, false); err != nil {
@@ -104,7 +99,7 @@ func (f *apiFlags) explain(err error) error {
 	case errors.As(err, &untrusted) && f.ca != "":
 		return explainUntrusted(err, f.ca)
 	case errors.As(err, &untrusted):
-		return fmt.Errorf("%w; if the registry has a private CA, pass the CA's certificate with --ca", err)
+		return fmt.Errorf("%w; if the registry has a private CA, pass the CA's certificate with --ca, or save it as ~/.docker/certs.d/HOST[:PORT]/ca.crt", err)
 	case isCertificateRefused(err):
 		return fmt.Errorf("%w; put a valid client certificate into ~/.docker/certs.d/HOST[:PORT]/, as client.cert and client.key", err)
 	case errors.Is(err, http.ErrSchemeMismatch):

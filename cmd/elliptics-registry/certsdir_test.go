@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -46,4 +47,23 @@ func TestStatusWithClientCertificates(t *testing.T) {
 	require.Equal(t, cli.StatusIncomplete, runProgram(t, nil, remote...).status)
 	r := runProgram(t, []string{"DOCKER_CONFIG=" + dir}, remote...)
 	require.Contains(t, r.out, "Version:", r.errOut)
+}
+
+func TestCommandsTrustTheCAInCertsDir(t *testing.T) {
+	registry := goLive(t)
+	ca, err := os.ReadFile(filepath.Join(filepath.Dir(registry.config), "cert.pem"))
+	require.NoError(t, err)
+	host := strings.TrimPrefix(registry.url, "https://")
+	t.Setenv("DOCKER_CONFIG", "")
+	for dir, want := range map[string]string{
+		".docker/certs.d/" + host:            "Sign in",
+		".config/containers/certs.d/" + host: "Sign in",
+		".docker/certs.d/127.0.0.1":          "private CA",
+	} {
+		home := t.TempDir()
+		t.Setenv("HOME", home)
+		require.NoError(t, os.MkdirAll(filepath.Join(home, dir), 0o700))
+		require.NoError(t, os.WriteFile(filepath.Join(home, dir, "ca.crt"), ca, 0o600))
+		require.Contains(t, runCommand(t, "token", "list", registry.url).errOut, want, dir)
+	}
 }
