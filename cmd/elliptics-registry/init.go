@@ -53,6 +53,7 @@ type setup struct {
 	Password            string // the generated password; empty if the user has chosen one
 
 	Config, Users, Data string
+	Audit               string // the audit log's file; empty for the standard output
 	// Package is true if the registry runs as the systemd service of the deb or RPM package.
 	// Container is true if it runs in a container.
 	Package, Container bool
@@ -184,6 +185,12 @@ func (s *setup) setPaths() (err error) {
 	dir := filepath.Dir(s.Config)
 	s.Users = filepath.Join(dir, "htpasswd")
 	s.Data = filepath.Join(dir, config.DefaultData)
+	switch {
+	case !isInstalled(s.Config):
+		s.Audit = filepath.Join(dir, "audit.log")
+	case exists(installedLogs): // Only the packages have this directory.
+		s.Audit = filepath.Join(installedLogs, "audit.log")
+	}
 	if isInstalled(s.Config) {
 		s.Data = installedData
 	}

@@ -18,6 +18,7 @@ import (
 const (
 	serviceName   = "elliptics-registry" // the name of the system user, its group, and the systemd unit
 	installedData = "/var/lib/elliptics-registry"
+	installedLogs = "/var/log/elliptics-registry"
 	installedUnit = "/usr/lib/systemd/system/elliptics-registry.service"
 )
 

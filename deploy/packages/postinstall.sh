@@ -32,6 +32,7 @@ if ! getent passwd "$user" >/dev/null; then
 	fi
 fi
 install -d -m 0700 -o "$user" -g "$user" "/var/lib/$user" "/var/lib/$user-known"
+[ -d "/var/log/$user" ] || install -d -m 0750 -o "$user" -g "$user" "/var/log/$user"
 # An upgrade keeps the permissions with which another program may collect the backups.
 if [ "$1:$2" = configure: ] || [ "$1" = 1 ] || [ ! -d "/var/backups/$user" ]; then
 	install -d -m 0700 -o "$user" -g "$user" "/var/backups/$user"
