@@ -50,7 +50,7 @@ type bucketTool struct {
 func bucketToolCommand(cmd *cobra.Command, run func(t *bucketTool, args []string) error) *cobra.Command {
 	var flags settingsFlags
 	var report cli.ReportFlags
-	flags.add(cmd.Flags())
+	flags.addWithLookup(cmd)
 	report.AddFlags(cmd, "print nothing")
 	cmd.Long += cli.ExitHelp
 	cmd.RunE = cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {

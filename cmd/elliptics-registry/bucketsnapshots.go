@@ -87,7 +87,7 @@ slash is the branch. Without an argument, the command lists this registry's buck
 			return report.Write(cmd.OutOrStdout(), snapshotList{list})
 		}),
 	}
-	flags.add(cmd.Flags())
+	flags.addWithLookup(cmd)
 	report.AddFlags(cmd, "print nothing")
 	return cmd
 }

@@ -72,7 +72,7 @@ a pull is refused, or will be within 14 days. That needs access to the storage.`
 			if err := refuseGroup(settings, args[0]); err != nil {
 				return err
 			}
-			if !flags.given("config") && !flags.installed && settings.Policy.Access == nil {
+			if settings.File == "" && settings.Policy.Access == nil {
 				fmt.Fprintln(cmd.ErrOrStderr(), "warning: no configuration file was read, so this answer ignores your registry's rules; add --config FILE")
 			}
 			for _, mistake := range slices.Concat(settings.Tolerated, settings.Warnings) {
@@ -129,7 +129,7 @@ a pull is refused, or will be within 14 days. That needs access to the storage.`
 			return err
 		},
 	}
-	flags.add(cmd.Flags())
+	flags.addWithLookup(cmd)
 	cmd.Flags().StringSliceVar(&groups, "group", nil, "a `group` of the user's issuer, such as keycloak:staff; can be repeated")
 	cmd.Flags().BoolVar(&json, "json", false, "print JSON instead of a table")
 	return cmd

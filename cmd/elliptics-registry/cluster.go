@@ -83,7 +83,7 @@ A removed machine still knows the secret; see cluster secret for how to replace 
 			return err
 		},
 	}
-	flags.add(cmd.Flags())
+	flags.addWithLookup(cmd)
 	cmd.Flags().BoolVar(&cancel, "cancel", false, "cancel a removal that has not finished")
 	return cmd
 }

@@ -49,7 +49,7 @@ While the cluster has a quorum, use cluster remove instead.`,
 			return err
 		},
 	}
-	flags.add(cmd.Flags())
+	flags.addWithLookup(cmd)
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only check the data directory, and report what it has")
 	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false, "recover a data directory with missing files, whose records then count as lost")
 	return cmd

@@ -68,7 +68,7 @@ func clusterStatusCommand() *cobra.Command {
 			return err
 		},
 	}
-	flags.add(cmd.Flags())
+	flags.addWithLookup(cmd)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	cmd.Flags().StringVar(&machine, "wait-to-stop", "", "wait until this `machine` can be stopped without an outage")
 	cmd.Flags().DurationVar(&timeout, "timeout", 10*time.Minute, "how long --wait-to-stop waits; 0 checks once")

@@ -55,7 +55,7 @@ the same problem ends and returns, so "status" lists the dismissals that match n
 			})
 		}),
 	}
-	flags.add(cmd.Flags())
+	flags.addWithLookup(cmd)
 	cmd.Flags().BoolVar(&undo, "undo", false, "make it a problem again")
 	return cmd
 }

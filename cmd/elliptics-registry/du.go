@@ -92,7 +92,7 @@ only in the bucket.` + cli.ExitHelp,
 			})
 		}),
 	}
-	flags.add(cmd.Flags())
+	flags.addWithLookup(cmd)
 	report.AddFlags(cmd, "print the table only")
 	cmd.Flags().BoolVar(&unique, "unique", false, "also show how much no other repository shares; reads all repositories")
 	return cmd

@@ -73,7 +73,7 @@ func exportCommand() *cobra.Command {
 		Args:    cobra.MinimumNArgs(1),
 		RunE:    cli.WithExitStatus(func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0], args[1:]) }),
 	}
-	f.settings.add(cmd.Flags())
+	f.settings.addWithLookup(cmd)
 	f.report.AddFlags(cmd, "print only what failed")
 	f.rate.AddFlags(cmd, "the registry")
 	fs := cmd.Flags()

@@ -202,7 +202,7 @@ func followChangeCommand(cmd *cobra.Command, done, nothing string, change func(c
 			return errors.Join(err, report.Write(cmd.OutOrStdout(), result))
 		})
 	})
-	flags.add(cmd.Flags())
+	flags.addWithLookup(cmd)
 	report.AddFlags(cmd, "print nothing")
 	cmd.Flags().BoolVarP(&dry, "dry-run", "d", false, "only list what would be changed")
 	return cmd
@@ -248,7 +248,7 @@ that copied everything. A source that is not in sync counts as a problem.` + cli
 			})
 		}),
 	}
-	flags.add(cmd.Flags())
+	flags.addWithLookup(cmd)
 	report.AddFlags(cmd, "print nothing")
 	return cmd
 }

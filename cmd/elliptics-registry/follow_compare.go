@@ -52,7 +52,7 @@ only here does not.` + followRepositoryHelp + cli.ExitHelp,
 			})
 		}),
 	}
-	flags.add(cmd.Flags())
+	flags.addWithLookup(cmd)
 	report.AddFlags(cmd, "print nothing")
 	return cmd
 }

@@ -49,7 +49,7 @@ all registries first.` + cli.ExitHelp,
 			return tool.run(cmd, &flags, fsck.Fsck)
 		}),
 	}
-	flags.add(cmd.Flags())
+	flags.addWithLookup(cmd)
 	tool.add(cmd)
 	cmd.Flags().BoolVar(&repairs, "repair", false, "repair what is found (default: only report it)")
 	cmd.Flags().BoolVarP(&dryRun, "dry-run", "d", false, "only report, as without --repair")

@@ -90,18 +90,22 @@ signatures and other referrers of deleted manifests, and abandoned uploads. "ser
 does the same automatically. Clients may push and pull meanwhile.
 
 The retention rules of the configuration (policy.retention) are applied first. With
---dry-run, the tags that they would delete are listed with the reason.
+--dry-run, the tags that they would delete are listed with the reason. The rules of a
+./config.yml that was found without --config are previewed, but never applied.
 
 Deleted images can be restored with "undelete" for a day, or as long as
 storage.elliptics.keepdeleted says. Their space is freed in several steps after that.
 Nothing is removed unless all groups can be read. If a single record is unreadable, the
 data that depends on it stays, and the exit status is 1.
 
---now frees the space of everything deleted before its start. Deleted and overwritten
-images can then no longer be restored, pulls of them fail, and clients start again with
+--now frees the space of everything deleted before its start. Deleted images can then
+no longer be restored, pulls of them fail, and clients start again with
 uploads that have received nothing for 15 minutes. A push that relies on a layer of a
 deleted image may have to be repeated. Images that a retention rule deleted remain
-restorable for their full day, unless you add --include-expired.` + cli.ExitHelp,
+restorable for their full day, unless you add --include-expired.
+
+An image whose tag was overwritten is not garbage. It stays until it is deleted, for
+example by a retention rule with "untagged".` + cli.ExitHelp,
 		Args: cobra.NoArgs,
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
 			if includeExpired && !now {
@@ -113,6 +117,12 @@ restorable for their full day, unless you add --include-expired.` + cli.ExitHelp
 			}
 			for _, mistake := range slices.Concat(settings.Tolerated, settings.Warnings) {
 				fmt.Fprintln(cmd.ErrOrStderr(), "warning:", cli.Printable(mistake))
+			}
+			if len(flags.unappliedRetention) > 0 && !report.Quiet {
+				cmd.PrintErrln("the registry applies the retention rules by itself; this command applies them only with --config", localConfig)
+			}
+			if len(flags.unappliedRetention) > 0 && dry {
+				settings.Policy.Retention = flags.unappliedRetention
 			}
 			return withImages(cmd, settings, func(s *backend.Storage, store *images.Store) error {
 				var audit *access.Audit
@@ -126,7 +136,7 @@ restorable for their full day, unless you add --include-expired.` + cli.ExitHelp
 			})
 		}),
 	}
-	flags.add(cmd.Flags())
+	flags.addWithLookup(cmd)
 	report.AddFlags(cmd, "print nothing")
 	// Accept --offline, although it has no effect. Existing scripts pass it, because other registry
 	// products must be offline during garbage collection.
@@ -257,7 +267,7 @@ func printCollection(w io.Writer, r *collectReport) {
 		if !r.Last.Equal(r.First) {
 			when = "between " + r.First.Format(time.RFC3339) + " and " + r.Last.Format(time.RFC3339)
 		}
-		fmt.Fprintf(w, "recently pushed or deleted, to be checked %s: %d\n", when, r.Waiting)
+		fmt.Fprintf(w, "%s will be checked %s\n", cli.Plural(r.Waiting, "recently changed object"), when)
 	}
 	if !r.DryRun {
 		fmt.Fprintf(w, "removed %s of content deleted earlier\n", cli.Plural(r.Chunks, "chunk"))

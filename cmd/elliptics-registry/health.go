@@ -65,7 +65,7 @@ Exit status: 0 healthy, 1 not healthy or not running, 2 wrong usage.`,
 			return err
 		},
 	}
-	flags.add(cmd.Flags())
+	flags.addWithLookup(cmd)
 	cmd.Flags().StringVar(&listen, "listen", "", "`address` or port of the registry, as in serve --listen")
 	cmd.Flags().DurationVar(&timeout, "timeout", 10*time.Second, "how long to wait for a response")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the response of /readyz")

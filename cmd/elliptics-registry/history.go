@@ -74,7 +74,7 @@ The user is shown if the registry requires authentication. Names in parentheses,
 			})
 		}),
 	}
-	flags.add(cmd.Flags())
+	flags.addWithLookup(cmd)
 	table.AddFlags(cmd.Flags())
 	cmd.Flags().BoolVar(&json, "json", false, "print JSON instead of a table")
 	return cmd

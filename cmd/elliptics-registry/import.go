@@ -104,7 +104,7 @@ func importCommand() *cobra.Command {
 			return f.run(cmd, args[0], args[1:])
 		}),
 	}
-	f.settings.add(cmd.Flags())
+	f.settings.addWithLookup(cmd)
 	f.report.AddFlags(cmd, "print only what failed")
 	f.rate.AddFlags(cmd, "the source")
 	f.registry.add(cmd)

@@ -27,7 +27,9 @@ func (f *importFlags) isOwnStore(source string) bool {
 	if err != nil || boot.HasDistributionImages(source) {
 		return false
 	}
-	settings, err := f.settings.load()
+	flags := f.settings
+	flags.lookupFor = nil // A file that is found would name the same directory.
+	settings, err := flags.load()
 	if err != nil || settings.Storage.Embedded == "" {
 		return false
 	}

@@ -68,7 +68,7 @@ func importV1Command() *cobra.Command {
 		Example: importV1Examples,
 		RunE:    cli.WithExitStatus(func(cmd *cobra.Command, args []string) error { return f.run(cmd, args) }),
 	}
-	f.settings.add(cmd.Flags())
+	f.settings.addWithLookup(cmd)
 	fs := cmd.Flags()
 	fs.StringVar(&f.sourceConfig, "source-config", "", "configuration `file` of the old registry's storage")
 	fs.StringSliceVar(&f.sourceNodes, "source-nodes", nil, "nodes of the old registry, `host:port:family`")

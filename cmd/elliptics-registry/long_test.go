@@ -122,7 +122,7 @@ func TestLongCommands(t *testing.T) {
 	t.Run("garbage-collect", func(t *testing.T) {
 		everywhere(t, 0, []string{
 			`removed 0 manifests, 0 blobs \(0 B\), 0 uploads`,
-			`recently pushed or deleted, to be checked (at|between \S+ and) \S+: \d+`, // the pushes can span two hours
+			`\d+ recently changed objects will be checked (at|between \S+ and) \S+`, // the pushes can span two hours
 			`removed 0 chunks of content deleted earlier`,
 		}, "garbage-collect", "--data", dir)
 	})

@@ -76,7 +76,7 @@ use.` + cli.ExitHelp,
 			})
 		}),
 	}
-	flags.add(cmd.Flags())
+	flags.addWithLookup(cmd)
 	table.AddFlags(cmd.Flags())
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON instead of a table")
 	return cmd

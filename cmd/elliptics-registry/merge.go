@@ -66,7 +66,7 @@ Only the records of this registry are moved, unless --all-namespaces is given.` 
 			})
 		}),
 	}
-	flags.add(cmd.Flags())
+	flags.addWithLookup(cmd)
 	rate.AddFlags(cmd, "the nodes")
 	report.AddFlags(cmd, "print failures only")
 	cmd.Flags().IntVar(&opt.Parallel, "parallel", 4, "records to move in parallel, 1 to 64")

@@ -97,7 +97,7 @@ their tags move.` + cli.ExitHelp,
 			})
 		}),
 	}
-	flags.add(cmd.Flags())
+	flags.addWithLookup(cmd)
 	report.AddFlags(cmd, "print nothing")
 	cmd.Flags().StringSliceVar(&platforms, "platform", nil, "only these `platforms`, such as linux/amd64,linux/arm64 (default: all)")
 	return cmd

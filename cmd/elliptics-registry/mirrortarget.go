@@ -44,7 +44,7 @@ const (
 )
 
 func (t *mirrorTarget) addFlags(cmd *cobra.Command, jsonUsage string) {
-	t.settings.add(cmd.Flags())
+	t.settings.addWithLookup(cmd)
 	t.api.add(cmd.Flags())
 	cmd.Flags().BoolVar(&t.json, "json", false, jsonUsage)
 }

@@ -99,7 +99,7 @@ blob fail. A node may keep the bytes on disk until it compacts its files.` + cli
 			})
 		}),
 	}
-	flags.add(cmd.Flags())
+	flags.addWithLookup(cmd)
 	report.AddFlags(cmd, "print nothing")
 	cmd.Flags().BoolVar(&backups, "backups", false, "also delete the blobs from the registry's bucket")
 	cmd.Flags().BoolVar(&yes, "yes", false, "remove it; this cannot be undone")

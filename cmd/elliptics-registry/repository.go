@@ -72,7 +72,7 @@ If the repository has an immutable tag, nothing is removed. Registries can keep 
 			})
 		}),
 	}
-	flags.add(cmd.Flags())
+	flags.addWithLookup(cmd)
 	report.AddFlags(cmd, "print nothing")
 	cmd.Flags().BoolVarP(&dry, "dry-run", "d", false, "only list what would be removed")
 	return cmd

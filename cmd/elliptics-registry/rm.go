@@ -73,7 +73,7 @@ Registries can run meanwhile.` + cli.ExitHelp,
 			})
 		}),
 	}
-	flags.add(cmd.Flags())
+	flags.addWithLookup(cmd)
 	report.AddFlags(cmd, "print nothing")
 	cmd.Flags().BoolVarP(&dry, "dry-run", "d", false, "only list what would be removed")
 	return cmd

@@ -41,7 +41,7 @@ except with --dry-run. Each machine also does both in the background.` + cli.Exi
 			return tool.run(cmd, &flags, scrubAndCompare)
 		}),
 	}
-	flags.add(cmd.Flags())
+	flags.addWithLookup(cmd)
 	tool.add(cmd)
 	cmd.Flags().BoolVarP(&tool.options.DryRun, "dry-run", "d", false, "only report")
 	cmd.Flags().BoolVar(&tool.options.AcceptLoss, "accept-loss", false, "discard data that no group can read")

@@ -18,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
@@ -33,6 +34,10 @@ type settingsFlags struct {
 	given  func(flag string) bool
 	// installed is true if findInstalled has set the field config to installedConfig.
 	installed bool
+	// lookupFor is the command for which load looks for localConfig, or nil.
+	lookupFor *cobra.Command
+	// unappliedRetention holds the retention rules of a localConfig that load has found.
+	unappliedRetention []policy.Retention
 }
 
 const configUsage = "configuration `file`, in the YAML format of CNCF Distribution"
@@ -93,6 +98,9 @@ func (f *settingsFlags) load() (*config.Settings, error) {
 	settings, err := load(from)
 	if err != nil {
 		return nil, cli.UsageError{Err: explainPermission(err)}
+	}
+	if from == "" && f.lookupFor != nil {
+		return f.withLocalConfig(settings), nil
 	}
 	return settings, nil
 }

@@ -236,7 +236,7 @@ All registries accept the token immediately.` + cli.ExitHelp,
 			})
 		}),
 	}
-	flags.add(cmd.Flags())
+	flags.addWithLookup(cmd)
 	cmd.Flags().StringVar(&owner, "for", "", "owner of the token: robot:`NAME`, or a user of auth.htpasswd")
 	cmd.Flags().StringVar(&name, "name", "", "`name` that identifies the token, such as laptop")
 	cmd.Flags().StringSliceVar(&repositories, "repositories", nil, "restrict the token to repositories that match these `patterns`, such as 'shop/**'")
@@ -285,7 +285,7 @@ With a URL, list the tokens that the login manages in that registry.` + cli.Exit
 			})
 		}),
 	}
-	flags.add(cmd.Flags())
+	flags.addWithLookup(cmd)
 	api.add(cmd.Flags())
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the list in JSON")
 	return cmd
@@ -390,7 +390,7 @@ somebody who manages the token, or a token with the permission admin.` + cli.Exi
 			})
 		}),
 	}
-	flags.add(cmd.Flags())
+	flags.addWithLookup(cmd)
 	api.add(cmd.Flags())
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the token in JSON")
 	return cmd

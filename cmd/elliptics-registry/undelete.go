@@ -67,7 +67,7 @@ Registries can keep running. An interrupted run can be repeated.` + cli.ExitHelp
 			})
 		}),
 	}
-	flags.add(cmd.Flags())
+	flags.addWithLookup(cmd)
 	report.AddFlags(cmd, "print nothing")
 	cmd.Flags().BoolVarP(&dry, "dry-run", "d", false, "only list what would be restored, and how long that is possible")
 	return cmd

@@ -1,0 +1,68 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/registry"
+)
+
+// addWithLookup is like add, and also lets the command find the file that "init" has written.
+func (f *settingsFlags) addWithLookup(cmd *cobra.Command) {
+	f.add(cmd.Flags())
+	f.lookupFor = cmd
+}
+
+// withLocalConfig returns the settings of localConfig if that file is valid and names the same data
+// directory as the defaults. Otherwise it returns the defaults.
+//
+// The registry may run with another file, so this one must not let a command delete more. It lifts
+// none of the recorded protections, and its retention rules are set aside.
+func (f *settingsFlags) withLocalConfig(defaults *config.Settings) *config.Settings {
+	if os.Getenv(directoryVariable) != "" { // The variable would make every file match.
+		return defaults
+	}
+	found, err := config.Load(localConfig)
+	if err != nil || !isSameDirectory(found.Storage.Embedded, defaults.Storage.Embedded) {
+		return defaults
+	}
+	if registry.ApplyProtections(defaults) != nil {
+		return defaults // openTool reports the error.
+	}
+	found.Policy.Immutable = slices.Concat(defaults.Policy.Immutable, found.Policy.Immutable)
+	if len(defaults.Policy.Quotas) > 0 {
+		found.Policy.Quotas = defaults.Policy.Quotas
+	}
+	found.Storage.KeepDeleted = defaults.Storage.KeepDeleted
+	f.unappliedRetention = found.Policy.Retention
+	found.Policy.Retention = defaults.Policy.Retention // The environment may set rules.
+
+	if quiet, _ := f.lookupFor.Flags().GetBool("quiet"); !quiet {
+		f.lookupFor.PrintErrln("using ./" + localConfig)
+	}
+	if _, err := openAudit(found); err != nil {
+		f.lookupFor.PrintErrln("warning: this command cannot write the audit log:", cli.Printable(err.Error()))
+		found.Config.Log.Audit = ""
+	}
+	return found
+}
+
+// isSameDirectory reports whether two paths name one directory, which need not exist yet.
+func isSameDirectory(a, b string) bool {
+	if a == "" || b == "" {
+		return false
+	}
+	infoA, errA := os.Stat(a)
+	infoB, errB := os.Stat(b)
+	if errA == nil && errB == nil {
+		return os.SameFile(infoA, infoB)
+	}
+	a, errA = filepath.Abs(a)
+	b, errB = filepath.Abs(b)
+	return errA == nil && errB == nil && a == b
+}

@@ -1,0 +1,71 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+)
+
+// inDirectoryOfInit runs a registry with the file of "init" and more of its policy, and changes to
+// the file's directory.
+func inDirectoryOfInit(t *testing.T, rules string) live {
+	settings, password := initialize(t, "127.0.0.1:5443", "--tls", "self-signed", "--admin", "alice")
+	t.Chdir(filepath.Dir(settings.File))
+	editLocalConfig(t, "  #retention:\n  #", "  retention:\n  ")
+	editLocalConfig(t, "untagged: 30d}\n", "untagged: 30d}\n"+rules)
+	withImageStore(t, settings.Storage.Embedded, time.Now, nil, func(store *images.Store) {
+		for _, tag := range []string{"v1", "nightly-1", "nightly-2"} {
+			(&pusher{t: t, store: store}).image("app", tag, "alice", tag, nil)
+		}
+	})
+	settings, err := config.Load(settings.File)
+	require.NoError(t, err)
+	return serveInitialized(t, settings, password)
+}
+
+func editLocalConfig(t *testing.T, old, replacement string) {
+	text, err := os.ReadFile(localConfig)
+	require.NoError(t, err)
+	require.Contains(t, string(text), old)
+	require.NoError(t, os.WriteFile(localConfig, []byte(strings.Replace(string(text), old, replacement, 1)), 0o600))
+}
+
+func TestCommandsFindTheFileOfInit(t *testing.T) {
+	const immutable = "  immutable: [{name: releases, repositories: [app], tags: ['v*']}]\n"
+	inDirectoryOfInit(t, "    - {name: nightly, repositories: [app], tags: ['nightly-*'], newest: 1}\n"+immutable)
+	run := func(status int, args string) result {
+		t.Helper()
+		r := runCommand(t, strings.Fields(args)...)
+		require.Equal(t, status, r.status, "%s: %s", args, r.errOut)
+		return r
+	}
+	require.Equal(t, "using ./config.yml\n", run(0, "ls").errOut)
+	require.Empty(t, run(0, "ls --data registry-data").errOut)
+	require.Regexp(t, `delete +no`, run(0, "check-access robot:ci app").out)
+
+	require.Contains(t, run(0, "garbage-collect --dry-run").out, "would delete app:nightly-1")
+	require.Contains(t, run(0, "garbage-collect --now").errOut, "only with --config")
+	require.Zero(t, run(0, "rm app:nightly-1 --quiet"))
+	audit, err := os.ReadFile("audit.log")
+	require.NoError(t, err)
+	require.Contains(t, string(audit), `"tags":["nightly-1"]`)
+
+	editLocalConfig(t, immutable, "") // The registry still has the rule.
+	require.Contains(t, run(cli.StatusProblems, "rm app:v1").errOut, "releases")
+	editLocalConfig(t, `audit.log"`, `missing/audit.log"`)
+	require.Contains(t, run(0, "undelete app:nightly-1").errOut, "cannot write the audit log")
+
+	for old, ignored := range map[string]string{"/registry-data": "/other-data", "version: 0.1": "version: ["} {
+		editLocalConfig(t, old, ignored)
+		require.Equal(t, result{out: "REPOSITORY\napp\n"}, run(0, "ls"))
+		editLocalConfig(t, ignored, old)
+	}
+}
