@@ -13,14 +13,16 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/untagged"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
 // DeletedImage describes one deletion that Undelete can reverse: a manifest with its tags, a single
-// tag, or an entire repository.
+// tag, or an entire repository. It can also describe a cleanup, which untagged.Restore reverses.
 type DeletedImage struct {
 	Repository string
-	Digest     digest.Digest // "" for a whole repository
+	Digest     digest.Digest // "" for a whole repository, and for a cleanup
+	Cleanup    string        // the ID of a cleanup, or ""
 	// Tags lists the deleted tags. For a deleted manifest, it also includes the tags that the same
 	// user had deleted shortly before (see maxTagLead).
 	Tags      []string
@@ -60,11 +62,30 @@ func (c *Reporter) Deleted(ctx context.Context, limit int) ([]DeletedImage, erro
 	if err != nil {
 		return nil, err
 	}
-	list := f.result()
+	list := joinCleanups(f.result())
 	slices.SortFunc(list, func(a, b DeletedImage) int {
 		return cmp.Or(b.Deleted.Compare(a.Deleted), strings.Compare(a.Repository, b.Repository), strings.Compare(string(a.Digest), string(b.Digest)))
 	})
 	return list[:min(len(list), limit)], nil
+}
+
+// joinCleanups replaces the images of each cleanup with one entry.
+func joinCleanups(deleted []DeletedImage) (joined []DeletedImage) {
+	slices.SortFunc(deleted, func(a, b DeletedImage) int { return a.Deleted.Compare(b.Deleted) })
+	positions := make(map[[2]string]int)
+	for _, d := range deleted {
+		if d.Cleanup != "" {
+			key := [2]string{d.Repository, d.Cleanup}
+			if i, known := positions[key]; known {
+				joined[i].Manifests++
+				continue
+			}
+			positions[key] = len(joined)
+			d.Digest = ""
+		}
+		joined = append(joined, d)
+	}
+	return joined
 }
 
 // deletedFinder collects the result of Deleted.
@@ -148,6 +169,9 @@ func (f *deletedFinder) checkManifest(ctx context.Context, repository string, d 
 	}
 	if err := f.findDeletedTags(ctx, repository, d, &one); err != nil {
 		return err
+	}
+	if len(one.Tags) == 0 {
+		one.Cleanup, one.By = untagged.CleanupOf(rec)
 	}
 	parts, err := f.related(ctx, repository, d, rec)
 	if err != nil {

@@ -73,17 +73,42 @@ func (c *Reporter) Quotas(ctx context.Context, within string) ([]QuotaUsage, err
 	}
 	var list []QuotaUsage
 	for name, scope := range scopes {
-		used, err := c.db.QuotaUsed(ctx, &scope)
+		usages, err := c.usageOf(ctx, &scope, links[name])
 		if err != nil {
-			return nil, fmt.Errorf("quota of %s: %w", name, err)
+			return nil, err
 		}
-		for _, q := range scope.Quotas {
-			list = append(list, QuotaUsage{Rule: q.Name, Scope: name, Bytes: used.Bytes, MaxBytes: q.Bytes, Tags: used.Tags, MaxTags: q.Tags, Repositories: links[name]})
-		}
+		list = append(list, usages...)
 	}
 	slices.SortFunc(list, func(a, b QuotaUsage) int {
 		return cmp.Or(cmp.Compare(b.Percent(), a.Percent()), strings.Compare(a.Scope, b.Scope), strings.Compare(a.Rule, b.Rule))
 	})
+	return list, nil
+}
+
+// QuotasOf returns the usage of the quotas of one repository. Unlike Quotas, it reads nothing else,
+// so QuotaUsage.Repositories names only that repository.
+func (c *Reporter) QuotasOf(ctx context.Context, repository string) (list []QuotaUsage, err error) {
+	for _, scope := range c.db.Rules().Scopes(repository) {
+		usages, err := c.usageOf(ctx, &scope, []string{repository})
+		if err != nil {
+			return nil, err
+		}
+		list = append(list, usages...)
+	}
+	return list, nil
+}
+
+func (c *Reporter) usageOf(ctx context.Context, scope *policy.Scope, repositories []string) (list []QuotaUsage, err error) {
+	used, err := c.db.QuotaUsed(ctx, scope)
+	if err != nil {
+		return nil, fmt.Errorf("quota of %s: %w", scope, err)
+	}
+	for _, q := range scope.Quotas {
+		list = append(list, QuotaUsage{
+			Rule: q.Name, Scope: scope.String(), Repositories: repositories,
+			Bytes: used.Bytes, MaxBytes: q.Bytes, Tags: used.Tags, MaxTags: q.Tags,
+		})
+	}
 	return list, nil
 }
 

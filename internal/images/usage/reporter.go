@@ -18,6 +18,8 @@ type Reporter struct {
 	// sampleSize is the approximate number of unreferenced blobs that are read to estimate their
 	// total size. If it is 0, all of them are read.
 	sampleSize int
+	// withUntagged makes a measurement of space include the untagged images.
+	withUntagged bool
 }
 
 // New returns a Reporter for a Store. It does no I/O.
@@ -36,6 +38,14 @@ func (c *Reporter) Estimating() *Reporter {
 	return &estimating
 }
 
+// WithUntagged returns a Reporter that also sets Space.Untagged and Space.UntaggedImages, for which
+// it reads every tag.
+func (c *Reporter) WithUntagged() *Reporter {
+	with := *c
+	with.withUntagged = true
+	return &with
+}
+
 // throttled calls f with a Reporter that limits its effect on the requests of clients. That
 // Reporter pauses between storage requests, so that it is busy for at most half of the time. It
 // also has its own cache, so it does not evict the cached lists that requests need.
@@ -43,6 +53,7 @@ func (c *Reporter) throttled(f func(*Reporter) error) error {
 	return c.images.WithScratch(func(scratch *images.Store) error {
 		view := New(scratch)
 		view.sampleSize = c.sampleSize
+		view.withUntagged = c.withUntagged
 		return f(view)
 	})
 }

@@ -77,7 +77,7 @@ func (t *setTree) with(parent, repository int32) int32 {
 // Shares measures all repositories and the blobs that they share. If there are many unreferenced
 // blobs, their size is estimated from a sample.
 func (c *Reporter) Shares(ctx context.Context) (shares *Shares, err error) {
-	err = c.Estimating().throttled(func(c *Reporter) error {
+	err = c.Estimating().WithUntagged().throttled(func(c *Reporter) error {
 		m, err := c.measure(ctx, "", true, maxSets)
 		if err == nil {
 			shares = newShares(m.list, m.total, m.tree)

@@ -15,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/untagged"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -32,6 +33,10 @@ type Space struct {
 	// Unused is the part of Bytes that belongs only to deleted images and unfinished pushes. It is
 	// set only in a total, not for a single repository.
 	Unused int64 `json:"unused,omitempty"`
+	// Untagged is the part of Bytes that only the UntaggedImages use. A total is the sum of its
+	// repositories. Both fields need Reporter.WithUntagged.
+	Untagged       int64 `json:"untagged,omitempty"`
+	UntaggedImages int   `json:"untagged_images,omitempty"`
 	// Estimated is true if Unused, and therefore Bytes, was extrapolated from a sample. It is set
 	// only in a total, not for a single repository.
 	Estimated bool `json:"-"`
@@ -207,7 +212,29 @@ func (m *spaceMeter) run(ctx context.Context) error {
 	if m.within != "" && len(m.list) == 0 && m.total.Unused == 0 {
 		return fmt.Errorf("%s: %w", m.within, images.ErrNameUnknown)
 	}
+	if m.withUntagged {
+		return m.addUntagged(ctx)
+	}
 	return nil
+}
+
+func (m *spaceMeter) addUntagged(ctx context.Context) error {
+	var names []string
+	var spaces []*Space
+	for i, s := range m.list {
+		if s.Manifests > 1 || s.Tags == 0 {
+			names = append(names, s.Repository)
+			spaces = append(spaces, &m.list[i])
+		}
+	}
+	amounts, err := untagged.Measure(ctx, m.images, names...)
+	for i, a := range amounts {
+		spaces[i].Untagged = a.Bytes
+		spaces[i].UntaggedImages = a.Images
+		m.total.Untagged += a.Bytes
+		m.total.UntaggedImages += a.Images
+	}
+	return err
 }
 
 // addAllRepositories calls addRepositories for batches of repositories. It starts each batch while

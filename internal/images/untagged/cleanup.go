@@ -1,0 +1,250 @@
+package untagged
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// Request is the argument of Delete and Restore.
+type Request struct {
+	Repository string
+	// Cleanup is the ID from a Listing or a Result. By default, Delete starts a new cleanup, and
+	// Restore undoes the latest one.
+	Cleanup string
+	By      string // the actor; "" if unknown
+	Limit   int    // the maximum number of images for this call; default: all
+	// Progress is called after every few images. It may be nil.
+	Progress func(done, total int)
+}
+
+// Result describes the work of Delete or Restore. After an error, it describes the finished part.
+type Result struct {
+	Repository string          `json:"repository"`
+	Cleanup    string          `json:"cleanup"`
+	Digests    []digest.Digest `json:"digests"` // the deleted or restored images, without their parts
+	Left       int             `json:"left"`    // the number of images beyond Request.Limit
+	// Bytes is the size of the data that only the deleted images use in the repository, and Until
+	// is the end of their restore period. Restore sets neither.
+	Bytes int64     `json:"bytes"`
+	Until time.Time `json:"until,omitzero"`
+}
+
+// ErrInvalidID is the error for a malformed Request.Cleanup.
+var ErrInvalidID = errors.New("invalid cleanup ID; use the one from the list of untagged images")
+
+// The ID of a cleanup is the timestamp of its preview. The fixed width makes IDs sort by time.
+func formatID(ts format.Timestamp) string { return fmt.Sprintf("%016x", uint64(ts)) }
+
+func parseID(id string) (format.Timestamp, error) {
+	n, err := strconv.ParseUint(id, 16, 64)
+	if err != nil || formatID(format.Timestamp(n)) != id {
+		return 0, ErrInvalidID
+	}
+	return format.Timestamp(n), nil
+}
+
+// attrCleanup is the stored attribute of a manifest that a cleanup has deleted. Its value is the
+// cleanup's ID, a space, and the actor. A push or an undelete writes a record without it.
+const attrCleanup = "cleanup"
+
+// CleanupOf returns the ID and the actor of the cleanup that has deleted a manifest. The ID is ""
+// if there is none, or if the manifest cannot be restored.
+func CleanupOf(rec *format.Record) (id, by string) {
+	if db.Restorable(rec) {
+		id, by, _ = strings.Cut(string(rec.Attrs[attrCleanup]), " ")
+	}
+	return id, by
+}
+
+// Delete deletes the untagged images of a repository, except for the spared ones and those that
+// were pushed or lost a tag after the preview. It works on a full disk, and can be repeated after
+// an interruption. It fails with *images.PolicyError in a followed repository.
+func Delete(ctx context.Context, s *images.Store, request Request) (Result, error) {
+	l, g, err := list(ctx, s, request.Repository)
+	if err != nil {
+		return Result{}, err
+	}
+	if err := s.CheckWriter(ctx, request.Repository, request.By); err != nil {
+		return Result{}, err
+	}
+	request.Cleanup = cmp.Or(request.Cleanup, l.Cleanup)
+	previewed, err := parseID(request.Cleanup)
+	if err != nil {
+		return Result{}, err
+	}
+	var selected []digest.Digest
+	for _, image := range slices.Backward(l.Images) {
+		if image.Spared == "" && g.nodes[image.Digest].record.Timestamp.Step(0) <= previewed {
+			selected = append(selected, image.Digest)
+		}
+	}
+	c := &cleanup{Request: request, graph: g, previewed: previewed.Time()}
+	opt := s.DB().Options()
+	until := opt.Now().Add(opt.Grace).UTC()
+	result, err := request.apply(ctx, selected, c.delete)
+	result.Until = until
+	result.Bytes = g.amount(func(d digest.Digest) bool {
+		_, deleted := slices.BinarySearch(result.Digests, d)
+		return deleted
+	}).Bytes
+	return result, err
+}
+
+// cleanup holds the state of one call of Delete.
+type cleanup struct {
+	Request
+	*graph
+	previewed time.Time
+
+	mu    sync.Mutex
+	guard running.Guard
+}
+
+// delete deletes a listed image, unless the image has changed or come into use since.
+func (c *cleanup) delete(ctx context.Context, d digest.Digest) (deleted bool, err error) {
+	ctx, cancel := c.store.DB().DetachFreeing(ctx)
+	defer cancel()
+	records := c.store.DB().Records()
+	rec, err := records.Read(ctx, db.ManifestKey(c.repository, d))
+	if err != nil || !db.Visible(rec) || rec.Timestamp.Step(0) != c.nodes[d].record.Timestamp.Step(0) {
+		return false, err
+	}
+	if needed, err := c.isNeeded(ctx, d, rec); err != nil || needed {
+		return false, err
+	}
+	marked := *rec
+	marked.Attrs = maps.Clone(rec.Attrs)
+	marked.Attrs[attrCleanup] = []byte(c.Cleanup + " " + c.By)
+	err = c.store.DeleteUntagged(ctx, c.repository, d, &marked, c.By)
+	var used *images.InUseError
+	if errors.As(err, &used) || errors.Is(err, db.ErrConflict) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+func (c *cleanup) isNeeded(ctx context.Context, d digest.Digest, rec *format.Record) (bool, error) {
+	h, err := c.store.Holds(ctx, images.HoldQuery{Repository: c.repository, Digest: d, Record: rec})
+	if err != nil {
+		return false, err
+	}
+	hadTag := slices.ContainsFunc(h.OtherTags, func(t *db.Tag) bool { return leftAt(t, d).After(c.previewed) })
+	if h.Holder != "" || hadTag {
+		return true, nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.guard.Protects(ctx, c.store, c.repository, d)
+}
+
+// leftAt returns when a tag stopped pointing to a manifest, or zero if its history does not say.
+func leftAt(t *db.Tag, d digest.Digest) time.Time {
+	next := t.TagChange
+	for _, state := range t.History {
+		if state.Digest == d {
+			return next.Set
+		}
+		next = state
+	}
+	return time.Time{}
+}
+
+// Restore undoes a cleanup, and can be repeated after an interruption. It fails with
+// images.ErrNotDeleted if none of the cleanup's images can be restored.
+func Restore(ctx context.Context, s *images.Store, request Request) (Result, error) {
+	if err := images.CheckRepository(request.Repository); err != nil {
+		return Result{}, err
+	}
+	// Every deletion has a pending review. The list of manifests would not do, because a compaction
+	// forgets the deletion of an old manifest at once.
+	var reviewed []digest.Digest
+	err := gc.New(s, gc.Options{}).EachPendingReview(ctx, []db.ReviewKind{db.ReviewManifest}, func(review db.Review) error {
+		if review.Repository == request.Repository {
+			reviewed = append(reviewed, review.Digest)
+		}
+		return nil
+	})
+	if err != nil {
+		return Result{}, err
+	}
+	slices.Sort(reviewed)
+	cleanups := make(map[string][]digest.Digest)
+	latest := ""
+	err = eachRecord(ctx, s, request.Repository, slices.Compact(reviewed), func(d digest.Digest, rec *format.Record) error {
+		if id, _ := CleanupOf(rec); id != "" {
+			cleanups[id] = append(cleanups[id], d)
+			latest = max(latest, id)
+		}
+		return nil
+	})
+	if err != nil {
+		return Result{}, err
+	}
+	request.Cleanup = cmp.Or(request.Cleanup, latest)
+	selected := cleanups[request.Cleanup]
+	if len(selected) == 0 {
+		return Result{}, fmt.Errorf("%s: %w: its untagged images were not cleaned up, are already restored, or were removed permanently",
+			request.Repository, images.ErrNotDeleted)
+	}
+	return request.apply(ctx, selected, func(ctx context.Context, d digest.Digest) (bool, error) {
+		_, err := s.Undelete(ctx, images.Undelete{Repository: request.Repository, Digest: d, By: request.By})
+		if errors.Is(err, images.ErrNotDeleted) {
+			return false, nil
+		}
+		return err == nil, err
+	})
+}
+
+// maxConcurrentChanges lets the changes of several images share a sync of the disk.
+const maxConcurrentChanges = 8
+
+// apply calls change for the selected images, until r.Limit of them have changed or a call fails.
+// It sorts the digests in the result.
+func (r Request) apply(
+	ctx context.Context, selected []digest.Digest, change func(context.Context, digest.Digest) (bool, error),
+) (Result, error) {
+	result := Result{Repository: r.Repository, Cleanup: r.Cleanup, Digests: []digest.Digest{}, Left: len(selected)}
+	limit := cmp.Or(r.Limit, len(selected))
+	var err error
+	for err == nil && result.Left > 0 && len(result.Digests) < limit {
+		size := min(maxConcurrentChanges, result.Left, limit-len(result.Digests))
+		batch := selected[len(selected)-result.Left:][:size]
+		changed := make([]bool, size)
+		var g errgroup.Group
+		for i, d := range batch {
+			g.Go(func() (err error) {
+				changed[i], err = change(ctx, d)
+				return err
+			})
+		}
+		err = cmp.Or(g.Wait(), context.Cause(ctx))
+		for i, d := range batch {
+			if changed[i] {
+				result.Digests = append(result.Digests, d)
+			}
+		}
+		result.Left -= size
+		if r.Progress != nil {
+			r.Progress(len(selected)-result.Left, len(selected))
+		}
+	}
+	slices.Sort(result.Digests)
+	return result, err
+}

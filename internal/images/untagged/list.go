@@ -1,0 +1,159 @@
+package untagged
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
+)
+
+// Listing holds the untagged images of a repository. It is also the preview of a cleanup.
+type Listing struct {
+	Repository string  `json:"repository"`
+	Images     []Image `json:"images"` // newest first
+	Total      Amount  `json:"total"`
+	Deletable  Amount  `json:"deletable"` // the images that are not spared
+	// Cleanup is the value for Request.Cleanup that limits a cleanup to this preview.
+	Cleanup string `json:"cleanup"`
+	// Refused says why the repository allows no cleanup, or is "".
+	Refused string `json:"refused,omitempty"`
+}
+
+// Image is an untagged image.
+type Image struct {
+	Digest       digest.Digest `json:"digest"`
+	MediaType    string        `json:"media_type"`
+	ArtifactType string        `json:"artifact_type,omitempty"`
+	Bytes        int64         `json:"bytes"` // includes the parts, and layers that other images share
+	Pushed       time.Time     `json:"pushed"`
+	PushedBy     string        `json:"pushed_by,omitempty"`
+	FormerTag    string        `json:"former_tag,omitempty"` // the tag with which it was last pushed, if known
+	Spared       Reason        `json:"spared,omitempty"`
+	Parts        []Part        `json:"parts,omitempty"`
+}
+
+// Part is a platform or an attachment of an untagged image.
+type Part struct {
+	Digest digest.Digest `json:"digest"`
+	Kind   string        `json:"kind"`           // KindPlatform or KindReferrer
+	Name   string        `json:"name,omitempty"` // the platform, or the artifact type of a referrer
+	Bytes  int64         `json:"bytes"`
+}
+
+// These are the kinds of parts. Every part without a platform counts as a referrer.
+const (
+	KindPlatform = "platform"
+	KindReferrer = "referrer"
+)
+
+// Reason says why a cleanup spares an image. It is "" for an image that a cleanup deletes.
+type Reason string
+
+// These are the reasons.
+const (
+	Running  Reason = "running"
+	Recent   Reason = "recent"   // its tag or index may still arrive
+	Referrer Reason = "referrer" // its subject may still arrive, or be in another repository
+)
+
+// Explain returns the reason as a clause that can follow "because".
+func (r Reason) Explain() string {
+	switch r {
+	case Running:
+		return "it is running, or is kept for a rollback"
+	case Recent:
+		return "it was pushed without a tag in the last 70 minutes"
+	case Referrer:
+		return "it is attached to an image that is not in this repository"
+	}
+	return string(r)
+}
+
+// List returns all untagged images of a repository. It reads the repository's tags and manifests,
+// and fails with images.ErrNameUnknown if there are none.
+func List(ctx context.Context, s *images.Store, repository string) (*Listing, error) {
+	l, _, err := list(ctx, s, repository)
+	if err != nil {
+		return nil, err
+	}
+	err = s.CheckWriter(ctx, repository, "")
+	if refusal, ok := errors.AsType[*images.PolicyError](err); ok {
+		l.Refused = refusal.Error()
+		return l, nil
+	}
+	return l, err
+}
+
+func list(ctx context.Context, s *images.Store, repository string) (*Listing, *graph, error) {
+	if err := images.CheckRepository(repository); err != nil {
+		return nil, nil, err
+	}
+	manifests, tagList, err := s.DB().Lists(ctx, repository)
+	if err != nil {
+		return nil, nil, err
+	}
+	if manifests.Len()+tagList.Len() == 0 {
+		return nil, nil, fmt.Errorf("%s: %w", repository, images.ErrNameUnknown)
+	}
+	l := &Listing{Repository: repository, Images: []Image{}, Cleanup: formatID(s.DB().Records().Now())}
+	names, _ := tagList.Names("", tagList.Len())
+	tags, err := s.ReadTags(ctx, repository, names)
+	if err != nil {
+		return nil, nil, err
+	}
+	g, err := readGraph(ctx, s, repository, manifests, tags)
+	if err != nil {
+		return nil, nil, err
+	}
+	isRunning, err := running.Protected(ctx, s, repository)
+	if err != nil {
+		return nil, nil, err
+	}
+	spared := make(map[digest.Digest]bool)
+	for _, n := range g.untagged {
+		image := g.describe(n, isRunning(n.Digest))
+		l.Images = append(l.Images, image)
+		spared[image.Digest] = image.Spared != ""
+	}
+	l.Total = g.total()
+	l.Deletable = g.amount(func(d digest.Digest) bool { return !spared[d] })
+	return l, g, nil
+}
+
+func (g *graph) describe(n *node, isRunning bool) Image {
+	image := Image{
+		Digest: n.Digest, MediaType: n.MediaType, ArtifactType: n.ArtifactType, Bytes: sum(g.contents(n)),
+		Pushed: n.Pushed.UTC(), PushedBy: n.By, FormerTag: n.formerTag,
+	}
+	for _, e := range g.withParts(n)[1:] {
+		part := Part{Digest: e.to, Kind: KindPlatform, Name: e.platform, Bytes: g.nodes[e.to].ownBytes()}
+		if e.platform == "" {
+			part.Kind, part.Name = KindReferrer, g.nodes[e.to].ArtifactType
+		}
+		image.Parts = append(image.Parts, part)
+	}
+	switch {
+	case isRunning:
+		image.Spared = Running
+	case n.Subject != "":
+		image.Spared = Referrer
+	case g.store.DB().Options().Now().Sub(n.byDigest) < db.PendingUseTimeout:
+		image.Spared = Recent
+	}
+	return image
+}
+
+// ownBytes returns the size of a manifest and of its direct references.
+func (n *node) ownBytes() int64 {
+	bytes := n.Size
+	for _, r := range n.references {
+		bytes += r.Size
+	}
+	return bytes
+}
