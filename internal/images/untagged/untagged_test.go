@@ -79,7 +79,7 @@ func TestCleanupSparesWhatIsNeeded(t *testing.T) {
 	current := imagestest.PutIndex(t, r.Store, app, "latest", shared)
 	currentSBOM := imagestest.Attach(t, r.Store, app, current, "another sbom")
 	fresh := r.push()
-	r.Put(app, repushed.Content)
+	repushed = r.Put(app, repushed.Content)
 
 	require.Equal(t, map[digest.Digest]untagged.Reason{
 		abandoned.Digest: "", overwritten.Digest: "", detached.Digest: untagged.Referrer,

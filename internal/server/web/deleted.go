@@ -21,11 +21,13 @@ type Deleted struct {
 	Reading bool      `json:"-"` // a refresh is in progress
 }
 
-// DeletedImage describes one deletion: either of an image with its tags, or of a whole repository.
+// DeletedImage describes one deletion: of an image with its tags, of a whole repository, or of a
+// repository's untagged images.
 type DeletedImage struct {
 	Repository string        `json:"repository"`
 	Tags       []string      `json:"tags,omitempty"`
-	Digest     digest.Digest `json:"digest,omitempty"` // empty if the entire repository was deleted
+	Digest     digest.Digest `json:"digest,omitempty"`  // empty for a repository, and for a cleanup
+	Cleanup    string        `json:"cleanup,omitempty"` // the ID of a cleanup of untagged images
 	Images     int           `json:"images"`
 	Deleted    time.Time     `json:"deleted,omitzero"`
 	By         string        `json:"by,omitempty"`
@@ -66,6 +68,7 @@ func (h *Handler) deletedImages(r *request) (*page, error) {
 		}
 		v.Images = append(v.Images, DeletedImage{
 			Repository: d.Repository, Tags: d.Tags, Digest: d.Digest, Images: d.Manifests, Deleted: d.Deleted, By: d.By, Until: d.Until,
+			Cleanup: d.Cleanup,
 		})
 	}
 	// The cache holds at most maxDeleted deletions for the entire registry. If it is full, older

@@ -36,17 +36,19 @@ const (
 // readers holds the semaphores that limit concurrent work on pushed content. To rule out deadlocks,
 // a goroutine must acquire them in the order of the fields.
 type readers struct {
-	imagePages, sbomPages *semaphore.Weighted // limit the concurrent requests for image pages and SBOM pages
-	searches, scanUploads *semaphore.Weighted // limit the concurrent searches and uploads of scan results
-	reportBytes           *semaphore.Weighted // limits the bytes of reports of running images in memory
-	artifacts             *semaphore.Weighted // limits how many manifests are summarized at once
-	documents             *semaphore.Weighted // limits how many SBOMs and provenance files are parsed at once
-	blobBytes             *semaphore.Weighted // limits the bytes of configuration blobs in memory
-	manifests             *semaphore.Weighted // limits how many manifests are decoded at once
+	imagePages, sbomPages   *semaphore.Weighted // limit the concurrent requests for image pages and SBOM pages
+	searches, scanUploads   *semaphore.Weighted // limit the concurrent searches and uploads of scan results
+	untaggedLists, cleanups *semaphore.Weighted // limit the requests that hold all manifests of a repository
+	reportBytes             *semaphore.Weighted // limits the bytes of reports of running images in memory
+	artifacts               *semaphore.Weighted // limits how many manifests are summarized at once
+	documents               *semaphore.Weighted // limits how many SBOMs and provenance files are parsed at once
+	blobBytes               *semaphore.Weighted // limits the bytes of configuration blobs in memory
+	manifests               *semaphore.Weighted // limits how many manifests are decoded at once
 }
 
 func newReaders() readers {
 	return readers{
+		untaggedLists: semaphore.NewWeighted(2), cleanups: semaphore.NewWeighted(2),
 		searches: semaphore.NewWeighted(8), scanUploads: semaphore.NewWeighted(2), reportBytes: semaphore.NewWeighted(2 * maxReportBytes),
 		imagePages: semaphore.NewWeighted(16), sbomPages: semaphore.NewWeighted(4), artifacts: semaphore.NewWeighted(16),
 		documents: semaphore.NewWeighted(2), blobBytes: semaphore.NewWeighted(4 * maxBlob), manifests: semaphore.NewWeighted(2),

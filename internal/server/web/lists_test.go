@@ -34,6 +34,7 @@ var boundedLists = map[string][]string{
 	"search.html":          {".Repositories", ".Hits"},
 	"space.html":           {".Namespaces", ".Repositories", ".Expiring"},
 	"vulnerabilities.html": {".Levels", ".Vulnerabilities", ".Exceptions"},
+	"untagged.html":        {".Quotas", ".Images"},
 	"waiting.html":         {".Images"},
 	"image.html": {
 		".Violations", ".Rules", ".Exceptions", ".Commands", "slice .Commands 1", ".Platforms", ".Signatures", ".PlatformSignatures",

@@ -30,6 +30,7 @@ const (
 	doneRestored = "restored"
 	doneMoved    = "moved"
 	doneRevoked  = "revoked"
+	doneCleaned  = "cleaned"
 	doneMessage  = "message" // the parameter "text" holds the whole message
 )
 
@@ -82,6 +83,9 @@ func (h *Handler) note(ctx context.Context, q url.Values) (n note) {
 	switch q.Get("done") {
 	case doneMessage:
 		n.Text = q.Get("text")
+	case doneCleaned:
+		n.Text = q.Get("text")
+		n.Undo, n.UndoPath = form("cleanup"), "untagged/restore"
 	case doneRevoked:
 		n.Text = "The token was revoked."
 	case doneMoved:

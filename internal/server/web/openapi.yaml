@@ -50,6 +50,54 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/RepositoryPage"}}}
         default: {$ref: "#/components/responses/Error"}
 
+  /ui/untagged/{name}:
+    get:
+      operationId: listUntagged
+      summary: List the untagged images of a repository, and preview their cleanup
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}, description: The repository.}
+        - {name: page, in: query, schema: {type: integer}, description: "The page number, from 1."}
+        - {name: "n", in: query, schema: {type: integer, enum: [50, 1000]}, description: The number of images on a page.}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/UntaggedPage"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/untagged/delete:
+    post:
+      operationId: deleteUntagged
+      summary: Delete the untagged images that are not spared
+      description: >-
+        Handles up to 1,000 images. Repeat the request with the returned cleanup until left is 0.
+        It requires the permissions pull and delete.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/CleanupRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/CleanupResult"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/untagged/restore:
+    post:
+      operationId: restoreUntagged
+      summary: Undo a cleanup of untagged images
+      description: >-
+        Handles up to 1,000 images. Repeat the request with the returned cleanup until left is 0.
+        It requires the permissions pull, push, and delete.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/CleanupRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/CleanupResult"}}}
+        default: {$ref: "#/components/responses/Error"}
+
   /ui/image/{reference}:
     get:
       operationId: getImage
@@ -199,6 +247,7 @@ paths:
       summary: Preview freeing space in a quota
       parameters:
         - {name: scope, in: query, required: true, schema: {type: string}, description: "The scope of the quota, as in /ui/space."}
+        - {name: repository, in: query, schema: {type: string}, description: Limits the preview to one repository.}
       responses:
         "200":
           description: Success.
@@ -777,6 +826,70 @@ components:
         may_delete: {type: boolean}
         command: {type: string}
         description: {type: string}
+    UntaggedPage:
+      description: A page of a repository's untagged images, newest first.
+      type: object
+      required: [repository, images, total, deletable, cleanup, page, pages, may_delete]
+      properties:
+        repository: {type: string}
+        images: {type: array, items: {$ref: "#/components/schemas/UntaggedImage"}}
+        total: {$ref: "#/components/schemas/UntaggedAmount"}
+        deletable: {$ref: "#/components/schemas/UntaggedAmount"}
+        cleanup: {type: string, description: The ID that limits a cleanup to the images that are untagged now.}
+        refused: {type: string, description: Why the repository allows no cleanup.}
+        page: {type: integer}
+        pages: {type: integer}
+        previous: {type: string, description: The query string of the previous page.}
+        next: {type: string, description: The query string of the next page.}
+        may_delete: {type: boolean}
+    UntaggedAmount:
+      description: The number and size of untagged images, on all pages.
+      type: object
+      required: [images, bytes]
+      properties:
+        images: {type: integer}
+        bytes: {type: integer, description: The bytes that no other image of the repository uses.}
+    UntaggedImage:
+      description: A manifest that has no tag, and is not a part of another.
+      type: object
+      required: [digest, media_type, bytes, pushed]
+      properties:
+        digest: {type: string}
+        media_type: {type: string}
+        artifact_type: {type: string}
+        bytes: {type: integer, description: Includes the parts and shared layers.}
+        pushed: {type: string, format: date-time}
+        pushed_by: {type: string}
+        former_tag: {type: string}
+        spared: {type: string, description: "Why a cleanup keeps the image: running, recent, or referrer."}
+        parts: {type: array, items: {$ref: "#/components/schemas/UntaggedPart"}}
+    UntaggedPart:
+      description: A platform or a referrer of an untagged image.
+      type: object
+      required: [digest, kind, bytes]
+      properties:
+        digest: {type: string}
+        kind: {type: string, description: Either platform or referrer.}
+        name: {type: string, description: The platform or the artifact type.}
+        bytes: {type: integer}
+    CleanupRequest:
+      type: object
+      additionalProperties: false
+      required: [repository]
+      properties:
+        repository: {type: string, minLength: 1, description: The repository.}
+        cleanup: {type: string, minLength: 1, description: "The ID from the list or from an earlier response. By default, a deletion starts a new cleanup, and a restore undoes the latest."}
+    CleanupResult:
+      description: The images that one request has deleted or restored.
+      type: object
+      required: [repository, cleanup, digests, left, bytes]
+      properties:
+        repository: {type: string}
+        cleanup: {type: string}
+        digests: {type: array, items: {type: string}}
+        left: {type: integer, description: The number of images for further requests.}
+        bytes: {type: integer, description: The bytes that only the deleted images use.}
+        until: {type: string, format: date-time, description: The end of the restore period.}
     TagLine:
       description: A tag in a list.
       type: object
@@ -1402,7 +1515,8 @@ components:
       properties:
         repository: {type: string}
         tags: {type: array, items: {type: string}}
-        digest: {type: string, description: Absent for a whole repository.}
+        digest: {type: string, description: "Absent for a whole repository, and for a cleanup."}
+        cleanup: {type: string, description: "The ID of a cleanup of untagged images, for /ui/untagged/restore."}
         images: {type: integer, description: The number of deleted manifests.}
         deleted: {type: string, format: date-time}
         by: {type: string}
@@ -1428,6 +1542,8 @@ components:
       properties:
         bytes: {type: integer}
         unused: {type: integer, description: The bytes that no image uses.}
+        untagged: {type: integer, description: The bytes that only untagged images use.}
+        untagged_images: {type: integer}
         free_by: {type: string, format: date-time, description: When garbage collection will have freed the unused bytes.}
         mirrored: {type: integer, description: The bytes in the pull-through cache.}
         mirror_space: {type: integer, description: The limit of the cache in bytes.}
@@ -1440,6 +1556,8 @@ components:
         name: {type: string}
         repositories: {type: integer}
         bytes: {type: integer}
+        untagged: {type: integer, description: The bytes that only untagged images use.}
+        untagged_images: {type: integer}
         unique: {type: integer, description: "The bytes that it shares with no other entry that the user may pull, or -1 if that is unknown."}
     Quota:
       description: The usage of a quota, including deleted images that can be restored.

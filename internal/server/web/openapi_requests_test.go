@@ -74,6 +74,9 @@ func TestAPIRefusesWhatOpenAPIForbids(t *testing.T) {
 		"/ui/login":         {`{"name": "alice", "password": "secret"}`},
 		"/ui/logout":        {`{}`},
 
+		"/ui/untagged/delete":  {`{"repository": "team/app", "cleanup": "0123456789abcdef"}`},
+		"/ui/untagged/restore": {`{"repository": "team/app", "cleanup": "0123456789abcdef"}`},
+
 		"/ui/mirror/block":   {`{"image": "docker.io/library/app:1", "reason": "CVE-1"}`},
 		"/ui/mirror/unblock": {`{"image": "docker.io/library/app:1"}`},
 		"/ui/mirror/release": {`{"image": "docker.io/library/app:1"}`},

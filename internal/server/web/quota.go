@@ -92,7 +92,9 @@ func (h *Handler) readFreeReport(ctx context.Context, within string) (report fre
 	for _, d := range deleted {
 		// Skip an entry that deleted only a tag. Freeing space does not make such a deletion
 		// permanent, because the tag's image still exists.
-		if d.Manifests > 0 {
+		if d.Cleanup != "" {
+			report.deletions[d.Repository] += d.Manifests
+		} else if d.Manifests > 0 {
 			report.deletions[d.Repository]++
 		}
 	}
@@ -155,8 +157,9 @@ func (h *Handler) confirmFree(r *request) (*page, error) {
 	if at < 0 {
 		return nil, unknown
 	}
+	only := r.query("repository")
 	for _, name := range report.quotas[at].Repositories {
-		if r.viewer.mayFree(name) {
+		if r.viewer.mayFree(name) && (only == "" || name == only) {
 			v.Repositories = append(v.Repositories, FreeRepository{name, report.deletions[name]})
 		}
 	}

@@ -42,6 +42,8 @@ type RepositoryPage struct {
 	// serve yet, because the configured delay has not passed. It is left out of the JSON document,
 	// because scripts can request /ui/waiting.
 	Waiting WaitingImages `json:"-"`
+	// Untagged takes the place of the tags if there are none.
+	Untagged *UntaggedPage `json:"-"`
 }
 
 // TagLine is a tag in a list.
@@ -81,8 +83,8 @@ func joinTags(lines []TagLine) {
 
 func (h *Handler) repository(r *request) (*page, error) {
 	name := r.PathValue("name")
-	if images.CheckRepository(name) != nil || !r.viewer.mayPull(name) {
-		return nil, notFound("There is no repository of this name, or you may not see it.")
+	if err := checkPull(r, name); err != nil {
+		return nil, err
 	}
 	v := &RepositoryPage{Name: name, Search: strings.TrimSpace(r.query("q")), Images: []TagLine{}, MayDelete: r.viewer.mayDelete(name)}
 	v.Sort = r.choice("sort", "pushed", "version")
@@ -138,6 +140,11 @@ func (h *Handler) repository(r *request) (*page, error) {
 	}
 	if v.Waiting, err = h.waitingIn(r, name); err != nil {
 		return nil, err
+	}
+	if v.Tags == 0 && !r.wantsJSON() {
+		if v.Untagged, err = h.readUntagged(r, name); err != nil {
+			return nil, err
+		}
 	}
 	v.Paging = pages(r.URL.Query(), from, len(tags), pageSize)
 	return &page{Title: name, Section: "repositories", template: "repository.html", view: v}, nil

@@ -39,6 +39,9 @@ type SpaceTotal struct {
 	// Unused is the size in bytes of the data that belongs only to deleted images and unfinished
 	// pushes. Such data is removed automatically.
 	Unused int64 `json:"unused"`
+	// Untagged is the part of Bytes that only the UntaggedImages use.
+	Untagged       int64 `json:"untagged,omitempty"`
+	UntaggedImages int   `json:"untagged_images,omitempty"`
 	// FreeBy is when all currently unused space will have been freed.
 	FreeBy time.Time `json:"free_by"`
 	// Mirrored is the size in bytes of the images in the pull-through cache. MirrorSpace is the
@@ -57,6 +60,9 @@ type SpaceLine struct {
 	Name         string `json:"name"`
 	Repositories int    `json:"repositories,omitempty"` // the number of repositories in a namespace
 	Bytes        int64  `json:"bytes"`
+	// Untagged is the part of Bytes that only the UntaggedImages use. A namespace has neither.
+	Untagged       int64 `json:"untagged,omitempty"`
+	UntaggedImages int   `json:"untagged_images,omitempty"`
 	// Unique is the number of bytes that this repository or namespace does not share with any other
 	// repository that the viewer may pull. It is -1 if the number is unknown.
 	Unique int64 `json:"unique"`
@@ -138,6 +144,8 @@ func (h *Handler) spacePage(r *request) (*page, error) {
 		v.Namespaces, v.Repositories = spaceLines(shares, r.viewer, &v.Notices)
 		if r.viewer.Admin {
 			v.Total = &SpaceTotal{Bytes: shares.Total.Bytes, Unused: shares.Total.Unused, FreeBy: now.Value.freeBy}
+			v.Total.Untagged = shares.Total.Untagged
+			v.Total.UntaggedImages = shares.Total.UntaggedImages
 			if shares.Total.Estimated {
 				v.Notices.add("The total is an estimate, because so many blobs belong to no image. The command du --json counts them all.")
 			}
@@ -191,7 +199,10 @@ func spaceLines(shares *usage.Shares, viewer *Viewer, notices *Notices) (namespa
 			continue
 		}
 		repositoryOf[i] = len(repositories)
-		repositories = append(repositories, SpaceLine{Name: s.Repository, Bytes: s.Bytes, Unique: -1, Hidden: !viewer.mayPull(s.Repository)})
+		repositories = append(repositories, SpaceLine{
+			Name: s.Repository, Bytes: s.Bytes, Unique: -1, Hidden: !viewer.mayPull(s.Repository),
+			Untagged: s.Untagged, UntaggedImages: s.UntaggedImages,
+		})
 		folder, _, ok := strings.Cut(s.Repository, "/")
 		if ok {
 			folder += "/"

@@ -28,6 +28,8 @@ var documentTypes = map[string]any{
 	"/ui/waiting":             WaitingImages{},
 	"POST /ui/delete":         DeleteResult{}, "POST /ui/undelete": RestoreResult{}, "POST /ui/tokens/create": NewToken{}, "POST /ui/tokens/revoke": RevokedToken{}, "POST /ui/login": Session{},
 
+	"/ui/untagged": UntaggedPage{}, "POST /ui/untagged/delete": CleanupResult{},
+
 	"/ui/running": EnvironmentList{}, "POST /ui/running/report": running.Receipt{}, "POST /ui/running/confirm": running.Release{},
 
 	"/ui/blocked": BlockedImages{}, "POST /ui/mirror/block": mirroradmin.BlockResult{}, "POST /ui/mirror/unblock": mirroradmin.BlockEntry{}, "POST /ui/mirror/release": mirroradmin.ReleasedImage{},

@@ -33,6 +33,7 @@ var functions = template.FuncMap{
 	"link":      link,
 	// Omit the prefix "linux/", because nearly all images are for Linux.
 	"platform":  func(s string) string { return strings.TrimPrefix(s, "linux/") },
+	"kind":      kindOf,
 	"many":      many,
 	"author":    author,
 	"few":       few,

@@ -69,6 +69,7 @@ type Usage interface {
 	Deleted(ctx context.Context, limit int) ([]usage.DeletedImage, error)
 	Shares(ctx context.Context) (*usage.Shares, error)
 	Quotas(ctx context.Context, within string) ([]usage.QuotaUsage, error)
+	QuotasOf(ctx context.Context, repository string) ([]usage.QuotaUsage, error)
 }
 
 // Collector is the part of gc.Collector that the pages use.
@@ -241,6 +242,7 @@ func New(opt Options) *Handler {
 	// the body itself.
 	h.routes[storeScanRoute] = parameters{"report": {}, "failure": {}}
 	h.addRunningRoutes()
+	h.addUntaggedRoutes()
 	h.page("GET /ui/deleted", h.deletedImages)
 	h.page("GET /ui/refusals", h.refusals)
 	h.addExceptionRoutes()
@@ -495,6 +497,13 @@ type frame struct {
 	Running   bool            // the registry has environments
 	Mirror    mirror.Cache    // nil if the registry is not a mirror
 	Assets    string          // the hash that versions the URLs of static files, such as the style sheet
+}
+
+// With returns a copy of the frame for a template that shows another view.
+func (f *frame) With(view any) *frame {
+	inner := *f
+	inner.View = view
+	return &inner
 }
 
 func (h *Handler) frame(r *request, p *page) *frame {

@@ -81,6 +81,13 @@ function prepare(root) {
 for (const form of /** @type {NodeListOf<HTMLFormElement>} */ (document.querySelectorAll("form[data-live]"))) searchLive(form);
 prepare(document);
 
+// A long action takes several requests, and each response is a page with a progress bar.
+const unfinished = /** @type {HTMLFormElement | null} */ (document.querySelector("form[data-continue]"));
+if (unfinished) {
+  unfinished.querySelector("button")?.remove();
+  setTimeout(() => unfinished.submit(), 100); // lets the browser draw the bar first
+}
+
 if (document.querySelector("[data-reload=wait]")) {
   // Ask the server to wait for the missing part, because a plain reload would start the work again.
   setTimeout(() => {

@@ -1,0 +1,146 @@
+package web
+
+import (
+	"context"
+	"errors"
+	"net/url"
+	"strconv"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/untagged"
+)
+
+// UntaggedPage is one page of a repository's untagged images, and the preview of their cleanup.
+type UntaggedPage struct {
+	untagged.Listing
+	Paging
+	MayDelete bool    `json:"may_delete"`
+	Quotas    []Quota `json:"-"`
+}
+
+// Spared returns the number of images that a cleanup keeps.
+func (v *UntaggedPage) Spared() int { return v.Total.Images - v.Deletable.Images }
+
+// CleanupResult is the response to one step of a cleanup, or of its undo.
+type CleanupResult struct {
+	untagged.Result
+	// Done and Total count the images of all steps, for the progress bar.
+	Done, Total int `json:"-"`
+}
+
+const (
+	// cleanupStep is the number of images that one request deletes or restores. The server keeps no
+	// state between the steps, so any machine can serve the next one.
+	cleanupStep    = 1000
+	cleanupTimeout = 5 * time.Minute
+)
+
+func (h *Handler) addUntaggedRoutes() {
+	accepted := parameters{"repository": textField.required(), "cleanup": textField, "done": {formOnly: true}}
+	h.page("GET /ui/untagged/{name...}", h.untaggedImages)
+	h.action("/ui/untagged/delete", accepted, h.deleteUntagged)
+	h.action("/ui/untagged/restore", accepted, h.restoreUntagged)
+}
+
+// checkPull returns an error unless the viewer may see a repository.
+func checkPull(r *request, repository string) error {
+	if images.CheckRepository(repository) != nil || !r.viewer.mayPull(repository) {
+		return notFound("There is no repository of this name, or you may not see it.")
+	}
+	return nil
+}
+
+func (h *Handler) untaggedImages(r *request) (*page, error) {
+	name := r.PathValue("name")
+	if err := checkPull(r, name); err != nil {
+		return nil, err
+	}
+	v, err := h.readUntagged(r, name)
+	return &page{Title: "Untagged images of " + name, Section: "repositories", template: "untagged.html", view: v}, err
+}
+
+func (h *Handler) readUntagged(r *request, repository string) (*UntaggedPage, error) {
+	l, err := withReader(r.Context(), h.readers.untaggedLists, 1, func() (*untagged.Listing, error) {
+		return untagged.List(r.Context(), h.opt.Running.Store, repository)
+	})
+	if err != nil {
+		return nil, err
+	}
+	rows := r.rows(pageSize, maxRows)
+	from := r.pageIndex() * rows
+	v := &UntaggedPage{Listing: *l, Paging: pages(r.URL.Query(), from, len(l.Images), rows)}
+	v.Images = l.Images[min(from, len(l.Images)):min(from+rows, len(l.Images))]
+	v.MayDelete = r.viewer.mayDelete(repository) && l.Refused == ""
+	if r.wantsJSON() || !r.viewer.May(Push, repository) {
+		return v, nil
+	}
+	quotas, err := h.opt.Usage.QuotasOf(r.Context(), repository)
+	v.Quotas = visibleQuotas(quotas, r.viewer)
+	return v, err
+}
+
+func (h *Handler) deleteUntagged(r *request) (*page, error) {
+	repository := r.PostForm.Get("repository")
+	if err := checkPull(r, repository); err != nil {
+		return nil, err
+	}
+	if !r.viewer.mayDelete(repository) {
+		err := forbidden(r, "delete from "+repository)
+		h.denied(r, Delete, err)
+		return nil, err
+	}
+	v, err := h.runCleanupStep(r, Delete, untagged.Delete)
+	if err != nil || v.Left > 0 || r.wantsJSON() {
+		return &page{Title: "Deleting untagged images", Section: "repositories", template: "progress.html", view: v}, err
+	}
+	next := link("untagged/", repository)
+	if _, err := h.opt.Images.Overview(r.untimed, repository); err != nil {
+		next = "space" // The repository is empty, but may still fill a quota.
+	}
+	message := "Deleted " + many(v.Done, "untagged image") + "."
+	if v.Done == 0 {
+		return h.confirmed(r, next, message, v), nil
+	}
+	return h.redirect(r.untimed, next, url.Values{"done": {doneCleaned}, "text": {message}, "repository": {repository}, "cleanup": {v.Cleanup}}), nil
+}
+
+func (h *Handler) restoreUntagged(r *request) (*page, error) {
+	repository := r.PostForm.Get("repository")
+	if err := checkRestore(r, repository); err != nil {
+		h.denied(r, "undelete", err)
+		return nil, err
+	}
+	v, err := h.runCleanupStep(r, "undelete", untagged.Restore)
+	if err != nil || v.Left > 0 {
+		return &page{Title: "Restoring untagged images", Section: "repositories", template: "progress.html", view: v}, err
+	}
+	return h.confirmed(r, link("untagged/", repository), "Restored "+many(v.Done, "untagged image")+".", v), nil
+}
+
+// runCleanupStep deletes or restores up to cleanupStep images, and records each in the audit log.
+func (h *Handler) runCleanupStep(
+	r *request, action string, step func(context.Context, *images.Store, untagged.Request) (untagged.Result, error),
+) (*CleanupResult, error) {
+	ctx, cancel := context.WithTimeout(r.untimed, cleanupTimeout)
+	defer cancel()
+	repository := r.PostForm.Get("repository")
+	result, err := withReader(ctx, h.readers.cleanups, 1, func() (untagged.Result, error) {
+		return step(ctx, h.opt.Running.Store, untagged.Request{
+			Repository: repository, Cleanup: r.PostForm.Get("cleanup"), By: images.Author(r.viewer.Name), Limit: cleanupStep,
+		})
+	})
+	if errors.Is(err, untagged.ErrInvalidID) {
+		return nil, badRequest(`The parameter "cleanup" must be the ID from the list of untagged images.`)
+	}
+	for _, d := range result.Digests {
+		h.opt.Done(r.Request, Change{Action: action, User: r.viewer.Name, Repository: repository, Digest: d})
+	}
+	h.Changed(repository)
+	h.deletionsChanged()
+	h.space.changed()
+	h.quotas.changed()
+	earlier, _ := strconv.Atoi(r.PostForm.Get("done")) // The first step has none.
+	done := earlier + len(result.Digests)
+	return &CleanupResult{Result: result, Done: done, Total: done + result.Left}, err
+}

@@ -1,0 +1,98 @@
+package web
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"testing"
+
+	"github.com/opencontainers/go-digest"
+	"github.com/opencontainers/image-spec/specs-go"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+)
+
+// overwrite pushes n+1 images with the tag latest, and returns the n that have lost it.
+func (s *site) overwrite(repository string, n int) (old []digest.Digest) {
+	config := s.blob(repository, []byte("{}"), v1.MediaTypeImageConfig)
+	for i := range n + 1 {
+		old = append(old, s.put(repository, v1.Manifest{
+			Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest, Config: config, Layers: []v1.Descriptor{},
+			Annotations: map[string]string{"build": strconv.Itoa(i)},
+		}, "ci", "latest").Digest)
+	}
+	return old[:n]
+}
+
+func TestUntaggedImagesAreListedInPagesAndCleanedUpInSteps(t *testing.T) {
+	if testing.Short() {
+		t.Skip("package untagged tests the concurrency with fewer images")
+	}
+	audited := make(map[string][]digest.Digest)
+	c := newAPIClient(t, func(o *Options) {
+		o.Done = func(_ *http.Request, c Change) { audited[c.Action] = append(audited[c.Action], c.Digest) }
+	})
+	old := c.overwrite("app", cleanupStep+2)
+	var last UntaggedPage
+	c.view("/ui/untagged/app?page=21", &last)
+	require.Len(t, last.Images, 2)
+	require.Equal(t, old[0], last.Images[1].Digest)
+	slices.Sort(old)
+	for _, route := range []string{"delete", "restore"} {
+		for _, left := range []int{2, 0} {
+			var result CleanupResult
+			body := c.call(200, "/ui/untagged/"+route, fmt.Sprintf(`{"repository": "app", "cleanup": %q}`, last.Cleanup))
+			require.NoError(t, json.Unmarshal([]byte(body), &result))
+			require.Equal(t, left, result.Left)
+		}
+	}
+	for _, action := range []string{"delete", "undelete"} {
+		require.Equal(t, old, slices.Sorted(slices.Values(audited[action])))
+	}
+	c.call(409, "/ui/untagged/restore", `{"repository": "app"}`)
+	c.call(400, "/ui/untagged/delete", `{"repository": "app", "cleanup": "yesterday"}`)
+}
+
+func TestUntaggedRoutesCheckPermissions(t *testing.T) {
+	denials := 0
+	c := newAPIClient(t, func(o *Options) {
+		o.Done = func(_ *http.Request, c Change) {
+			if c.Denied != "" {
+				denials++
+			}
+		}
+	})
+	c.overwrite("app", 1)
+	for _, test := range []struct {
+		actions               []string
+		list, delete, restore int
+	}{
+		{[]string{Push, Delete}, 404, 404, 404},
+		{[]string{Pull, Push}, 200, 403, 403},
+		{[]string{Pull, Delete}, 200, 200, 403},
+		{[]string{Pull, Push, Delete}, 200, 200, 200},
+	} {
+		c.people.viewer = Viewer{Name: "bob", Users: true, May: func(action, _ string) bool { return slices.Contains(test.actions, action) }}
+		c.call(test.list, "/ui/untagged/app", "")
+		c.call(test.delete, "/ui/untagged/delete", `{"repository": "app"}`)
+		c.call(test.restore, "/ui/untagged/restore", `{"repository": "app"}`)
+	}
+	require.Equal(t, 3, denials)
+
+	require.NoError(t, c.images.SetOwner(t.Context(), "app", images.Owner{Source: "main"}))
+	require.Contains(t, c.call(200, "/ui/untagged/app", ""), `"may_delete": false`)
+	c.call(409, "/ui/untagged/delete", `{"repository": "app"}`)
+}
+
+func TestRepositoryWithoutTagsShowsItsImages(t *testing.T) {
+	c := newAPIClient(t)
+	old := c.overwrite("app", 1)
+	c.call(200, "/ui/delete", `{"repository": "app", "tag": "latest"}`)
+	_, html := c.get("/ui/repository/app")
+	require.Contains(t, html, string(old[0]))
+	require.Contains(t, html, "Delete 1 untagged image")
+}
