@@ -139,7 +139,7 @@ func (r *release) addBase(w *tar.Writer) error {
 		{"tmp/", 0o1777, 0},
 		{"usr/", 0o755, 0}, {"usr/bin/", 0o755, 0}, {"usr/share/", 0o755, 0}, {"usr/share/doc/", 0o755, 0}, {"usr/share/doc/elliptics-registry/", 0o755, 0},
 		{"var/", 0o755, 0}, {"var/lib/", 0o755, 0}, {"var/lib/elliptics-registry/", 0o700, imageUser},
-		{"var/lib/elliptics-registry-known/", 0o700, imageUser},
+		{"var/lib/elliptics-registry-known/", 0o1777, imageUser}, // The container may run as any user.
 	} {
 		if err := w.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: d.name, Mode: d.mode, Uid: d.owner, Gid: d.owner, ModTime: r.date, Format: tar.FormatPAX}); err != nil {
 			return err
