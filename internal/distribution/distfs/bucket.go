@@ -85,26 +85,26 @@ func (b *Bucket) Repositories(ctx context.Context) (names []string, err error) {
 // Entries is like Reader.Entries.
 func (b *Bucket) Entries(ctx context.Context, repository string, f func(d digest.Digest, mediaType, tag string) error) error {
 	var manifests []digest.Digest
-	var tags []tag
+	var tags []Link
 	err := b.list(ctx, distpath.Repositories+"/"+repository+"/"+distpath.Manifests, func(p distpath.Path, o s3.Object) error {
 		switch {
 		case p.Kind == distpath.Manifest && p.File:
 			manifests = append(manifests, digest.Digest(p.Digest.String()))
 		case p.Kind == distpath.Tag && p.File:
-			tags = append(tags, tag{p.Tag, o.Modified})
+			tags = append(tags, Link{Tag: p.Tag, Pushed: o.Modified})
 		}
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	slices.SortStableFunc(tags, func(a, b tag) int { return a.set.Compare(b.set) })
+	slices.SortStableFunc(tags, func(a, b Link) int { return a.Pushed.Compare(b.Pushed) })
 	links := make([]string, len(tags))
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(linksAtOnce)
 	for i, t := range tags {
 		g.Go(func() error {
-			link, err := b.readLink(gctx, distpath.TagLink(repository, t.name))
+			link, err := b.readLink(gctx, distpath.TagLink(repository, t.Tag))
 			if errors.Is(err, fs.ErrNotExist) { // The tag was deleted.
 				return nil
 			}
@@ -118,7 +118,7 @@ func (b *Bucket) Entries(ctx context.Context, repository string, f func(d digest
 	}
 	for i := 0; i < len(tags) && err == nil; i++ {
 		if links[i] != "" {
-			err = f(digest.Digest(links[i]), "", tags[i].name)
+			err = f(digest.Digest(links[i]), "", tags[i].Tag)
 		}
 	}
 	return err

@@ -6,15 +6,18 @@
 package distfs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -68,114 +71,134 @@ func (s *Reader) Close() error { return nil }
 
 // Repositories returns the sorted names of the repositories that have a _manifests directory. That
 // directory may be empty.
-func (s *Reader) Repositories(ctx context.Context) (names []string, err error) {
-	top := s.path(distpath.Repositories)
-	err = filepath.WalkDir(top, func(p string, d fs.DirEntry, err error) error {
-		switch {
-		case ctx.Err() != nil:
-			return context.Cause(ctx)
-		case errors.Is(err, fs.ErrNotExist) && p != top: // the directory was removed during the walk
-			return nil
-		case err != nil:
-			return err
-		case !d.IsDir() || !strings.HasPrefix(d.Name(), "_"):
-			return nil
-		case d.Name() == distpath.Manifests:
-			name, err := filepath.Rel(top, filepath.Dir(p))
-			if err != nil {
-				return err
-			}
-			names = append(names, filepath.ToSlash(name))
-		}
-		return fs.SkipDir
-	})
+func (s *Reader) Repositories(ctx context.Context) ([]string, error) {
+	names, err := s.repositoriesBelow(ctx, "")
 	slices.Sort(names)
 	return names, err
 }
 
-// Entries calls f for each manifest of a repository, and then for each tag, from the oldest tag to
-// the newest. The media type is always empty. A tag may point to a missing manifest. If a tag's
-// link file is corrupted, f receives the file's raw content in place of a digest.
-func (s *Reader) Entries(ctx context.Context, repository string, f func(d digest.Digest, mediaType, tag string) error) error {
-	algorithms, err := list(s.path(distpath.Revisions(repository)))
-	if err != nil {
-		return err
+// repositoriesBelow follows symbolic links, as Distribution does. A cycle ends with the operating
+// system's error.
+func (s *Reader) repositoriesBelow(ctx context.Context, name string) (names []string, err error) {
+	if ctx.Err() != nil {
+		return nil, context.Cause(ctx)
 	}
-	for _, algorithm := range algorithms {
-		revisions, err := list(s.path(distpath.Revisions(repository) + "/" + algorithm))
-		if err != nil {
-			return err
-		}
-		for _, hex := range revisions {
-			if ctx.Err() != nil {
-				return context.Cause(ctx)
-			}
-			d := distpath.Digest{Algorithm: algorithm, Hex: hex}
-			_, err := os.Stat(s.path(distpath.ManifestLink(repository, d)))
-			if errors.Is(err, fs.ErrNotExist) { // the manifest was deleted
-				continue
-			}
-			if err == nil {
-				err = f(digest.Digest(d.String()), "", "")
-			}
-			if err != nil {
-				return err
-			}
-		}
-	}
-	tags, err := s.tags(repository)
-	if err != nil {
-		return err
-	}
-	for _, tag := range tags {
-		link, err := s.readLink(distpath.TagLink(repository, tag.name))
-		if errors.Is(err, fs.ErrNotExist) { // the tag was deleted
-			continue
-		}
-		if err == nil {
-			err = f(digest.Digest(link), "", tag.name)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-type tag struct {
-	name string
-	set  time.Time
-}
-
-// tags returns the tags of a repository, from the oldest to the newest.
-func (s *Reader) tags(repository string) ([]tag, error) {
-	names, err := list(s.path(distpath.Tags(repository)))
-	if err != nil {
-		return nil, err
-	}
-	tags := make([]tag, 0, len(names))
-	for _, name := range names {
-		if info, err := os.Stat(s.path(distpath.TagLink(repository, name))); err == nil {
-			tags = append(tags, tag{name, info.ModTime()})
-		}
-	}
-	slices.SortStableFunc(tags, func(a, b tag) int { return a.set.Compare(b.set) })
-	return tags, nil
-}
-
-// list returns the sorted names in a directory. It returns no names if the directory does not
-// exist.
-func list(dir string) (names []string, err error) {
-	d, err := os.Open(dir)
-	if errors.Is(err, fs.ErrNotExist) {
+	entries, err := os.ReadDir(s.path(path.Join(distpath.Repositories, name)))
+	if name != "" && isAbsent(err) {
 		return nil, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	names, err = d.Readdirnames(-1)
-	slices.Sort(names)
-	return names, errors.Join(err, d.Close())
+	for _, e := range entries {
+		if e.Name() == distpath.Manifests {
+			names = append(names, path.Clean(name))
+		}
+		if strings.HasPrefix(e.Name(), "_") {
+			continue
+		}
+		below, err := s.repositoriesBelow(ctx, path.Join(name, e.Name()))
+		if err != nil {
+			return nil, err
+		}
+		names = append(names, below...)
+	}
+	return names, nil
+}
+
+// Link is the link file of a manifest or a tag.
+type Link struct {
+	Tag string // "" for the link of a manifest
+	// Digest is not validated. If a tag's link file is corrupted, this is the file's raw content.
+	Digest digest.Digest
+	Pushed time.Time // the file's modification time, which every push renews
+}
+
+// Entries calls f for each of a repository's Links. The media type is always empty.
+func (s *Reader) Entries(ctx context.Context, repository string, f func(d digest.Digest, mediaType, tag string) error) error {
+	links, err := s.Links(ctx, repository)
+	for _, l := range links {
+		if err := f(l.Digest, "", l.Tag); err != nil {
+			return err
+		}
+	}
+	return err
+}
+
+// Links returns the manifests of a repository, and then its tags from the oldest to the newest. A
+// tag may point to a missing manifest. With an error, it returns the links that it could read.
+func (s *Reader) Links(ctx context.Context, repository string) ([]Link, error) {
+	manifests, err := s.manifests(ctx, repository)
+	if err != nil {
+		return manifests, err
+	}
+	tags, err := s.tags(repository)
+	return append(manifests, tags...), err
+}
+
+func (s *Reader) manifests(ctx context.Context, repository string) (links []Link, err error) {
+	algorithms, err := list(s.path(distpath.Revisions(repository)))
+	if err != nil {
+		return nil, err
+	}
+	for _, algorithm := range algorithms {
+		revisions, err := list(s.path(distpath.Revisions(repository) + "/" + algorithm))
+		if err != nil {
+			return links, err
+		}
+		for _, hex := range revisions {
+			d := distpath.Digest{Algorithm: algorithm, Hex: hex}
+			info, err := os.Stat(s.path(distpath.ManifestLink(repository, d)))
+			if isAbsent(err) {
+				continue
+			}
+			if err := cmp.Or(context.Cause(ctx), err); err != nil {
+				return links, err
+			}
+			links = append(links, Link{Digest: digest.Digest(d.String()), Pushed: info.ModTime()})
+		}
+	}
+	return links, nil
+}
+
+func (s *Reader) tags(repository string) (links []Link, firstErr error) {
+	names, firstErr := list(s.path(distpath.Tags(repository)))
+	for _, name := range names {
+		l, err := s.tag(repository, name)
+		if err == nil {
+			links = append(links, l)
+		} else if !isAbsent(err) {
+			firstErr = cmp.Or(firstErr, err)
+		}
+	}
+	slices.SortStableFunc(links, func(a, b Link) int { return a.Pushed.Compare(b.Pushed) })
+	return links, firstErr
+}
+
+func (s *Reader) tag(repository, name string) (Link, error) {
+	info, err := os.Stat(s.path(distpath.TagLink(repository, name)))
+	if err != nil {
+		return Link{}, err
+	}
+	content, err := s.readLink(distpath.TagLink(repository, name))
+	return Link{Tag: name, Digest: digest.Digest(content), Pushed: info.ModTime()}, err
+}
+
+// isAbsent reports whether a path was deleted, or leads through a stray file such as .DS_Store.
+func isAbsent(err error) bool {
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)
+}
+
+// list returns the sorted names in a directory. It returns no names if the directory is absent.
+func list(dir string) (names []string, err error) {
+	entries, err := os.ReadDir(dir)
+	if isAbsent(err) {
+		return nil, nil
+	}
+	for _, e := range entries {
+		names = append(names, e.Name())
+	}
+	return names, err
 }
 
 // maxLink limits how many bytes of a link file are read.
