@@ -50,6 +50,9 @@ type Settings struct {
 	Version string // the program's version
 	Commit  string // the commit that the program was built from; "" if unknown
 	File    string // the configuration file; "" if there is none
+	// DistributionRoot is the absolute path of storage.filesystem.rootdirectory if the registry
+	// replaces Distribution (see LoadDistribution), and "" otherwise.
+	DistributionRoot string
 
 	// Ignored lists the keys of a docker-registry 0.9 configuration file that have no effect in
 	// this registry, each with the reason.
@@ -153,6 +156,14 @@ func Load(path string) (*Settings, error) {
 	return parse(path, text, os.Environ())
 }
 
+// Reread loads the current content of s.File in the same way as s was loaded.
+func (s *Settings) Reread() (*Settings, error) {
+	if s.DistributionRoot != "" {
+		return LoadDistribution(s.File)
+	}
+	return Load(s.File)
+}
+
 // parse reads the text of a configuration file.
 func parse(path string, text []byte, environ []string) (*Settings, error) {
 	root, err := yamldoc.Parse(text)
@@ -221,6 +232,11 @@ func read(root *yaml.Node, environ []string, complete func(*yaml.Node)) (*Settin
 	if complete != nil {
 		complete(root)
 	}
+	return d.settings(root)
+}
+
+// settings decodes and validates a document to which the environment has been applied.
+func (d *decoder) settings(root *yaml.Node) (*Settings, mistakes) {
 	c := &Config{Metrics: Metrics{Repositories: defaultRepositories}}
 	c.Storage.Maintenance.UploadPurging.Enabled = true
 	switch version, _ := yamldoc.Text(yamldoc.Get(root, "version")); version {

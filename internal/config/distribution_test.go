@@ -1,94 +1,83 @@
-package config_test
+package config
 
 import (
-	"encoding/json"
 	"os"
-	"regexp"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
-// isKnown reports whether the schema has a key, or allows arbitrary keys at that path.
-func isKnown(schema map[string]any, path []string) bool {
-	for _, name := range path {
-		if items, ok := schema["items"].(map[string]any); ok {
-			schema = items
-		}
-		properties, ok := schema["properties"].(map[string]any)
-		if !ok {
-			return schema["type"] == nil
-		}
-		if schema, ok = properties[name].(map[string]any); !ok {
-			return false
-		}
+const distributionFile = "version: 0.1\nstorage: {delete: {enabled: true}, filesystem: {rootdirectory: /file, maxthreads: 50}}\n"
+
+func TestDistributionSettings(t *testing.T) {
+	users := filepath.Join(t.TempDir(), "users")
+	require.NoError(t, os.WriteFile(users, nil, 0o600))
+	login := "auth: {htpasswd: {realm: team, path: " + users + "}}\n"
+	for _, c := range []struct {
+		file, environ       string
+		root, auth, warning string
+		noDeletion          bool
+	}{
+		{root: "/file"},
+		{environ: "REGISTRY_STORAGE_FILESYSTEM_ROOTDIRECTORY=/data/", root: "/data"},
+		{environ: `REGISTRY_STORAGE_FILESYSTEM={"rootdirectory":"/data"}`, root: "/data"},
+		{environ: "REGISTRY_STORAGE=filesystem", root: "/var/lib/registry", noDeletion: true},
+		{environ: "REGISTRY_STORAGE_FILESYSTEM_ROOTDIRECTORY=/data REGISTRY_STORAGE=", root: "/data", noDeletion: true},
+		{environ: "REGISTRY_STORAGE_DELETE_ENABLED= REGISTRY_HTTP_TLS_KEY= REGISTRY_PROXY_REMOTEURL=", root: "/file", noDeletion: true},
+		{file: login, environ: "REGISTRY_VERSION=2.8", root: "/file", auth: "htpasswd"},
+		{file: login, environ: "REGISTRY_AUTH=", root: "/file"},
+		{file: login, environ: "REGISTRY_AUTH=none", root: "/file"},
+		{file: "auth: none", root: "/file"},
+		{file: "x-login: &login {htpasswd: {realm: team, path: " + users + "}}\nauth: *login", root: "/file", auth: "htpasswd", warning: "x-login"},
+		{file: "log: {accesslog: {formatter: text}}", root: "/file", warning: "log.accesslog.formatter: ignored"},
+		{file: "health: {storagedriver: {enabled: true, interval: 10}}", root: "/file", warning: "interval: ignored"},
+		{environ: "REGISTRY_HTTP_HOST=registry.example.com", root: "/file", warning: "http.host: ignored"},
+		{environ: "REGISTRY_HTTP_HEADERS_ACCESS_CONTROL=[a]", root: "/file", warning: "ACCESS_CONTROL: ignored"},
+	} {
+		s, err := parseDistribution("config.yml", []byte(distributionFile+c.file), strings.Fields(c.environ))
+		require.NoError(t, err, "%+v", c)
+		require.Equal(t, c.root, s.DistributionRoot, "%+v", c)
+		require.Equal(t, c.root+"/elliptics-registry", s.Storage.Embedded, "%+v", c)
+		require.Equal(t, c.auth, s.Config.Auth.Type(), "%+v", c)
+		require.Equal(t, !c.noDeletion, s.Config.Storage.Delete.Enabled, "%+v", c)
+		require.Equal(t, c.warning == "", len(s.Warnings) == 0, "%+v: %v", c, s.Warnings)
+		require.Contains(t, strings.Join(s.Warnings, "\n"), c.warning)
 	}
-	return true
 }
 
-// The documentation describes the effect of every Distribution key, and the keys that it lists as
-// refused are refused.
-func TestDifferencesFromDistribution(t *testing.T) {
-	text, err := os.ReadFile("../../docs/reference/configuration.md")
-	require.NoError(t, err)
-	_, section, _ := strings.Cut(string(text), "\n## Distribution's keys\n")
-	section, _, _ = strings.Cut(section, "\n## ")
-	rows, used := map[string]string{}, map[string]bool{}
-	for _, row := range regexp.MustCompile("(?m)^\\| (`.*?) \\| (\\w+) \\|").FindAllStringSubmatch(section, -1) {
-		for _, key := range regexp.MustCompile("`([a-z0-9.]+)`").FindAllStringSubmatch(row[1], -1) {
-			require.NotContains(t, rows, key[1])
-			rows[key[1]] = row[2]
-		}
-	}
-	said := func(key string) {
-		for at := key; ; at = at[:strings.LastIndexByte(at, '.')] {
-			if rows[at] != "" {
-				used[at] = true
-				return
-			}
-			if !strings.Contains(at, ".") {
-				break
-			}
-		}
-		if key != "storage" && key != "auth" && key != "policy" { // these are documented by subsection
-			t.Errorf("docs/reference/configuration.md does not describe the effect of %s", key)
-		}
-	}
-	var schema map[string]any
-	require.NoError(t, json.Unmarshal(config.Schema(), &schema))
-	keys, err := os.ReadFile("testdata/distribution-keys.txt")
-	require.NoError(t, err)
-	for _, key := range strings.Fields(string(keys)) {
-		said(key)
-		require.True(t, isKnown(schema, strings.Split(key, ".")), "%s is unknown here", key)
-	}
-	for _, key := range []string{
-		"auth.htpasswd", "auth.token", "auth.silly", "middleware.storage", "middleware.repository",
-		"storage.filesystem", "storage.inmemory", "storage.s3", "storage.gcs", "storage.azure",
-		"storage.delete.enabled", "storage.maintenance.readonly.enabled", "storage.cache.blobdescriptor", "storage.redirect.disable", "storage.tag.concurrencylimit",
-		"storage.maintenance.uploadpurging.enabled", "storage.maintenance.uploadpurging.age",
-		"storage.maintenance.uploadpurging.interval", "storage.maintenance.uploadpurging.dryrun",
-		"compatibility", "reporting", // keys of registry:2
+func TestDistributionSettingsAreRefused(t *testing.T) {
+	for _, c := range []struct{ file, environ, want string }{
+		{environ: "REGISTRY_STORAGE=s3 REGISTRY_STORAGE_S3_BUCKET=images REGISTRY_STORAGE_S3_SECRETKEY=s3cr3t", want: "registry import s3://images"},
+		{environ: "REGISTRY_STORAGE_GCS_BUCKET=images", want: "registry import URL"},
+		{environ: "REGISTRY_STORAGE=inmemory", want: "tmpfs"},
+		{environ: "REGISTRY_AUTH=htpasswd REGISTRY_AUTH_HTPASSWD_PATH=", want: "auth.htpasswd.path"},
+		{environ: "REGISTRY_AUHT_HTPASSWD_PATH=/users", want: "REGISTRY_AUTH_HTPASSWD_PATH"},
+		{environ: "REGISTRY_HTTP_TLS_CERT=/tls.crt", want: "REGISTRY_HTTP_TLS_CERT"},
+		{environ: "REGISTRY_STORAGE_MAINTENANCE_READONLY_ENABLE=true", want: "READONLY_ENABLED"},
+		{file: "auth: {silly: {realm: a, service: b}}", want: "auth.silly"},
+		{file: "auht: {htpasswd: {}}", want: "did you mean auth?"},
+		{file: "tls: {certificate: /tls.crt}", want: "http.tls"},
+		{file: "policy: {acess: []}", want: "policy.acess"},
+		{file: "middleware: {repository: [{name: rights}]}", want: "middleware.repository"},
+		// Without a driver of Distribution, the usual rules apply.
+		{file: "colour: blue", environ: "REGISTRY_STORAGE=elliptics REGISTRY_STORAGE_ELLIPTICS_EMBEDDED=/data", want: "colour: unknown key"},
 	} {
-		said(key)
+		_, err := parseDistribution("config.yml", []byte(distributionFile+c.file), strings.Fields(c.environ))
+		require.ErrorContains(t, err, c.want, "%+v", c)
+		require.NotContains(t, err.Error(), "s3cr3t")
 	}
-	refused := map[string]string{
-		"auth.silly": embedded + "auth: {silly: {realm: x, service: s}}\n",
-		"middleware": embedded + "middleware: {repository: [{name: other, options: {a: b}}]}\n",
-	}
-	for _, driver := range []string{"filesystem", "inmemory", "s3", "gcs", "azure"} {
-		refused["storage."+driver] = "version: 0.1\nstorage: {" + driver + ": {}}\n"
-	}
-	for key, here := range rows {
-		require.Contains(t, []string{"same", "differs", "ignored", "refused"}, here, key)
-		require.True(t, used[key], "%s is not a Distribution key, or other rows already cover it", key)
-		require.Equal(t, here == "refused", refused[key] != "", key)
-	}
-	for key, text := range refused {
-		_, err := config.Load(file(t, text))
-		require.ErrorContains(t, err, ": "+key, "it is said to be refused")
-	}
+}
+
+func FuzzDistributionSettings(f *testing.F) {
+	f.Add("log: {colour: blue}", "REGISTRY_NOTIFICATIONS_ENDPOINTS_0_COLOUR=blue")
+	f.Add("auth: [none]", "REGISTRY_STORAGE_FILESYSTEM=[")
+	f.Add("http: {headers: {a: b}}", "REGISTRY_HTTP_HEADERS_A_1_B=")
+	f.Fuzz(func(t *testing.T, text, variable string) {
+		s, err := parseDistribution("config.yml", []byte(distributionFile+text), []string{variable})
+		if err == nil {
+			require.Empty(t, s.NeedRestart(s))
+		}
+	})
 }

@@ -147,7 +147,9 @@ func (o *overrider) set(f field, current *yaml.Node, rest []string, currentKey s
 			}
 		}
 		v, err := o.set(field{typ: f.typ.Elem()}, yamldoc.Get(m, key), rest[1:], currentKey+"."+key)
-		yamldoc.Put(m, key, v)
+		if err == nil {
+			yamldoc.Put(m, key, v)
+		}
 		return m, err
 	case reflect.Struct:
 		key := strings.ToLower(name)
@@ -180,10 +182,14 @@ func (o *overrider) item(f field, current *yaml.Node, rest []string, currentKey 
 	if err != nil || i < 0 || i > entries {
 		return current, fmt.Errorf("%s has %d entries; expected a number from 0 to %d in place of %s", currentKey, entries, entries, rest[0])
 	}
+	items := slices.Clone(list.Content) // A variable with a mistake must not change the list.
 	if i == entries {
-		list.Content = append(list.Content, nil)
+		items = append(items, nil)
 	}
-	list.Content[i], err = o.set(field{typ: f.typ.Elem(), is: f.is}, list.Content[i], rest[1:], fmt.Sprintf("%s[%d]", currentKey, i))
+	items[i], err = o.set(field{typ: f.typ.Elem(), is: f.is}, items[i], rest[1:], fmt.Sprintf("%s[%d]", currentKey, i))
+	if err == nil {
+		list.Content = items
+	}
 	return list, err
 }
 
@@ -214,6 +220,10 @@ func (o *overrider) unknown(section reflect.Type, path []string, where string) e
 	case "storage":
 		if rest == "S3" {
 			return errors.New(s3Advice(nil))
+		}
+		if path[0] == "FILESYSTEM" {
+			return errors.New("this registry stores images in Elliptics; use the container image whose tag ends in -compat, " +
+				"or set REGISTRY_STORAGE_ELLIPTICS_EMBEDDED to a new directory, and " + importAdvice)
 		}
 		return errors.New("this registry stores images in Elliptics; its variables begin with REGISTRY_STORAGE_ELLIPTICS_; " + importAdvice)
 	}
