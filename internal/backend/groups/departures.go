@@ -251,7 +251,7 @@ func (p *placement) awaitPlaces(ctx context.Context, ids []wire.ID) error {
 // MarkLost implements kv.Placer.
 func (s *KV) MarkLost(ctx context.Context, group uint32) ([]string, error) {
 	p := s.placements[group]
-	if _, err := p.viewForWrite(ctx); err != nil {
+	if _, err := p.viewForWrite(ctx); err != nil && !errors.Is(err, errOnlySubstitutes) {
 		return nil, err
 	}
 	p.lock.Lock()

@@ -213,14 +213,19 @@ func (p *placement) wipeEntries(proof []format.ListEntry) []format.ListEntry {
 			delete(kept, name)
 		}
 	}
+	loss := p.entry(entryLost, "")
+	return append([]format.ListEntry{loss}, repeatAfter(loss, kept)...)
+}
+
+// repeatAfter returns the entries of a log with timestamps that directly follow a loss entry, and
+// that keep their order.
+func repeatAfter(loss format.ListEntry, log topologyLog) (entries []format.ListEntry) {
 	var times []format.Timestamp
-	for _, e := range kept {
+	for _, e := range log {
 		times = append(times, e.Timestamp)
 	}
 	slices.Sort(times)
-	loss := p.entry(entryLost, "")
-	entries := []format.ListEntry{loss}
-	for _, e := range kept {
+	for _, e := range log {
 		rank, _ := slices.BinarySearch(times, e.Timestamp)
 		e.Timestamp = loss.Timestamp + 1 + format.Timestamp(rank)
 		entries = append(entries, e)

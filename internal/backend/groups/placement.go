@@ -182,6 +182,8 @@ func (p *placement) recordPending(ctx context.Context) (*view, error) {
 		return v, fmt.Errorf("could not read the topology log of the group: %w", readErr)
 	case len(v.pending) == 0:
 		return v, nil
+	case !p.replicated && p.hasOnlySubstitutes(v):
+		return v, fmt.Errorf("%w: %w", errOnlySubstitutes, v.missingNodesError())
 	}
 	return p.record(ctx, v, v.pending...)
 }

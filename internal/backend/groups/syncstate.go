@@ -28,7 +28,8 @@ import (
 //     topology remains valid.
 //   - All nodes have other disks, with other ids, and the old topology is discarded. The disks may
 //     be new, or they may return after the nodes have run without them. Returning disks lack the
-//     writes that their substitutes have acknowledged, so they need a backfill too.
+//     writes that their substitutes have acknowledged, so they need a backfill too. If they
+//     return beside their substitutes, the loss is canceled (returned.go).
 //   - The operator declares that the missing nodes are lost permanently (KV.MarkLost).
 
 // SyncState implements kv.SyncTracker.
@@ -129,9 +130,7 @@ func (p *placement) syncState(v *view) (state kv.SyncState) {
 		}
 		return state
 	}
-	for _, nodeLog := range p.nodeLogs {
-		state.LostAt = max(state.LostAt, nodeLog[entryLost].Timestamp)
-	}
+	state.LostAt = p.connectedLoss()
 	state.InSync, state.GroupCount = p.readMark(v, inSyncMark, state.LostAt)
 	state.Bootstrap, state.BootstrapCount = p.readMark(v, bootstrapMark, state.LostAt)
 	if state.GroupCount == 0 {
@@ -176,6 +175,9 @@ func (p *placement) markEntries(v *view, m syncMark, count int) (entries []forma
 // is not in the log yet. The caller must then not copy the log to any node, because the copy could
 // hide the loss. Called with p.lock held.
 func (p *placement) checkDisks(ctx context.Context, v *view) (_ *view, ok bool) {
+	if p.replicated && v.readErr == nil {
+		v = p.cancelLoss(ctx, v)
+	}
 	if p.replicated && v.readErr == nil && len(v.backends) > 0 {
 		var proof, entries []format.ListEntry
 		proof, v.readErr = p.findWiped(ctx, v)
@@ -210,7 +212,7 @@ func (p *placement) replacementEntries() []format.ListEntry {
 	// Backdate the loss entry to the time at which the logs were read. Since that read, another
 	// process may have recorded the same loss, and then marked the group as in sync again. A loss
 	// entry with the current time would void that in-sync entry.
-	loss := p.entryAt(p.logsReadAt, entryLost, "")
+	loss := p.entryAt(p.logsReadAt, entryLost, strconv.FormatInt(int64(p.log.newest()), 10))
 	// A returning disk knows the number of groups, which must outlive the loss (entryGroupCount).
 	var count format.ListEntry
 	for _, nodeLog := range p.nodeLogs {
@@ -232,11 +234,15 @@ func (p *placement) replacementEntries() []format.ListEntry {
 // hasNewLossEntry reports whether another process has recorded a loss since p.lastLog was read. An
 // older loss entry belongs to a disk that has returned.
 func (p *placement) hasNewLossEntry() bool {
-	var lost format.Timestamp
+	return p.connectedLoss() > p.lastLog[entryLost].Timestamp
+}
+
+// connectedLoss returns the timestamp of the latest loss entry on any connected node, or 0.
+func (p *placement) connectedLoss() (lost format.Timestamp) {
 	for _, nodeLog := range p.nodeLogs {
 		lost = max(lost, nodeLog[entryLost].Timestamp)
 	}
-	return lost > p.lastLog[entryLost].Timestamp
+	return lost
 }
 
 // hasNewDisks reports whether all nodes have new disks. The disks count as new if no node has any

@@ -51,10 +51,13 @@ const (
 	// written records. These entries keep the history of all such rings, whereas entryChanged holds
 	// only the latest ring.
 	ringPrefix = "ring:"
+	// entryUnknownRing matches no ring, so the history is unknown until the next rebalancing.
+	entryUnknownRing = ringPrefix + "unknown"
 	// entryMoved names the entry whose timestamp says when records were last moved. KV.Sweep uses
 	// it to decide when to remove the empty records that the moves have left behind.
 	entryMoved = "moved"
-	// entryLost records that the group has lost records. It voids all older entries.
+	// entryLost records that the group has lost records. It voids all older entries. If the loss
+	// can still be canceled (returned.go), the value is the newest timestamp known before it.
 	entryLost = "lost"
 	// inSyncPrefix starts the name of an entry that marks a node as in sync. The prefix is followed
 	// by idPrefix and one of the node's ids. The entry's value is the number of groups that the
