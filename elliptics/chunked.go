@@ -39,8 +39,8 @@ func (s *Session) WriteChunked(ctx context.Context, key Key, r io.Reader, size u
 	}
 	w.Data = [][]byte{buf}
 	if uint64(len(buf)) == size {
-		if size == 0 { // an empty record needs a write with both the prepare and commit flags
-			w.Flags = wire.IOPrepare | wire.IOCommit | wire.IOPlainWrite
+		if size == 0 {
+			w.Flags = emptyRecordFlags
 		}
 		return s.Write(ctx, key, w)
 	}

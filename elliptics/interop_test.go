@@ -243,14 +243,8 @@ func interopRanges(t *testing.T, p *peer) {
 
 func interopEmpty(t *testing.T, p *peer) {
 	key := p.key("k")
-	// For a plain write of nothing, the status of dnet_ioserv depends on an uninitialized variable.
 	_, err := p.WriteData(t.Context(), key, nil)
-	if p.embedded || !errors.Is(err, wire.ErrInvalid) {
-		require.ErrorIs(t, err, elliptics.ErrNotFound)
-	}
-	_, err = p.Read(t.Context(), key, 0, 0)
-	require.True(t, elliptics.Missing(err), "a plain write of nothing makes no record: %v", err)
-	p.put(t, key, elliptics.Write{Flags: wire.IOPrepare | wire.IOCommit | wire.IOPlainWrite}, "")
+	require.NoError(t, err)
 	r, err := p.Read(t.Context(), key, 0, 0)
 	require.NoError(t, err)
 	require.Empty(t, r.Data)
@@ -264,7 +258,15 @@ func interopEmpty(t *testing.T, p *peer) {
 	p.put(t, key, elliptics.Write{}, "something")
 	_, err = p.WriteData(t.Context(), key, nil)
 	require.NoError(t, err)
-	p.holds(t, key, "something")
+	r, err = p.Read(t.Context(), key, 0, 0)
+	require.NoError(t, err)
+	require.Zero(t, r.TotalSize)
+	if p.embedded { // In dnet_ioserv, the status of an empty append depends on an uninitialized variable.
+		p.put(t, key, elliptics.Write{}, "something")
+		_, err = p.WithIOFlags(wire.IOAppend).WriteData(t.Context(), key, nil)
+		require.NoError(t, err)
+		p.holds(t, key, "something")
+	}
 }
 
 func interopAppends(t *testing.T, p *peer) {

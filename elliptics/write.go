@@ -124,10 +124,20 @@ func (p *packet) fileInfo(op string, group uint32) (info FileInfo, err error) {
 	return info, err
 }
 
-// WriteData creates or replaces a record.
+// WriteData creates or replaces a record. The data may be empty. An empty record can be read, but a
+// lookup may not find it.
 func (s *Session) WriteData(ctx context.Context, key Key, data []byte) ([]GroupResult, error) {
-	return s.Write(ctx, key, Write{Data: [][]byte{data}})
+	w := Write{Data: [][]byte{data}}
+	// These flags of a session select a kind of write that does not replace the record.
+	const partial = wire.IOAppend | wire.IOPrepare | wire.IOCommit | wire.IOPlainWrite
+	if len(data) == 0 && s.ioFlags&partial == 0 {
+		w.Flags = emptyRecordFlags
+	}
+	return s.Write(ctx, key, w)
 }
+
+// emptyRecordFlags store an empty record. Servers ignore or refuse an ordinary write of no data.
+const emptyRecordFlags = wire.IOPrepare | wire.IOCommit | wire.IOPlainWrite
 
 // Append appends to a record, or creates it. It is not idempotent: an append that timed out may
 // have been executed.
