@@ -7,13 +7,17 @@
 package main
 
 import (
+	"os"
+
 	"github.com/distribution/distribution/v3/registry"
 	_ "github.com/distribution/distribution/v3/registry/auth/htpasswd"
+	_ "github.com/distribution/distribution/v3/registry/auth/token"
 
 	_ "github.com/elliptics-registry/elliptics-registry/driver" // storage.elliptics
 )
 
 func main() {
-	// Execute prints errors; the command sets the exit status.
-	_ = registry.RootCmd.Execute()
+	if registry.RootCmd.Execute() != nil {
+		os.Exit(1)
+	}
 }

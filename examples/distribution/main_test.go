@@ -11,8 +11,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/distribution/distribution/v3/registry/auth"
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
+	"golang.org/x/crypto/bcrypt"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
@@ -29,14 +31,19 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// The program runs with its configuration, and stores pushed data in Elliptics, where a second
-// instance can read it.
+// The program runs with its configuration and logins, and stores pushed data in Elliptics, where a
+// second instance can read it.
 func TestServesFromElliptics(t *testing.T) {
 	c := ellipticstest.Start(t, 1)
 	program, err := os.Executable()
 	require.NoError(t, err)
 	text, err := os.ReadFile("config.yml")
 	require.NoError(t, err)
+	hash, err := bcrypt.GenerateFromPassword([]byte("password"), bcrypt.MinCost)
+	require.NoError(t, err)
+	users := filepath.Join(t.TempDir(), "users")
+	require.NoError(t, os.WriteFile(users, append([]byte("alice:"), hash...), 0o600))
+	text = append(text, "auth: {htpasswd: {realm: test, path: '"+users+"'}}\n"...)
 
 	serve := func() string {
 		address := porttest.Address(t)
@@ -62,9 +69,9 @@ func TestServesFromElliptics(t *testing.T) {
 				return false
 			}
 			resp.Body.Close()
-			return resp.StatusCode == http.StatusOK
+			return resp.StatusCode == http.StatusUnauthorized
 		}, 30*time.Second, 20*time.Millisecond)
-		return url
+		return "http://alice:password@" + address
 	}
 
 	content := []byte("a layer")
@@ -76,6 +83,7 @@ func TestServesFromElliptics(t *testing.T) {
 	require.Equal(t, http.StatusAccepted, resp.StatusCode)
 	put, err := http.NewRequest(http.MethodPut, resp.Header.Get("Location")+"&digest="+dgst, bytes.NewReader(content))
 	require.NoError(t, err)
+	put.SetBasicAuth("alice", "password")
 	resp, err = http.DefaultClient.Do(put)
 	require.NoError(t, err)
 	resp.Body.Close()
@@ -87,4 +95,18 @@ func TestServesFromElliptics(t *testing.T) {
 	b, err := io.ReadAll(resp.Body)
 	require.NoError(t, err)
 	require.Equal(t, content, b)
+}
+
+func TestTokenLoginsAreLinked(t *testing.T) {
+	_, err := auth.GetAccessController("token", nil)
+	require.ErrorContains(t, err, "realm")
+}
+
+func TestManualShowsThisProgram(t *testing.T) {
+	source, err := os.ReadFile("main.go")
+	require.NoError(t, err)
+	manual, err := os.ReadFile("../../docs/elliptics/driver.md")
+	require.NoError(t, err)
+	_, program, _ := strings.Cut(string(source), "\npackage main\n")
+	require.Contains(t, string(manual), "```go\npackage main\n"+program+"```")
 }
