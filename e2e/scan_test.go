@@ -204,6 +204,17 @@ func openVEX(product, status string) string {
 		"statements": [{"vulnerability": {"name": "CVE-2019-10744"}, "products": [{"@id": %q}], "status": %q}]}`, product, status)
 }
 
+// csafVEX declares the vulnerability of the test databases harmless.
+const csafVEX = `{
+	"document": {"category": "csaf_vex", "csaf_version": "2.0", "title": "test",
+		"publisher": {"category": "vendor", "name": "test", "namespace": "https://example.com"},
+		"tracking": {"id": "1", "status": "final", "version": "1",
+			"current_release_date": "2026-01-01T00:00:00Z", "initial_release_date": "2026-01-01T00:00:00Z",
+			"revision_history": [{"date": "2026-01-01T00:00:00Z", "number": "1", "summary": "first"}]}},
+	"product_tree": {"branches": [{"category": "product_version", "name": "4.17.4",
+		"product": {"name": "lodash", "product_id": "lodash", "product_identification_helper": {"purl": "pkg:npm/lodash@4.17.4"}}}]},
+	"vulnerabilities": [{"cve": "CVE-2019-10744", "product_status": {"known_not_affected": ["lodash"]}}]}`
+
 // Only the operator's VEX documents suppress a finding, and images are scanned again whenever these
 // documents change.
 func TestOnlyTheOperatorsVEXCounts(t *testing.T) {
@@ -242,6 +253,20 @@ func TestOnlyTheOperatorsVEXCounts(t *testing.T) {
 			require.Contains(t, page(), `"suppressed": 1`)
 			require.Contains(t, page(), `"verdict": "accepted"`)
 			require.Equal(t, "No image is due for a scan.\n", scan(fixed))
+
+			second := filepath.Join(dir, "second.json")
+			scanBoth := func(document string) (string, error) {
+				require.NoError(t, os.WriteFile(second, []byte(document), 0o600))
+				return command(t, env, "elliptics-registry", "scan", s.url(""), "--with", tool, "--token-file", s.tokenFiles["scanner"], "--vex", vex, "--vex", second)
+			}
+			for year, want := range map[string]string{"2025": "1 suppressed", "2026": "1 critical", "2027": "1 critical"} {
+				out, err := scanBoth(strings.Replace(openVEX("pkg:npm/lodash", "affected"), "2026", year, 1))
+				require.NoError(t, err, out)
+				require.Contains(t, out, want, "a second file says affected in %s", year)
+			}
+			_, err := scanBoth(`{"unknown": "format"}`)
+			require.ErrorContains(t, err, "the scanner rejects "+second)
+			require.Contains(t, scan(csafVEX), "1 suppressed by VEX")
 		})
 	}
 }

@@ -76,12 +76,8 @@ func (f *scanFlags) run(cmd *cobra.Command, args []string) error {
 	if warning := tool.Warning(); warning != "" {
 		cmd.PrintErrln("warning:", warning)
 	}
-	vex, err := scanner.ReadVEX(f.vex)
-	if err != nil {
+	if _, err := scanner.ReadVEX(f.vex); err != nil {
 		return cli.Usagef("--vex: %v", err)
-	}
-	for _, warning := range vex.Warnings() {
-		cmd.PrintErrln("warning:", warning)
 	}
 	api, opt, err := f.api.connect(cmd.Context(), args[0])
 	if err != nil {
@@ -102,6 +98,7 @@ func (f *scanFlags) run(cmd *cobra.Command, args []string) error {
 		}
 		f.print(cmd.OutOrStdout(), o)
 	}}
+	s.Warn = func(warning string) { cmd.PrintErrln("warning:", warning) }
 	if f.every > 0 {
 		return f.repeat(cmd, s)
 	}

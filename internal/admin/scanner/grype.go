@@ -32,7 +32,7 @@ type grypeMatch struct {
 		Fix          struct{ Versions []string }
 	}
 	RelatedVulnerabilities []struct{ ID string }
-	Artifact               struct{ Name, Version string }
+	Artifact               struct{ Name, Version, PURL string }
 	AppliedIgnoreRules     []grypeIgnoreRule
 }
 
@@ -58,16 +58,14 @@ func (m *grypeMatch) convert() scan.Finding {
 // scanWithGrype scans an image with Grype. It requests two output formats in one run, because the
 // JSON output omits the packages without findings, and the CycloneDX output omits the versions that
 // fix a vulnerability.
+//
+// It applies the VEX statements itself. Grype would take the oldest statement, and would match a
+// CVE only with --by-cve, which drops all but the first CVE of an advisory.
 func scanWithGrype(ctx context.Context, r *run) (_ *scan.Report, suppressed []scan.Finding, _ error) {
 	const findingsFile, packagesFile = "findings.json", "packages.json"
 	// The empty --fail-on overrides any severity threshold in the user's Grype settings. With a
 	// threshold, Grype would exit with an error for a vulnerable image.
 	args := []string{"oci-dir:" + r.image, "-o", "json=" + r.file(findingsFile), "-o", "cyclonedx-json=" + r.file(packagesFile), "--fail-on="}
-	if len(r.vex) > 0 {
-		// Without --by-cve, a statement about a CVE would not match a finding from a GitHub
-		// advisory, although the registry shows that finding under its CVE.
-		args = slices.Concat(args, r.vex, []string{"--by-cve"})
-	}
 	err := r.exec(ctx, args...)
 	if err != nil {
 		return nil, nil, err
@@ -82,16 +80,45 @@ func scanWithGrype(ctx context.Context, r *run) (_ *scan.Report, suppressed []sc
 	report := &scan.Report{
 		Scanner: "grype " + out.Descriptor.Version, Database: cmp.Or(out.Descriptor.DB.Status.Built, out.Descriptor.DB.Built), Findings: []scan.Finding{},
 	}
-	for _, m := range out.Matches {
-		report.Findings = append(report.Findings, m.convert())
+	statements, err := grypeStatements(ctx, r)
+	if err != nil {
+		return nil, nil, err
 	}
-	for _, m := range out.IgnoredMatches {
-		if slices.ContainsFunc(m.AppliedIgnoreRules, grypeIgnoreRule.isVEX) {
-			suppressed = append(suppressed, m.convert())
+	statements = append(statements, r.history...)
+	for _, m := range out.Matches {
+		if f := m.convert(); statements.suppresses(f, m.Artifact.PURL) {
+			suppressed = append(suppressed, f)
+		} else {
+			report.Findings = append(report.Findings, f)
 		}
 	}
 	report.Packages, err = readPackages(r, packagesFile)
 	return report, suppressed, err
+}
+
+// grypeStatements runs Grype with the documents that are not OpenVEX, and returns a statement for
+// each match that they suppress.
+func grypeStatements(ctx context.Context, r *run) (statements history, _ error) {
+	if len(r.otherVEX) == 0 {
+		return nil, nil
+	}
+	const file = "suppressed.json"
+	args := []string{"oci-dir:" + r.image, "-o", "json=" + r.file(file), "--fail-on=", "--by-cve"}
+	if err := r.exec(ctx, append(args, r.otherVEX...)...); err != nil {
+		return nil, err
+	}
+	var out grypeOutput
+	if err := r.decode(file, &out); err != nil {
+		return nil, err
+	}
+	for _, m := range out.IgnoredMatches {
+		if slices.ContainsFunc(m.AppliedIgnoreRules, grypeIgnoreRule.isVEX) {
+			statements = append(statements, statement{
+				Vulnerability: vulnerability{Name: m.Vulnerability.ID}, Products: []product{{ID: m.Artifact.PURL}}, Status: "not_affected",
+			})
+		}
+	}
+	return statements, nil
 }
 
 // component is the part of a CycloneDX component that identifies a package.

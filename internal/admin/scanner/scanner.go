@@ -49,6 +49,10 @@ type Scanner struct {
 	Timeout time.Duration
 	// MaxOutput limits the tool's output for one image, in bytes. Default: DefaultMaxOutput.
 	MaxOutput int64
+	// Warn, if set, is told which statements of the VEX documents have no effect.
+	Warn func(warning string)
+
+	warnedAbout string // the fingerprint of the last VEX documents
 }
 
 // Outcome is the result of one scan.
@@ -93,6 +97,7 @@ func (s *Scanner) Run(ctx context.Context, all bool) error {
 		if err != nil {
 			return err
 		}
+		s.warnAbout(vex)
 		due, err := s.Registry.Due(ctx, maxAge, vex.fingerprint())
 		if err != nil {
 			return err
@@ -156,7 +161,7 @@ func (s *Scanner) scanAndStore(ctx context.Context, vex VEX, image search.DueIma
 		// as a test. Without this test, a broken tool, such as one without a vulnerability
 		// database, would mark every image as failed.
 		if _, err := s.scan(ctx, vex, writeEmptyImage); err != nil {
-			return cmp.Or(context.Cause(ctx), fmt.Errorf("the scanner does not work: %w", err))
+			return cmp.Or(context.Cause(ctx), s.explainBrokenTool(ctx, vex, err))
 		}
 		outcome = Outcome{Repository: image.Repository, Digest: image.Digest, Failure: scan.CleanText(failure.Error())}
 		err = s.Registry.StoreScan(ctx, image.Repository, image.Digest, scan.Upload{Failure: outcome.Failure})
@@ -168,6 +173,34 @@ func (s *Scanner) scanAndStore(ctx context.Context, vex VEX, image search.DueIma
 		s.Done(outcome)
 	}
 	return err
+}
+
+// explainBrokenTool looks for a VEX document that has caused the failure of an empty image's scan.
+func (s *Scanner) explainBrokenTool(ctx context.Context, vex VEX, failure error) error {
+	fails := func(documents VEX) bool {
+		_, err := s.scan(ctx, documents, writeEmptyImage)
+		return err != nil
+	}
+	if len(vex) > 0 && !fails(nil) {
+		for i, d := range vex {
+			if fails(vex[:i+1]) {
+				return fmt.Errorf("the scanner rejects %s; correct it, or convert it to OpenVEX: %w", d.path, failure)
+			}
+		}
+	}
+	return fmt.Errorf("the scanner does not work: %w", failure)
+}
+
+// warnAbout reports what the tool cannot honor, once for each version of the documents.
+func (s *Scanner) warnAbout(vex VEX) {
+	fingerprint := vex.fingerprint()
+	if s.Warn == nil || fingerprint == s.warnedAbout {
+		return
+	}
+	s.warnedAbout = fingerprint
+	for _, warning := range vex.warnings(s.Tool) {
+		s.Warn(warning)
+	}
 }
 
 // storeReport uploads a report. If the registry is too old for it, storeReport omits the source
@@ -217,7 +250,9 @@ func (s *Scanner) scan(ctx context.Context, vex VEX, writeImage func(context.Con
 	if err := writeImage(ctx, w); err != nil {
 		return nil, err
 	}
-	if r.vex, err = vex.write(dir); err != nil {
+	r.history = vex.history()
+	r.otherVEX, err = vex.writeOtherFormats(dir)
+	if err != nil {
 		return nil, err
 	}
 	report, suppressed, err := s.Tool.scan(ctx, r)

@@ -100,14 +100,17 @@ func TestEarlierRegistryGetsNoSourcePackages(t *testing.T) {
 }
 
 func TestVEXDocumentsAreReadForEachRun(t *testing.T) {
-	s, r := newScanner(t, "grype", `[ "$7 $9" = "--vex --by-cve" ] && grep -q statements "$8"`)
+	s, r := newScanner(t, "grype", "")
+	var warnings []string
+	s.Warn = func(warning string) { warnings = append(warnings, warning) }
 	s.VEXFiles = []string{filepath.Join(t.TempDir(), "vex.json")}
 	run := func(content string) error {
 		require.NoError(t, os.WriteFile(s.VEXFiles[0], []byte(content), 0o600))
 		return s.Run(t.Context(), false)
 	}
-	require.NoError(t, run(`{"statements": []}`))
-	require.NoError(t, run(`{"statements": [{}]}`))
+	require.NoError(t, run(document()))
+	require.NoError(t, run(document(says(1, "CVE-1", "pkg:oci/app", "fixed"))))
+	require.Len(t, warnings, 1)
 	require.NotEqual(t, r.uploads[0].Report.VEX, r.vex)
 	require.Equal(t, r.uploads[1].Report.VEX, r.vex)
 
@@ -120,7 +123,7 @@ func TestVEXDocumentsAreReadForEachRun(t *testing.T) {
 		}
 		return nil
 	}
-	require.NoError(t, run(`{"statements": []}`))
+	require.NoError(t, run(document()))
 	require.NotNil(t, r.uploads[2].Report, "an earlier registry gets the findings")
 }
 

@@ -27,6 +27,8 @@ type Tool struct {
 	// environment variable settingsVariable names another file.
 	settings         []string
 	settingsVariable string
+	// knowsSubcomponents is true if the tool applies VEX statements to a product's dependencies.
+	knowsSubcomponents bool
 }
 
 // FindTool returns the tool with the given program name or path. The file name must begin with
@@ -40,6 +42,7 @@ func FindTool(name string) (*Tool, error) {
 		t.settingsVariable = "GRYPE_CONFIG"
 	case strings.HasPrefix(base, "trivy"):
 		t.scan = scanWithTrivy
+		t.knowsSubcomponents = true
 		t.settings = []string{"trivy.yaml"}
 		t.settingsVariable = "TRIVY_CONFIG"
 	default:
@@ -79,8 +82,10 @@ type run struct {
 	// temp is the tool's working directory and its TMPDIR. The scanner removes the directory,
 	// because a tool that is killed cannot delete its own temporary files.
 	temp string
-	// vex holds the arguments that pass the operator's VEX documents to the tool.
-	vex []string
+	// history holds the operator's OpenVEX statements, and otherVEX the arguments that pass the
+	// documents in other formats to the tool.
+	history  history
+	otherVEX []string
 	// maxOutput is the maximum total size, in bytes, of the files in the output directory and the
 	// tool's standard error.
 	maxOutput int64
@@ -228,7 +233,7 @@ func newFinding(advisory string, related []string, severity string) scan.Finding
 	f := scan.Finding{ID: names[0]}
 	slices.Sort(names)
 	f.Aliases = slices.DeleteFunc(slices.Compact(names), func(name string) bool { return name == "" })
-	if cves := slices.DeleteFunc(slices.Clone(f.Aliases), func(name string) bool { return !strings.HasPrefix(name, "CVE-") }); len(cves) == 1 {
+	if cves := cvesIn(f.Aliases); len(cves) == 1 {
 		f.ID = cves[0]
 	}
 	severity = strings.ToLower(severity)

@@ -3,6 +3,8 @@ package scanner
 import (
 	"context"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -78,8 +80,12 @@ func scanWithTrivy(ctx context.Context, r *run) (_ *scan.Report, suppressed []sc
 	// ctx limits the scan instead.
 	args := []string{"image", "--input", r.image, "--scanners", "vuln", "--list-all-pkgs", "--cache-backend", "memory", "--timeout", "24h",
 		"--exit-code", "0", "--format", "json", "--output", r.file(resultFile)}
-	if len(r.vex) > 0 {
-		args = slices.Concat(args, r.vex, []string{"--show-suppressed"})
+	vex, err := trivyVEXArguments(r)
+	if err != nil {
+		return nil, nil, err
+	}
+	if len(vex) > 0 {
+		args = slices.Concat(args, vex, []string{"--show-suppressed"})
 	}
 	if err := r.exec(ctx, args...); err != nil {
 		return nil, nil, err
@@ -114,10 +120,24 @@ func scanWithTrivy(ctx context.Context, r *run) (_ *scan.Report, suppressed []sc
 			report.Findings = append(report.Findings, v.convert())
 		}
 		for _, m := range result.ExperimentalModifiedFindings {
-			if m.Status == "not_affected" || m.Status == "fixed" {
+			if suppresses(m.Status) {
 				suppressed = append(suppressed, m.Finding.convert())
 			}
 		}
 	}
 	return report, suppressed, nil
+}
+
+// trivyVEXArguments writes all OpenVEX statements to one file, because Trivy ignores a retraction
+// in another file.
+func trivyVEXArguments(r *run) ([]string, error) {
+	if len(r.history) == 0 {
+		return r.otherVEX, nil
+	}
+	content, err := r.history.encode()
+	if err != nil {
+		return nil, err
+	}
+	path := filepath.Join(r.temp, "openvex.json")
+	return append([]string{"--vex", path}, r.otherVEX...), os.WriteFile(path, content, 0o600)
 }

@@ -1,15 +1,20 @@
 package scanner
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
+	"strings"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 )
 
@@ -22,20 +27,46 @@ const maxVEXBytes = 32 << 20
 type VEX []vexDocument
 
 type vexDocument struct {
-	path    string
-	content []byte
+	path       string
+	content    []byte
+	isOpenVEX  bool
+	statements []statement
 }
 
-// ReadVEX reads VEX documents. It checks only that they are JSON, and leaves the rest to the tool.
+// ReadVEX reads VEX documents. If one is not OpenVEX, it checks only that it is JSON.
 func ReadVEX(paths []string) (documents VEX, err error) {
 	for _, path := range paths {
 		content, err := readDocument(path)
 		if err != nil {
 			return nil, err
 		}
-		documents = append(documents, vexDocument{path, content})
+		d, err := parseDocument(path, content)
+		if err != nil {
+			return nil, err
+		}
+		documents = append(documents, d)
 	}
 	return documents, nil
+}
+
+func parseDocument(path string, content []byte) (d vexDocument, err error) {
+	var header struct {
+		Context string `json:"@context"`
+	}
+	var syntax *json.SyntaxError
+	if errors.As(json.Unmarshal(content, &header), &syntax) {
+		line := 1 + bytes.Count(content[:syntax.Offset], []byte("\n"))
+		return d, fmt.Errorf("%s is not valid JSON: line %d: %w", path, line, syntax)
+	}
+	d = vexDocument{path: path, content: content, isOpenVEX: header.Context != ""}
+	if !d.isOpenVEX {
+		return d, nil
+	}
+	d.statements, err = parseOpenVEX(content)
+	if err != nil {
+		return d, fmt.Errorf("%s is not valid OpenVEX: %w", path, err)
+	}
+	return d, nil
 }
 
 func readDocument(path string) ([]byte, error) {
@@ -54,25 +85,52 @@ func readDocument(path string) ([]byte, error) {
 		return nil, err
 	case len(content) > maxVEXBytes:
 		return nil, fmt.Errorf("%s is larger than %d MiB; split it into several VEX documents", path, maxVEXBytes>>20)
-	case !json.Valid(content):
-		return nil, fmt.Errorf("%s is not valid JSON; expected a VEX document, such as OpenVEX", path)
 	}
-	return content, nil
+	return credentials.ToUTF8(content), nil
 }
 
 // imageProduct matches the package URL of a container image.
 var imageProduct = regexp.MustCompile(`"pkg:(oci|docker)/`)
 
-// Warnings describes the documents that have statements about images, which never match, because
-// the tools do not know the name of an image in a directory.
-func (v VEX) Warnings() (list []string) {
+// warnings describes the parts of the documents that a tool cannot honor.
+func (v VEX) warnings(tool *Tool) (list []string) {
 	for _, d := range v {
-		if imageProduct.Match(d.content) {
-			list = append(list, d.path+" has statements whose product is an image, which have no effect; name the package as the product, such as pkg:npm/lodash@4.17.4")
+		warn := func(applies bool, text string) {
+			if applies && !slices.Contains(list, d.path+" "+text) {
+				list = append(list, d.path+" "+text)
+			}
+		}
+		const remedy = "name the package as the product, such as pkg:npm/lodash@4.17.4"
+		// The tools do not know the name of an image in a directory.
+		warn(imageProduct.Match(d.content), "has statements whose product is an image, which have no effect; "+remedy)
+		warn(!d.isOpenVEX, "is not OpenVEX, so a newer statement may not override an older one; remove the statements that no longer hold")
+		for _, s := range d.statements {
+			if !suppresses(s.Status) && s.Status != "affected" && s.Status != "under_investigation" {
+				warn(true, fmt.Sprintf("has statements with the unknown status %.40q, which suppress nothing; write not_affected or fixed", s.Status))
+			}
+			warn(len(s.Products) == 0, "has statements without products, which have no effect; "+remedy)
+			for _, p := range s.Products {
+				hasURL := strings.HasPrefix(p.ID, "pkg:") || p.Identifiers["purl"] != ""
+				warn(!hasURL, "has statements whose product has no package URL, which have no effect; "+remedy)
+				warn(len(p.Subcomponents) > 0 && !tool.knowsSubcomponents, "has statements about subcomponents, which only Trivy applies; use Trivy, or "+remedy)
+			}
 		}
 	}
 	return list
 }
+
+// history merges the OpenVEX documents. Of statements with equal timestamps, the last is the
+// newest.
+func (v VEX) history() (h history) {
+	for _, d := range v {
+		h = append(h, d.statements...)
+	}
+	slices.SortStableFunc(h, func(a, b statement) int { return a.Timestamp.Compare(b.Timestamp) })
+	return h
+}
+
+// vexRevision changes whenever the same documents get another effect, so that images are rescanned.
+const vexRevision = "2"
 
 // fingerprint identifies the contents of the documents. It is "" if there are none.
 func (v VEX) fingerprint() string {
@@ -80,15 +138,20 @@ func (v VEX) fingerprint() string {
 		return ""
 	}
 	hash := sha256.New()
+	hash.Write([]byte(vexRevision))
 	for _, d := range v {
 		hash.Write(d.content) // JSON documents need no separator.
 	}
 	return hex.EncodeToString(hash.Sum(nil)[:16])
 }
 
-// write copies the documents to a directory, and returns the arguments that pass them to a tool.
-func (v VEX) write(dir string) (args []string, err error) {
+// writeOtherFormats copies the documents that are not OpenVEX to a directory, and returns the
+// arguments that pass them to a tool.
+func (v VEX) writeOtherFormats(dir string) (args []string, err error) {
 	for i, d := range v {
+		if d.isOpenVEX {
+			continue
+		}
 		path := filepath.Join(dir, fmt.Sprintf("vex-%d.json", i+1))
 		if err := os.WriteFile(path, d.content, 0o600); err != nil {
 			return nil, err
