@@ -55,8 +55,9 @@ func TestOlderDiskIsNotReady(t *testing.T) {
 	older.awaitPushStatus(http.StatusMethodNotAllowed)
 	require.Contains(t, runCommand(t, "mirror", "block", older.base, "docker.io/app").message(t), "a registry that accepts changes")
 	status := problemtest.Registry{URL: older.base}
+	(&world{t: t}).await("the advice", func() bool { return strings.Contains(status.Await(t, "registry-outdated").Remedy, "--restore") })
 	status.Rehearse(t, "registry-outdated", func(found problem.Problem) {
-		require.Contains(t, found.Remedy, "--restore")
+		require.Contains(t, found.Remedy, "bucket claim")
 		require.Contains(t, older.run(0, "bucket claim"), "lacks: the images shop/app:2.0\n")
 	})
 	older.requireStatus("/readyz", http.StatusOK)
@@ -201,4 +202,46 @@ func TestGroupsWithoutBucketHonorARestore(t *testing.T) {
 	site.serve()
 	site.requireImage("shop/app:1.0", app, "the app")
 	require.Contains(t, site.awaitPushStatus(http.StatusMethodNotAllowed), "--drill")
+}
+
+func TestCloneIsToldToUseAnotherPrefix(t *testing.T) {
+	t.Parallel()
+	fake := s3test.NewServer(t)
+	production, clone := newBucketSite(t, fake), newBucketSite(t, fake)
+	app := production.serve().image("shop/app", "1.0", "anna", "the app", nil)
+	production.run(0, "bucket sync")
+	production.stop()
+	require.NoError(t, os.CopyFS(filepath.Join(clone.dir, "data"), os.DirFS(filepath.Join(production.dir, "data"))))
+	production.serve().image("shop/app", "2.0", "anna", "the next app", nil)
+	production.run(0, "bucket sync")
+
+	clone.serve()
+	require.NotContains(t, clone.run(cli.StatusProblems, "bucket sync"), "bucket claim")
+	production.run(0, "bucket sync") // This round answers the roll call.
+	require.NotContains(t, clone.run(cli.StatusProblems, "bucket sync"), "bucket claim")
+	require.Contains(t, problemtest.Registry{URL: clone.base}.Await(t, "registry-outdated").Remedy, "another prefix")
+	clone.stop()
+	clone.configure(fake.Options.URL, fake.Options.URL+"-staging")
+	clone.serve()
+	clone.awaitPushStatus(http.StatusAccepted)
+	clone.run(0, "bucket sync")
+	clone.requireImage("shop/app:1.0", app, "the app")
+	production.run(0, "bucket sync")
+}
+
+func TestEmptyRegistryRefusesTheParentOfABackup(t *testing.T) {
+	t.Parallel()
+	fake := s3test.NewServer(t)
+	require.NoError(t, fake.Client(t).Put(t.Context(), "archive/blobs/unrelated", nil))
+	production, empty := newBucketSite(t, fake), newRecoveringSite(t, fake)
+	nested := fake.Options.URL + "/eu/production"
+	production.configure(fake.Options.URL, nested)
+	app := production.serve().image("shop/app", "1.0", "anna", "the app", nil)
+	production.run(0, "bucket sync")
+	production.stop()
+
+	require.ErrorContains(t, empty.start(), `below "eu/production"`)
+	empty.configure(fake.Options.URL, nested)
+	empty.serve()
+	empty.requireImage("shop/app:1.0", app, "the app")
 }

@@ -45,17 +45,10 @@ func (b *Backup) AskOwner(ctx context.Context, timeout time.Duration, waiting fu
 
 func (b *Backup) rollCall(ctx context.Context, timeout time.Duration, waiting func()) (answered bool, err error) {
 	h, err := b.bucket.History(ctx)
-	if err != nil || h.Newest().IsZero() {
+	if err != nil {
 		return false, err
 	}
-	newest, err := b.bucket.ReadSnapshot(ctx, h.Newest())
-	if errors.Is(err, layout.ErrExpired) {
-		return false, ErrOvertaken
-	}
-	if err != nil {
-		return false, ignore(err, layout.ErrDamaged) // The recovery leaves damage to an operator.
-	}
-	mayRun, err := b.lacksStop(ctx, h.Newest(), newest)
+	mayRun, err := b.ownerMayRun(ctx, h)
 	if err != nil || !mayRun {
 		return false, err
 	}
@@ -77,6 +70,87 @@ func (b *Backup) rollCall(ctx context.Context, timeout time.Duration, waiting fu
 	return false, b.bucket.Delete(ctx, key)
 }
 
+// ownerMayRun reports whether the writer of the newest snapshot may be a running server.
+func (b *Backup) ownerMayRun(ctx context.Context, h *layout.History) (bool, error) {
+	if h.Newest().IsZero() {
+		return false, nil
+	}
+	newest, err := b.bucket.ReadSnapshot(ctx, h.Newest())
+	if errors.Is(err, layout.ErrExpired) {
+		return false, ErrOvertaken
+	}
+	if err != nil {
+		return false, ignore(err, layout.ErrDamaged) // The recovery leaves damage to an operator.
+	}
+	return b.lacksStop(ctx, h.Newest(), newest)
+}
+
+// presence is what a registry that is Behind knows about the owner of its bucket. A claim or a
+// recovery makes a running owner read-only, so they are advised only if the owner is gone.
+type presence string
+
+const (
+	ownerUnknown presence = ""
+	ownerRuns    presence = "running"
+	ownerGone    presence = "gone"
+)
+
+// inquiry is a roll call that advances with the rounds instead of blocking them.
+type inquiry struct {
+	result presence
+	newest layout.Name // the newest snapshot when the inquiry began
+	key    string      // the key of the unanswered roll call, or ""
+	asked  time.Time
+}
+
+// inquire advances p.owner by one step. An answer is final, so that a staging copy does not advise
+// a claim during an outage of production.
+func (p *publisher) inquire(ctx context.Context) error {
+	switch {
+	case p.history == nil || !p.state.Value.Behind:
+		p.owner = inquiry{}
+	case p.owner.key != "":
+		return p.readAnswer(ctx)
+	case p.owner.result == ownerUnknown, p.owner.result == ownerGone && p.owner.newest != p.history.Newest():
+		return p.beginInquiry(ctx)
+	}
+	return nil
+}
+
+func (p *publisher) beginInquiry(ctx context.Context) error {
+	p.owner = inquiry{newest: p.history.Newest(), asked: p.opt.Now()}
+	mayRun, err := p.ownerMayRun(ctx, p.history)
+	switch {
+	case err != nil:
+		return err
+	case !mayRun:
+		p.owner.result = ownerGone
+	case p.opt.Server: // A command would end before the answer.
+		key, err := p.bucket.StartRollCall(ctx)
+		if err != nil {
+			return err
+		}
+		p.owner.key = key
+	}
+	return nil
+}
+
+func (p *publisher) readAnswer(ctx context.Context) error {
+	answered, err := p.bucket.IsAnswered(ctx, p.owner.key)
+	switch {
+	case err != nil:
+		return err
+	case answered:
+		p.owner = inquiry{result: ownerRuns}
+	case p.opt.Now().Sub(p.owner.asked).Abs() >= RollCallTimeout:
+		if err := p.bucket.Delete(ctx, p.owner.key); err != nil {
+			return err
+		}
+		p.owner = inquiry{result: ownerGone, newest: p.owner.newest}
+	}
+	return nil
+}
+
 // lacksStop reports whether a server has written the snapshot, but has not stopped in order after
 // it. That server is still running, or has crashed.
 func (b *Backup) lacksStop(ctx context.Context, name layout.Name, snapshot *layout.Snapshot) (bool, error) {
@@ -96,7 +170,7 @@ func (b *Backup) isStopping() bool {
 	}
 }
 
-// answerRollCalls tells the registries that want to recover from the bucket that its owner runs.
+// answerRollCalls tells the other copies that the owner of the bucket runs.
 func (p *publisher) answerRollCalls(ctx context.Context) {
 	if !p.opt.Server || p.isStopping() || len(p.history.RollCalls) == 0 {
 		return
@@ -106,7 +180,7 @@ func (p *publisher) answerRollCalls(ctx context.Context) {
 		p.opt.Logger.Warn("cannot tell another registry that this one still uses the bucket", "error", err)
 		return
 	}
-	p.opt.Logger.Warn("another registry has asked to recover from this bucket, and was refused; give copies their own prefix")
+	p.opt.Logger.Warn("a copy of this registry has asked whether the bucket is in use; give copies their own prefix")
 }
 
 // clusterContinues reports whether this process stops as the only member of a larger cluster, as in

@@ -78,11 +78,7 @@ func (s Status) StandingProblems(recoveryAdvice string) (list []problem.Problem)
 			"Mount the old disks if they still exist. "+recoveryAdvice)}
 	case Behind:
 		cause := "The backup in " + s.URL + " is newer than this registry, so pushes fail" + describeDifferences(s)
-		remedy := recoveryAdvice + repeatAdvice(s) + ` To keep this copy instead, run "bucket claim".`
-		if slices.ContainsFunc(s.Differences, func(d Difference) bool { return d.OwnTags.Count > 0 }) {
-			remedy = `First save the images that only this registry has with "export", and import them after the recovery. ` + remedy
-		}
-		return []problem.Problem{registryOutdated.New(cause, remedy)}
+		return []problem.Problem{registryOutdated.New(cause, s.behindAdvice(recoveryAdvice))}
 	}
 	for _, d := range s.Differences {
 		if d.LeftBehind && s.ReadOnly == "" {
@@ -90,6 +86,26 @@ func (s Status) StandingProblems(recoveryAdvice string) (list []problem.Problem)
 		}
 	}
 	return list
+}
+
+// behindAdvice returns the remedy for a registry that is Behind.
+func (s Status) behindAdvice(recoveryAdvice string) (advice string) {
+	const move = "another prefix in bucket.url, and restart it. "
+	if slices.ContainsFunc(s.Differences, func(d Difference) bool { return d.OwnTags.Count > 0 }) {
+		advice = `First "export" the images that only this copy has, to import them into the registry that replaces it. `
+	}
+	switch s.owner {
+	case ownerGone:
+		advice += "Give a staging copy " + move + recoveryAdvice +
+			` To keep this copy instead, as when a staging copy wrote the newer backup, run "bucket claim".`
+	case ownerRuns:
+		advice += "Another registry is running on this bucket. Stop this copy, or give it " + move +
+			"If the other registry is the unwanted one, stop it, restart this one, and check the status again."
+	default:
+		advice += "Another registry may be running on this bucket. Give a staging copy " + move +
+			"Otherwise, check the status again in a minute, or see docs/runbooks/lost-disk.md."
+	}
+	return advice + repeatAdvice(s)
 }
 
 // maxQuoted limits the bytes of the commands in a remedy, which would otherwise be truncated.

@@ -51,6 +51,7 @@ type publisher struct {
 
 	comparisons map[string]*comparison // by the branch of the rival
 	differences []Difference
+	owner       inquiry
 }
 
 // pending is the checkpoint of a snapshot that has been written, but whose blobs may still be
@@ -131,6 +132,7 @@ func (p *publisher) run(ctx context.Context, requested requests, kind roundKind)
 	}
 	if contacted {
 		p.compareRivals(ctx)
+		_ = p.inquire(ctx) // The next round tries again.
 	}
 	return contacted || err != nil, err
 }

@@ -62,9 +62,19 @@ func CheckUnused(ctx context.Context, store *images.Store, b *layout.Bucket) err
 	return err
 }
 
+// holdsBackup fails with ErrForeign if a backup lies below the prefix, because the URL then
+// probably lacks its last component.
 func holdsBackup(ctx context.Context, b *layout.Bucket) (bool, error) {
 	entries, err := b.Entries(ctx)
-	if err != nil && !errors.Is(err, s3.ErrUnavailable) {
+	var nested string
+	if err == nil && len(entries) == 0 {
+		nested, err = b.FindNested(ctx)
+	}
+	switch {
+	case nested != "":
+		err = fmt.Errorf("this registry is empty, and %s %w below %q; to recover it, add that to bucket.url; "+
+			"to begin a new backup, choose an empty prefix", b, ErrForeign, nested)
+	case err != nil && !errors.Is(err, s3.ErrUnavailable):
 		err = fmt.Errorf("this registry is empty, and %w: %w", ErrUnchecked, err)
 	}
 	return len(entries) > 0, err

@@ -153,6 +153,7 @@ func (s *scheduler) report() report {
 		return r
 	}
 	r.Differences = p.differences
+	r.Owner = p.owner.result
 	own := p.state.Value.Branch
 	r.Open = slices.DeleteFunc(p.history.Open(), func(branch string) bool { return branch == own })
 	for _, e := range p.history.Abandoned(own) {

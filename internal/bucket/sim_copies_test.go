@@ -45,6 +45,7 @@ func init() {
 	add("a later unblock counts", scenario.laterUnblockCounts)
 	add("a staging copy takes over", scenario.stagingTakesOver)
 	add("a staging copy asks", scenario.stagingAsks)
+	add("a clone is advised", scenario.cloneIsAdvised)
 	add("recoveries after a crash and a stop", scenario.crashAndStop)
 	add("members of a cluster stop", scenario.membersStop)
 	add("a store is emptied", scenario.emptiedStore)
@@ -547,6 +548,31 @@ func (c scenario) stagingAsks() {
 	ctx, process := staging.newRestore(restore.Choice{})
 	_, err = process.Run(ctx)
 	require.NoError(c.t, err, "restore --claim never asks")
+}
+
+func (c scenario) cloneIsAdvised() {
+	production := c.serve(c.r)
+	production.backUp()
+	disk := c.r.clone()
+	c.push(c.r, "app", c.images[0], "stable")
+	production.backUp()
+
+	clone := c.serve(c.start(disk))
+	advisesTakeover := func(status bucket.Status) bool {
+		advice := clone.remedy() + strings.Join(status.Advice(), " ")
+		require.Contains(c.t, advice, "another prefix")
+		return strings.Contains(advice, "bucket claim") || strings.Contains(advice, "Recover.")
+	}
+	c.check(!advisesTakeover(clone.backUp()), "a clone is told to take over before the owner could answer")
+	require.Equal(c.t, bucket.StateInSync, production.backUp().State)
+	c.stop(production.r)
+	for range 3 {
+		c.check(!advisesTakeover(clone.backUp()), "a clone is told to take over from an owner that has answered")
+	}
+	clone = c.serve(clone.r)
+	clone.backUp()
+	c.check(advisesTakeover(clone.backUp()), "an older disk gets no remedy after a crash")
+	require.Empty(c.t, c.history().RollCalls)
 }
 
 func (c scenario) crashAndStop() {

@@ -88,7 +88,7 @@ func backupIsKnown() (bool, error) { return true, nil }
 
 var (
 	errBehind = errors.New(`this registry is read-only, because its bucket has changes that it lacks; ` +
-		`recover from the bucket as "status" advises, or run "bucket claim" to keep this copy`)
+		`give a staging copy another prefix; "status" names any other remedies`)
 	errEmptied = errors.New("the storage of this registry was emptied, but its bucket holds a backup")
 )
 

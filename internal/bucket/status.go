@@ -99,6 +99,7 @@ type Status struct {
 
 	sync, stop progress
 	withheld   state.Withheld
+	owner      presence
 	isClaimed  bool // another registry has claimed the bucket
 }
 
@@ -139,6 +140,7 @@ type report struct {
 	Superseded    []string `json:"superseded,omitempty"`
 
 	Differences []Difference `json:"differences,omitempty"`
+	Owner       presence     `json:"owner,omitempty"`
 }
 
 // isLeased reports whether a process has renewed the lease recently, and so is presumably running
@@ -150,9 +152,10 @@ func (r *report) isLeased(now time.Time) bool {
 
 var (
 	errSuperseded = errors.New(`this registry is read-only, because another one has claimed its bucket; ` +
-		`use that registry, or run "bucket claim" here to take the bucket back`)
+		`use that registry, or give this one another prefix; ` +
+		`only if that claim was a mistake, run "bucket claim" here, which makes the other registry read-only`)
 	errDrill = errors.New(`this registry is read-only, because it was restored with --drill; ` +
-		`to make it replace the original, run "bucket claim"`)
+		`to make it replace the original, which then becomes read-only, run "bucket claim"`)
 )
 
 // checkWriter returns an error if the registry must not write to the bucket.
@@ -204,6 +207,7 @@ func readStatusWith(ctx context.Context, store *images.Store, now time.Time, has
 		s.ReadOnly = errEmptied.Error()
 	}
 	s.withheld = st.Withheld
+	s.owner = r.Owner
 	s.isClaimed = st.SupersededBy != ""
 	s.Differences = r.Differences
 	s.Recovery = st.Recovery
@@ -237,6 +241,9 @@ func readStatusWith(ctx context.Context, store *images.Store, now time.Time, has
 		s.ReadOnly = errSuperseded.Error()
 		if st.Behind {
 			s.ReadOnly = errBehind.Error()
+		}
+		if st.Behind && r.Owner == ownerGone {
+			s.ReadOnly += `, such as "bucket claim" to keep this copy`
 		}
 		s.Error = ""
 		s.OpenBranches = nil
@@ -277,7 +284,8 @@ func (s Status) Advice() (lines []string) {
 	}
 	if len(s.OpenBranches) > 0 {
 		lines = append(lines, fmt.Sprintf(`another registry, or this one before a rollback, wrote the branch %s; `+
-			`nothing expires until you run "bucket claim" on the registry that is to be kept`, strings.Join(s.OpenBranches, " and ")))
+			`give a staging copy another prefix; nothing expires until you run "bucket claim" on the registry that keeps this prefix`,
+			strings.Join(s.OpenBranches, " and ")))
 	}
 	for _, p := range s.Problems {
 		lines = append(lines, "cannot back up "+p.String())

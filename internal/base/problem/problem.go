@@ -49,7 +49,7 @@ func Kinds() []Kind { return slices.Clone(kinds) }
 
 // maxText limits the length of a problem's cause and of its remedy, in bytes. These texts can quote
 // a long response from another server.
-const maxText = 1000
+const maxText = 1200
 
 // New returns a problem of this kind. cause says what is wrong, and remedy says what to do. Both
 // texts are shown only to administrators, but must still contain no secrets. They should be
