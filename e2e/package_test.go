@@ -137,7 +137,7 @@ cat > /usr/local/bin/systemctl <<'END'
 #!/bin/sh
 [ "$1" != list-units ] || printf 'elliptics-registry-node@%s.service loaded active running A node\n' 1 2
 echo "$*" >> /restarted
-case "$*" in *is-enabled*.socket | *is-enabled*-scrub.timer | *is-enabled*-backup.timer) exit 1 ;; esac
+case "$*" in *is-enabled*.socket | *is-enabled*-scrub.timer | *is-enabled*-backup.timer | *is-enabled*-probe.timer) exit 1 ;; esac
 END
 chmod +x /usr/local/bin/systemctl`)
 	h.run(install...)

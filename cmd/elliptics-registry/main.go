@@ -79,7 +79,7 @@ To try it: elliptics-registry serve`,
 	}
 	collect := garbageCollectCommand()
 	acceptOldFlags(collect)
-	addGroup(root, "Run", initCommand(), serveCommand(), statusCommand(), dismissCommand(), healthCommand(), clusterCommand())
+	addGroup(root, "Run", initCommand(), serveCommand(), statusCommand(), probeCommand(), dismissCommand(), healthCommand(), clusterCommand())
 	addGroup(root, "Manage images", lsCommand(), rmCommand(), historyCommand(), undeleteCommand(), repositoryCommand(), purgeCommand(), runningCommand(), mirrorCommand(), followCommand())
 	addGroup(root, "Search and scan", searchCommand(), scanCommand(), exceptionCommand())
 	addGroup(root, "Maintain the storage", duCommand(), collect, fsckCommand(), scrubCommand())

@@ -21,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/importv1"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/probe"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/scanner"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
@@ -119,6 +120,7 @@ var jsonDocuments = map[string]struct {
 	"mirror waiting":                 {"", mirroradmin.WaitingList{}},
 	"mirror unblock":                 {"", mirroradmin.BlockEntry{}},
 	"mirror blocked":                 {"mirror blocked", mirroradmin.BlockList{}},
+	"probe":                          {"", probe.Report{}}, // TestProbe runs it
 	"purge":                          {"purge --yes shop/app@DIGEST", purgeReport{}},
 	"repository rm":                  {"repository rm shop/old", removalReport{}},
 	"running confirm":                {"", running.Release{}}, // TestRunningImages runs these four

@@ -96,7 +96,8 @@ httpRoute:
 metrics:
   enabled: false # serve metrics and profiles on port 5001, reachable from all pods of the Kubernetes cluster
   serviceMonitor: false # a ServiceMonitor that scrapes the metrics
-  alerts: false # a PrometheusRule
+  recommendedAlerts: false # a PrometheusRule that pages only if clients fail or data is at risk
+  alerts: false # a PrometheusRule with an alert for each cause, as an alternative
   dashboard: false # a ConfigMap for Grafana's sidecar
   labels: {} # labels by which Prometheus selects the ServiceMonitor and the PrometheusRule, such as {release: prometheus}
 
@@ -120,6 +121,14 @@ backup:
   size: 200Gi
   storageClassName: "" # default: the default class of the Kubernetes cluster
   existingClaim: "" # a claim to use instead of creating one
+
+# A job that pushes and pulls through url: docs/reference/monitoring.md.
+probe:
+  enabled: false
+  schedule: "*/5 * * * *"
+  repository: monitoring/probe # optionally with a tag
+  existingSecret: "" # a Secret whose key token holds the output of "token create --for robot:probe"
+  flags: [] # such as [--read-only], or [--ca, /etc/probe/ca.crt] if the Secret has the key ca.crt
 
 # A pod that scans images for vulnerabilities: docs/reference/scanning.md. It needs url.
 scanner:

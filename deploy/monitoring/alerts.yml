@@ -1,5 +1,6 @@
 # Alerts for Prometheus: list this file under rule_files. The descriptions say what to
-# do. A scrape job must be called elliptics-registry.
+# do. A scrape job must be called elliptics-registry. One cause can fire several of these
+# alerts, so prefer recommended.yml for paging.
 groups:
   - name: elliptics-registry
     rules:

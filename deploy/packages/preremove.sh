@@ -11,7 +11,7 @@ action=$1
 # The socket comes first, because it cannot start while the service runs.
 set -- elliptics-registry.socket elliptics-registry.service \
 	elliptics-registry-fsck.timer elliptics-registry-scrub.timer \
-	elliptics-registry-backup.timer
+	elliptics-registry-backup.timer elliptics-registry-probe.timer
 if [ "$action" = remove ]; then
 	# postinstall.sh enables these units if the package is installed again.
 	for unit; do

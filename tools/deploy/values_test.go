@@ -16,7 +16,8 @@ const notesFile = "elliptics-registry/templates/NOTES.txt"
 
 // allSections turns on every optional part of the chart.
 const allSections = `{url: "https://registry.example.com", service: {type: LoadBalancer}, ingress: {enabled: true},
-  httpRoute: {enabled: true, parentRefs: [{name: public}]}, backup: {enabled: true}, scanner: {enabled: true, image: a, existingSecret: b}}`
+  httpRoute: {enabled: true, parentRefs: [{name: public}]}, backup: {enabled: true}, scanner: {enabled: true, image: a, existingSecret: b},
+  probe: {enabled: true, existingSecret: c}}`
 
 // change is a new setting for a value, and the text that must then appear in the rendered objects.
 // With the prefix "-", the text must disappear. Some values need another one.
@@ -74,6 +75,7 @@ var changes = map[string]change{
 	"metrics.dashboard":            {value: "true", effect: "grafana_dashboard"},
 	"metrics.enabled":              {value: "true", effect: "addr: :5001"},
 	"metrics.labels":               {value: "{release: a}", effect: `"release":"a"`, needs: "metrics.serviceMonitor"},
+	"metrics.recommendedAlerts":    {value: "true", effect: `cronjob="images-elliptics-registry-probe"`},
 	"metrics.serviceMonitor":       {value: "true", effect: "kind: ServiceMonitor"},
 	"nodeSelector":                 {value: "{disk: ssd}", effect: `nodeSelector: {"disk":"ssd"}`},
 	"nodes":                        {value: "5", effect: "replicas: 5"},
@@ -85,6 +87,11 @@ var changes = map[string]change{
 	"podLabels":                    {value: "{team: a, app.kubernetes.io/name: other}", effect: `"team":"a"`},
 	"priorityClassName":            {value: "high", effect: "priorityClassName: high"},
 	"replicas":                     {value: "4", effect: "replicas: 4"},
+	"probe.enabled":                {value: "false", effect: "-robot:probe"},
+	"probe.existingSecret":         {value: "mine", effect: "secretName: mine"},
+	"probe.flags":                  {value: "[--read-only]", effect: `"/etc/probe/token","--read-only"]`},
+	"probe.repository":             {value: "'ops/check:eu'", effect: "- ops/check\n"},
+	"probe.schedule":               {value: "7 * * * *", effect: `schedule: "7 * * * *"`},
 	"resources":                    {value: "{limits: {memory: 3Gi}}", effect: `"memory":"3Gi"`},
 	"scanner.enabled":              {value: "false", effect: "-name: scanner"},
 	"scanner.env":                  {value: "[{name: DB, value: a}]", effect: `"name":"DB"`},

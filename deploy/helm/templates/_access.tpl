@@ -49,7 +49,7 @@ config gets rules only if the values ask for them, because it may have no user n
 {{- end -}}
 {{- end -}}
 
-{{/* policy.access. Rules in config replace the chart's rules, except those for a changed auth.admins and the scanner. */}}
+{{/* policy.access. Rules in config replace the chart's rules, except those for a changed auth.admins, the scanner, and the probe. */}}
 {{- define "registry.rules" -}}
 {{- $v := .Values -}}
 {{- $admins := include "registry.admins" . | fromJsonArray -}}
@@ -76,6 +76,11 @@ config gets rules only if the values ask for them, because it may have no user n
 {{- end -}}
 {{- with $admins -}}
 {{- $rules = append $rules (dict "name" (print $prefix "administrators") "admin" .) -}}
+{{- end -}}
+{{- if ($v.probe).enabled -}}
+{{- $repository := $v.probe.repository | default "monitoring/probe" | splitList ":" | first -}}
+{{- $permission := $v.probe.flags | default list | has "--read-only" | ternary "pull" "push" -}}
+{{- $rules = append $rules (dict "name" (print $prefix "probe") "repositories" (list $repository) $permission (list "robot:probe")) -}}
 {{- end -}}
 {{- toYaml $rules -}}
 {{- end -}}

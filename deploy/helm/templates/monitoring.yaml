@@ -27,7 +27,7 @@ spec:
   endpoints:
     - {port: metrics}
 {{- end }}
-{{- if .Values.metrics.alerts }}
+{{- if or .Values.metrics.alerts .Values.metrics.recommendedAlerts }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
@@ -35,7 +35,15 @@ metadata:
   name: {{ $name }}
   labels: {{ $selected }}
 spec:
-  {{- .Files.Get "files/alerts.yml" | nindent 2 }}
+  groups:
+    {{- if .Values.metrics.alerts }}
+    {{- (.Files.Get "files/alerts.yml" | fromYaml).groups | toYaml | nindent 4 }}
+    {{- end }}
+    {{- if .Values.metrics.recommendedAlerts }}
+    {{- $probe := printf `namespace="%s", cronjob="%s-probe"` .Release.Namespace $name }}
+    {{- $rules := .Files.Get "files/recommended.yml" | replace `cronjob=~".*elliptics-registry-probe"` $probe }}
+    {{- ($rules | fromYaml).groups | toYaml | nindent 4 }}
+    {{- end }}
     - name: elliptics-registry-jobs
       rules:
         - alert: RegistryJobFailed # needs kube-state-metrics

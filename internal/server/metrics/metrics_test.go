@@ -84,7 +84,7 @@ func TestNamesInUseAreExported(t *testing.T) {
 	m.SetTokens([]metrics.Token{{Owner: "robot:ci", ID: "1"}})
 	exported := scrape(t, m)
 	name := regexp.MustCompile(`elliptics_registry_[a-z_]+`)
-	for _, file := range []string{"alerts.yml", "alerts_test.yml", "dashboard.json"} {
+	for _, file := range []string{"alerts.yml", "alerts_test.yml", "recommended.yml", "dashboard.json"} {
 		text, err := os.ReadFile("../../../deploy/monitoring/" + file)
 		require.NoError(t, err)
 		names := name.FindAllString(string(text), -1)
