@@ -17,13 +17,13 @@ let browser;
 let registry;
 
 before(async () => {
-  browser = await chromium.launch({ executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium", args: ["--no-sandbox"] });
+  browser = await chromium.launch({ executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium", args: ["--no-sandbox", "--disable-gpu", "--disable-quic", "--disable-sync"] });
   registry = await start();
   const image = await registry.push("shop/checkout", { tags: ["1.0", "latest"], labels: { [evil]: evil }, commands: [`RUN echo '${evil}'`] });
   attached = "/ui/image/shop/checkout@" + await registry.push("shop/checkout", { subject: image, artifactType: "application/vnd.dev.sigstore.bundle.v0.3+json" });
   const sbom = JSON.stringify({ spdxVersion: "SPDX-2.3", packages: [{ name: evil, versionInfo: "1" }, { name: "zlib", versionInfo: "1.3" }] });
   await registry.push("shop/checkout", { subject: image, artifactType: "application/spdx+json", layers: [sbom] });
-  const newer = await registry.push("shop/checkout", { tags: ["1.1", "latest"], layers: ["a newer layer"] });
+  const newer = await registry.push("shop/checkout", { tags: ["1.1", "latest"], layers: ["a newer layer"], labels: { "org.opencontainers.image.description": evil, "org.opencontainers.image.source": evil } });
   const findings = Array.from({ length: 15 }, (_, i) => ({
     id: `CVE-2026-${44220 + i}`, aliases: ["GHSA-jfh8-c2jp-5v3q"], severity: ["critical", "high", "medium", "low", "unknown"][i % 5],
     package: i === 5 ? evil : "org.apache.logging.log4j:log4j-core", version: "2.14.1", fix: i % 2 ? undefined : "2.15.0",
@@ -87,7 +87,7 @@ async function accessible(page) {
 
 const pages = [
   "/ui/", "/ui/?in=shop/", "/ui/?q=nothing", "/ui/repository/shop/checkout", "/ui/image/shop/checkout:1.0", "/ui/image/shop/checkout:latest",
-  "/ui/packages/shop/checkout:1.0", "/ui/compare?from=shop/checkout:1.0&to=shop/checkout:1.1", "/ui/packages/shop/checkout:1.1", "/ui/deleted", "/ui/space", "/ui/cluster", "/ui/running", "/ui/login", "/ui/delete?repository=shop/checkout&tag=1.0", "/ui/nothing",
+  "/ui/packages/shop/checkout:1.0", "/ui/compare?from=shop/checkout:1.0&to=shop/checkout:1.1", "/ui/packages/shop/checkout:1.1", "/ui/deleted", "/ui/space", "/ui/cluster", "/ui/status?wait=1", "/ui/untagged/shop/checkout", "/ui/running", "/ui/login", "/ui/delete?repository=shop/checkout&tag=1.0", "/ui/nothing",
   "/ui/findings/shop/checkout:1.0", "/ui/vulnerabilities", "/ui/vulnerabilities?severity=low", "/ui/search", "/ui/search?q=e", "/ui/search?q=script", "/ui/search?q=GHSA-jfh8-c2jp-5v3q", "/ui/search?q=nothing",
 ];
 for (const [name, options] of Object.entries({
@@ -205,37 +205,103 @@ test("search while typing", async (t) => {
   await page.getByRole("heading", { name: "shop/checkout" }).waitFor();
 });
 
+test("the header fits on one line, and searches", async (t) => {
+  const page = await open(t, "/ui/", { viewport: { width: 1280, height: 800 } });
+  const header = page.getByRole("banner");
+  assert.deepEqual(await header.getByRole("navigation").getByRole("link").allTextContents(), ["Repositories", "Security", "Storage", "Administration"]);
+  assert.ok(await header.evaluate((e) => e.clientHeight < 60));
+  await header.getByRole("searchbox").fill("checkout");
+  await page.keyboard.press("Enter");
+  await page.getByRole("link", { name: "shop/checkout", exact: true }).waitFor();
+});
+
+test("follow the error of a full quota, free the space, and push again", async (t) => {
+  const other = await start(`version: 0.1
+storage: {elliptics: {embedded: DIR/data}, delete: {enabled: true}}
+policy: {quotas: [{name: shop, prefix: shop, bytes: 750KB}]}
+`);
+  t.after(() => other.stop());
+  const push = (/** @type {number} */ n) => other.push("shop/app", { tags: ["latest"], layers: [String(n).repeat(100_000)] });
+  for (let n = 0; n < 7; n++) await push(n);
+  const refusal = await push(7).catch(String);
+  assert.match(refusal, /untagged/);
+  const page = await open(t, other.url + /\/ui\/\w+/.exec(refusal), { viewport: { width: 390, height: 800 } });
+  await page.getByRole("link", { name: "6 untagged images" }).click();
+  const clean = page.getByRole("button", { name: "Delete 6 untagged images" });
+  await clean.waitFor();
+  await accessible(page);
+  await clean.click();
+  await page.getByRole("button", { name: "Undo" }).click();
+  await page.getByText("Restored 6 untagged images.").waitFor();
+  await clean.click();
+  await page.getByText("Deleted 6 untagged images.").waitFor();
+  await page.getByRole("link", { name: "Free space" }).click();
+  await page.getByRole("button", { name: "Remove permanently" }).click();
+  await page.getByRole("heading", { name: "Space was freed" }).waitFor();
+  await push(7);
+});
+
+test("a long cleanup shows its progress", async (t) => {
+  const count = Number(process.env.UNTAGGED ?? 1010);
+  const other = await start();
+  t.after(() => other.stop());
+  await other.push("app", { tags: ["latest"] });
+  const address = other.url + "/v2/app/manifests/latest";
+  const manifest = await (await fetch(address)).json();
+  for (let build = 0; build < count; build++) {
+    const body = JSON.stringify({ ...manifest, annotations: { build: String(build) } });
+    assert.ok((await fetch(address, { method: "PUT", body, headers: { "Content-Type": manifest.mediaType } })).ok);
+  }
+  const page = await open(t, other.url + "/ui/untagged/app");
+  page.setDefaultTimeout(300_000);
+  await page.getByText(`Page 1 of ${Math.ceil(count / 50)}`).waitFor();
+  /** @type {number[]} */
+  const steps = [];
+  await page.exposeFunction("report", (/** @type {number} */ done) => steps.push(done));
+  await page.addInitScript(() => document.addEventListener("DOMContentLoaded", () => {
+    for (const bar of document.querySelectorAll("progress")) /** @type {any} */ (window).report(bar.value);
+  }));
+  for (const [button, outcome] of [["Delete", "Deleted"], ["Undo", "Restored"]]) {
+    const started = Date.now();
+    await page.getByRole("button", { name: button }).click();
+    await page.getByText(`${outcome} ${count.toLocaleString("en")} untagged images.`).waitFor();
+    t.diagnostic(`${outcome} in ${Date.now() - started} ms`);
+    assert.deepEqual(steps.splice(0), Array.from({ length: Math.ceil(count / 1000) - 1 }, (_, i) => 1000 * (i + 1)));
+  }
+});
+
 test("search packages", async (t) => {
   const page = await open(t, "/ui/image/shop/checkout:1.0");
   await page.getByRole("link", { name: "Packages" }).click();
   await page.waitForURL(/\/ui\/packages\//); // the script ignores text that is typed before it has loaded
-  await page.getByRole("searchbox").fill("zlib 1.3");
+  await page.getByRole("main").getByRole("searchbox").fill("zlib 1.3");
   await page.getByText("1 package with").waitFor();
   assert.equal(await page.locator("tbody tr").count(), 1);
 });
 
 test("without scripts", async (t) => {
   const page = await open(t, "/ui/", { javaScriptEnabled: false });
-  await page.getByRole("searchbox").fill("checkout");
-  await page.getByRole("button", { name: "Search" }).click();
+  await page.getByRole("main").getByRole("searchbox").fill("checkout");
+  await page.getByRole("button", { name: "Filter" }).click();
   await page.waitForURL(/q=checkout/);
   assert.equal(await page.locator("tbody tr").count(), 1);
 });
 
-test("delete two, and undo", async (t) => {
+test("delete an image with two tags, and undo", async (t) => {
   await registry.push("shop/old", { tags: ["1", "2"] });
   const page = await open(t, "/ui/repository/shop/old");
   const remove = page.getByRole("button", { name: /^Delete/ });
   assert.equal(await remove.isDisabled(), true);
   await page.getByRole("checkbox", { name: "Select all on this page" }).check();
-  await page.getByRole("button", { name: "Delete 2 selected" }).click();
+  await page.getByRole("button", { name: "Delete 1 selected" }).click();
   await page.getByRole("heading", { name: "Delete from shop/old?" }).waitFor();
   await page.getByRole("button", { name: "Delete" }).click();
-  await page.getByText("Deleted 2 images.").waitFor();
+  await page.getByText("Deleted 2 tags.").waitFor();
   await page.getByRole("button", { name: "Undo" }).click();
   await page.getByText("Restored.").waitFor();
   await page.waitForLoadState();
-  assert.equal(await page.locator("tbody tr").count(), 2);
+  assert.equal(await page.locator("tbody tr").count(), 1);
+  assert.equal(await page.locator("tbody a").count(), 2);
 });
 
 test("restore from the list of deleted images", async (t) => {
@@ -297,8 +363,10 @@ policy: {access: [{name: all, repositories: ["**"], push: [alice], admin: [alice
   await page.getByText("1 token will expire within 14 days.").waitFor();
   await page.getByRole("cell", { name: /no rule in policy.access names robot:shop\/ci/ }).waitFor();
   await accessible(page);
+  await page.getByRole("cell", { name: /admin alice/ }).waitFor();
+  await page.getByRole("link", { name: "Audit log" }).click();
   await page.getByLabel("From").fill("2020-01-01");
-  await page.getByRole("searchbox").fill("token create");
+  await page.getByRole("main").getByRole("searchbox").fill("token create");
   await page.getByRole("button", { name: "Search" }).click();
   await page.getByRole("cell", { name: /^token create/ }).first().waitFor();
   await accessible(page);

@@ -65,6 +65,9 @@ func New(h *registry.Registry, state *ready.Readiness, m *status.Monitor, log *s
 	if h.Authorizer != nil {
 		opt.Tokens = &tokenPage{store: h.Tokens, passwords: h.Logins.Passwords, audit: h.Audit, rules: h.Images.Rules}
 	}
+	if h.Logins.Passwords != nil {
+		opt.Users = h.Logins.Passwords.Names
+	}
 	if h.PublicURL != nil {
 		opt.Host = h.PublicURL.Host
 	}

@@ -16,14 +16,15 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
-// Access is the view model of the page that manages tokens. For administrators, the page also shows
-// the audit log.
+// Access is the view model of the page that manages tokens. For administrators, it also has the
+// users, the rules, and the audit log. A browser gets the audit log as a separate page.
 type Access struct {
 	// Tokens are the tokens of the viewer and of the robots that the viewer manages. An
 	// administrator gets all tokens.
 	Tokens []Token `json:"tokens"`
 	// Robots are the robots that the viewer manages.
-	Robots []ManagedRobots `json:"robots,omitempty"`
+	Robots    []ManagedRobots `json:"robots,omitempty"`
+	Directory *Directory      `json:"directory,omitempty"`
 	// Notices holds a message for the viewer if some tokens could not be read.
 	Notices Notices `json:"notices,omitempty"`
 	Audit   []Event `json:"audit,omitempty"` // the audit log's events, newest first
@@ -158,6 +159,11 @@ const (
 	moreEvents  = 1000
 )
 
+// isRoutine reports whether the event is one of the many that periodic jobs cause.
+func (e *Event) isRoutine() bool {
+	return (e.Action == Scan || e.Action == Report) && !e.Denied && !e.Failed
+}
+
 // matches reports whether the event's text contains all of the given search words.
 func (e *Event) matches(words []string) bool {
 	line := strings.ToLower(strings.Join([]string{cmp.Or(e.User, "anonymous"), e.Client, e.Action, e.What, e.Rule}, " "))
@@ -173,6 +179,10 @@ func (e *Event) matches(words []string) bool {
 func (h *Handler) access(r *request) (*page, error) {
 	v := &Access{Search: strings.TrimSpace(r.query("q")), Since: r.query("since"), Until: r.query("until")}
 	v.Rows = r.rows(shownEvents, moreEvents)
+	wantsAudit := r.choice("view", "", "audit") != "" || v.Search+v.Since+v.Until != ""
+	if wantsAudit && !r.wantsJSON() && r.viewer.Admin && h.opt.Tokens != nil {
+		return &page{Title: "Audit log", Section: "audit", template: "audit.html", view: v}, h.readAudit(v, v.Search == "")
+	}
 	return h.accessPage(r, v)
 }
 
@@ -194,7 +204,10 @@ func (h *Handler) accessPage(r *request, v *Access) (*page, error) {
 	}
 	v.MayCreate = !r.viewer.ByToken && (r.viewer.Admin || len(v.Robots) > 0 || isLocalName(r.viewer.Name))
 	if r.viewer.Admin {
-		if err := h.readAudit(v); err != nil {
+		v.Directory = h.readDirectory(&v.Notices)
+	}
+	if r.viewer.Admin && r.wantsJSON() {
+		if err := h.readAudit(v, false); err != nil {
 			return nil, err
 		}
 	}
@@ -202,7 +215,7 @@ func (h *Handler) accessPage(r *request, v *Access) (*page, error) {
 }
 
 // readAudit finds the audit events that match the search in v.
-func (h *Handler) readAudit(v *Access) error {
+func (h *Handler) readAudit(v *Access, hideRoutine bool) error {
 	var from, before time.Time
 	var err, lastErr error
 	if v.Since != "" {
@@ -224,7 +237,7 @@ func (h *Handler) readAudit(v *Access) error {
 		switch {
 		case e.Time.Before(from):
 			return false
-		case !e.matches(words):
+		case !e.matches(words), hideRoutine && e.isRoutine():
 		case len(v.Audit) == v.Rows:
 			v.AuditNotices.add("Only the newest %d matching events are shown.", v.Rows)
 			return false

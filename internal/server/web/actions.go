@@ -142,6 +142,9 @@ func (h *Handler) denied(r *request, action string, err error) {
 // confirmDelete runs a deletion as a dry run, and shows the user what the deletion would do.
 func (h *Handler) confirmDelete(r *request) (*page, error) {
 	form := r.queryLists("tag", "untag", "digest")
+	if !r.wantsJSON() && len(form["tag"]) > 0 { // The checkbox of an image selects all of its tags.
+		form["tag"] = strings.Split(strings.Join(form["tag"], ", "), ", ")
+	}
 	form.Set("repository", r.query("repository"))
 	repository, list, err := selection(r, form)
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
 )
 
-// Cluster is the view model of the "Cluster" page, which shows the state of the storage.
+// Cluster is the state of the storage. It has its own address, and is also a part of Status.
 type Cluster struct {
 	Status    string    `json:"status"`             // ok, degraded or unavailable
 	Reasons   []string  `json:"reasons,omitempty"`  // why Status is not ok
@@ -83,6 +83,11 @@ func (c *Cluster) up() (n int) {
 	return n
 }
 
+// IsSingleServer reports whether all data is on one disk of this process.
+func (c *Cluster) IsSingleServer() bool {
+	return len(c.Machines) == 0 && len(c.Replicas) == 1 && len(c.Nodes) <= 1 && len(c.Disks) == 1
+}
+
 // Summary returns a count such as "2 of 3 machines", or "" for a single server.
 func (c *Cluster) Summary() string {
 	if len(c.Machines) > 1 {
@@ -108,5 +113,5 @@ func (h *Handler) cluster(r *request) (*page, error) {
 		return nil, &Problem{http.StatusForbidden, "This page requires the admin permission."}
 	}
 	c := h.opt.Cluster(r.Context())
-	return &page{Title: "Cluster", Section: "cluster", template: "cluster.html", view: &c}, nil
+	return &page{Title: "Storage and tasks", Section: "status", template: "cluster.html", view: &c}, nil
 }

@@ -12,6 +12,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/sbom"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
@@ -102,6 +103,11 @@ func (h *Handler) compare(r *request) (*page, error) {
 		return nil, err
 	}
 	from, to := &sides[0], &sides[1]
+	if from.packages == nil || to.packages == nil {
+		if err := h.useScannedPackages(r.Context(), from, to); err != nil {
+			return nil, err
+		}
+	}
 	v := &Comparison{
 		From: from.Compared, To: to.Compared, Platforms: to.platforms, Layers: []LayerPair{}, Packages: []Difference{}, Config: []Difference{},
 		LayersCompared:   from.imageWasRead() && to.imageWasRead(),
@@ -206,17 +212,39 @@ func (h *Handler) readPackages(ctx context.Context, s *side) error {
 			s.notices.add("%s has %d SBOMs. Only %s was compared.", s.reference(), len(sboms), short(d.Digest))
 		}
 		s.SBOM = d.Digest
-		s.Packages = len(doc.Packages)
-		s.packages = make(map[string][]string)
-		for _, p := range doc.Packages {
-			name := p.Name
-			if p.Type != "" {
-				name += " (" + p.Type + ")"
-			}
-			s.packages[name] = append(s.packages[name], cmp.Or(p.Version, "no version"))
-		}
+		s.setPackages(doc)
 		break
 	}
+	return nil
+}
+
+func (s *side) setPackages(doc *sbom.Document) {
+	s.Packages = len(doc.Packages)
+	s.packages = make(map[string][]string)
+	for _, p := range doc.Packages {
+		name := p.Name
+		if p.Type != "" {
+			name += " (" + p.Type + ")"
+		}
+		s.packages[name] = append(s.packages[name], cmp.Or(p.Version, "no version"))
+	}
+}
+
+// useScannedPackages takes the packages of both images from their scans, if both have one. A scan
+// is never compared with an SBOM, because their tools name packages differently.
+func (h *Handler) useScannedPackages(ctx context.Context, from, to *side) error {
+	before, oldScanner, err := h.scannedPackages(ctx, from.target)
+	if err != nil || before == nil {
+		return err
+	}
+	after, newScanner, err := h.scannedPackages(ctx, to.target)
+	if err != nil || after == nil {
+		return err
+	}
+	from.setPackages(before)
+	to.setPackages(after)
+	scanners := strings.Join(slices.Compact([]string{oldScanner, newScanner}), " and ")
+	to.notices.add("The packages come from the scans by %s, because an image has no complete SBOM.", scanners)
 	return nil
 }
 

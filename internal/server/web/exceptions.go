@@ -73,7 +73,7 @@ func (h *Handler) listExceptions(r *request) (*page, error) {
 		}
 	}
 	slices.SortStableFunc(v.Exceptions, func(a, b exceptions.Listed) int { return a.Until.Compare(b.Until) })
-	return &page{Title: "Exceptions", Section: "refusals", template: "exceptions.html", view: v}, nil
+	return &page{Title: "Exceptions", Section: "exceptions", template: "exceptions.html", view: v}, nil
 }
 
 func (h *Handler) addException(r *request) (*page, error) {

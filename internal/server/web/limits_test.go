@@ -217,11 +217,11 @@ func (f *failingAudit) Events(time.Time, func(Event) bool) error { return f.err 
 
 func TestAuditLogSaysWhatItLacks(t *testing.T) {
 	for text, err := range map[string]error{"no audit log to show": access.ErrNoAuditFile, "Only 8 MiB": access.ErrAuditLimit, "could not be read": errors.New("I/O error")} {
-		newSite(t, func(o *Options) { o.Tokens = &failingAudit{err: err} }).requireNotice("/ui/access", text)
+		newSite(t, func(o *Options) { o.Tokens = &failingAudit{err: err} }).requireNotice("/ui/access?view=audit", text)
 	}
 	s := newSite(t, func(o *Options) { o.Tokens, o.SharedStorage = new(clerk), true })
-	s.requireNotice("/ui/access", "only the requests that this machine served")
-	s.requireNotice("/ui/access", "Only the newest 100")
+	s.requireNotice("/ui/access?view=audit", "only the requests that this machine served")
+	s.requireNotice("/ui/access?view=audit", "Only the newest 100")
 	var v Access
 	newSite(t, func(o *Options) { o.Tokens = new(clerk) }).view("/ui/access?n=1000", &v)
 	require.Empty(t, v.AuditNotices)

@@ -17,20 +17,22 @@ import (
 // boundedLists names the lists that a template may show without the function few. Either the
 // handler limits the list and says so, or only the configuration or the program can lengthen it.
 var boundedLists = map[string][]string{
-	"access.html":          {"$.View.Warnings", ".Warnings", ".Actions", ".DayChoices", ".Robots", ".Patterns", ".Audit"},
+	"access.html":          {"$.View.Warnings", ".Warnings", ".Actions", ".DayChoices", ".Robots", ".Patterns"},
+	"audit.html":           {".Audit"},
+	"directory.html":       {".", ".Rules", ".Grants"},
 	"assessment.html":      {".", "."}, // rules and signers
 	"compare.html":         {".Platforms", ".Layers", "."},
 	"delete.html":          {".Images", ".Images"},
 	"deleted.html":         {".Images", ".Tags"}, // The tags are hidden fields, which a restore needs.
 	"exceptions.html":      {".View.Remedies", ".Vulnerabilities"},
 	"findings.html":        {".Platforms", ".", ".Exceptions"},
-	"frame.html":           {".", "$values", "."}, // the fields of Undo, and the notices
+	"frame.html":           {".Menu", ".Menu", ".Tabs", ".", "$values", "."}, // also the fields of Undo, and the notices
 	"free.html":            {".Repositories"},
 	"login.html":           {".Providers"},
 	"packages.html":        {".Platforms", ".Shown"},
 	"refusals.html":        {".Images", ".Violations"},
 	"repositories.html":    {".", ".Repositories"},
-	"repository.html":      {".Images"},
+	"repository.html":      {".Rows", ".Tags"},
 	"search.html":          {".Repositories", ".Hits"},
 	"space.html":           {".Namespaces", ".Repositories", ".Expiring"},
 	"vulnerabilities.html": {".Levels", ".Vulnerabilities", ".Exceptions"},

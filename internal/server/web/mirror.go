@@ -44,7 +44,7 @@ func (h *Handler) blocked(r *request) (*page, error) {
 		return nil, err
 	}
 	list.Blocked = slices.DeleteFunc(list.Blocked, func(e mirroradmin.BlockEntry) bool { return !r.viewer.Admin && !r.viewer.mayPull(e.Repository()) })
-	return &page{Title: "Blocked", Section: "blocked", template: "blocked.html", view: &BlockedImages{*list, r.query("image")}}, nil
+	return &page{Title: "Blocked images", Section: "blocked", template: "blocked.html", view: &BlockedImages{*list, r.query("image")}}, nil
 }
 
 // MayBlock reports whether the viewer may block the images of a repository.

@@ -106,6 +106,8 @@ func (h *Handler) note(ctx context.Context, q url.Values) (n note) {
 			return n
 		case count == 1 && len(q["tag"]) == 1:
 			n.Text = "Deleted " + q.Get("tag") + "."
+		case count == len(q["tag"]):
+			n.Text = "Deleted " + many(count, "tag") + "."
 		default:
 			n.Text = "Deleted " + many(count, "image") + "."
 		}

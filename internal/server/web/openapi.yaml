@@ -472,9 +472,10 @@ paths:
   /ui/access:
     get:
       operationId: getAccess
-      summary: List tokens and search the audit log
+      summary: List tokens, users, and rules, and search the audit log
       parameters:
         - {name: q, in: query, schema: {type: string}, description: Words that an audit event must contain.}
+        - {name: view, in: query, schema: {enum: [audit]}, description: Makes the HTML page show the audit log.}
         - {name: since, in: query, schema: {type: string, format: date}, description: The first day of the audit events.}
         - {name: until, in: query, schema: {type: string, format: date}, description: The last day of the audit events.}
         - {name: n, in: query, schema: {enum: [100, 1000]}, description: The number of events. The default is 100.}
@@ -791,6 +792,7 @@ components:
       properties:
         name: {type: string}
         tags: {type: integer, description: The number of tags.}
+        public: {type: boolean, description: Clients can pull without a login.}
         newest: {type: string, description: The tag that was set last.}
         bytes: {type: [integer, "null"], description: Null if it has not been calculated yet.}
         partial: {type: boolean, description: The size is a lower bound.}
@@ -826,6 +828,8 @@ components:
         may_delete: {type: boolean}
         command: {type: string}
         description: {type: string}
+        source: {type: string, description: "The annotation or label org.opencontainers.image.source, which can be any text."}
+        public: {type: boolean, description: Clients can pull without a login.}
     UntaggedPage:
       description: A page of a repository's untagged images, newest first.
       type: object
@@ -2010,9 +2014,48 @@ components:
         since: {type: string}
         until: {type: string}
         audit_notices: {type: array, items: {type: string}, description: Says what was cut or could not be read.}
+        directory: {$ref: "#/components/schemas/Directory"}
         may_create: {type: boolean}
         secret: {type: string, description: The secret of a token that a form has just created.}
         for: {type: string, description: The owner of that token.}
+    Directory:
+      description: The users, groups, and access rules in effect. Only administrators get it.
+      type: object
+      properties:
+        users: {type: array, items: {$ref: "#/components/schemas/LocalUser"}}
+        groups: {type: array, items: {$ref: "#/components/schemas/LocalGroup"}}
+        rules: {type: array, items: {$ref: "#/components/schemas/AccessRule"}}
+        unrestricted: {type: boolean, description: "There is no policy.access, so every user may do everything."}
+    LocalUser:
+      description: A user of the htpasswd file.
+      type: object
+      required: [name]
+      properties:
+        name: {type: string}
+        admin: {type: boolean}
+    LocalGroup:
+      description: An entry of policy.groups.
+      type: object
+      required: [name]
+      properties:
+        name: {type: string}
+        members: {type: array, items: {type: string}}
+    AccessRule:
+      description: An entry of policy.access.
+      type: object
+      required: [name]
+      properties:
+        name: {type: string}
+        repositories: {type: array, items: {type: string}}
+        user_from: {type: string}
+        grants: {type: array, items: {$ref: "#/components/schemas/Grant"}}
+    Grant:
+      description: The clients to which a rule permits an action.
+      type: object
+      required: [action, clients]
+      properties:
+        action: {type: string}
+        clients: {type: array, items: {type: string}}
     ManagedRobots:
       description: A rule in policy.robots that names the user as a manager.
       type: object

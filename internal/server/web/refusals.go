@@ -77,7 +77,7 @@ func (h *Handler) refusals(r *request) (*page, error) {
 	case now.Value.Truncated:
 		v.Notices.add("The list may be incomplete, because too many images violate the rules.")
 	}
-	return &page{Title: "Refusals", Section: "refusals", template: "refusals.html", view: v}, nil
+	return &page{Title: "Refused pulls", Section: "refusals", template: "refusals.html", view: v}, nil
 }
 
 // violations returns the pull rules that an image violates for a client that is not exempt.

@@ -83,7 +83,9 @@ type Repository struct {
 	Pushed  time.Time `json:"pushed"`
 	// Pulled is the day of the last pull.
 	Pulled *time.Time `json:"pulled,omitempty"`
-	Share  int64      `json:"-"` // Bytes as a percentage of the largest repository on the page
+	Share  int64      `json:"-"`                // Bytes as a percentage of the largest repository on the page
+	Public bool       `json:"public,omitempty"` // clients can pull without a login
+	About  about      `json:"-"`
 	// Assessment describes the image that the tag Newest points to. It is nil if that image cannot
 	// be read, or if the registry has no scans, pull rules, trusted keys, or reports of running
 	// images.
@@ -121,7 +123,7 @@ func (h *Handler) repositories(r *request) (*page, error) {
 	largest := int64(1)
 	for i, name := range shown {
 		l := lines[i]
-		one := Repository{Name: name, Tags: l.Tags, Newest: l.Newest, Pushed: l.Pushed}
+		one := Repository{Name: name, Tags: l.Tags, Newest: l.Newest, Pushed: l.Pushed, Public: h.isPublic(r.viewer, name)}
 		if l.bytes >= 0 {
 			one.Bytes, one.Partial = &l.bytes, l.partial
 			largest = max(largest, l.bytes)
@@ -138,6 +140,9 @@ func (h *Handler) repositories(r *request) (*page, error) {
 	}
 	if err := h.assessRepositories(r.Context(), r.viewer, v); err != nil {
 		return nil, err
+	}
+	if !r.wantsJSON() {
+		h.describeRepositories(r, v.Repositories)
 	}
 	v.Paging = pages(r.URL.Query(), from, len(names), v.Rows)
 	return &page{Title: "Repositories", Section: "repositories", template: "repositories.html", view: v}, nil

@@ -48,14 +48,16 @@ func TestLetters(t *testing.T) {
 	require.NotContains(t, body, `aria-label="Letters"`)
 }
 
-// Tags that point to the same image are shown as related.
+// Tags that point to the same image share a row, which selects them all.
 func TestTagsOfOneImage(t *testing.T) {
 	s := newSite(t)
 	s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("1")}, "1.0", "latest", "stable")
 	s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("2")}, "2.0-rc1")
 	_, body := s.get("/ui/repository/app?sort=version")
-	for _, also := range []string{"stable, 1.0", "latest, 1.0", "stable, latest"} {
-		require.Contains(t, body, fmt.Sprintf("<small>also %s</small>", also))
-	}
-	require.NotContains(t, body, "also 2.0-rc1")
+	require.Equal(t, 2, strings.Count(body, `<td class="tagname">`))
+	require.Contains(t, body, `name="tag" value="stable, latest, 1.0"`)
+	_, body = s.get("/ui/delete?repository=app&tag=stable,+latest,+1.0")
+	_, body = s.press(body, "Delete")
+	require.Contains(t, body, "Deleted 3 tags.")
+	require.Equal(t, 1, strings.Count(body, `<td class="tagname">`))
 }

@@ -1,7 +1,6 @@
 package web
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -38,6 +37,9 @@ type RepositoryPage struct {
 	// Description is the description of the image that the pull command in Command refers to. It
 	// comes from the image's annotations or labels.
 	Description string `json:"description,omitempty"`
+	Source      string `json:"source,omitempty"` // the source code of that image; not necessarily a URL
+	Kind        string `json:"-"`
+	Public      bool   `json:"public,omitempty"` // clients can pull without a login
 	// Waiting lists the new upstream images of this repository that the pull-through cache does not
 	// serve yet, because the configured delay has not passed. It is left out of the JSON document,
 	// because scripts can request /ui/waiting.
@@ -61,24 +63,31 @@ type TagLine struct {
 	// only Set and By, not these two fields.
 	Pushed   time.Time `json:"pushed"`
 	PushedBy string    `json:"pushed_by,omitempty"`
-	Also     []string  `json:"-"` // the other tags on this page that point to the same image
 
 	Assessment
 }
 
-// joinTags sets the field Also of each row to the tags of other rows that point to the same image.
-func joinTags(lines []TagLine) {
-	of := make(map[digest.Digest][]string)
-	for _, l := range lines {
-		of[l.Digest] = append(of[l.Digest], l.Tag)
-	}
-	for i := range lines {
-		for _, tag := range of[lines[i].Digest] {
-			if tag != lines[i].Tag {
-				lines[i].Also = append(lines[i].Also, tag)
-			}
+// imageRow is a row of the HTML table: an image with its tags on this page.
+type imageRow struct {
+	TagLine   // the first of Tags
+	Tags      []TagLine
+	Deletable []string // the tags that are not immutable
+}
+
+// Rows returns one row for each image. The JSON document has one entry for each tag instead.
+func (v *RepositoryPage) Rows() (rows []imageRow) {
+	for _, l := range v.Images {
+		i := slices.IndexFunc(rows, func(row imageRow) bool { return row.Digest == l.Digest })
+		if i < 0 {
+			i = len(rows)
+			rows = append(rows, imageRow{TagLine: l})
+		}
+		rows[i].Tags = append(rows[i].Tags, l)
+		if !l.Immutable {
+			rows[i].Deletable = append(rows[i].Deletable, l.Tag)
 		}
 	}
+	return rows
 }
 
 func (h *Handler) repository(r *request) (*page, error) {
@@ -87,6 +96,7 @@ func (h *Handler) repository(r *request) (*page, error) {
 		return nil, err
 	}
 	v := &RepositoryPage{Name: name, Search: strings.TrimSpace(r.query("q")), Images: []TagLine{}, MayDelete: r.viewer.mayDelete(name)}
+	v.Public = h.isPublic(r.viewer, name)
 	v.Sort = r.choice("sort", "pushed", "version")
 	tags, err := h.opt.Images.TagList(r.Context(), name)
 	if err != nil {
@@ -111,7 +121,6 @@ func (h *Handler) repository(r *request) (*page, error) {
 	if v.Images, err = h.tagLines(r.Context(), r.viewer, name, shown, signatures); err != nil {
 		return nil, err
 	}
-	joinTags(v.Images)
 	v.HasScans = slices.ContainsFunc(v.Images, func(l TagLine) bool { return l.Scan != nil })
 	v.HasRunning = slices.ContainsFunc(v.Images, func(l TagLine) bool { return len(l.Environments) > 0 })
 	if v.Rules, err = h.describeRules(r.Context(), name); err != nil {
@@ -135,7 +144,9 @@ func (h *Handler) repository(r *request) (*page, error) {
 		if t, err := h.target(r, name+"@"+string(newest.Digest), ""); err == nil {
 			v.Command = pullCommands(newest.Kind, t.parsed, h.host(r.Request)+"/"+name, newest.Tag, newest.Digest)[0].Command
 			config, _ := h.readConfig(r.Context(), name, t.image)
-			v.Description = cmp.Or(t.parsed.Annotations[v1.AnnotationDescription], t.image.Annotations[v1.AnnotationDescription], config.Config.Labels[v1.AnnotationDescription])
+			v.Description = t.annotation(config, v1.AnnotationDescription)
+			v.Source = t.annotation(config, v1.AnnotationSource)
+			v.Kind = newest.Kind
 		}
 	}
 	if v.Waiting, err = h.waitingIn(r, name); err != nil {

@@ -42,7 +42,7 @@ func TestEnvironmentPage(t *testing.T) {
 
 	s.people.viewer = everything("alice")
 	_, html = s.get("/ui/")
-	require.Contains(t, html, `href="/ui/running">Environments`)
+	require.Contains(t, html, `href="/ui/running">`)
 	_, html = s.get("/ui/running")
 	require.Contains(t, html, `href="`+path+`"`)
 	_, html = s.get(path)

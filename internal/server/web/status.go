@@ -4,9 +4,36 @@ import (
 	"context"
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 )
+
+type statusPage struct {
+	problem.Status
+	Storage *Cluster `json:"-"`
+}
+
+// problemPages holds the page that helps with a problem, by the start of the problem's code.
+var problemPages = map[string]menuEntry{
+	"quota-":              {Title: "Space", Path: "space"},
+	"storage-full":        {Title: "Space", Path: "space"},
+	"storage-nearly-full": {Title: "Space", Path: "space"},
+	"token-":              {Title: "Access", Path: "access"},
+	"requests-refused":    {Title: "Audit log", Path: "access?q=denied"},
+	"pull-rule-":          {Title: "Refused pulls", Path: "refusals"},
+	"mirror-delay-":       {Title: "Delayed tags", Path: "waiting"},
+	"running-":            {Title: "Environments", Path: "running"},
+}
+
+func problemPage(code string) *menuEntry {
+	for prefix, entry := range problemPages {
+		if strings.HasPrefix(code, prefix) {
+			return &entry
+		}
+	}
+	return nil
+}
 
 // status lists the problems of the registry. Only administrators may see the page, because a
 // problem can name any repository, token, or machine.
@@ -28,5 +55,9 @@ func (h *Handler) status(r *request) (*page, error) {
 	defer cancel()
 	status := h.opt.Status(ctx)
 	unfinished := ctx.Err() != nil && slices.ContainsFunc(status.Problems, func(p problem.Problem) bool { return p.Code == problem.Incomplete.Code })
-	return &page{Title: "Status", Section: "status", template: "status.html", view: &status, Unfinished: unfinished}, nil
+	v := &statusPage{Status: status}
+	if h.opt.Cluster != nil && !r.wantsJSON() {
+		v.Storage = new(h.opt.Cluster(r.Context()))
+	}
+	return &page{Title: "Status", Section: "status", template: "status.html", view: v, Unfinished: unfinished}, nil
 }

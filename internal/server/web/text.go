@@ -32,12 +32,15 @@ var functions = template.FuncMap{
 	"last":      func(name string) string { return name[strings.LastIndexByte(name, '/')+1:] },
 	"link":      link,
 	// Omit the prefix "linux/", because nearly all images are for Linux.
-	"platform":  func(s string) string { return strings.TrimPrefix(s, "linux/") },
-	"kind":      kindOf,
-	"many":      many,
-	"author":    author,
-	"few":       few,
-	"breakable": breakable,
+	"platform":    func(s string) string { return strings.TrimPrefix(s, "linux/") },
+	"kind":        kindOf,
+	"join":        func(list []string) string { return strings.Join(list, ", ") },
+	"isLink":      isWebURL,
+	"problemPage": problemPage,
+	"many":        many,
+	"author":      author,
+	"few":         few,
+	"breakable":   breakable,
 }
 
 // excerpt is the part of a list that a page shows. The template "more" describes the rest.
@@ -141,6 +144,7 @@ func ago(t, now time.Time) string {
 
 // until formats the time until t, such as "3 hours".
 func until(t, now time.Time) string {
+	const slack = 5 * time.Minute // A period of 24 hours that has just begun is not "23 hours".
 	switch d := t.Sub(now); {
 	case t.IsZero():
 		return ""
@@ -149,8 +153,8 @@ func until(t, now time.Time) string {
 	case d < 2*time.Hour:
 		return fmt.Sprintf("%d minutes", d/time.Minute)
 	case d < 48*time.Hour:
-		return fmt.Sprintf("%d hours", d/time.Hour)
+		return fmt.Sprintf("%d hours", (d+slack)/time.Hour)
 	default:
-		return fmt.Sprintf("%d days", d/(24*time.Hour))
+		return fmt.Sprintf("%d days", (d+slack)/(24*time.Hour))
 	}
 }

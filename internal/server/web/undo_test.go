@@ -120,7 +120,7 @@ func TestUndoRestoration(t *testing.T) {
 		s.requireTag("app", "latest", image.Digest)
 		s.requireTag("app", "1", image.Digest)
 		_, page = s.press(page, "Undo")
-		require.Contains(t, page, "Deleted 2 images.")
+		require.Contains(t, page, "Deleted 2 tags.")
 		require.False(t, there(image.Digest))
 	}
 

@@ -24,7 +24,7 @@ func (h *Handler) waiting(r *request) (*page, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &page{Title: "Waiting", Section: "waiting", template: "waiting.html", view: v}, nil
+	return &page{Title: "Delayed tags", Section: "waiting", template: "waiting.html", view: v}, nil
 }
 
 // waitingIn returns the images of a repository that wait for the pull-through cache's delay to pass

@@ -102,7 +102,7 @@ type Options struct {
 	// "registry.example.com". The default is the Host header of the request.
 	Host    string
 	Version string
-	// Cluster returns the state of the storage. If it is nil, the "Cluster" page is not served.
+	// Cluster returns the state of the storage. If it is nil, no page shows that state.
 	Cluster func(ctx context.Context) Cluster
 	// Status checks the registry for problems, and RecentStatus returns a recent result without
 	// delay. If they are nil, the "Status" page is not served.
@@ -132,6 +132,8 @@ type Options struct {
 	// Tokens provides the tokens and the audit log for the page that manages tokens. It is nil if
 	// the registry has no authentication.
 	Tokens Tokens
+	// Users returns the names of the local users. By default, there are none.
+	Users func() ([]string, error)
 	// Plan previews a policy. If it is nil, POST /ui/plan is not served.
 	Plan func(context.Context, plan.Request) (*plan.Plan, error)
 	// SharedStorage is true if other machines may serve the same registry. Each machine has its own
@@ -181,6 +183,7 @@ type Handler struct {
 	routes    map[string]parameters
 	catalog   *catalog
 	artifacts memo.Cache[artifactKey, artifact]
+	abouts    memo.Cache[string, about] // by REPOSITORY@DIGEST
 	verifier  *signatures.Verifier
 	readers   readers
 	deleted   *snapshot[[]usage.DeletedImage]
@@ -211,6 +214,9 @@ func New(opt Options) *Handler {
 	if opt.ReadRunning == nil {
 		opt.ReadRunning = func(context.Context) (*running.List, error) { return nil, nil }
 	}
+	if opt.Users == nil {
+		opt.Users = func() ([]string, error) { return nil, nil }
+	}
 	if opt.Now == nil {
 		opt.Now = time.Now
 	}
@@ -219,6 +225,7 @@ func New(opt Options) *Handler {
 	}
 	h := &Handler{opt: opt, mux: http.NewServeMux(), routes: make(map[string]parameters), readers: newReaders()}
 	h.artifacts.Capacity = maxArtifacts
+	h.abouts.Capacity = maxAbouts
 	h.verifier = signatures.NewVerifier(opt.Images, opt.Now)
 	h.catalog = newCatalog(opt.Images, opt.Now)
 	h.deleted = newSnapshot(opt.Now, deletedAge, h.readDeleted)
@@ -491,12 +498,9 @@ type frame struct {
 	Condition string          // the storage's condition, such as "degraded"; empty if Status is set
 	Status    *problem.Status // the registry's current problems; nil unless the viewer is an administrator
 	Note      note            // the flash message that confirms the viewer's last action
-	PullRules bool            // the registry has pull rules
-	Scans     bool            // at least one image has been scanned for vulnerabilities
-	Delays    bool            // the pull-through cache waits before it serves an upstream tag's new image
-	Running   bool            // the registry has environments
-	Mirror    mirror.Cache    // nil if the registry is not a mirror
-	Assets    string          // the hash that versions the URLs of static files, such as the style sheet
+	Menu      []menuEntry
+	Mirror    mirror.Cache // nil if the registry is not a mirror
+	Assets    string       // the hash that versions the URLs of static files, such as the style sheet
 }
 
 // With returns a copy of the frame for a template that shows another view.
@@ -510,8 +514,7 @@ func (h *Handler) frame(r *request, p *page) *frame {
 	f := &frame{
 		page: p, View: p.view, Base: h.Base(r.Request), Host: h.host(r.Request), Version: h.opt.Version,
 		Viewer: r.viewer, Path: h.opt.PublicPath(r.Request) + r.URL.RequestURI(), SignIn: h.canSignIn(r), Assets: assetsVersion(),
-		PullRules: h.hasPullRules(), Scans: h.seenScans.Load(), Delays: h.opt.Waiting != nil,
-		Running: h.seenEnvironments.Load(), Mirror: h.opt.Mirror.Cache,
+		Menu: h.menu(r.viewer, p.Section), Mirror: h.opt.Mirror.Cache,
 	}
 	f.Note = h.note(r.Context(), r.URL.Query())
 	switch {

@@ -195,7 +195,7 @@ func TestDeleteAndRestore(t *testing.T) {
 	require.ErrorIs(t, err, images.ErrManifestUnknown)
 	status, body = s.get(location)
 	require.Equal(t, http.StatusOK, status)
-	require.Contains(t, body, "Deleted 2 images.")
+	require.Contains(t, body, "Deleted 2 tags.")
 
 	var deleted Deleted
 	s.view("/ui/deleted", &deleted)

@@ -61,7 +61,7 @@ func TestNotationsOfAdvisories(t *testing.T) {
 func TestSearchSaysHowItReadTheText(t *testing.T) {
 	f := newFixture(t, Options{})
 	for text, want := range map[string]string{
-		"log4j":                `repositories, tags, and packages whose names contain "log4j"; the vulnerability "LOG4J"`,
+		"log4j":                `repositories, tags, and packages whose names contain "log4j"`,
 		"CVE-1-2, sha256:3f9a": `digests that begin with 3f9a; the vulnerability "CVE-1-2"`,
 		"pkg:maven/g/a@1.x":    `packages whose names contain "g:a" or are "a", with a version that begins with 1`,
 		"a <1, >=2 <3":         `packages whose names contain "a", with a version < 1, or >= 2 and < 3 (or one that cannot be compared by its numbers)`,

@@ -57,7 +57,10 @@ func (q Query) String() string {
 		parts = append(parts, p.String())
 	}
 	for _, name := range q.vulnerabilities {
-		parts = append(parts, fmt.Sprintf("the vulnerability %q", strings.ToUpper(name)))
+		// Any word is also tried as an ID, which is not worth a mention.
+		if advisory.MatchString(name) {
+			parts = append(parts, fmt.Sprintf("the vulnerability %q", strings.ToUpper(name)))
+		}
 	}
 	if q.severity != "" {
 		parts = append(parts, "vulnerabilities of severity "+q.severity)

@@ -98,7 +98,7 @@ if (document.querySelector("[data-reload=wait]")) {
 } else if (document.querySelector("[data-reload]")) setTimeout(() => location.reload(), 2000); // the server is still loading data
 
 document.addEventListener("keydown", (event) => {
-  const search = /** @type {HTMLInputElement | null} */ (document.querySelector("input[type=search]"));
+  const search = /** @type {HTMLInputElement | null} */ (document.querySelector("main input[type=search]") ?? document.querySelector("input[type=search]"));
   const typing = event.target instanceof HTMLElement && event.target.matches("input, select, textarea");
   if (event.key === "/" && search && !typing && !event.ctrlKey && !event.metaKey) {
     event.preventDefault();

@@ -1,0 +1,80 @@
+package web
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+)
+
+// Directory shows an administrator the users, groups, and access rules that are in effect.
+type Directory struct {
+	Users  []LocalUser  `json:"users,omitempty"`
+	Groups []LocalGroup `json:"groups,omitempty"`
+	Rules  []AccessRule `json:"rules,omitempty"`
+	// Unrestricted is true without policy.access, in which case every user may do everything.
+	Unrestricted bool `json:"unrestricted,omitempty"`
+}
+
+// LocalUser is a user of the htpasswd file.
+type LocalUser struct {
+	Name  string `json:"name"`
+	Admin bool   `json:"admin,omitempty"`
+}
+
+// LocalGroup is an entry of policy.groups.
+type LocalGroup struct {
+	Name    string   `json:"name"`
+	Members []string `json:"members,omitempty"`
+}
+
+// AccessRule is an entry of policy.access.
+type AccessRule struct {
+	Name         string   `json:"name"`
+	Repositories []string `json:"repositories,omitempty"`
+	UserFrom     string   `json:"user_from,omitempty"` // the issuer for whose users {user} stands
+	Grants       []Grant  `json:"grants,omitempty"`
+}
+
+// Grant names the clients to which a rule permits an action.
+type Grant struct {
+	Action  policy.Action `json:"action"`
+	Clients []string      `json:"clients"`
+}
+
+// accessRules returns the current rules, or nil if there are none.
+func (h *Handler) accessRules() *policy.Access {
+	if rules := h.opt.Running.Store.Rules(); rules != nil {
+		return rules.Access
+	}
+	return nil
+}
+
+func (h *Handler) readDirectory(notices *Notices) *Directory {
+	rules := h.accessRules()
+	d := &Directory{Unrestricted: rules == nil}
+	names, err := h.opt.Users()
+	if err != nil {
+		h.opt.Logger.Warn("cannot list the users", "error", err)
+		notices.add("The users could not be read. The registry's log has the reason.")
+	}
+	for _, name := range names {
+		_, isAdmin := rules.Allows(policy.User{Name: name}, "", policy.Admin)
+		d.Users = append(d.Users, LocalUser{name, isAdmin || d.Unrestricted})
+	}
+	if rules == nil {
+		return d
+	}
+	for _, name := range slices.Sorted(maps.Keys(rules.Groups)) {
+		d.Groups = append(d.Groups, LocalGroup{name, rules.Groups[name]})
+	}
+	for _, r := range rules.Rules {
+		grants := []Grant{
+			{policy.Pull, r.Pull}, {policy.Push, r.Push}, {policy.Delete, r.Delete},
+			{policy.Scan, r.Scan}, {policy.Report, r.Report}, {policy.Admin, r.Admin},
+		}
+		grants = slices.DeleteFunc(grants, func(g Grant) bool { return len(g.Clients) == 0 })
+		d.Rules = append(d.Rules, AccessRule{r.Name, r.Repositories, r.UserFrom, grants})
+	}
+	return d
+}
