@@ -50,7 +50,7 @@ func Reason(err error) string {
 	}
 	switch {
 	case errors.Is(err, elliptics.ErrNoSpace):
-		return "the storage is full" + details
+		return "the storage is full" + details + remedyFull
 	case errors.Is(err, elliptics.ErrReadOnly):
 		return "the storage is read-only" + details
 	case errors.Is(err, elliptics.ErrTimeout):
@@ -73,3 +73,6 @@ func roughDuration(d time.Duration) string {
 	}
 	return fmt.Sprintf("%d minutes", d/time.Minute)
 }
+
+const remedyFull = `; delete images, such as the untagged ones that /ui/space shows ("rm REPOSITORY --untagged"), ` +
+	`and then run "garbage-collect --now"`

@@ -14,6 +14,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
+const storageIsFull = `the storage is full (0 of 1 groups answered, 1 needed); delete images, such as the untagged ones ` +
+	`that /ui/space shows ("rm REPOSITORY --untagged"), and then run "garbage-collect --now"`
+
 // requireUnavailable requires a 503 response that gives the reason and says when to retry.
 func requireUnavailable(t *testing.T, resp *http.Response, body []byte, reason string) {
 	t.Helper()
@@ -97,7 +100,7 @@ func TestStorageTakesNoWrites(t *testing.T) {
 	content := random(100_000)
 	blob := pushBlob(t, r.url, content)
 	for status, reason := range map[wire.Status]string{
-		wire.ErrNoSpace:  "the storage is full (0 of 1 groups answered, 1 needed)",
+		wire.ErrNoSpace:  storageIsFull,
 		wire.ErrReadOnly: "the storage is read-only (0 of 1 groups answered, 1 needed)",
 		wire.ErrAgain:    "the storage is busy, or stops (0 of 1 groups answered, 1 needed)",
 		wire.ErrIO:       "the storage refuses (0 of 1 groups answered, 1 needed)",
@@ -125,7 +128,7 @@ func TestStorageFullDuringPush(t *testing.T) {
 		return h.Command == wire.CmdWrite && h.Size > 64<<10
 	})
 	resp, b := request(t, "PATCH", location, random(1<<20))
-	requireUnavailable(t, resp, b, "the storage is full (0 of 1 groups answered, 1 needed)")
+	requireUnavailable(t, resp, b, storageIsFull)
 	require.NotZero(t, full.Hits())
 	full.Stop()
 	pushBlob(t, r.url, random(1<<20))
@@ -142,7 +145,7 @@ func TestStorageFullAtTheEndOfAPart(t *testing.T) {
 		location := resp.Header.Get("Location")
 		full := c.Fail(0, wire.CmdWrite, -1, node.Fault{Status: wire.ErrNoSpace})
 		resp, b := request(t, "PATCH", location, random(size))
-		requireUnavailable(t, resp, b, "the storage is full (0 of 1 groups answered, 1 needed)")
+		requireUnavailable(t, resp, b, storageIsFull)
 		full.Stop()
 		resp, _ = request(t, "GET", location, nil)
 		require.Equal(t, "0-0", resp.Header.Get("Range"), "nothing was stored, and nothing was said to be")

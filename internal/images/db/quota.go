@@ -39,9 +39,10 @@ func (db *DB) quotaError(ctx context.Context, r *refusal) *PolicyError {
 // quota of bytes.
 func (db *DB) spaceRemedy(ctx context.Context, r *refusal) string {
 	const (
-		raise  = "ask an administrator to raise the quota"
-		free   = `choose "Free space" on the web page Space (/ui/space)`
-		remove = "delete images, then " + free + ", since deleted images count until they are garbage collected"
+		raise   = "ask an administrator to raise the quota"
+		free    = `choose "Free space" on the web page /ui/space`
+		command = `"elliptics-registry rm URL REPOSITORY --untagged --free"`
+		remove  = "overwritten (untagged) and deleted images count too, so delete images and " + free + ", or run " + command
 	)
 	needed := r.wanted.Bytes - r.used.Bytes
 	if needed > r.quota.Bytes {
@@ -52,11 +53,13 @@ func (db *DB) spaceRemedy(ctx context.Context, r *refusal) string {
 		// If the lookup failed, give the general advice, without mentioning unfinished pushes.
 		return remove
 	}
-	sooner := remove
+	sooner := "delete images first, or run " + command
 	if awaited.Bytes+needed > r.quota.Bytes {
 		// The blobs of unfinished pushes and this push together exceed the quota, so deleting
 		// images would not help.
 		sooner = raise
+	} else if awaited.Bytes < r.wanted.Bytes-r.quota.Bytes {
+		return remove // Waiting would not make enough room.
 	}
 	return fmt.Sprintf("%s belong to unfinished pushes: to remove them, wait until %s and %s; to make room sooner, %s",
 		formatSize(awaited.Bytes), awaited.Until.Format(time.RFC3339), free, sooner)
