@@ -21,7 +21,7 @@ import (
 
 const (
 	// maxFile limits the size of a configuration file in bytes. maxNodes limits the number of keys
-	// and values, including those repeated by aliases.
+	// and values. Both include what aliases repeat.
 	maxFile  = 4 << 20
 	maxNodes = 200_000
 )
@@ -121,6 +121,7 @@ const Invisible = "\u00a0\u2007\u202f\u200b\u2060\ufeff\u3000"
 // resolver copies a YAML document, and expands its aliases and merge keys.
 type resolver struct {
 	nodes  int
+	bytes  int                 // the total length of the copied keys and values
 	within map[*yaml.Node]bool // the anchors that are being copied, to detect cycles
 }
 
@@ -134,6 +135,10 @@ func (r *resolver) resolve(n *yaml.Node) (*yaml.Node, error) {
 		if r.within[n] {
 			return nil, atLine(n.Line, "the value of anchor %s contains itself", n.Anchor)
 		}
+	}
+	r.bytes += len(n.Value)
+	if r.bytes > maxFile {
+		return nil, atLine(n.Line, "the file is larger than %d MiB with its aliases expanded, too large for a configuration", maxFile>>20)
 	}
 	if n.Anchor != "" {
 		r.within[n] = true
@@ -173,6 +178,7 @@ func (r *resolver) mapping(to *yaml.Node, content []*yaml.Node) error {
 		if strings.ContainsAny(key.Value, Invisible) {
 			return atLine(key.Line, "the key %q has a no-break space or another invisible character; replace it with a space", key.Value)
 		}
+		r.bytes += len(key.Value)
 		value, err := r.resolve(content[i+1])
 		if err != nil {
 			return err
