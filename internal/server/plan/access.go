@@ -73,14 +73,35 @@ func (c *comparison) compareAccess(ctx context.Context) error {
 		return nil
 	}
 	c.noteLimitsOfAccess()
+	repositories := filter(c.repositories, c.scopeOfAccessEdits().Match)
 	for _, client := range c.clients {
 		for _, action := range tokens.Actions {
-			if err := c.compareAction(ctx, client, action); err != nil {
+			if err := c.compareAction(ctx, client, action, repositories); err != nil {
 				return err
 			}
 		}
 	}
 	return nil
+}
+
+// mayGrantDifferently reports whether an access rule was edited, or names a group that was.
+func (c *comparison) mayGrantDifferently(rule policy.AccessRule) bool {
+	return c.edited[ruleID{"access", rule.Name}] != "" || slices.ContainsFunc(rule.Clients(), func(entry string) bool {
+		group, isGroup := policy.LocalGroup(entry)
+		return isGroup && c.edited[ruleID{"group", group}] != ""
+	})
+}
+
+// scopeOfAccessEdits returns the patterns of the repositories in which a permission may change.
+func (c *comparison) scopeOfAccessEdits() (scope policy.Patterns) {
+	before, after := c.current.rules.Access, c.proposed.rules.Access
+	if before == nil || after == nil {
+		return policy.Patterns{"**"}
+	}
+	for _, rule := range filter(slices.Concat(before.Rules, after.Rules), c.mayGrantDifferently) {
+		scope = append(scope, scopeOf(rule.Repositories...)...)
+	}
+	return scope
 }
 
 // noteUnknownUsers records the users whom listClients cannot find.
@@ -108,7 +129,7 @@ func (c *comparison) noteLimitsOfAccess() {
 }
 
 // compareAction finds the repositories in which any login of a client loses or gains a permission.
-func (c *comparison) compareAction(ctx context.Context, client client, action policy.Action) error {
+func (c *comparison) compareAction(ctx context.Context, client client, action policy.Action, repositories []string) error {
 	type affected struct {
 		login
 		before, after side
@@ -127,9 +148,9 @@ func (c *comparison) compareAction(ctx context.Context, client client, action po
 			if had == l.after.may(l.login, repository, action) {
 				continue
 			}
-			effect := Grants
+			effect, granting := Grants, l.after
 			if had {
-				effect = Denies
+				effect, granting = Denies, l.before
 			} else if l.Name != "" && l.after.may(login{}, repository, action) {
 				continue // The gain of the anonymous client stands for everybody's.
 			}
@@ -137,6 +158,8 @@ func (c *comparison) compareAction(ctx context.Context, client client, action po
 				changes[effect] = c.add(Subject{Effect: effect, Client: client.name, Action: string(action), Unit: unit}, repository, Item{Name: repository})
 			}
 			changes[effect].addToken(l.token)
+			rule, _ := granting.permissions.May(l.Identity, repository, action)
+			c.shown[ruleID{"access", rule}] = true
 		}
 	}
 	switch {
@@ -146,10 +169,10 @@ func (c *comparison) compareAction(ctx context.Context, client client, action po
 		compare("", Registry)
 		return nil
 	}
-	return c.eachRepository(ctx, func(repository string) error {
+	for _, repository := range repositories {
 		compare(repository, Repository)
-		return nil
-	})
+	}
+	return ctx.Err()
 }
 
 // narrowed returns a side with only the access rules that may give a user a permission. It decides

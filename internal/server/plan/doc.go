@@ -4,5 +4,8 @@
 // proposed one. This package makes no decisions itself. It asks the code that enforces each kind of
 // rule, once for each policy, and only about the repositories whose rules differ.
 //
+// That covers only known clients and existing images, so a plan also compares the rules as text. It
+// is empty only if the policies are equal.
+//
 // A loss is a change that refuses something that works today, deletes data, or ends a protection.
 package plan

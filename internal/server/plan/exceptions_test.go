@@ -24,9 +24,9 @@ func TestRemovingApproversEndsTheirExceptions(t *testing.T) {
 	_, err := exceptions.Approve(t.Context(), w.Store, approved, 30*24*time.Hour)
 	require.NoError(t, err)
 
-	p := w.plan(w.request(rules(", approvers: [bob]")))
-	require.Empty(t, p.Changes)
+	p := w.plan(w.request(rules(", approvers: [alice, bob]")))
+	require.Zero(t, p.Losses)
 	require.Contains(t, p.NotChecked, "who may approve exceptions to pull rules")
 	want := `pull: rule "signed" refuses shop/api:1, which runs in production (it is not signed by release)`
-	require.Equal(t, []string{want}, summaries(w.plan(w.request(rules("")))))
+	require.Equal(t, []string{want, `pull: rule "signed" no longer lets alice approve exceptions`}, summaries(w.plan(w.request(rules("")))))
 }

@@ -28,7 +28,7 @@ type Plan struct {
 // Change is one effect of a rule, or one effect on a client, with everything that it affects.
 type Change struct {
 	Subject
-	Kind    string `json:"kind"` // "access", "retention", "pull", "quota", or "immutable"
+	Kind    string `json:"kind"` // the kind of rule, such as "access" or "pull"
 	Loss    bool   `json:"loss"`
 	Summary string `json:"summary"` // one line for people
 	// Count is the number of affected units. Hidden of them are in repositories that the caller may
@@ -52,9 +52,11 @@ type Subject struct {
 	Action  string `json:"action,omitempty"`  // the permission, in a change of access
 	Running bool   `json:"running,omitempty"` // the images run in an environment
 	Unit    Unit   `json:"unit"`
+
+	kind string // set only for the effects that any kind of rule can have
 }
 
-// Item is an affected repository, prefix, tag, or image.
+// Item is an affected repository, prefix, tag, or image. For the unit Entry, it is a phrase.
 type Item struct {
 	Name         string        `json:"name"` // such as team/app, team/, or team/app:1.0
 	Digest       digest.Digest `json:"digest,omitempty"`
@@ -73,6 +75,7 @@ const (
 	Tag        Unit = "tag"
 	Manifest   Unit = "manifest" // an untagged manifest
 	Image      Unit = "image"
+	Entry      Unit = "entry" // a part of the policy's text
 )
 
 // Effect says how a decision changes.
@@ -92,6 +95,8 @@ const (
 	Frees      Effect = "frees"       // a quota is no longer full
 	Locks      Effect = "locks"       // tags become immutable
 	Unlocks    Effect = "unlocks"     // tags are no longer immutable
+	Removes    Effect = "removes"     // a grant, an exemption, or a protection ends, with unknown consequences
+	Edits      Effect = "edits"       // a rule differs, and no other change shows that
 )
 
 type meaning struct {
@@ -110,11 +115,13 @@ var meanings = []meaning{
 	{Fills, "quota", true, "refuses pushes to"},
 	{Unlocks, "immutable", true, "no longer protects"},
 	{Locks, "immutable", true, "refuses to move or delete"},
+	{Removes, "", true, "no longer"},
 	{Grants, "access", false, "gains"},
 	{Keeps, "retention", false, "no longer deletes"},
 	{Reports, "pull", false, "reports"},
 	{Accepts, "pull", false, "no longer refuses"},
 	{Frees, "quota", false, "no longer refuses pushes to"},
+	{Edits, "", false, "is"},
 }
 
 func (e Effect) rank() int {
@@ -142,7 +149,7 @@ func (b *builder) add(s Subject, repository string, item Item) *Change {
 	c := b.changes[s]
 	if c == nil {
 		m := meanings[s.Effect.rank()]
-		c = &Change{Subject: s, Kind: m.kind, Loss: m.loss, Items: []Item{}}
+		c = &Change{Subject: s, Kind: cmp.Or(m.kind, s.kind), Loss: m.loss, Items: []Item{}}
 		b.changes[s] = c
 	}
 	c.Count++
@@ -193,6 +200,6 @@ func compareSubjects(a, b Subject) int {
 		}
 		return 1
 	}
-	return cmp.Or(a.Effect.rank()-b.Effect.rank(), idle(a)-idle(b),
+	return cmp.Or(a.Effect.rank()-b.Effect.rank(), idle(a)-idle(b), cmp.Compare(a.kind, b.kind),
 		cmp.Compare(a.Client, b.Client), cmp.Compare(a.Rule, b.Rule), cmp.Compare(a.Action, b.Action), cmp.Compare(b.Unit, a.Unit))
 }

@@ -88,7 +88,9 @@ type comparison struct {
 	repositories      []string
 	clients           []client
 	accessDiffers     bool
-	unknownSigners    []string // the entries of the signatures section whose files are unknown
+	unknownSigners    []string          // the entries of the signatures section whose files are unknown
+	edited            map[ruleID]string // the result of editedRules
+	shown             map[ruleID]bool   // the rules whose effect a change shows
 	skips             store.Skips
 }
 
@@ -152,15 +154,19 @@ const unreadableRepositories = `repositories with unreadable records, which "scr
 
 func (c *comparison) run(ctx context.Context) error {
 	c.accessDiffers = !reflect.DeepEqual(c.current.rules.Access, c.proposed.rules.Access)
+	c.edited = c.editedRules()
+	c.shown = make(map[ruleID]bool)
 	// Access comes last, because it can use up the room for items.
 	steps := []func(context.Context) error{
-		c.listRepositories, c.listClients, c.comparePulls, c.compareRetention, c.compareQuotas, c.compareImmutable, c.compareAccess,
+		c.listRepositories, c.listClients, c.comparePulls, c.compareRetention, c.compareQuotas, c.compareImmutable,
+		c.compareEntries, c.compareAccess,
 	}
 	for _, step := range steps {
 		if err := step(ctx); err != nil {
 			return err
 		}
 	}
+	c.addEdits()
 	if c.skips.Err() != nil {
 		c.gap(unreadableRepositories)
 	}

@@ -92,6 +92,7 @@ func TestHomesOfAnIssuer(t *testing.T) {
 	require.Equal(t, []string{
 		"access: company:ann loses pull in people/ann/app; its token was never used",
 		`quota: rule "homes" refuses pushes to people/ann/ (it has already reached the limit of 1 tag)`,
+		`access: rule "homes" no longer grants pull in people/{user}/** to company:*`,
 	}, summaries(p))
 	require.Equal(t, []string{`users of the issuer "company" who have no token of this registry`}, p.NotChecked)
 
@@ -129,7 +130,7 @@ func TestKeysComeFromTheCallerOrFromMemory(t *testing.T) {
 
 	p := w.plan(w.request(signedBy(other)))
 	require.False(t, p.Complete, "the registry must not open a file that the caller names")
-	require.Empty(t, p.Changes)
+	require.Equal(t, []string{"signatures: the section is changed"}, summaries(p))
 	require.Contains(t, strings.Join(p.NotChecked, "\n"), `has the files of the signer "release"`)
 
 	require.NoError(t, os.Remove(loaded))
@@ -213,7 +214,10 @@ func TestOnePlanRunsAtATime(t *testing.T) {
 	for i := 1; i < 9; i++ {
 		laughs += fmt.Sprintf("    g%d: &g%[1]d [%s]\n", i, strings.Repeat(fmt.Sprintf("*g%d, ", i-1), 10))
 	}
+	long := "policy: {groups: {a: [&x " + strings.Repeat("a", 100_000)
 	for proposal, want := range map[string]string{
+		long + strings.Repeat(", *x", 50) + "]}}":       "with its aliases expanded",
+		long + strings.Repeat(", {*x : 1}", 50) + "]}}": "with its aliases expanded",
 		"":                                   "this is not a configuration",
 		"policy: [":                          "line 1",
 		laughs:                               "too many for a configuration",

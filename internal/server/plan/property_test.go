@@ -104,7 +104,7 @@ func (r *trial) addImage(repository string, round int) digest.Digest {
 }
 
 func (r *trial) client() string {
-	return r.pick("alice", "bob", "users", "robot:*", "robot:signer", "group:leads", "group:company:staff")
+	return r.pick("alice", "bob", "users", "robot:*", "robot:signer", "group:leads", "group:company:staff", "company:*")
 }
 
 func (r *trial) rule(section string) string {

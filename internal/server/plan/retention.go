@@ -5,6 +5,7 @@ import (
 	"errors"
 	"reflect"
 	"slices"
+	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -56,6 +57,9 @@ func (c *comparison) addExpired(effect Effect, list, other []gc.Expired) {
 		}
 		if !inOther[item.Name] {
 			c.add(s, e.Repository, item)
+			for rule := range strings.SplitSeq(e.Rule, ", ") {
+				c.shown[ruleID{"retention", rule}] = true
+			}
 		}
 	}
 }

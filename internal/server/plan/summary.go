@@ -13,6 +13,14 @@ import (
 func (c *Change) summary(now time.Time) string {
 	verb := meanings[c.Effect.rank()].verb
 	switch {
+	case c.Kind == "group":
+		return fmt.Sprintf("%q %s %s", c.Rule, verb, c.Items[0].Name)
+	case c.Effect == Edits && c.Rule == "":
+		return fmt.Sprintf("the section %s %s", verb, c.Items[0].Name)
+	case c.Effect == Edits:
+		return fmt.Sprintf("rule %q %s %s; it may affect future images or unknown users", c.Rule, verb, c.Items[0].Name)
+	case c.Effect == Removes && c.Count > 1:
+		return fmt.Sprintf("rule %q %s %s (and %s)", c.Rule, verb, c.Items[0].Name, english.Plural(c.Count-1, "more removal", ""))
 	case c.Unit == Registry:
 		return fmt.Sprintf("%s %s %s%s", c.Client, verb, c.Action, c.tokenUse(now))
 	case c.Action != "":
