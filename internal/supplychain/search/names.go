@@ -34,12 +34,22 @@ func (q *packageQuery) matchesName(name, kind string) bool {
 		return true
 	case kind == "pypi", q.isPython:
 		return contains(pythonName(name), pythonName(q.name))
+	case kind == "golang" && name == "stdlib":
+		root, _, _ := strings.Cut(q.name, "/")
+		return slices.Contains(goStandardRoots, root)
 	case kind == "golang":
 		// Go's advisories name packages, but a binary records only the modules that contain them.
 		return strings.HasPrefix(q.name, name+"/")
 	}
 	return false
 }
+
+// goStandardRoots are the first path elements of the packages in Go's standard library and
+// toolchain, which scanners record as the module stdlib.
+var goStandardRoots = strings.Fields(`archive bufio bytes cmd cmp compress container context crypto database debug
+	embed encoding errors expvar flag fmt go hash html image index internal io iter log maps math mime net os path
+	plugin reflect regexp runtime slices sort stdlib strconv strings structs sync syscall testing text time
+	toolchain unicode unique unsafe weak`)
 
 // pythonName normalizes a name like PEP 503, in which any run of separators is equal to a hyphen.
 func pythonName(name string) string {

@@ -20,6 +20,7 @@ func TestNamesAreComparedByTheRulesOfTheirEcosystem(t *testing.T) {
 		{Name: "lodash.merge", Version: "4.6.2", Type: "npm"},
 		{Name: "serde_json", Version: "1.0", Type: "cargo"},
 		{Name: "golang.org/x/net", Version: "v0.17.0", Type: "golang"},
+		{Name: "stdlib", Version: "go1.22.1", Type: "golang"},
 		{Name: "libblkid1", Version: "1:9", Type: "deb", SourcePackage: "util-linux", SourceVersion: "2.38.1-5"},
 	}})
 	require.NoError(t, err)
@@ -27,6 +28,7 @@ func TestNamesAreComparedByTheRulesOfTheirEcosystem(t *testing.T) {
 		"zope-interface": 1, "Zope__Interface 6.0": 1, "pkg:pypi/zope-interface@6.0": 1, "pkg:pypi/ruamel.yaml": 1, "zope-interface 7": 0,
 		"lodash-merge": 0, "pkg:cargo/serde-json": 1,
 		"golang.org/x/net/http2 <0.23": 1, "pkg:golang/golang.org/x/net/html": 1, "golang.org/x/network": 0,
+		"net/http <1.22.2": 1, "net/http <1.22.1": 0, "syscall": 1, "pkg:golang/crypto/x509": 1, "network/http": 0,
 		"util-linux 2.38": 1, "pkg:deb/debian/util-linux@2.38.1-5?arch=source": 1, "util-linux 2.39": 0,
 	} {
 		assert.Len(t, f.search(text).Hits, hits, text)
