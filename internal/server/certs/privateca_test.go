@@ -30,3 +30,8 @@ func TestPrivateCAIsConstrained(t *testing.T) {
 		}
 	}
 }
+
+// GnuTLS would check a common name against the CA's constraints, and refuse the certificate.
+func TestCertificateForAnAddressHasNoCommonName(t *testing.T) {
+	require.Equal(t, "O=elliptics-registry", serverTemplate(NamesOf("127.0.0.1")).Subject.String())
+}

@@ -16,6 +16,8 @@ const (
 	// validations to five per hour, and pauses a name that keeps failing more than once a day.
 	firstBackoff = time.Minute
 	maxBackoff   = 24 * time.Hour
+	// urgentBackoff is the pause around the expiry, which stays within that hourly limit.
+	urgentBackoff = 15 * time.Minute
 	// maxRetryAfter limits how long a renewer waits when the CA's rate limit asks for a delay.
 	maxRetryAfter = 24 * time.Hour
 	// checkInterval is the longest sleep between two checks of a valid certificate. A single long
@@ -89,7 +91,7 @@ func (r *renewer) run(ctx context.Context) {
 		} else {
 			failure := explain(err, r.name, r.authority.options)
 			r.setFailure(failure)
-			delay = max(backoff, min(failure.retryAfter, maxRetryAfter))
+			delay = max(r.limitBackoff(backoff, time.Now()), min(failure.retryAfter, maxRetryAfter))
 			backoff = min(2*backoff, maxBackoff)
 			r.log.Error(failure.Cause+"; "+failure.Remedy, "retry_in", delay.Round(time.Second).String())
 		}
@@ -101,6 +103,17 @@ func (r *renewer) run(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// limitBackoff shortens a pause, so that several attempts remain before the certificate expires.
+func (r *renewer) limitBackoff(backoff time.Duration, now time.Time) time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.current == nil {
+		return backoff
+	}
+	// After the expiry, the pauses grow again.
+	return min(backoff, max(r.current.Leaf.NotAfter.Sub(now).Abs()/4, urgentBackoff))
 }
 
 // refresh obtains a new certificate if the current one is missing or due for renewal, and makes

@@ -51,11 +51,12 @@ func serverTemplate(names Names) *x509.Certificate {
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 		DNSNames: names.DNS, IPAddresses: names.IPs,
 	}
-	// An address must not be the common name, which OpenSSL would compare with the CA's constraints
-	// for domain names.
-	template.Subject.CommonName = "elliptics-registry"
+	// Without a domain name, there must be no common name, which GnuTLS and OpenSSL would compare
+	// with the CA's constraints for domain names.
 	if len(names.DNS) > 0 && len(names.DNS[0]) <= maxCommonName {
 		template.Subject.CommonName = names.DNS[0]
+	} else {
+		template.Subject.Organization = []string{"elliptics-registry"}
 	}
 	return template
 }
