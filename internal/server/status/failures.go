@@ -46,6 +46,7 @@ func (m *Monitor) Start(ctx context.Context) (stop func()) {
 		for sleep.For(ctx, sweepInterval) == nil {
 			m.saveLosses(ctx)
 			m.syncIntermediates(ctx)
+			m.traffic.SyncLogins(ctx)
 			m.sweepFailures(ctx)
 			m.traffic.SaveHabits(traffic.HabitsInterval)
 		}

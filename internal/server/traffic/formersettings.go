@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
@@ -20,7 +21,8 @@ var sectionDropped = problem.Define("config-section-dropped", problem.Warning)
 type formerSettings struct {
 	habits *failure.Regressions
 	// lostLogins is true if the registry has had logins, but has none now.
-	lostLogins bool
+	lostLogins   atomic.Bool
+	loginsSynced atomic.Bool // whether Watcher.SyncLogins has succeeded
 
 	mu       sync.Mutex
 	rules    []failure.Habit // the contents of the rules that judge images and tags
@@ -36,9 +38,12 @@ func newRuleHabit(name string) failure.Habit { return failure.HabitOf("new rule"
 // isNewRule reports whether a rule was added or changed within the last week.
 func (f *formerSettings) isNewRule(name string) bool { return f.habits.HasWorked(newRuleHabit(name)) }
 
+// isOpen reports whether every client has full access.
+func isOpen(s *config.Settings) bool { return s.Config.Auth.Type() == "" && s.Policy.Access == nil }
+
 func newFormerSettings(s *config.Settings, trust *signature.TrustStore, habits *failure.Regressions) *formerSettings {
 	f := &formerSettings{habits: habits}
-	f.lostLogins = s.Config.Auth.Type() == "" && s.Policy.Access == nil && habits.HasWorked(sectionHabit("auth"))
+	f.lostLogins.Store(isOpen(s) && habits.HasWorked(sectionHabit("auth")))
 	f.load(s.Config, s, trust)
 	return f
 }
@@ -96,27 +101,32 @@ func (f *formerSettings) renew() {
 	}
 	for key, isInEffect := range f.sections {
 		// Time alone must not end the problem of lost logins.
-		if isInEffect || key == "auth" && f.lostLogins {
+		if isInEffect || key == "auth" && f.lostLogins.Load() {
 			f.habits.Succeed(sectionHabit(key), now)
 		}
 	}
 }
 
+func (w *Watcher) formerSettingsProblems(ctx context.Context) ([]problem.Problem, error) {
+	w.SyncLogins(ctx)
+	return w.former.problems(), nil
+}
+
 // problems reports the sections that are no longer in effect. That may be deliberate, so it is only
 // a notice, unless it opens the registry to everybody.
-func (f *formerSettings) problems(context.Context) (list []problem.Problem, _ error) {
-	if f.lostLogins {
+func (f *formerSettings) problems() (list []problem.Problem) {
+	if f.lostLogins.Load() {
 		list = append(list, sectionDropped.New("The registry used to require logins, but now gives every client full access.",
 			"Restore the section auth, and restart the registry. Then check the access log for unwanted pushes and deletions.").Dismissible("auth"))
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	dropped := slices.DeleteFunc(slices.Sorted(maps.Keys(f.sections)), func(key string) bool {
-		return f.sections[key] || key == "auth" && f.lostLogins || !f.habits.HasWorked(sectionHabit(key))
+		return f.sections[key] || key == "auth" && f.lostLogins.Load() || !f.habits.HasWorked(sectionHabit(key))
 	})
 	if len(dropped) > 0 {
 		list = append(list, sectionDropped.New("These sections were removed from the configuration: "+problem.Examples(dropped),
 			"If that was a mistake, restore them. Otherwise, this notice ends within a week.").AsNotice())
 	}
-	return list, nil
+	return list
 }

@@ -52,7 +52,7 @@ func (w *Watcher) ProblemSources() []problem.Source {
 		{Name: "the abandoned uploads", Check: w.abandonedUploadProblems, Interval: 5 * time.Second},
 		{Name: "the address for logins", Check: w.realm.problems, Interval: 30 * time.Second},
 		{Name: "the proxy", Check: w.droppedLogins.problems, Interval: 30 * time.Second},
-		{Name: "the former settings", Check: w.former.problems},
+		{Name: "the former settings", Check: w.formerSettingsProblems},
 		{Name: "the refused requests", Check: w.refusalProblems},
 		{Name: "the missing images", Check: w.emptyStorageProblems, Interval: 5 * time.Second},
 	}
