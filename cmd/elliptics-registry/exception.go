@@ -171,10 +171,28 @@ an approver of the rule, or have the admin permission.` + exceptionExitHelp,
 		Args: cobra.ExactArgs(2),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			return callRegistry(cmd, &flags, args[0], func(client *apiclient.Client) (*exceptions.Exception, error) {
-				return client.WithdrawException(cmd.Context(), args[1])
+				withdrawn, err := client.WithdrawException(cmd.Context(), args[1])
+				if err == nil {
+					warnOfOtherExceptions(cmd, client, withdrawn)
+				}
+				return withdrawn, err
 			}, printException("%s: withdrew the exception to the rule %q for %s in %s, which would have ended at %s\n"))
 		}),
 	}
 	flags.add(cmd)
 	return cmd
+}
+
+// warnOfOtherExceptions names the exceptions that keep a withdrawn one in effect, such as its
+// extension.
+func warnOfOtherExceptions(cmd *cobra.Command, client *apiclient.Client, withdrawn *exceptions.Exception) {
+	list, err := client.Exceptions(cmd.Context())
+	if err != nil {
+		return // The withdrawal has succeeded anyway.
+	}
+	for _, e := range list.Exceptions {
+		if e.Overlaps(withdrawn) {
+			cmd.PrintErrf("warning: the exception %s has the same rule and target, and still applies\n", cli.Printable(e.ID))
+		}
+	}
 }

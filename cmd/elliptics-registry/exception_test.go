@@ -138,11 +138,13 @@ func TestExceptionCommands(t *testing.T) {
 	})
 	require.Equal(t, http.StatusOK, s.pull("node", "1"))
 
+	extension := s.approve("CVE-2026-1234")
 	reload(`, approvers: [lead, "robot:sec"]`, "")
 	require.Equal(t, http.StatusForbidden, s.pull("node", "1"))
 	require.Contains(t, exception(0, root, "list", ""), "ignored, because its rule names no approvers")
 	require.Contains(t, exception(cli.StatusUsage, lead, "add", inApp), "names no approvers")
-	exception(0, root, "withdraw", id)
+	require.Contains(t, exception(0, root, "withdraw", id), "the exception "+extension+" has the same rule and target")
+	require.NotContains(t, exception(0, root, "withdraw", extension), "warning")
 }
 
 func TestOlderDiskRevivesNoException(t *testing.T) {

@@ -96,7 +96,7 @@ func TestMirror(t *testing.T) {
 		require.Contains(t, r.out, "docker.io/library/app:1.0 is blocked in this registry: CVE-2026-1234")
 	}
 	require.Equal(t, "blocked docker.io/team/app\nremoved it from this registry\n", run("mirror block docker.io/team/app"))
-	require.Equal(t, "blocked docker.io/team/none\n", run("mirror block docker.io/team/none"))
+	require.Equal(t, "blocked docker.io/team/none\nnothing was cached under this name\n", run("mirror block docker.io/team/none"))
 	require.Equal(t, 4, waits)
 	require.Regexp(t, `^IMAGE +SINCE +BY +REASON\ndocker.io/library/app:1.0 +\S+Z +\(\S+\) +CVE-2026-1234\ndocker.io/team/app .*\ndocker.io/team/none .*\n$`, run("mirror blocked"))
 	for _, check := range []string{"fsck", "scrub"} {

@@ -81,6 +81,8 @@ func printBlocked(w io.Writer, b *mirroradmin.BlockResult) {
 		fmt.Fprintf(w, "its content stays, but is not served: %s uses it\n", b.NeededBy)
 	case b.Removed:
 		fmt.Fprintln(w, "removed it from this registry")
+	default:
+		fmt.Fprintln(w, "nothing was cached under this name")
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -69,7 +70,7 @@ func BlockOf(blocks []Block, repository, tag string, d digest.Digest, mirrored b
 func (b *Block) Refusal() *PolicyError {
 	text := b.Image + " is blocked in this registry"
 	if b.Reason != "" {
-		text += ": " + b.Reason
+		text += ": " + scan.CleanText(b.Reason) // Clients print control characters unchanged.
 	}
 	return &PolicyError{Rule: "mirror block", Message: text}
 }

@@ -40,6 +40,12 @@ type Exception struct {
 	Until    time.Time `json:"until"`
 }
 
+// Overlaps reports whether two different exceptions have the same effect in some repository.
+func (e *Exception) Overlaps(other *Exception) bool {
+	shareRepository := e.Repository == other.Repository || e.Repository == AllRepositories || other.Repository == AllRepositories
+	return e.ID != other.ID && e.Rule == other.Rule && strings.EqualFold(e.Target, other.Target) && shareRepository
+}
+
 // ErrInvalid is wrapped by the errors for exceptions that cannot be stored as they are.
 var ErrInvalid = errors.New("invalid exception")
 
