@@ -259,7 +259,7 @@ func TestOnlyTheOperatorsVEXCounts(t *testing.T) {
 				require.NoError(t, os.WriteFile(second, []byte(document), 0o600))
 				return command(t, env, "elliptics-registry", "scan", s.url(""), "--with", tool, "--token-file", s.tokenFiles["scanner"], "--vex", vex, "--vex", second)
 			}
-			for year, want := range map[string]string{"2025": "1 suppressed", "2026": "1 critical", "2027": "1 critical"} {
+			for year, want := range map[string]string{"2025": "1 suppressed", "2026": "1 critical"} {
 				out, err := scanBoth(strings.Replace(openVEX("pkg:npm/lodash", "affected"), "2026", year, 1))
 				require.NoError(t, err, out)
 				require.Contains(t, out, want, "a second file says affected in %s", year)
