@@ -49,8 +49,9 @@ type imageRef struct {
 // assessor computes an Assessment for each image on one page. It is safe for concurrent use.
 type assessor struct {
 	*Handler
-	hasScans bool
-	running  *running.List
+	hasScans     bool
+	running      *running.List
+	hidesRunning bool // images run, but the viewer may not know which
 
 	mu sync.Mutex
 	// environments maps a repository to a memoized function that returns the environments in which
@@ -66,14 +67,22 @@ func (h *Handler) newAssessor(ctx context.Context, viewer *Viewer) (a *assessor,
 	if a.hasScans, err = h.scanningBegan(ctx); err != nil {
 		return nil, err
 	}
-	if viewer.isVisitor() {
-		return a, nil
-	}
 	if a.running, err = h.opt.ReadRunning(ctx); err != nil {
 		return nil, err
 	}
 	h.seenEnvironments.Store(!a.running.Empty())
+	if viewer.isVisitor() {
+		a.hidesRunning = !a.running.Empty()
+		a.running = nil
+	}
 	return a, nil
+}
+
+// noteHiddenRunning keeps a visitor from concluding that none of a page's images runs.
+func (a *assessor) noteHiddenRunning(notices *Notices) {
+	if a.hidesRunning {
+		notices.add("Running images are neither counted nor marked, because that needs a login.")
+	}
 }
 
 // isNeeded reports whether there is anything to assess, that is, whether the registry has scans,

@@ -89,6 +89,19 @@ func TestHTMLShowsFewEnvironmentsAndJSONShowsAll(t *testing.T) {
 	assert.Contains(t, html, "host-199")
 }
 
+func TestVisitorsAreToldThatRunningImagesAreHidden(t *testing.T) {
+	s := newGuardedSite(t)
+	for _, name := range []string{"", "alice"} {
+		s.people.viewer = Viewer{Name: name, Users: true, May: func(string, string) bool { return true }}
+		for _, path := range []string{"/ui/vulnerabilities", "/ui/search?q=prod", "/ui/refusals"} {
+			for _, format := range []string{"text/html", "application/json"} {
+				_, body := s.get(path, "Accept", format)
+				assert.Equal(t, name == "", strings.Contains(body, "that needs a login"), "%s as %s for %q", path, format, name)
+			}
+		}
+	}
+}
+
 func TestVisitorsSeeNoEnvironments(t *testing.T) {
 	s := newGuardedSite(t)
 	s.run("billing-db", "prod/refused:2")

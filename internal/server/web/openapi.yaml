@@ -1267,6 +1267,7 @@ components:
       type: object
       required: [counts, total, vulnerabilities, coverage, running, running_unscanned, page, pages]
       properties:
+        notices: {type: array, items: {type: string}, description: Says if the counts of running images are 0 only because the caller has no login.}
         severity: {type: string}
         counts: {$ref: "#/components/schemas/FindingCounts", description: "The number of vulnerabilities at each level, regardless of the parameter severity."}
         total: {type: integer, description: The number of vulnerabilities on all pages.}
@@ -1887,19 +1888,19 @@ components:
       type: object
       required: [kind, effect, loss, summary, unit, count, hidden, items]
       properties:
-        kind: {type: string, description: "It is access, retention, pull, quota, or immutable."}
+        kind: {type: string, description: "It is access, retention, pull, quota, immutable, robots, group, or signatures."}
         effect:
           type: string
           description: |
-            The losses are denies, deletes, refuses, will-refuse, fills, unlocks, and locks. The other
-            effects are grants, keeps, reports, accepts, and frees.
+            The losses are denies, deletes, refuses, will-refuse, fills, unlocks, locks, and removes. The other
+            effects are grants, keeps, reports, accepts, frees, and edits.
         loss: {type: boolean}
         summary: {type: string, description: One line for people. Its wording can change.}
         rule: {type: string}
         client: {type: string, description: "A user, a robot, or anonymous. Without it, a pull rule's change concerns all clients that are not exempt."}
         action: {type: string, description: The permission that the client loses or gains.}
         running: {type: boolean, description: Whether the images run in an environment.}
-        unit: {type: string, description: "It is registry, prefix, repository, tag, manifest, or image."}
+        unit: {type: string, description: "It is registry, prefix, repository, tag, manifest, or image. It is entry for removes and edits, whose items are phrases."}
         count: {type: integer, description: The number of affected units.}
         hidden: {type: integer, description: How many of them are in repositories that you may not pull.}
         items: {type: array, items: {$ref: "#/components/schemas/PlanItem"}, description: "The other units, up to a limit."}

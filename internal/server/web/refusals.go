@@ -54,6 +54,7 @@ func (h *Handler) refusals(r *request) (*page, error) {
 	if err != nil {
 		return nil, err
 	}
+	a.noteHiddenRunning(&v.Notices)
 	for _, image := range now.Value.Images {
 		if !r.viewer.mayPull(image.Repository) {
 			continue

@@ -68,6 +68,7 @@ func (h *Handler) assessHits(ctx context.Context, viewer *Viewer, v *SearchPage)
 	if err != nil {
 		return err
 	}
+	a.noteHiddenRunning(&v.Notices)
 	rows := make([]imageRef, len(v.Results.Hits))
 	for i, hit := range v.Results.Hits {
 		rows[i] = imageRef{repository: hit.Repository, digest: hit.Digest}

@@ -18,6 +18,7 @@ type VulnerabilitiesPage struct {
 	Counts          scan.Counts     `json:"counts"`
 	Total           int             `json:"total"` // the number of rows on all pages
 	Vulnerabilities []Vulnerability `json:"vulnerabilities"`
+	Notices         Notices         `json:"notices,omitempty"`
 	search.Overview
 	Paging
 }
@@ -54,6 +55,7 @@ func (h *Handler) vulnerabilities(r *request) (*page, error) {
 	if err != nil {
 		return nil, err
 	}
+	a.noteHiddenRunning(&v.Notices)
 	overview, err := h.opt.Search.Overview(r.searchContext(), r.viewer.mayPull, a.running)
 	if err != nil {
 		return nil, err
