@@ -24,9 +24,11 @@ shot() {
 	# The first request makes the server read the data that the page needs.
 	curl -sSf -o /dev/null --noproxy '*' -H 'Accept: application/json' "http://$address/ui/$3"
 	chromium --headless --no-sandbox --no-proxy-server --hide-scrollbars --log-level=3 \
+		--disable-gpu --disable-quic --no-first-run --disable-background-networking --disable-component-update --disable-sync \
 		--host-resolver-rules='MAP * ~NOTFOUND, EXCLUDE 127.0.0.1' --user-data-dir="$work/profile" \
-		--window-size="1380,$2" --screenshot="docs/images/$1.png" "http://$address/ui/$3"
+		--window-size="1280,$2" --screenshot="docs/images/$1.png" "http://$address/ui/$3"
 }
 shot repositories 700 ''
 shot image 930 image/shop/checkout:latest
-shot deleted 470 deleted
+shot deleted 520 deleted
+shot untagged 700 untagged/ci/nightly

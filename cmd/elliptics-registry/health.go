@@ -78,7 +78,7 @@ func printProblems(w io.Writer, c *ready.Condition) {
 		fmt.Fprintf(w, "%s: %s\n", c.Status, strings.Join(c.Reasons, "; "))
 	}
 	if len(c.FailingTasks) > 0 {
-		fmt.Fprintf(w, "failing background tasks: %s; the log and the Cluster page name the cause\n", strings.Join(c.FailingTasks, ", "))
+		fmt.Fprintf(w, "failing background tasks: %s; the log and the Status page name the cause\n", strings.Join(c.FailingTasks, ", "))
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 )
 
-// The failures of a background task appear in the metrics and on the Cluster page.
+// The failures of a background task appear in the metrics and on the Status page.
 func TestFailingTaskIsVisible(t *testing.T) {
 	t.Parallel()
 	debug := porttest.Address(t)

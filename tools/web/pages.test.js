@@ -226,7 +226,7 @@ policy: {quotas: [{name: shop, prefix: shop, bytes: 750KB}]}
   const refusal = await push(7).catch(String);
   assert.match(refusal, /untagged/);
   const page = await open(t, other.url + /\/ui\/\w+/.exec(refusal), { viewport: { width: 390, height: 800 } });
-  await page.getByRole("link", { name: "6 untagged images" }).click();
+  await page.getByRole("link", { name: "untagged in shop/" }).click();
   const clean = page.getByRole("button", { name: "Delete 6 untagged images" });
   await clean.waitFor();
   await accessible(page);

@@ -41,6 +41,8 @@ type site struct {
 	ago     atomic.Int64 // how far the store's clock is behind, in nanoseconds
 	// signer makes fill sign most images. Without it, their signatures are invalid.
 	signer *signaturetest.Signer
+	// describe returns the description for the images of a repository. It may be nil.
+	describe func(repository string) string
 }
 
 // people is a fake session store that returns the viewer chosen by the test.
@@ -146,6 +148,9 @@ func (s *site) image(repository, by string, platform v1.Platform, commands []str
 		Entrypoint: []string{"/usr/bin/app"}, Cmd: []string{"--listen", ":8080"}, Env: []string{"PATH=/usr/local/bin:/usr/bin:/bin", "LANG=C.UTF-8"},
 		ExposedPorts: map[string]struct{}{"8080/tcp": {}}, User: "65532", Labels: map[string]string{v1.AnnotationSource: "https://git.example.com/" + repository},
 	}}
+	if s.describe != nil {
+		config.Config.Labels[v1.AnnotationDescription] = s.describe(repository)
+	}
 	m := v1.Manifest{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest}
 	for i, layer := range layers {
 		config.History = append(config.History, v1.History{CreatedBy: commands[i]})

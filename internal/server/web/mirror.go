@@ -121,7 +121,7 @@ func (h *Handler) block(r *request, operator mirroradmin.Operator, image images.
 		message += " Warning: " + notice + "."
 	}
 	if len(done.Notices) > maxNotices {
-		message += " The page Waiting lists more such tags."
+		message += " The page Delayed tags lists more such tags."
 	}
 	return h.confirmed(r, "blocked", message, done), nil
 }

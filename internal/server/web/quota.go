@@ -20,6 +20,8 @@ type Quota struct {
 	usage.QuotaUsage
 	// MayFree reports whether the viewer may permanently remove deleted images to make room.
 	MayFree bool `json:"may_free"`
+	// Untagged lists the quota's repositories that have untagged images, with the most bytes first.
+	Untagged []usage.Space `json:"-"`
 }
 
 // FreePlan is the confirmation page for freeing space in a quota. It lists the repositories under
@@ -69,7 +71,7 @@ func visibleQuotas(all []usage.QuotaUsage, viewer *Viewer) (list []Quota) {
 	mayPush := func(repository string) bool { return viewer.May(Push, repository) }
 	for _, q := range all {
 		if viewer.Admin || mayPush(strings.TrimSuffix(q.Scope, "/")) || slices.ContainsFunc(q.Repositories, mayPush) {
-			list = append(list, Quota{q, q.MaxBytes > 0 && slices.ContainsFunc(q.Repositories, viewer.mayFree)})
+			list = append(list, Quota{QuotaUsage: q, MayFree: q.MaxBytes > 0 && slices.ContainsFunc(q.Repositories, viewer.mayFree)})
 		}
 	}
 	return list
@@ -190,6 +192,11 @@ func (h *Handler) free(r *request) (*page, error) {
 		return nil, &Problem{http.StatusServiceUnavailable, "Another request is freeing space. Try again in a moment."}
 	}
 	defer h.freeing.Unlock()
+	if !r.wantsJSON() { // A script repeats the request after pageTimeout, but a browser waits.
+		ctx, cancel := context.WithTimeout(r.untimed, cleanupTimeout)
+		defer cancel()
+		r.Request = r.WithContext(ctx)
+	}
 	done, err := h.opt.Collector.FreeQuota(r.Context(), repositories)
 	v := &Freed{Manifests: done.Erased, Blobs: done.Links, UnfinishedPushes: done.Awaited}
 	// Write the audit log and invalidate the caches even after an error, if something was removed

@@ -41,8 +41,8 @@ func TestEnvironmentPage(t *testing.T) {
 	require.Equal(t, http.StatusNotFound, status)
 
 	s.people.viewer = everything("alice")
-	_, html = s.get("/ui/")
-	require.Contains(t, html, `href="/ui/running">`)
+	_, html = s.get("/ui/running")
+	require.Contains(t, html, `>Environments</a>`)
 	_, html = s.get("/ui/running")
 	require.Contains(t, html, `href="`+path+`"`)
 	_, html = s.get(path)

@@ -1,10 +1,13 @@
 package web
 
 import (
+	"bytes"
 	"context"
 	"flag"
 	"net"
 	"net/http"
+	"path"
+	"strings"
 	"testing"
 	"time"
 
@@ -46,7 +49,15 @@ func TestShow(t *testing.T) {
 		o.Collector = expiring{o.Collector}
 	})
 	s.signer = signer
+	s.people.viewer.Users = true
+	s.describe = func(repository string) string {
+		service, _, _ := strings.Cut(path.Base(repository), "-")
+		return descriptions[service]
+	}
 	s.fill(200, 280_000)
+	for build := range byte(5) {
+		s.image("ci/nightly", "ci-shop", amd64, []string{"COPY . /app"}, [][]byte{bytes.Repeat([]byte{build}, 3<<20)}, "latest")
+	}
 	s.scanAndRun()
 	mux := http.NewServeMux()
 	mux.Handle("/ui/", s.handler)
@@ -55,6 +66,12 @@ func TestShow(t *testing.T) {
 	require.NoError(t, err)
 	t.Logf("http://%s/", l.Addr())
 	require.NoError(t, (&http.Server{Handler: mux, ReadHeaderTimeout: time.Minute}).Serve(l))
+}
+
+var descriptions = map[string]string{
+	"checkout": "Takes orders from the cart", "frontend": "The storefront", "search": "Product search", "payments": "Charges and refunds",
+	"invoices": "Renders invoices as PDF", "stock": "Tracks the warehouses", "mail": "Sends order confirmations",
+	"login": "Customer accounts", "gateway": "The public API", "ingest": "Loads supplier catalogs", "scheduler": "Runs periodic jobs",
 }
 
 // scanAndRun scans the images of the sample registry, and reports some as running.

@@ -142,6 +142,9 @@ func (h *Handler) spacePage(r *request) (*page, error) {
 	}
 	if shares := now.Value.shares; shares != nil {
 		v.Namespaces, v.Repositories = spaceLines(shares, r.viewer, &v.Notices)
+		for i, q := range v.Quotas {
+			v.Quotas[i].Untagged = withUntagged(shares, q.Repositories, r.viewer)
+		}
 		if r.viewer.Admin {
 			v.Total = &SpaceTotal{Bytes: shares.Total.Bytes, Unused: shares.Total.Unused, FreeBy: now.Value.freeBy}
 			v.Total.Untagged = shares.Total.Untagged
@@ -171,6 +174,19 @@ func (h *Handler) spacePage(r *request) (*page, error) {
 		v.Notices.add("The preview of the retention rules is incomplete, because they delete so many images. The command garbage-collect --dry-run lists all.")
 	}
 	return &page{Title: "Space", Section: "space", template: "space.html", view: v}, nil
+}
+
+// withUntagged returns those of the repositories that have untagged images and that the viewer may
+// pull, with the most bytes first.
+func withUntagged(shares *usage.Shares, repositories []string, viewer *Viewer) (list []usage.Space) {
+	for _, name := range repositories {
+		i, found := slices.BinarySearchFunc(shares.List, name, func(s usage.Space, name string) int { return strings.Compare(s.Repository, name) })
+		if found && shares.List[i].Untagged > 0 && viewer.mayPull(name) {
+			list = append(list, shares.List[i])
+		}
+	}
+	slices.SortStableFunc(list, func(a, b usage.Space) int { return cmp.Compare(b.Untagged, a.Untagged) })
+	return list
 }
 
 // refresh invalidates the cached value, so that the next call of get computes it again. Any viewer
