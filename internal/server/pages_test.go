@@ -237,6 +237,8 @@ func TestTokensOnThePage(t *testing.T) {
 	require.Equal(t, http.StatusOK, status, body)
 	require.Contains(t, body, "robot:ci")
 	require.Contains(t, body, "Audit log")
+	require.Contains(t, body, "<li>bob</li>")
+	_, body = root("/ui/access?view=audit", nil)
 	require.Contains(t, body, "token create")
 	status, _ = root("/ui/tokens/revoke", url.Values{"id": {id}})
 	require.Equal(t, http.StatusOK, status)

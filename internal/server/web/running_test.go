@@ -42,8 +42,7 @@ func TestEnvironmentPage(t *testing.T) {
 
 	s.people.viewer = everything("alice")
 	_, html = s.get("/ui/running")
-	require.Contains(t, html, `>Environments</a>`)
-	_, html = s.get("/ui/running")
+	require.Contains(t, html, ">Environments</a>")
 	require.Contains(t, html, `href="`+path+`"`)
 	_, html = s.get(path)
 	for _, want := range []string{"last report by robot:k8s", `href="/ui/image/shop/app:1"`, `action="/ui/running/confirm"`, `action="/ui/running/remove"`, "not in this registry"} {
