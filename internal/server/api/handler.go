@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/url"
+	"path"
 	"runtime/debug"
 	"slices"
 	"strconv"
@@ -114,6 +115,9 @@ func (c *call) serve() (err error) {
 	if len(c.r.RequestURI) > maxURL {
 		return newProblem(http.StatusRequestURITooLong, codeUnsupported, fmt.Sprintf("the URL is longer than %d bytes", maxURL), nil)
 	}
+	if c.redirectUncleanPath() {
+		return nil
+	}
 	path, ours := strings.CutPrefix(c.r.URL.Path, c.h.opt.Prefix)
 	ok := false
 	if ours {
@@ -121,9 +125,6 @@ func (c *call) serve() (err error) {
 		ok = ok && (c.h.opt.Followable != nil || c.route.kind != kindSummary && c.route.kind != kindInventory)
 	}
 	if !ok {
-		if ours && c.redirectTrailingSlash(path) {
-			return nil
-		}
 		if !ours && strings.HasPrefix(path+"/", "/v2/") {
 			return newProblem(http.StatusNotFound, codeUnsupported, fmt.Sprintf("the API is at %s/v2/ because http.prefix is set; "+
 				"container clients only use /v2/, so a reverse proxy must add the prefix", c.h.opt.Prefix), nil)
@@ -138,8 +139,9 @@ func (c *call) serve() (err error) {
 		return c.notAllowed(fmt.Sprintf("this path does not support %s", c.r.Method))
 	}
 	// Do not use ParseForm, because it would consume the body if a client uploads a blob with the
-	// Content-Type of a form.
-	if c.query, err = url.ParseQuery(c.r.URL.RawQuery); err != nil {
+	// Content-Type of a form. Like Distribution, the lists ignore malformed parameters.
+	c.query, err = url.ParseQuery(c.r.URL.RawQuery)
+	if err != nil && c.route.kind != kindCatalog && c.route.kind != kindTags {
 		return newProblem(http.StatusBadRequest, codeUnsupported, "invalid query in the URL", nil)
 	}
 	if c.route.name != "" || c.route.kind > kindCatalog {
@@ -202,11 +204,22 @@ func (c *call) dispatch() error {
 	return c.upload()
 }
 
-// redirectTrailingSlash redirects a GET or HEAD of a valid path with a trailing slash, as
-// Distribution does. It reports whether it redirected.
-func (c *call) redirectTrailingSlash(path string) bool {
-	short, slash := strings.CutSuffix(path, "/")
-	if _, ok := parseRoute(short); !slash || !ok || c.r.Method != http.MethodGet && c.r.Method != http.MethodHead {
+// redirectUncleanPath redirects a GET or HEAD of a valid path with surplus slashes, as Distribution
+// does. It reports whether it redirected.
+func (c *call) redirectUncleanPath() bool {
+	given := c.r.URL.Path
+	clean := path.Clean(given)
+	isRead := c.r.Method == http.MethodGet || c.r.Method == http.MethodHead
+	if clean == given || !isRead || strings.Contains(given, "/..") {
+		return false
+	}
+	short, ours := strings.CutPrefix(clean, c.h.opt.Prefix)
+	r, ok := parseRoute(short)
+	if r.kind == kindBase || r.kind == kindUploads {
+		short += "/"
+	}
+	isValid := ok && (r.name == "" || images.CheckRepository(r.name) == nil)
+	if !ours || !isValid || c.h.opt.Prefix+short == given {
 		return false
 	}
 	u := url.URL{Path: c.base() + short, RawQuery: c.r.URL.RawQuery}

@@ -108,9 +108,10 @@ func (c *call) repositories(n int) (page []string, more bool, err error) {
 
 // appendList appends an array of names as the last field of a JSON object, and closes the object.
 // field is the JSON text before the first name, such as `,"tags":[`. appendList avoids
-// encoding/json, which takes several times as long.
+// encoding/json, which takes several times as long. Like Distribution, it ends the line, because
+// the shell's "read" drops an unfinished one.
 func appendList(b []byte, field string, names []string) []byte {
-	size := len(field) + len("]}")
+	size := len(field) + len("]}\n")
 	for _, name := range names {
 		size += len(name) + len(`"",`)
 	}
@@ -121,7 +122,7 @@ func appendList(b []byte, field string, names []string) []byte {
 		}
 		b = appendText(b, name)
 	}
-	return append(b, "]}"...)
+	return append(b, "]}\n"...)
 }
 
 // appendText appends a JSON string.

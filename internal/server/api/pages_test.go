@@ -113,6 +113,11 @@ func TestPagesAreAsLongAsAskedFor(t *testing.T) {
 }
 
 // A path with an extra slash is redirected, as in Distribution.
+func TestListsSuitShellScripts(t *testing.T) {
+	a := newRegistry(t).do("GET", "/v2/_catalog?n=5;last=%", nil)
+	require.Equal(t, `{"repositories":[]}`+"\n", string(a.body))
+}
+
 func TestExtraSlash(t *testing.T) {
 	g := newRegistry(t, func(o *Options) { o.Prefix = "/registry/" })
 	d := digest.FromString("x").String()
@@ -124,7 +129,10 @@ func TestExtraSlash(t *testing.T) {
 		}
 		g.refuses(g.do("PUT", "/registry"+path+"/", nil), http.StatusNotFound, "UNSUPPORTED")
 	}
-	for _, path := range []string{"/v2/a/tags/list//", "/v2/a/manifests/", "/v2/a/"} {
+	for path, clean := range map[string]string{"//v2/": "/v2/", "/v2//_catalog": "/v2/_catalog", "/v2/a/./b//tags/list//": "/v2/a/b/tags/list"} {
+		require.Equal(t, "/registry"+clean, g.do("GET", "/registry"+path, nil).Header.Get("Location"))
+	}
+	for _, path := range []string{"/v2/a/manifests/", "/v2/a/"} {
 		g.refuses(g.do("GET", "/registry"+path, nil), http.StatusNotFound, "UNSUPPORTED")
 	}
 }
