@@ -47,14 +47,20 @@ jobs:
           echo "$GH_TOKEN" | docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin
           image="ghcr.io/${REPOSITORY,,}"
           skopeo copy --all --digestfile digest "oci-archive:dist/elliptics-registry_${TAG#v}_image.tar" "docker://$image:${TAG#v}"
+          skopeo copy --all --digestfile compat "oci-archive:dist/elliptics-registry_${TAG#v}_compat.tar" "docker://$image:${TAG#v}-compat"
           helm push "dist/elliptics-registry_${TAG#v}_chart.tgz" "oci://ghcr.io/${OWNER,,}/charts"
-          echo "image=$image" >> "$GITHUB_OUTPUT"
-          echo "digest=$(cat digest)" >> "$GITHUB_OUTPUT"
+          printf '%s\n' "image=$image" "digest=$(cat digest)" "compat=$(cat compat)" >> "$GITHUB_OUTPUT"
       - name: Attest the provenance of the image
         uses: actions/attest@1e69f48acb82d1966a394da916b4c1698aa569d6 # v4.2.2
         with:
           subject-name: ${{ steps.push.outputs.image }}
           subject-digest: ${{ steps.push.outputs.digest }}
+          push-to-registry: true
+      - name: Attest the provenance of the compat image
+        uses: actions/attest@1e69f48acb82d1966a394da916b4c1698aa569d6 # v4.2.2
+        with:
+          subject-name: ${{ steps.push.outputs.image }}
+          subject-digest: ${{ steps.push.outputs.compat }}
           push-to-registry: true
       - name: Publish the release
         run: |

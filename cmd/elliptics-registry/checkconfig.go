@@ -86,7 +86,7 @@ func (f *checkConfigFlags) run(cmd *cobra.Command, args []string) error {
 	if cmd.Flags().Changed("plan") {
 		return cli.WithExitStatus(func(*cobra.Command, []string) error { return f.showPlan(cmd, file) })(cmd, args)
 	}
-	s, err := config.Load(file)
+	s, err := loadConfig(file)
 	if err != nil {
 		return err
 	}

@@ -29,16 +29,21 @@ const (
 var defaultConfigs = []string{
 	"46cfcafddd14b47b311552ff886f09b7d572beda49692daea932496b57dbda57", // the deb and RPM packages of commit b4c51f11
 	"141a975a6b962599e0653d70317ec46c6ac3db1c22474ba7cfd7bb6c8f1cf220", // later deb and RPM packages
-	"a7d5152bf47b4e63bc7dbce13fbdf1a92f970cecbd202a030fb61b80d07a7661", // the container image of commit b4c51f11
+	imageConfigDigest,
 }
 
+// imageConfigDigest identifies the container image's configuration since commit b4c51f11.
+const imageConfigDigest = "a7d5152bf47b4e63bc7dbce13fbdf1a92f970cecbd202a030fb61b80d07a7661"
+
 // isDefaultConfig reports whether a file is an installed configuration that nobody has edited.
-func isDefaultConfig(path string) bool {
+func isDefaultConfig(path string) bool { return hasDigest(path, defaultConfigs...) }
+
+func hasDigest(path string, digests ...string) bool {
 	if info, err := os.Lstat(path); err != nil || !info.Mode().IsRegular() {
 		return false
 	}
 	text, err := credentials.ReadText(path)
-	return err == nil && slices.Contains(defaultConfigs, fmt.Sprintf("%x", sha256.Sum256(text)))
+	return err == nil && slices.Contains(digests, fmt.Sprintf("%x", sha256.Sum256(text)))
 }
 
 // isInstalled reports whether an absolute path is in the directory of the installed configuration.

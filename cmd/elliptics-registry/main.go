@@ -46,7 +46,12 @@ func run(args []string) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	context.AfterFunc(ctx, stop)
-	return execute(ctx, command(), args)
+	root := command()
+	args, err := acceptDistribution(root, os.Args[0], args)
+	if err != nil {
+		return exitStatus(root, cli.UsageError{Err: err})
+	}
+	return execute(ctx, root, args)
 }
 
 // execute runs a subcommand of the root command. If the subcommand fails, execute writes the reason
@@ -55,7 +60,11 @@ func execute(ctx context.Context, root *cobra.Command, args []string) (status in
 	args = translateOldArguments(root, args)
 	root.SetArgs(args)
 	warnOfIgnoredFlags(root, args)
-	err := root.ExecuteContext(ctx)
+	return exitStatus(root, root.ExecuteContext(ctx))
+}
+
+// exitStatus prints the error of a command, if there is one, and returns the exit status.
+func exitStatus(root *cobra.Command, err error) int {
 	if err != nil {
 		for line := range strings.Lines(err.Error()) {
 			fmt.Fprintln(root.ErrOrStderr(), "elliptics-registry:", cli.Printable(strings.TrimRight(line, "\n")))

@@ -9,7 +9,6 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/atomicfile"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
-	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/certs"
 )
@@ -39,7 +38,7 @@ Exit status: 0 success, 1 failed, 2 wrong usage.`,
 			if file == "" {
 				return cli.Usagef("--config is missing; name the registry's configuration file")
 			}
-			settings, err := config.Load(file)
+			settings, err := loadConfig(file)
 			if err != nil {
 				return cli.UsageError{Err: explainPermission(err)}
 			}

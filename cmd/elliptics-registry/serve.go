@@ -88,6 +88,9 @@ Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configurati
 			if err := known.check(settings.Storage.Embedded); err != nil {
 				return err
 			}
+			if err := checkDistributionVolume(settings); err != nil {
+				return err
+			}
 			log, err := startLog(cmd, settings.Config.Log)
 			if err != nil {
 				return err
@@ -100,7 +103,7 @@ Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configurati
 					_ = server.Reload() // Reload logs its errors.
 				}
 			})()
-			server, err := server.New(cmd.Context(), settings, log)
+			server, err := server.NewExtended(cmd.Context(), settings, distributionExtension(settings, log), log)
 			if err != nil {
 				return unlessStopped(cmd.Context(), err)
 			}

@@ -19,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/compat"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
@@ -49,7 +50,7 @@ func (f *settingsFlags) add(flags *pflag.FlagSet) {
 }
 
 // installedConfig is the path of the configuration file that the deb and RPM packages install for
-// their service. Tests change it.
+// their service. Tests and the compat image change it.
 var installedConfig = "/etc/elliptics-registry/config.yml"
 
 // localConfig is the file that "init" writes if the program is not installed from a package.
@@ -70,7 +71,8 @@ func findConfig() string {
 // store is selected. Another store is selected if --config, --data, or an environment variable
 // names one, or if the default data directory holds one.
 func (f *settingsFlags) findInstalled() {
-	if f.given("config") || f.given("data") || os.Getenv(directoryVariable) != "" {
+	hasVariable := os.Getenv(directoryVariable) != "" && !compat.Container.IsCompatImage()
+	if f.given("config") || f.given("data") || hasVariable {
 		return
 	}
 	if groups, err := node.Groups(f.data); err != nil || len(groups) > 0 {
@@ -91,7 +93,7 @@ func (f *settingsFlags) load() (*config.Settings, error) {
 	case f.given("config") && f.given("data"):
 		return nil, cli.Usagef("--config and --data cannot be combined: the data directory is storage.elliptics.embedded in the configuration")
 	case f.given("config") || f.installed:
-		load, from = config.Load, f.config
+		load, from = loadConfig, f.config
 	case f.given("data"):
 		from = f.data
 	}

@@ -172,7 +172,7 @@ func (f *userFile) find() (err error) {
 			return cli.Usagef("--config is missing; give the registry's configuration, or an htpasswd file with --file")
 		}
 	}
-	if f.settings, err = config.Load(f.config); err != nil {
+	if f.settings, err = loadConfig(f.config); err != nil {
 		return cli.UsageError{Err: explainPermission(err)}
 	}
 	passwords := f.settings.Config.Auth.HTPasswd

@@ -85,8 +85,9 @@ func awaitHandshake(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 func (s *Server) listen(onBadCertificate func(client string)) error {
 	// If another registry process is already running with this configuration, both the data
 	// directory and the address are in use. Check the directory first, because its error is more
-	// helpful.
-	if err := backend.InUse(s.settings.Storage); err != nil {
+	// helpful. A replacement for Distribution waits for the directory instead.
+	replacesDistribution := s.settings.DistributionRoot != ""
+	if err := backend.InUse(s.settings.Storage); err != nil && !replacesDistribution {
 		return err
 	}
 	base := &tls.Config{NextProtos: applicationProtocols(s.config), GetConfigForClient: awaitHandshake}
@@ -107,6 +108,9 @@ func (s *Server) listen(onBadCertificate func(client string)) error {
 		return err
 	}
 	s.starting = boot.NewProgress(s.settings.Storage.WithDefaults().Groups, s.log)
+	if replacesDistribution {
+		s.starting.PassProbes("/", "/debug/health")
+	}
 	s.http = &http.Server{
 		Handler:           s.starting.Handler(func() http.Handler { return s.handler }),
 		ConnContext:       func(ctx context.Context, _ net.Conn) context.Context { return s.scheduler.Attach(ctx) },
@@ -126,4 +130,13 @@ func (s *Server) listen(onBadCertificate func(client string)) error {
 		go func() { s.failed <- s.debug.serve() }()
 	}
 	return nil
+}
+
+// listeningMessage returns the log message of Distribution that k3d and Testcontainers wait for.
+func (s *Server) listeningMessage() string {
+	message := "listening on " + s.listener.Addr().String()
+	if s.tls != nil {
+		message += ", tls"
+	}
+	return message
 }

@@ -92,7 +92,7 @@ func (s *Server) setRules(reloaded *config.Settings, log *slog.Logger) error {
 // configuration file, unless the file has errors. It warns about other changed keys, which take
 // effect only after a restart.
 func reloadConfiguration(running *config.Settings, setRules func(*config.Settings, *slog.Logger) error, log *slog.Logger) error {
-	settings, err := config.Load(running.File)
+	settings, err := running.Reread()
 	if err != nil {
 		return err
 	}

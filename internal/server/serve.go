@@ -34,9 +34,10 @@ import (
 
 // Server serves a registry over HTTP.
 type Server struct {
-	settings *config.Settings
-	config   *config.Config
-	log      *slog.Logger
+	settings  *config.Settings
+	config    *config.Config
+	log       *slog.Logger
+	extension Extension
 
 	storage  *backend.Storage
 	registry *registry.Registry
@@ -86,7 +87,12 @@ const (
 //
 // The server writes its messages to log. Only the packages of CNCF Distribution write to the global
 // logger instead, which Logging configures.
-func New(ctx context.Context, settings *config.Settings, log *slog.Logger) (_ *Server, err error) {
+func New(ctx context.Context, settings *config.Settings, log *slog.Logger) (*Server, error) {
+	return NewExtended(ctx, settings, Extension{}, log)
+}
+
+// NewExtended is like New, and adds an extension to the server.
+func NewExtended(ctx context.Context, settings *config.Settings, extension Extension, log *slog.Logger) (_ *Server, err error) {
 	if len(settings.Ignored) > 0 {
 		log.Warn("the configuration file is from docker-registry; unsupported keys are ignored, see elliptics-registry convert-config",
 			"ignored", strings.Join(settings.Ignored, "; "))
@@ -104,7 +110,7 @@ func New(ctx context.Context, settings *config.Settings, log *slog.Logger) (_ *S
 	}
 	s := &Server{
 		settings: settings, config: settings.Config, log: log, proxies: parts.Proxies, failed: make(chan error, 3),
-		logs: observe.NewLogOutputs(settings.Config.Log, parts.Audit.Guard(), failures.Logged),
+		extension: extension, logs: observe.NewLogOutputs(settings.Config.Log, parts.Audit.Guard(), failures.Logged),
 	}
 	defer func() {
 		if err != nil {
@@ -130,6 +136,7 @@ func New(ctx context.Context, settings *config.Settings, log *slog.Logger) (_ *S
 	s.traffic = traffic.NewWatcher(s.registry, failures, habits)
 	s.monitor = status.New(status.Options{
 		Registry: s.registry, Ready: s.ready, Traffic: s.traffic, Logs: s.logs, TLS: s.tls, StartFiles: startFiles,
+		Extra: s.extension.problemSources(s.registry.Images),
 	})
 	s.pages = pages.New(s.registry, s.ready, s.monitor, log)
 	s.handler = s.routes()
@@ -151,6 +158,9 @@ func (s *Server) openStorage(ctx context.Context, parts registry.Parts) (err err
 		s.tracing.TraceStorage(s.storage)
 	}
 	if err := loader.Load(ctx, s.storage); err != nil {
+		return err
+	}
+	if err := loader.Import(ctx, s.storage, s.extension.Import); err != nil {
 		return err
 	}
 	if c := s.storage.Cluster; c != nil {
@@ -180,7 +190,7 @@ func warn(s *config.Settings, log *slog.Logger) {
 	if err := checkMachines(s.Storage.Cluster); err != nil {
 		log.Warn("the list of cluster machines is invalid: " + err.Error())
 	}
-	if message := boot.ForeignImages(s.Storage.Embedded, config.DistributionRoot); message != "" {
+	if message := boot.ForeignImages(s.Storage.Embedded, config.DistributionRoot); message != "" && s.DistributionRoot == "" {
 		log.Warn(message)
 	}
 }
@@ -219,9 +229,11 @@ func (s *Server) Run(ctx context.Context) error {
 	s.handler = observe.Handler(s.handler, s.config.HTTP.Prefix, s.proxies, s.observers())
 	stopWatching := s.monitor.Start(ctx)
 	s.starting.Finish()
+	s.log.Info(s.listeningMessage())
 	warnWithoutAuthentication(s.settings, s.listener.Addr(), s.log)
 	s.logWarning(systemd.Ready(s.status()))
 	stopRegistry := s.registry.Start(ctx)
+	stopExtension := s.extension.start(ctx, s.storage, s.registry.Images)
 	var err error
 	select {
 	case err = <-s.failed:
@@ -231,6 +243,7 @@ func (s *Server) Run(ctx context.Context) error {
 		s.logWarning(systemd.Stopping("waiting for requests"))
 		err = s.requests.Drain(s.http, s.config.HTTP.DrainTimeout, s.terminal, s.log)
 	}
+	stopExtension()
 	stopWatching()
 	stopRegistry()
 	return errors.Join(err, s.close())

@@ -29,8 +29,7 @@ const (
 	imageMemory = "/var/lib/elliptics-registry-known/registry"
 )
 
-// image creates the container image for the Linux targets: one archive per architecture, for
-// `docker load` and `skopeo`, and one for all architectures.
+// image creates both container images for the Linux targets.
 func (r *release) image(targets []target) error {
 	targets = slices.DeleteFunc(slices.Clone(targets), func(t target) bool { return t.os != "linux" })
 	images := make([]v1.Image, len(targets))
@@ -40,20 +39,36 @@ func (r *release) image(targets []target) error {
 	}); err != nil {
 		return err
 	}
+	if err := r.imageArchives("image", r.tag(), targets, images); err != nil {
+		return err
+	}
+	for i, ordinary := range images {
+		compat, err := r.compatImage(ordinary)
+		if err != nil {
+			return err
+		}
+		images[i] = compat
+	}
+	return r.imageArchives("compat", r.tag()+"-compat", targets, images)
+}
+
+// imageArchives writes one archive per architecture, for `docker load` and `skopeo`, and one for
+// all architectures. kind is a part of their names.
+func (r *release) imageArchives(kind, tag string, targets []target, images []v1.Image) error {
 	index := mutate.IndexMediaType(empty.Index, types.OCIImageIndex)
 	var all []string
 	for i, t := range targets {
 		img := images[i]
 		add := mutate.IndexAddendum{Add: img, Descriptor: v1.Descriptor{Platform: &v1.Platform{OS: t.os, Architecture: t.arch}}}
 		index = mutate.AppendManifests(index, add)
-		one := filepath.Join(r.work, "image-"+t.arch)
-		if err := r.layout(one, func(l layout.Path, name layout.Option) error { return l.AppendImage(img, name) }); err != nil {
+		one := filepath.Join(r.work, kind+"-"+t.arch)
+		if err := writeLayout(one, tag, func(l layout.Path, name layout.Option) error { return l.AppendImage(img, name) }); err != nil {
 			return err
 		}
-		if err := describeForDocker(one, img, name+":"+r.tag()); err != nil {
+		if err := describeForDocker(one, img, name+":"+tag); err != nil {
 			return err
 		}
-		if err := r.pack(one, "image_"+t.arch+".tar"); err != nil {
+		if err := r.pack(one, kind+"_"+t.arch+".tar"); err != nil {
 			return err
 		}
 		all = append(all, t.arch)
@@ -61,11 +76,11 @@ func (r *release) image(targets []target) error {
 	if len(all) < 2 {
 		return nil
 	}
-	dir := filepath.Join(r.work, "image")
-	if err := r.layout(dir, func(l layout.Path, name layout.Option) error { return l.AppendIndex(index, name) }); err != nil {
+	dir := filepath.Join(r.work, kind)
+	if err := writeLayout(dir, tag, func(l layout.Path, name layout.Option) error { return l.AppendIndex(index, name) }); err != nil {
 		return err
 	}
-	return r.pack(dir, "image.tar")
+	return r.pack(dir, kind+".tar")
 }
 
 func (r *release) imageOf(t target) (v1.Image, error) {
@@ -194,16 +209,16 @@ func (r *release) layer(add func(*tar.Writer) error) (v1.Layer, error) {
 		tarball.WithMediaType(types.OCILayer), tarball.WithCompressedCaching)
 }
 
-// layout creates an empty OCI image layout in dir, and calls add to fill it. It passes add an
-// option that annotates an image with the name and tag of this release.
-func (r *release) layout(dir string, add func(layout.Path, layout.Option) error) error {
+// writeLayout creates an empty OCI image layout in dir, and calls add to fill it. It passes add an
+// option that annotates an image with its name and tag.
+func writeLayout(dir, tag string, add func(layout.Path, layout.Option) error) error {
 	l, err := layout.Write(dir, empty.Index)
 	if err != nil {
 		return err
 	}
 	return add(l, layout.WithAnnotations(map[string]string{
-		"org.opencontainers.image.ref.name": r.tag(),
-		"io.containerd.image.name":          "docker.io/library/" + name + ":" + r.tag(),
+		"org.opencontainers.image.ref.name": tag,
+		"io.containerd.image.name":          "docker.io/library/" + name + ":" + tag,
 	}))
 }
 

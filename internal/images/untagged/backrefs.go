@@ -65,6 +65,8 @@ func (n *node) pushedByDigest(backrefs *store.List) time.Time {
 	switch {
 	case hadTag && undeleted:
 		return time.Time{}
+	case n.By == images.ByDistribution: // The time of the import is not that of a push.
+		return time.Time{}
 	case hadTag:
 		return images.Repushed(n.record, backrefs).Time()
 	case undeleted:

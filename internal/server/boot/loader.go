@@ -32,7 +32,11 @@ func (l *Loader) Open(ctx context.Context) (*backend.Storage, error) {
 	parameters.Progress = l.starting.report
 	parameters.Waits = l.starting.waits
 	prepare := func(ctx context.Context, storage *backend.Storage) error { return l.prepare(ctx, storage, l.bucket) }
-	return backend.OpenPrepared(ctx, parameters, prepare, l.log)
+	open := func() (*backend.Storage, error) { return backend.OpenPrepared(ctx, parameters, prepare, l.log) }
+	if l.settings.DistributionRoot != "" {
+		return l.awaitLock(ctx, open)
+	}
+	return open()
 }
 
 // Load blocks until it is safe to serve from the storage. It converts the images of an earlier

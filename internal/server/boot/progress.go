@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net/http"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -29,8 +30,10 @@ const (
 type Progress struct {
 	groups  []uint32
 	log     *slog.Logger
-	waited  <-chan struct{} // closed when startWait has passed since the startup began
-	serves  chan struct{}   // closed when the registry begins to serve
+	waited  <-chan struct{} // closed when startWait has passed, or endWait is called
+	endWait func()
+	probes  []string      // the paths of PassProbes
+	serves  chan struct{} // closed when the registry begins to serve
 	text    atomic.Pointer[string]
 	blocked atomic.Pointer[http.Handler] // nil unless an error blocks the startup
 }
@@ -38,9 +41,13 @@ type Progress struct {
 // NewProgress begins the startup of a registry with the given Elliptics groups.
 func NewProgress(groups []uint32, log *slog.Logger) *Progress {
 	waited := make(chan struct{})
-	time.AfterFunc(startWait, func() { close(waited) })
-	return &Progress{groups: groups, log: log, waited: waited, serves: make(chan struct{})}
+	endWait := sync.OnceFunc(func() { close(waited) })
+	time.AfterFunc(startWait, endWait)
+	return &Progress{groups: groups, log: log, waited: waited, endWait: endWait, serves: make(chan struct{})}
 }
+
+// PassProbes makes requests for the paths succeed during the startup. Call it before Handler.
+func (s *Progress) PassProbes(paths ...string) { s.probes = paths }
 
 // Finish passes the waiting requests, and all later ones, to the final handler.
 func (s *Progress) Finish() { close(s.serves) }
@@ -57,6 +64,12 @@ func (s *Progress) say(text string) {
 	if err := systemd.Starting(text, startExtension); err != nil {
 		s.log.Warn(err.Error())
 	}
+}
+
+// sayNow is like say, for a step that is too long for requests to wait.
+func (s *Progress) sayNow(text string) {
+	s.say(text)
+	s.endWait()
 }
 
 // waits reports that startup is blocked on other cluster members. The names of these members are
@@ -80,7 +93,7 @@ func (s *Progress) condition(context.Context) ready.Condition {
 // Until then, requests wait. If the startup takes longer than startWait, they get a 503 instead.
 // There are three exceptions:
 //
-//   - /livez succeeds immediately.
+//   - /livez and the paths of PassProbes succeed immediately.
 //   - /startupz waits too, but then succeeds.
 //   - LocalStatusPath responds immediately if an error blocks the startup.
 func (s *Progress) Handler(finalHandler func() http.Handler) http.Handler {
@@ -91,6 +104,9 @@ func (s *Progress) Handler(finalHandler func() http.Handler) http.Handler {
 			finalHandler().ServeHTTP(w, r)
 			return
 		default:
+		}
+		if slices.Contains(s.probes, r.URL.Path) {
+			return
 		}
 		if blocked := s.blocked.Load(); blocked != nil && r.URL.Path == observe.LocalStatusPath {
 			(*blocked).ServeHTTP(w, r)

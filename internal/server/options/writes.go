@@ -35,7 +35,7 @@ func (w Writes) WhyRefused(action policy.Action) string {
 		}
 	}
 	if action == policy.Delete && !w.Config.Storage.Delete.Enabled {
-		return "deletion is disabled: see storage.delete.enabled"
+		return "deletion is disabled: set storage.delete.enabled, or REGISTRY_STORAGE_DELETE_ENABLED=true"
 	}
 	return ""
 }

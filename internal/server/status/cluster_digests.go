@@ -25,7 +25,7 @@ func ShareSettings(c *cluster.Cluster, s *config.Settings, trust *signature.Trus
 func digestsOfFiles(running *config.Settings) map[string]string {
 	c := running.Config
 	if running.File != "" {
-		if now, err := config.Load(running.File); err == nil {
+		if now, err := running.Reread(); err == nil {
 			c = now.Config
 		}
 	}

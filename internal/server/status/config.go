@@ -74,7 +74,7 @@ func missingConfig(file string, err error) problem.Problem {
 // compareConfigFile reports how the configuration file, and the keys and CAs that it names, differ
 // from the loaded settings.
 func (m *Monitor) compareConfigFile(loaded *config.Settings) (list []problem.Problem) {
-	written, err := config.Load(m.settings.File)
+	written, err := m.settings.Reread()
 	if err != nil {
 		return []problem.Problem{unusableConfig(err)}
 	}

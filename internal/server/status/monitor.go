@@ -85,6 +85,7 @@ type Options struct {
 	Logs       *observe.LogOutputs
 	TLS        *certs.TLS // nil without TLS
 	StartFiles []StartFile
+	Extra      []problem.Source // the checks of features outside the server
 }
 
 // New returns a monitor. In a cluster, it also answers the other members' requests for this
@@ -99,7 +100,7 @@ func New(opt Options) *Monitor {
 	m.loaded.Store(h.Settings)
 	m.explainsFailures = m.hasOutage
 	var local, shared []problem.Source
-	for _, source := range slices.Concat(m.problemSources(), m.traffic.ProblemSources()) {
+	for _, source := range slices.Concat(m.problemSources(), m.traffic.ProblemSources(), opt.Extra) {
 		if source.Shared {
 			shared = append(shared, source)
 		} else {

@@ -1,0 +1,90 @@
+package compat
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"syscall"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/atomicfile"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
+)
+
+// Volume pairs Distribution's files with the data directory that they are imported into. Only one
+// import may run at a time, but the other methods may be called meanwhile.
+type Volume struct {
+	Root string // the absolute path of the volume
+	Data string
+
+	last atomic.Pointer[outcome] // nil until an import has ended
+	// overlapEnded is true once no further import will run before the next start.
+	overlapEnded atomic.Bool
+}
+
+const (
+	mountTable = "/proc/self/mountinfo"
+	elsewhere  = "set REGISTRY_STORAGE_ELLIPTICS_EMBEDDED to a directory on another persistent volume"
+)
+
+// Check creates the data directory, and returns an error with the steps to take if the directory
+// cannot keep pushes.
+func (v *Volume) Check() error {
+	mounts, _ := os.ReadFile(mountTable) // Only Linux has this file.
+	if err := v.checkMounts(string(mounts)); err != nil {
+		return err
+	}
+	err := os.MkdirAll(v.Data, 0o700)
+	if err == nil {
+		err = atomicfile.CheckWritable(filepath.Join(v.Data, "probe"))
+	}
+	switch {
+	case errors.Is(err, syscall.EROFS):
+		return fmt.Errorf("%s is on a read-only volume; mount the volume writable, and refuse pushes with storage.maintenance.readonly, or %s", v.Data, elsewhere)
+	case errors.Is(err, fs.ErrPermission):
+		return fmt.Errorf(`user %d cannot write to %s; create that directory and run "chown -R %[1]d" on it, or %[3]s`, os.Getuid(), v.Data, elsewhere)
+	case errors.Is(err, syscall.ENOSPC) && !v.IsImported():
+		return v.explainFull(err)
+	}
+	return nil // Opening the store reports any other error, and works on a full disk.
+}
+
+// checkMounts refuses a deployment that mounts only a subdirectory of the volume. The default data
+// directory would then be discarded with the container.
+func (v *Volume) checkMounts(table string) error {
+	var inner string
+	for line := range strings.Lines(table) {
+		fields := strings.Fields(line)
+		if len(fields) < 5 {
+			continue
+		}
+		point := strings.ReplaceAll(fields[4], `\040`, " ")
+		if point == v.Data {
+			return nil
+		}
+		if isWithin(point, filepath.Dir(v.oldFiles())) && isWithin(filepath.Join(v.Root, distpath.Repositories), point) {
+			inner = point
+		}
+	}
+	if inner == "" || v.Data != filepath.Join(v.Root, config.StoreBelowRoot) {
+		return nil
+	}
+	return fmt.Errorf("the volume is mounted at %s, so pushes to %s would be lost with the container; mount a persistent volume at %[2]s too", inner, v.Data)
+}
+
+func (v *Volume) explainFull(err error) error {
+	return fmt.Errorf("the volume is too small for a copy of Distribution's images: %w; enlarge it and start again, "+
+		"or move %s to another volume, and set REGISTRY_STORAGE_ELLIPTICS_EMBEDDED to its new path", err, v.Data)
+}
+
+// oldFiles returns the directory that holds all of Distribution's files.
+func (v *Volume) oldFiles() string { return filepath.Join(v.Root, "docker", "registry") }
+
+func isWithin(path, dir string) bool {
+	relative, err := filepath.Rel(dir, path)
+	return err == nil && filepath.IsLocal(relative)
+}
