@@ -185,7 +185,7 @@ func TestQuotaCountsPushInProgress(t *testing.T) {
 	require.NoError(t, c.Confirm(t.Context(), func(*db.QuotaItem) format.Timestamp { return ts }))
 	ledger, err := s.DB().Records().List(t.Context(), db.LedgerList(scope))
 	require.NoError(t, err)
-	require.EqualValues(t, 1, db.Count(ledger, func(_, _ string) bool { return true }).Tags)
+	require.EqualValues(t, 1, imagestest.CountLedger(ledger, func(_, _ string) bool { return true }).Tags)
 }
 
 // Regression test: several clients set the same new tag when the tag quota was full. Each saw the

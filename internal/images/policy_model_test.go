@@ -12,6 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -21,7 +22,7 @@ import (
 var auditQuota = &kind{name: "audit quota"}
 
 func init() {
-	auditQuota.do = func(ctx context.Context, _ *model, s *images.Store, _ *store.Records, c *call) (any, error) {
+	auditQuota.do = func(ctx context.Context, m *model, s *images.Store, _ *store.Records, c *call) (any, error) {
 		scope := &s.DB().Rules().Scopes(c.repo)[0]
 		if err := s.DB().OpenLedger(ctx, scope); err != nil {
 			return nil, err
@@ -30,7 +31,15 @@ func init() {
 			return nil, err
 		}
 		list, err := s.DB().Records().List(ctx, db.LedgerList(scope))
-		return db.Count(list, func(_, _ string) bool { return true }), err
+		if err != nil {
+			return nil, err
+		}
+		counted := imagestest.CountLedger(list, func(_, _ string) bool { return true })
+		running, err := s.DB().QuotaUsed(ctx, scope)
+		if err == nil && running != counted {
+			m.fail("the running total of %s is %+v, and its ledger adds up to %+v", c.repo, running, counted)
+		}
+		return counted, err
 	}
 	auditQuota.enter = func(*model, *call) {}
 }

@@ -11,19 +11,25 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// State is the result of applying the entries of a log. Like a CRDT, the state must not depend on
-// the order of the entries or on duplicate entries.
-type State[S any] interface {
+// Summary is the result of applying the entries of a log. Like a CRDT, it must not depend on the
+// order of the entries or on duplicate entries.
+type Summary interface {
 	// Add applies the entries in a part of a log. It returns the end offset of the last entry, the
 	// encoded bytes of that entry, and whether there were invalid bytes between entries.
 	Add(part []byte) (used int, last []byte, damaged bool)
+	// Size returns the number of names that the summary holds, and the approximate length of their
+	// entries in bytes.
+	Size() (names, bytes int)
+}
+
+// State is a Summary that keeps the newest entry of each name, including removed names, so that it
+// can repair and compact the log.
+type State[S any] interface {
+	Summary
 	// Has reports whether a name is present.
 	Has(name string) bool
 	// Newest returns the newest timestamp of all entries.
 	Newest() format.Timestamp
-	// Size returns the number of known names, including removed names, and the approximate length
-	// of their entries in bytes.
-	Size() (names, bytes int)
 	// Lacks returns, in encoded form, the entries that "other" has and the receiver does not have.
 	Lacks(other S) []byte
 	// Compacted returns the log without superseded entries. It also omits a name's tombstone if the
@@ -31,11 +37,11 @@ type State[S any] interface {
 	Compacted(log []byte, canDrop func(name string, gone format.Timestamp) bool) []byte
 }
 
-// Journals caches the most recently used logs of one kind, up to Options.ListMemory.
-type Journals[S State[S]] struct {
-	store *Records
-	flags uint64
-	empty func(key string) S
+// Journals caches the most recently used logs of one kind, up to a memory limit.
+type Journals[S Summary] struct {
+	store   *Records
+	compact compactFunc
+	empty   func(key string) S
 
 	mu    sync.Mutex
 	byKey map[string]*list.Element
@@ -56,22 +62,36 @@ const (
 	// queue Journals.short.
 	maxShortLog = 8 << 10
 	// shortLogsDivisor limits the short logs in the cache (Journals.short) to 1/shortLogsDivisor of
-	// Options.ListMemory.
+	// its memory.
 	shortLogsDivisor = 16
 )
 
 // NewJournals returns an empty cache for logs of one kind. "flags" are the Elliptics user flags
 // that identify that kind, such as format.FlagsList.
 func NewJournals[S State[S]](s *Records, flags uint64, emptyState func(key string) S) *Journals[S] {
-	js := &Journals[S]{store: s, flags: flags, empty: emptyState, byKey: make(map[string]*list.Element)}
-	js.short.limit = s.opt.ListMemory / shortLogsDivisor
-	js.long.limit = s.opt.ListMemory - js.short.limit
+	return newJournals(s, emptyState, logKind[S]{s.groups, flags, emptyState}.compact, s.opt.ListMemory)
+}
+
+// summaryMemoryFactor is the memory limit of NewListSummaries, as a multiple of Options.ListMemory.
+// It is generous, because a request that needs an evicted summary rereads the entire list.
+const summaryMemoryFactor = 4
+
+// NewListSummaries returns an empty cache that keeps a summary of each list, such as a total,
+// instead of its entries. Reading other lists never evicts a summary.
+func NewListSummaries[S Summary](s *Records, empty func(key string) S) *Journals[S] {
+	return newJournals(s, empty, s.lists.compact, summaryMemoryFactor*s.opt.ListMemory)
+}
+
+func newJournals[S Summary](s *Records, empty func(key string) S, compact compactFunc, memory int64) *Journals[S] {
+	js := &Journals[S]{store: s, compact: compact, empty: empty, byKey: make(map[string]*list.Element)}
+	js.short.limit = memory / shortLogsDivisor
+	js.long.limit = memory - js.short.limit
 	return js
 }
 
 // Journal is a cached log. It contains the merged state of the entries that were read so far from
 // each group's replica. The state may be stale until Refresh is called.
-type Journal[S State[S]] struct {
+type Journal[S Summary] struct {
 	key   string
 	all   *Journals[S]
 	reads quorum.SharedReads
@@ -84,7 +104,8 @@ type Journal[S State[S]] struct {
 	torn            bool      // in the most recent read, a replica ended with a partial entry
 	accounted       int64     // memory that the cache attributes to this log, in bytes; guarded by Journals.mu
 	compacting      bool
-	compactedLength uint64 // total length of all replicas after the last compaction
+	compactedLength uint64    // total length of all replicas after the last compaction
+	compactAfter    time.Time // the earliest time of the next compaction
 }
 
 // logCopy is the read position in one group's replica.
@@ -173,7 +194,7 @@ func (js *Journals[S]) remove(e *list.Element) {
 	delete(js.byKey, j.key)
 }
 
-// View calls f with the state. f must not modify or retain it.
+// View calls f with the state. f must not retain it or change its entries.
 func (j *Journal[S]) View(f func(state S)) {
 	j.mu.Lock()
 	defer j.mu.Unlock()

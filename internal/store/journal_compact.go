@@ -12,6 +12,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
+// A compaction reads the entire log, and fails if an append interferes. The pause between attempts
+// grows with the log, so that a busy log takes the same share of the CPU at any length.
+const (
+	compactPause  = 4 * time.Second
+	bytesPerPause = 256 << 10
+)
+
 // compactLater starts a background job that runs Compact, if the replicas of the log differ or if
 // the log consists mostly of superseded entries.
 func (j *Journal[S]) compactLater() {
@@ -26,7 +33,9 @@ func (j *Journal[S]) compactLater() {
 	}
 	names, bytes := j.state.Size()
 	live := uint64(16*names + bytes)
-	wanted := !j.compacting && (differ && length != j.compactedLength || longest > quorum.CompactMin && longest > 2*live && length > j.compactedLength+j.compactedLength/4)
+	needsRepair := differ && length != j.compactedLength
+	isBloated := longest > quorum.CompactMin && longest > 2*live && length > j.compactedLength+j.compactedLength/4
+	wanted := !j.compacting && (needsRepair || isBloated) && !time.Now().Before(j.compactAfter)
 	j.compacting = j.compacting || wanted
 	j.mu.Unlock()
 	if !wanted {
@@ -35,6 +44,7 @@ func (j *Journal[S]) compactLater() {
 	done := func(length uint64) {
 		j.mu.Lock()
 		j.compacting = false
+		j.compactAfter = time.Now().Add(time.Duration(longest/bytesPerPause) * compactPause)
 		if length > 0 {
 			j.compactedLength = length
 		}
@@ -75,17 +85,36 @@ func worthCompacting(before, after int) bool {
 // in that case nothing before the offset has changed. Otherwise, the Journal reads the log again
 // from the beginning.
 func (j *Journal[S]) Compact(ctx context.Context, isWorthwhile func(before, after int) bool) (length uint64, err error) {
-	gs := j.all.store.groups
-	logs, err := gs.ReadLog(ctx, j.key, len(gs.IDs))
+	return j.all.compact(ctx, j.key, isWorthwhile)
+}
+
+// compactFunc implements Journal.Compact for one kind of log.
+type compactFunc func(ctx context.Context, key string, isWorthwhile func(before, after int) bool) (length uint64, err error)
+
+// logKind describes how the logs of one kind are stored and decoded.
+type logKind[S State[S]] struct {
+	groups *quorum.Groups
+	flags  uint64
+	empty  func(key string) S
+}
+
+func (k logKind[S]) compact(ctx context.Context, key string, isWorthwhile func(before, after int) bool) (length uint64, err error) {
+	gs := k.groups
+	logs, err := gs.ReadLog(ctx, key, len(gs.IDs))
 	if err != nil {
 		return 0, err
 	}
-	merged := j.all.empty(j.key)
 	states := make([]S, len(logs))
 	for i, log := range logs {
-		states[i] = j.all.empty(j.key)
+		states[i] = k.empty(key)
 		states[i].Add(log.Value)
-		merged.Add(log.Value)
+	}
+	merged := states[0]
+	if len(logs) > 1 {
+		merged = k.empty(key)
+		for _, log := range logs {
+			merged.Add(log.Value)
+		}
 	}
 	old := gs.ForgetBefore()
 	// A tombstone may be dropped only if it is old, every group has answered, and no replica still
@@ -95,10 +124,10 @@ func (j *Journal[S]) Compact(ctx context.Context, isWorthwhile func(before, afte
 	}
 	for i, log := range logs {
 		group := gs.IDs[log.Index]
-		w := kv.Write{Timestamp: gs.Clock.Next(), Flags: j.all.flags}
+		w := kv.Write{Timestamp: gs.Clock.Next(), Flags: k.flags}
 		if lacks := states[i].Lacks(merged); len(lacks) > 0 {
 			w.Data, w.Append = [][]byte{lacks}, true
-			if err := gs.Store.Write(ctx, group, j.key, w); err != nil {
+			if err := gs.Store.Write(ctx, group, key, w); err != nil {
 				gs.Failed(group, err)
 			} else {
 				gs.Repaired(group, quorum.RepairedList)
@@ -113,7 +142,7 @@ func (j *Journal[S]) Compact(ctx context.Context, isWorthwhile func(before, afte
 		}
 		sum := sha512.Sum512(log.Value)
 		w.Data, w.IfSum = [][]byte{kept}, &sum
-		if err := gs.Store.Write(ctx, group, j.key, w); err != nil && !kv.IsConflict(err) {
+		if err := gs.Store.Write(ctx, group, key, w); err != nil && !kv.IsConflict(err) {
 			return 0, err
 		}
 		length += uint64(len(kept))

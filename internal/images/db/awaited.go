@@ -71,23 +71,24 @@ func hasEntryAfter(list *store.List, ts format.Timestamp) bool {
 const maxAwaitedChecks = 256
 
 // awaitedIn adds up the blobs of unfinished pushes that count towards the quotas of a scope. Of the
-// recently pushed blobs, it examines only the largest ones, up to maxAwaitedChecks, so the result
-// may be too low.
+// last maxRecentBlobs blobs, it examines only the largest ones, up to maxAwaitedChecks, so the
+// result may be too low.
 func (db *DB) awaitedIn(ctx context.Context, scope *policy.Scope) (awaited AwaitedBlobs, err error) {
-	ledger, err := db.records.List(ctx, LedgerList(scope))
-	if err != nil {
-		return awaited, err
-	}
 	var recent []QuotaItem
 	now := db.opt.Now()
-	for e := range ledger.All() {
-		if !db.pendingUntil(e.Timestamp).After(now) {
-			continue
+	_, err = db.ledgers.read(ctx, LedgerList(scope), func(t *totals) {
+		for _, e := range t.recentBlobs {
+			if !t.isCurrent(&e) || !db.pendingUntil(e.Timestamp).After(now) {
+				continue
+			}
+			if item, _, ok := ParseItem(e.Name); ok {
+				item.Size = int64(e.Size)
+				recent = append(recent, item)
+			}
 		}
-		if item, claim, ok := ParseItem(e.Name); ok && item.Kind == ItemBlob && claim == "" {
-			item.Size = int64(e.Size)
-			recent = append(recent, item)
-		}
+	})
+	if err != nil {
+		return awaited, err
 	}
 	slices.SortStableFunc(recent, func(a, b QuotaItem) int { return cmp.Compare(b.Size, a.Size) })
 	recent = recent[:min(len(recent), maxAwaitedChecks)]

@@ -84,12 +84,11 @@ type DB struct {
 	// compare-and-swap operations would force each other to retry.
 	locks ctxlock.Keyed[string]
 	rules atomic.Pointer[policy.Rules]
-	// quotasSince is the timestamp at which the quota configuration last changed in this process.
-	// Blobs, manifests, and tags that were pushed before that time may not have been counted
-	// towards the new quotas yet (see OpenLedger).
-	quotasSince atomic.Uint64
-	reconciled  reconcileLimiter
-	started     time.Time
+	// quotaChanges counts how often the quotas have changed in this process.
+	quotaChanges atomic.Uint64
+	ledgers      *Ledgers
+	reconciled   reconcileLimiter
+	started      time.Time
 }
 
 // defaultGrace is the default of Options.Grace.
@@ -121,7 +120,7 @@ func New(records *store.Records, opt Options) (*DB, error) {
 	default:
 		return nil, fmt.Errorf("unknown mode %q for the validation of platforms; expected all, none or list", opt.Validation.Platforms)
 	}
-	s := &DB{opt: &opt, records: records, started: opt.Now()}
+	s := &DB{opt: &opt, records: records, ledgers: NewLedgers(records, nil), started: opt.Now()}
 	s.rules.Store(opt.Rules)
 	return s, nil
 }

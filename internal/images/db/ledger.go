@@ -30,7 +30,8 @@ import (
 // therefore does not affect the new entry.
 //
 // A crash can make a ledger overcount, but never undercount. The ledger is therefore reconciled
-// with the records before a request is refused.
+// with the records before a request is refused. Pushes without the quota bypass the ledger, which
+// OpenLedger corrects.
 
 // QuotaItem is a blob, manifest, or tag that counts towards a quota.
 type QuotaItem struct {
@@ -64,6 +65,13 @@ func (i *QuotaItem) Entry() string {
 	d := PackDigest(i.Digest)
 	name = binary.AppendUvarint(name, uint64(len(d)))
 	return string(append(append(name, d...), i.Repository...))
+}
+
+// permanentEntry returns the ledger entry for an item whose record has the timestamp ts.
+func (i *QuotaItem) permanentEntry(ts format.Timestamp) format.ListEntry {
+	e := format.Add(i.Entry(), ts)
+	e.Size = uint64(i.Size)
+	return e
 }
 
 // CountKey returns the part of a ledger entry's name that identifies the blob, manifest, or tag. It
@@ -119,36 +127,6 @@ func ClaimID(name string) string {
 		_, id, _ = strings.Cut(name, ClaimSeparator)
 	}
 	return id
-}
-
-// Tally is the usage of a quota: the total size in bytes, and the number of tags.
-type Tally struct{ Bytes, Tags int64 }
-
-// Count returns the totals of a ledger. An entry that is a claim counts only if includeClaim
-// returns true for it.
-func Count(list *store.List, includeClaim func(name, claim string) bool) (sum Tally) {
-	last, size := "", int64(0)
-	for e := range list.All() {
-		if e.Name == "" || e.Name[0] == LedgerRepositoryPrefix {
-			continue
-		}
-		if id := ClaimID(e.Name); id != "" && !includeClaim(e.Name, id) {
-			continue
-		}
-		key := CountKey(e.Name)
-		if key != last {
-			last = key
-			size = 0
-			if itemKind(key[0]) == ItemTag {
-				sum.Tags++
-			}
-		}
-		if int64(e.Size) > size {
-			sum.Bytes += int64(e.Size) - size
-			size = int64(e.Size)
-		}
-	}
-	return sum
 }
 
 // Claim is a reservation of quota for blobs, manifests, or tags that are about to be written. It is
@@ -243,14 +221,15 @@ func (c *Claim) reserve(ctx context.Context, try int) error {
 
 // checkQuota reads the ledger of a scope, to which the claim has already been added. It returns a
 // refusal if the claim exceeds one of the scope's quotas, and nil if the claim fits.
-func (c *Claim) checkQuota(ctx context.Context, scope *policy.Scope) (*refusal, error) {
-	list, err := c.db.records.List(ctx, LedgerList(scope))
-	if err != nil {
-		return nil, err
-	}
-	all := Count(list, func(_, _ string) bool { return true })
+func (c *Claim) checkQuota(ctx context.Context, scope *policy.Scope) (refused *refusal, err error) {
+	_, err = c.db.ledgers.read(ctx, LedgerList(scope), func(t *totals) { refused = c.refusalBy(scope, t) })
+	return refused, err
+}
+
+func (c *Claim) refusalBy(scope *policy.Scope, ledger *totals) *refusal {
+	all := ledger.withClaims(func(string) bool { return true })
 	if scope.Exceeded(all.Bytes, all.Tags) == nil {
-		return nil, nil
+		return nil
 	}
 	// Compute the usage without this claim. Also leave out other requests' claims for the same
 	// blobs, manifests, or tags, so that each new item counts as growth caused by this request.
@@ -260,7 +239,7 @@ func (c *Claim) checkQuota(ctx context.Context, scope *policy.Scope) (*refusal, 
 	for _, t := range c.Items {
 		mine[CountKey(t.Entry())] = true
 	}
-	before := Count(list, func(name, _ string) bool { return !mine[CountKey(name)] })
+	before := ledger.withClaims(func(name string) bool { return !mine[CountKey(name)] })
 	// exceeded returns the quota that the given usage exceeds, or nil. It ignores the limit on
 	// bytes if this claim adds no bytes, and the limit on tags if this claim adds no tags.
 	exceeded := func(now Tally) *policy.Quota {
@@ -274,12 +253,12 @@ func (c *Claim) checkQuota(ctx context.Context, scope *policy.Scope) (*refusal, 
 	}
 	quota := exceeded(all)
 	if quota == nil {
-		return nil, nil
+		return nil
 	}
 	others := before
-	before = Count(list, func(_, _ string) bool { return false })
-	alone := exceeded(Count(list, func(_, id string) bool { return id == c.id })) != nil
-	return &refusal{scope: scope, quota: quota, used: others, wanted: all, definitive: alone}, nil
+	before = ledger.used
+	alone := exceeded(ledger.withClaims(func(name string) bool { return ClaimID(name) == c.id })) != nil
+	return &refusal{scope: scope, quota: quota, used: others, wanted: all, definitive: alone}
 }
 
 // Withdraw releases the quota that the claim has reserved, by removing the claim's ledger entries.
@@ -310,9 +289,7 @@ func (c *Claim) Confirm(ctx context.Context, recordTimestamp func(t *QuotaItem) 
 	for i := range c.Items {
 		t := &c.Items[i]
 		if ts := recordTimestamp(t); ts > 0 {
-			e := format.Add(t.Entry(), ts)
-			e.Size = uint64(t.Size)
-			entries = append(entries, e)
+			entries = append(entries, t.permanentEntry(ts))
 		}
 		entries = append(entries, format.Drop(t.Entry()+ClaimSeparator+c.id, c.ts))
 	}

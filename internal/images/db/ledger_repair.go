@@ -3,158 +3,45 @@ package db
 import (
 	"context"
 	"errors"
+	"iter"
+	"maps"
 	"slices"
 	"sync"
 	"time"
 
-	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// LedgerRepositoryPrefix is the first byte of a marker entry in a quota ledger. The marker says
-// that the blobs, manifests, and tags of one repository have all been added to the ledger.
-const LedgerRepositoryPrefix = 'r'
-
-// OpenLedger backfills a quota's ledger with the blobs, manifests, and tags that were pushed before
-// the quota existed or while the quota was disabled. Only the first push after the quota was added
-// or enabled has to wait for the backfill.
-func (db *DB) OpenLedger(ctx context.Context, scope *policy.Scope) error {
-	since := format.Timestamp(db.quotasSince.Load())
-	list, err := db.records.List(ctx, LedgerList(scope))
-	if err != nil || list.Fence() > since {
-		return err
-	}
-	unlock, err := db.Lock(ctx, LedgerList(scope))
-	if err != nil {
-		return err
-	}
-	defer unlock()
-	if list, err = db.records.List(ctx, LedgerList(scope)); err != nil || list.Fence() > since {
-		return err
-	}
-	return db.fillLedger(ctx, scope, func(repository string) bool {
-		e, ok := list.Get(string(LedgerRepositoryPrefix) + repository)
-		return ok && e.Timestamp > since
-	})
-}
-
-// fillLedger adds the blobs, manifests, and tags of all repositories in a quota's scope to the
-// quota's ledger, except for the repositories for which skip returns true. It then appends a fence
-// entry, which marks the ledger as complete.
-func (db *DB) fillLedger(ctx context.Context, scope *policy.Scope, skip func(repository string) bool) error {
-	repositories, err := db.repositoriesOf(ctx, scope)
-	if err != nil {
-		return err
-	}
-	for _, repository := range slices.DeleteFunc(repositories, skip) {
-		if err := db.addToLedger(ctx, scope, repository); err != nil {
-			return err
-		}
-	}
-	return db.records.Append(ctx, LedgerList(scope), format.ListEntry{Type: format.ListFence, Timestamp: db.records.Now()})
-}
-
-// repositoriesOf lists the repositories that a quota's scope covers.
-func (db *DB) repositoriesOf(ctx context.Context, scope *policy.Scope) (names []string, err error) {
-	catalog, err := db.records.List(ctx, CatalogList)
-	if catalog.Has(scope.Name) {
-		names = append(names, scope.Name)
-	}
-	if scope.Prefix {
-		below, _ := catalog.Page(scope.Name+"/", catalog.Len(), func(e format.ListEntry) bool { return scope.Has(e.Name) })
-		for _, e := range below {
-			names = append(names, e.Name)
-		}
-	}
-	return names, err
-}
-
-// MaxAppendEntries is the maximum number of entries appended to a list at a time.
-const MaxAppendEntries = 500
-
-// addToLedger adds the blobs, manifests, and tags of a repository to the ledger of a quota,
-// followed by a marker that says that the repository is complete.
-func (db *DB) addToLedger(ctx context.Context, scope *policy.Scope, repository string) error {
-	var entries []format.ListEntry
-	err := db.eachQuotaItem(ctx, repository, func(t QuotaItem, ts format.Timestamp) error {
-		e := format.Add(t.Entry(), ts)
-		e.Size = uint64(t.Size)
-		entries = append(entries, e)
-		if len(entries) < MaxAppendEntries {
-			return nil
-		}
-		newestFirst(entries)
-		err := db.records.Append(ctx, LedgerList(scope), entries...)
-		entries = entries[:0]
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	entries = append(entries, format.Add(string(LedgerRepositoryPrefix)+repository, db.records.Now()))
-	newestFirst(entries)
-	return db.records.Append(ctx, LedgerList(scope), entries...)
-}
-
-// eachQuotaItem calls f for the tags, manifests, and referenced blobs of a repository, with the
-// timestamps of their records. f may be called more than once for the same blob.
-func (db *DB) eachQuotaItem(ctx context.Context, repository string, f func(QuotaItem, format.Timestamp) error) error {
-	add := func(t QuotaItem, ts format.Timestamp) error {
-		t.Repository = repository
-		return f(t, ts)
-	}
-	tags, err := db.records.List(ctx, TagsList(repository))
-	if err != nil {
-		return err
-	}
-	for e := range tags.All() {
-		if err := add(QuotaItem{Kind: ItemTag, Tag: e.Name}, e.Timestamp); err != nil {
-			return err
-		}
-	}
-	return db.EachManifest(ctx, repository, func(d digest.Digest, rec *format.Record, doc *Document) error {
-		if err := add(QuotaItem{Kind: ItemManifest, Digest: d, Size: rec.Size()}, rec.Timestamp); err != nil {
-			return err
-		}
-		for _, r := range doc.References {
-			link, blob, err := db.ReadBlob(ctx, repository, r.Digest)
-			if err != nil {
-				return err
-			}
-			if Visible(link) && Visible(blob) {
-				if err := add(QuotaItem{Kind: ItemBlob, Digest: r.Digest, Size: blob.Size()}, link.Timestamp); err != nil {
-					return err
-				}
-			}
-		}
-		return nil
-	})
-}
-
-// reconcileInterval is the minimum time between two calls of Reconcile that check the same quota
-// ledger. The limit is needed because each refused push triggers a call, and a client may retry in
-// a loop.
-const reconcileInterval = 10 * time.Second
+// Each refused push calls Reconcile, and a client may retry in a loop. The pause between two checks
+// of a ledger is therefore reconcileInterval for each smallLedger entries.
+const (
+	reconcileInterval    = 10 * time.Second
+	maxReconcileInterval = 10 * time.Minute
+	smallLedger          = 1000
+	// reconcileWait is how long a push waits for the check of a larger ledger.
+	reconcileWait = 5 * time.Second
+)
 
 // reconcileLimiter remembers when Reconcile last checked each quota ledger.
 type reconcileLimiter struct {
 	mu   sync.Mutex
-	last map[string]time.Time
+	last map[string]verification
 }
 
-// begin reports whether at least reconcileInterval has passed since Reconcile last checked the
-// given quota ledger. If so, it records now as the time of the last check.
-func (r *reconcileLimiter) begin(list string, now time.Time) bool {
+// begin reports whether a ledger with the given number of entries is due for a check. If so, it
+// records now as the last check.
+func (r *reconcileLimiter) begin(list string, entries int, now verification) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if last, ok := r.last[list]; ok && now.Sub(last).Abs() < reconcileInterval {
+	pause := min(time.Duration(1+entries/smallLedger)*reconcileInterval, maxReconcileInterval)
+	if r.last[list].holds(now, pause) {
 		return false
 	}
 	if r.last == nil || len(r.last) >= maxReconciled {
-		r.last = make(map[string]time.Time)
+		r.last = make(map[string]verification)
 	}
 	r.last[list] = now
 	return true
@@ -162,20 +49,51 @@ func (r *reconcileLimiter) begin(list string, now time.Time) bool {
 
 const maxReconciled = 10_000
 
-// Reconcile corrects a quota ledger that overcounts, by removing the entries of blobs, manifests,
-// and tags that no longer exist. It does nothing if this process has reconciled the ledger within
-// the last reconcileInterval.
+// Reconcile corrects a quota ledger that overcounts, by removing expired claims and the entries of
+// blobs, manifests, and tags that no longer exist. If this process has recently reconciled the
+// ledger, it examines only the claims. The check of a large ledger may finish in the background.
 func (db *DB) Reconcile(ctx context.Context, scope *policy.Scope) error {
-	if !db.reconciled.begin(LedgerList(scope), db.opt.Now()) {
-		return nil
+	list := LedgerList(scope)
+	var entries int
+	var claims []format.ListEntry
+	_, err := db.ledgers.read(ctx, list, func(t *totals) {
+		entries = t.names
+		for _, name := range slices.Sorted(maps.Keys(t.claims)) {
+			claims = append(claims, t.claims[name])
+		}
+	})
+	switch {
+	case err != nil:
+		return err
+	case !db.reconciled.begin(list, entries, db.verificationNow()):
+		return db.correctEntries(ctx, list, slices.Values(claims))
+	case entries <= smallLedger:
+		return db.correctLedger(ctx, list)
 	}
-	list, err := db.records.List(ctx, LedgerList(scope))
+	done := make(chan error, 1)
+	db.records.Groups().Tasks.Start(maxReconcileInterval, func(ctx context.Context) { done <- db.correctLedger(ctx, list) })
+	select {
+	case err := <-done:
+		return err
+	case <-time.After(reconcileWait):
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+func (db *DB) correctLedger(ctx context.Context, list string) error {
+	ledger, err := db.records.List(ctx, list)
 	if err != nil {
 		return err
 	}
+	return db.correctEntries(ctx, list, ledger.All())
+}
+
+func (db *DB) correctEntries(ctx context.Context, list string, entries iter.Seq[format.ListEntry]) error {
 	var g errgroup.Group
 	g.SetLimit(32)
-	for e := range list.All() {
+	for e := range entries {
 		if ctx.Err() != nil {
 			break
 		}
@@ -184,7 +102,7 @@ func (db *DB) Reconcile(ctx context.Context, scope *policy.Scope) error {
 			if err != nil {
 				return err
 			}
-			return db.records.Append(ctx, LedgerList(scope), changes...)
+			return db.records.Append(ctx, list, changes...)
 		})
 	}
 	return errors.Join(g.Wait(), context.Cause(ctx))

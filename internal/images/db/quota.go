@@ -8,7 +8,6 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
 // refusal describes a request for space (a Claim) that was refused because it exceeds a quota.
@@ -30,6 +29,7 @@ func (db *DB) quotaError(ctx context.Context, r *refusal) *PolicyError {
 	}
 	return &PolicyError{
 		Rule:      r.quota.Name,
+		Scope:     r.scope.String(),
 		Message:   fmt.Sprintf("rule %q: quota exceeded for %s: %s", r.quota.Name, r.scope, detail),
 		QuotaFull: r.quota.Bytes == 0 || r.wanted.Bytes-r.used.Bytes <= r.quota.Bytes,
 	}
@@ -66,45 +66,3 @@ func (db *DB) spaceRemedy(ctx context.Context, r *refusal) string {
 }
 
 func formatSize(bytes int64) string { return humanize.IBytes(uint64(bytes)) }
-
-// QuotaUsed returns the current usage of a scope's quotas, without the reservations of pushes in
-// progress. It writes nothing, so it works on a full or read-only disk.
-//
-// The usage normally comes from the ledger. However, the ledger of a new quota is incomplete until
-// the first push fills it. Until then, QuotaUsed also reads the repositories, and adds the items
-// that the ledger lacks.
-func (db *DB) QuotaUsed(ctx context.Context, scope *policy.Scope) (Tally, error) {
-	ledger, err := db.records.List(ctx, LedgerList(scope))
-	if err != nil {
-		return Tally{}, err
-	}
-	used := Count(ledger, func(_, _ string) bool { return false })
-	if ledger.Fence() > format.Timestamp(db.quotasSince.Load()) {
-		return used, nil
-	}
-	counted := make(map[string]bool)
-	for e := range ledger.All() {
-		if e.Name != "" && e.Name[0] != LedgerRepositoryPrefix && ClaimID(e.Name) == "" {
-			counted[CountKey(e.Name)] = true
-		}
-	}
-	repositories, err := db.repositoriesOf(ctx, scope)
-	if err != nil {
-		return Tally{}, err
-	}
-	for _, repository := range repositories {
-		if err := db.eachQuotaItem(ctx, repository, func(t QuotaItem, _ format.Timestamp) error {
-			if key := CountKey(t.Entry()); !counted[key] {
-				counted[key] = true
-				used.Bytes += t.Size
-				if t.Kind == ItemTag {
-					used.Tags++
-				}
-			}
-			return nil
-		}); err != nil {
-			return Tally{}, err
-		}
-	}
-	return used, nil
-}

@@ -16,7 +16,7 @@ import (
 func (db *DB) SetRules(rules *policy.Rules) {
 	old := db.rules.Swap(rules)
 	if !slices.EqualFunc(quotasOf(old), quotasOf(rules), func(a, b policy.Quota) bool { return reflect.DeepEqual(a, b) }) {
-		db.quotasSince.Store(uint64(db.records.Now()))
+		db.quotaChanges.Add(1)
 	}
 }
 
@@ -37,6 +37,9 @@ type PolicyError struct {
 	Kept    bool // the rule has refused a deletion, rather than a push
 	// QuotaFull is true if a quota has refused a push that would fit if the quota were empty.
 	QuotaFull bool
+	// Scope is the repository, or the prefix with a trailing slash, whose quota has refused a push.
+	// It is empty for other rules.
+	Scope string
 }
 
 func (e *PolicyError) Error() string { return e.Message }

@@ -67,7 +67,7 @@ func TestSpaceMatchesQuotaUsage(t *testing.T) {
 		require.NoError(t, err)
 		_, total, err := usage.New(a.Store).Space(t.Context(), "team", false)
 		require.NoError(t, err)
-		require.Equal(t, db.Count(list, func(_, _ string) bool { return false }).Bytes, total.Bytes)
+		require.Equal(t, imagestest.CountLedger(list, func(_, _ string) bool { return false }).Bytes, total.Bytes)
 		require.Equal(t, unused, total.Unused)
 	}
 	imagestest.PutBlob(t, a.Store, "team/new", imagestest.Random(5000, 9))

@@ -1,0 +1,216 @@
+package db
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
+)
+
+// A registry or command without a quota writes nothing to its ledger, and leaves no other trace. A
+// process therefore trusts a ledger only after it has compared it with the lists of manifests and
+// tags. That comparison reads no records, except for the items that the ledger lacks.
+
+// verifyInterval is how often a ledger in use is verified again, because another registry on the
+// same store may have got the quota later than this one.
+const verifyInterval = timescale.Hour
+
+// LedgerRepositoryPrefix is the first byte of the ledger entries in which earlier releases record
+// the progress of a backfill. These entries do not count.
+const LedgerRepositoryPrefix = 'r'
+
+// MaxAppendEntries is the maximum number of entries appended to a list at a time.
+const MaxAppendEntries = 500
+
+// verification records when a ledger was compared with the registry's content.
+type verification struct {
+	at           time.Time
+	quotaChanges uint64 // the value of DB.quotaChanges
+}
+
+func (db *DB) verificationNow() verification {
+	return verification{db.opt.Now(), db.quotaChanges.Load()}
+}
+
+// holds reports whether v is younger than maxAge, and the quotas have not changed since.
+func (v verification) holds(now verification, maxAge time.Duration) bool {
+	return v.quotaChanges == now.quotaChanges && now.at.Sub(v.at).Abs() < maxAge
+}
+
+// isVerified reports, without I/O, whether a ledger is known to be complete.
+func (db *DB) isVerified(list string) bool {
+	var last verification
+	db.ledgers.cache.Get(list).View(func(t *totals) { last = t.verified })
+	return last.holds(db.verificationNow(), verifyInterval)
+}
+
+// OpenLedger backfills a quota's ledger with the blobs, manifests, and tags that were pushed
+// without the quota. An interrupted backfill resumes at the next call. The first backfill ends with
+// a fence, which tells fsck and earlier releases that the ledger is complete.
+func (db *DB) OpenLedger(ctx context.Context, scope *policy.Scope) error {
+	list := LedgerList(scope)
+	if db.isVerified(list) {
+		return nil
+	}
+	unlock, err := db.Lock(ctx, list)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	if db.isVerified(list) {
+		return nil
+	}
+	begun := db.verificationNow()
+	var entries []format.ListEntry
+	flush := func() error {
+		batch := entries
+		entries = nil
+		newestFirst(batch)
+		return db.records.Append(ctx, list, batch...)
+	}
+	hasFence, err := db.eachUncounted(ctx, scope, func(e format.ListEntry) error {
+		entries = append(entries, e)
+		if len(entries) < MaxAppendEntries {
+			return nil
+		}
+		return flush()
+	})
+	if err != nil {
+		return err
+	}
+	if !hasFence {
+		entries = append(entries, format.ListEntry{Type: format.ListFence, Timestamp: db.records.Now()})
+	}
+	if err := flush(); err != nil {
+		return err
+	}
+	_, err = db.ledgers.read(ctx, list, func(t *totals) { t.verified = begun })
+	return err
+}
+
+// QuotaUsed returns the current usage of a scope's quotas, without the reservations of pushes in
+// progress. It includes the items that the next push will backfill. It writes nothing, so it works
+// on a full or read-only disk.
+func (db *DB) QuotaUsed(ctx context.Context, scope *policy.Scope) (used Tally, err error) {
+	list := LedgerList(scope)
+	if db.isVerified(list) {
+		return db.ledgers.Used(ctx, list)
+	}
+	begun := db.verificationNow()
+	uncounted := make(map[string]int64)
+	hasFence, err := db.eachUncounted(ctx, scope, func(e format.ListEntry) error {
+		uncounted[CountKey(e.Name)] = int64(e.Size)
+		return nil
+	})
+	if err != nil {
+		return used, err
+	}
+	_, err = db.ledgers.read(ctx, list, func(t *totals) {
+		used = t.with(uncounted)
+		if hasFence && len(uncounted) == 0 {
+			t.verified = begun
+		}
+	})
+	return used, err
+}
+
+// eachUncounted calls f with the entries that a scope's ledger lacks. It may pass a blob
+// repeatedly, or one that the ledger has.
+func (db *DB) eachUncounted(ctx context.Context, scope *policy.Scope, f func(format.ListEntry) error) (hasFence bool, err error) {
+	ledger, err := db.ledgers.read(ctx, LedgerList(scope), func(t *totals) { hasFence = t.hasFence })
+	if err != nil {
+		return false, err
+	}
+	repositories, err := db.repositoriesOf(ctx, scope)
+	if err != nil {
+		return false, err
+	}
+	// Once a quota works, damage in one repository must not stop the pushes to all others.
+	var skips *store.Skips
+	if hasFence {
+		skips = new(store.Skips)
+	}
+	for _, repository := range repositories {
+		items, err := db.listedItems(ctx, repository)
+		if err := skips.Tolerate(err); err != nil {
+			return false, err
+		}
+		ledger.View(func(t *totals) {
+			items = slices.DeleteFunc(items, func(item QuotaItem) bool { return t.has(&item) })
+		})
+		for _, item := range items {
+			if err := skips.Tolerate(db.eachEntryOf(ctx, item, f)); err != nil {
+				return false, err
+			}
+		}
+	}
+	return hasFence, nil
+}
+
+// repositoriesOf lists the repositories that a quota's scope covers.
+func (db *DB) repositoriesOf(ctx context.Context, scope *policy.Scope) (names []string, err error) {
+	catalog, err := db.records.List(ctx, CatalogList)
+	if catalog.Has(scope.Name) {
+		names = append(names, scope.Name)
+	}
+	if scope.Prefix {
+		below, _ := catalog.Page(scope.Name+"/", catalog.Len(), func(e format.ListEntry) bool { return scope.Has(e.Name) })
+		for _, e := range below {
+			names = append(names, e.Name)
+		}
+	}
+	return names, err
+}
+
+// listedItems returns the manifests and tags in the lists of a repository, without sizes.
+func (db *DB) listedItems(ctx context.Context, repository string) ([]QuotaItem, error) {
+	manifests, tags, err := db.Lists(ctx, repository)
+	if err != nil {
+		return nil, err
+	}
+	items := make([]QuotaItem, 0, manifests.Len()+tags.Len())
+	for e := range manifests.All() {
+		if d, err := UnpackDigest(e.Name); err == nil {
+			items = append(items, QuotaItem{Kind: ItemManifest, Repository: repository, Digest: d})
+		}
+	}
+	for e := range tags.All() {
+		items = append(items, QuotaItem{Kind: ItemTag, Repository: repository, Tag: e.Name})
+	}
+	return items, nil
+}
+
+// eachEntryOf calls f with the ledger entries for a tag or manifest, if it exists. A manifest comes
+// after its blobs, so that its presence in a ledger implies theirs.
+func (db *DB) eachEntryOf(ctx context.Context, item QuotaItem, f func(format.ListEntry) error) error {
+	rec, err := db.records.Read(ctx, item.Key())
+	if err != nil || !Visible(rec) {
+		return err
+	}
+	if item.Kind == ItemTag {
+		return f(item.permanentEntry(rec.Timestamp))
+	}
+	doc, err := db.Document(ctx, item.Digest, rec)
+	if err != nil {
+		return err
+	}
+	for _, r := range doc.References {
+		link, blob, err := db.ReadBlob(ctx, item.Repository, r.Digest)
+		if err != nil {
+			return err
+		}
+		if !Visible(link) || !Visible(blob) {
+			continue
+		}
+		layer := QuotaItem{Kind: ItemBlob, Repository: item.Repository, Digest: r.Digest, Size: blob.Size()}
+		if err := f(layer.permanentEntry(link.Timestamp)); err != nil {
+			return err
+		}
+	}
+	item.Size = rec.Size()
+	return f(item.permanentEntry(rec.Timestamp))
+}

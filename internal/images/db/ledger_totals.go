@@ -1,0 +1,248 @@
+package db
+
+import (
+	"context"
+	"fmt"
+	"hash/maphash"
+	"math"
+	"slices"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// Tally is the usage of a quota: the total size in bytes, and the number of tags.
+type Tally struct{ Bytes, Tags int64 }
+
+// Ledgers keeps running totals of ledgers, so that a query costs only as much as the entries that
+// were appended since the last one. It is safe for concurrent use.
+type Ledgers struct {
+	records *store.Records
+	cache   *store.Journals[*totals]
+}
+
+// NewLedgers returns an empty cache. If selected is not nil, only the items of the selected
+// repositories count. Its answer for a repository must never change.
+func NewLedgers(records *store.Records, selected func(repository string) bool) *Ledgers {
+	return &Ledgers{records, store.NewListSummaries(records, func(string) *totals { return newTotals(selected) })}
+}
+
+// Used returns the current total of a ledger, without claims.
+func (l *Ledgers) Used(ctx context.Context, list string) (used Tally, err error) {
+	_, err = l.read(ctx, list, func(t *totals) { used = t.used })
+	return used, err
+}
+
+// read applies all entries that any registry has appended before the call, and then calls f. The
+// result gives further access to the totals, without I/O.
+func (l *Ledgers) read(ctx context.Context, list string, f func(*totals)) (*store.Journal[*totals], error) {
+	ledger := l.cache.Get(list)
+	if err := ledger.Refresh(ctx); err != nil {
+		return nil, fmt.Errorf("list %s: %w", list, err)
+	}
+	var newest format.Timestamp
+	ledger.View(func(t *totals) {
+		newest = t.newest
+		f(t)
+	})
+	_ = l.records.Observe(newest, list) // a timestamp in the future must not fail a read
+	return ledger, nil
+}
+
+// nameHash stands for a name in memory. The seed is random, so clients cannot craft collisions.
+// Among a million names, the chance of any collision is 1 in 37 million.
+type nameHash uint64
+
+var nameSeed = maphash.MakeSeed()
+
+func hashName(name string) nameHash { return nameHash(maphash.String(nameSeed, name)) }
+
+// entryVersion is the newest entry of a name.
+type entryVersion struct {
+	timestamp format.Timestamp
+	size      uint64 // droppedSize for a tombstone
+}
+
+// droppedSize is the largest size, because a tombstone wins a tie (see format.ListEntry.Wins).
+const droppedSize = math.MaxUint64
+
+func versionOf(e *format.ListEntry) entryVersion {
+	if e.Dropped() {
+		return entryVersion{e.Timestamp, droppedSize}
+	}
+	return entryVersion{e.Timestamp, e.Size}
+}
+
+func (v entryVersion) wins(old entryVersion) bool {
+	return v.timestamp > old.timestamp || v.timestamp == old.timestamp && v.size > old.size
+}
+
+// maxRecentBlobs limits totals.recentBlobs.
+const maxRecentBlobs = 1024
+
+// totals is the store.Summary of a ledger.
+type totals struct {
+	selected func(repository string) bool
+
+	used     Tally                     // without claims
+	versions map[nameHash]entryVersion // by the name of the entry
+	// sizes holds the sorted sizes of the permanent entries with one CountKey. The largest counts.
+	sizes       map[nameHash][]int64
+	claims      map[string]format.ListEntry // the open claims, by name
+	recentBlobs []format.ListEntry          // the latest entries of blobs, which may be superseded
+
+	names, nameBytes int // the number and length of the names that are present
+	newest           format.Timestamp
+	hasFence         bool
+	verified         verification
+}
+
+func newTotals(selected func(repository string) bool) *totals {
+	return &totals{
+		selected: selected,
+		versions: make(map[nameHash]entryVersion),
+		sizes:    make(map[nameHash][]int64),
+		claims:   make(map[string]format.ListEntry),
+	}
+}
+
+// Add implements store.Summary.
+func (t *totals) Add(part []byte) (used int, last []byte, damaged bool) {
+	used, damaged = format.EachListEntry(part, func(e format.ListEntry, frame []byte) {
+		t.apply(&e)
+		last = frame
+	})
+	return used, last, damaged
+}
+
+// Size implements store.Summary. It leaves out tombstones, so that the finished claims of a ledger
+// trigger its compaction.
+func (t *totals) Size() (names, bytes int) { return t.names, t.nameBytes }
+
+func (t *totals) apply(e *format.ListEntry) {
+	if e.Type == format.ListName {
+		return
+	}
+	t.newest = max(t.newest, e.Timestamp)
+	t.hasFence = t.hasFence || e.Type == format.ListFence
+	if !t.isRelevant(e.Name) {
+		return
+	}
+	name := hashName(e.Name)
+	old, known := t.versions[name]
+	if known && !versionOf(e).wins(old) {
+		return
+	}
+	t.versions[name] = versionOf(e)
+	if known && old.size != droppedSize {
+		t.remove(e.Name, int64(old.size))
+	}
+	if !e.Dropped() {
+		t.insert(e)
+	}
+}
+
+func (t *totals) isRelevant(name string) bool {
+	if name == "" || name[0] == LedgerRepositoryPrefix {
+		return false
+	}
+	if t.selected == nil {
+		return true
+	}
+	item, _, _ := ParseItem(name)
+	return t.selected(item.Repository)
+}
+
+func (t *totals) insert(e *format.ListEntry) {
+	t.names++
+	t.nameBytes += len(e.Name)
+	if ClaimID(e.Name) != "" {
+		t.claims[e.Name] = *e
+		return
+	}
+	t.changeSizes(CountKey(e.Name), func(sizes []int64) []int64 {
+		i, _ := slices.BinarySearch(sizes, int64(e.Size))
+		return slices.Insert(sizes, i, int64(e.Size))
+	})
+	if itemKind(e.Name[0]) == ItemBlob {
+		t.recentBlobs = append(t.recentBlobs, *e)
+		t.recentBlobs = t.recentBlobs[max(len(t.recentBlobs)-maxRecentBlobs, 0):]
+	}
+}
+
+func (t *totals) remove(name string, size int64) {
+	t.names--
+	t.nameBytes -= len(name)
+	if ClaimID(name) != "" {
+		delete(t.claims, name)
+		return
+	}
+	t.changeSizes(CountKey(name), func(sizes []int64) []int64 {
+		if i, found := slices.BinarySearch(sizes, size); found {
+			return slices.Delete(sizes, i, i+1)
+		}
+		return sizes
+	})
+}
+
+// changeSizes changes the sizes of a CountKey, and updates the total.
+func (t *totals) changeSizes(key string, change func([]int64) []int64) {
+	hash := hashName(key)
+	before := usageOf(key, t.sizes[hash]...)
+	sizes := change(t.sizes[hash])
+	if len(sizes) == 0 {
+		delete(t.sizes, hash)
+	} else {
+		t.sizes[hash] = sizes
+	}
+	after := usageOf(key, sizes...)
+	t.used.Bytes += after.Bytes - before.Bytes
+	t.used.Tags += after.Tags - before.Tags
+}
+
+// usageOf returns how much the entries of one CountKey count, given their sorted sizes.
+func usageOf(key string, sizes ...int64) (usage Tally) {
+	if len(sizes) == 0 {
+		return usage
+	}
+	usage.Bytes = sizes[len(sizes)-1]
+	if itemKind(key[0]) == ItemTag {
+		usage.Tags = 1
+	}
+	return usage
+}
+
+// with returns what the total would be with further items, given as sizes by CountKey.
+func (t *totals) with(items map[string]int64) Tally {
+	sum := t.used
+	for key, size := range items {
+		counted := usageOf(key, t.sizes[hashName(key)]...)
+		wanted := usageOf(key, size)
+		sum.Bytes += max(wanted.Bytes-counted.Bytes, 0)
+		sum.Tags += wanted.Tags - counted.Tags
+	}
+	return sum
+}
+
+// withClaims returns the total, including the open claims whose entry names are selected.
+func (t *totals) withClaims(selected func(name string) bool) Tally {
+	claimed := make(map[string]int64, len(t.claims))
+	for name, e := range t.claims {
+		if selected(name) {
+			key := CountKey(name)
+			claimed[key] = max(claimed[key], int64(e.Size))
+		}
+	}
+	return t.with(claimed)
+}
+
+// has reports whether the ledger has a permanent entry for the item.
+func (t *totals) has(item *QuotaItem) bool {
+	version, known := t.versions[hashName(item.Entry())]
+	return known && version.size != droppedSize
+}
+
+// isCurrent reports whether no other entry has superseded e.
+func (t *totals) isCurrent(e *format.ListEntry) bool {
+	return t.versions[hashName(e.Name)] == versionOf(e)
+}

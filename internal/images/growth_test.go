@@ -1,0 +1,118 @@
+package images_test
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// readMeter counts the reads of a store.
+type readMeter struct {
+	kv.Store
+	reads, bytes atomic.Int64
+}
+
+func (m *readMeter) Read(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error) {
+	v, err := m.Store.Read(ctx, group, key, offset, size)
+	m.reads.Add(1)
+	if key != db.CatalogList { // it grows if it does not fit into a tiny cache
+		m.bytes.Add(int64(len(v.Data)))
+	}
+	return v, err
+}
+
+// Pushes, refusals, and reports of the usage read no more under a quota with ten times as many
+// images, even if other lists keep displacing each other from the cache.
+func TestQuotaCostDoesNotGrow(t *testing.T) {
+	bytesRead := func(stored int) (bytes int64) {
+		synctest.Test(t, func(t *testing.T) {
+			meter := &readMeter{Store: imagestest.NewMemStore(1)}
+			records, err := store.New(meter, store.Options{ListMemory: 64 << 10})
+			require.NoError(t, err)
+			defer func() { require.NoError(t, records.Close()) }()
+			s, err := images.New(records, db.Options{Rules: imagestest.Quota(policy.Quota{Name: "q", Prefix: "team", Tags: int64(stored + 1)})})
+			require.NoError(t, err)
+			for i := range stored {
+				imagestest.PutImage(t, s, "team/old", uint64(i), fmt.Sprint("v", i))
+			}
+			for round := range uint64(2) { // only the first refusal reconciles the ledger
+				imagestest.TagsOf(t, s, "team/old")
+				meter.bytes.Store(0)
+				m := imagestest.PutImage(t, s, "team/new", 5000+round, "latest")
+				_, err = s.PutManifest(t.Context(), "team/new", images.PutManifest{Content: m.Content, Tags: []string{"refused"}})
+				var refused *db.PolicyError
+				require.ErrorAs(t, err, &refused)
+				require.Equal(t, "team/", refused.Scope)
+				require.EqualValues(t, stored+1, quotaUsed(t, s).Tags)
+			}
+			bytes = meter.bytes.Load()
+		})
+		return bytes
+	}
+	require.Less(t, bytesRead(300), bytesRead(30)*3/2)
+}
+
+func quotaUsed(t *testing.T, s *images.Store) db.Tally {
+	t.Helper()
+	used, err := s.DB().QuotaUsed(t.Context(), &s.DB().Rules().Scopes("team")[0])
+	require.NoError(t, err)
+	return used
+}
+
+// The pushes of a registry without the quota count at once for a registry that starts later, and
+// within an hour for one that keeps running.
+func TestQuotaCountsPushesOfOtherRegistries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		groups := imagestest.NewMemStore(1, 2, 3)
+		limited := db.Options{Rules: imagestest.Quota(policy.Quota{Name: "q", Prefix: "team", Bytes: 5000})}
+		running := imagestest.NewStore(t, groups, limited)
+		unlimited := imagestest.NewStore(t, groups, db.Options{})
+		imagestest.PutImage(t, running, "team/a", 1, "v1")
+		one := quotaUsed(t, running)
+
+		imagestest.PutImage(t, unlimited, "team/a", 2, "v2")
+		restarted := imagestest.NewStore(t, groups, limited)
+		require.Equal(t, db.Tally{Bytes: 2 * one.Bytes, Tags: 2}, quotaUsed(t, restarted))
+		require.ErrorIs(t, push(t, restarted, "team/a", imagestest.Random(2500, 9)), db.ErrDenied)
+		require.Equal(t, quotaUsed(t, restarted), quotaUsed(t, running))
+
+		imagestest.PutImage(t, unlimited, "team/b", 3)
+		time.Sleep(time.Hour)
+		require.ErrorIs(t, push(t, running, "team/a", imagestest.Random(1000, 9)), db.ErrDenied)
+		require.Equal(t, db.Tally{Bytes: 3 * one.Bytes, Tags: 2}, quotaUsed(t, running))
+	})
+}
+
+// After a restart, a large ledger is verified without reading the images. It still stops counting
+// the images that were deleted without the quota.
+func TestLargeQuotaAfterRestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const stored = 300
+		meter := &readMeter{Store: imagestest.NewMemStore(1)}
+		limited := db.Options{Rules: imagestest.Quota(policy.Quota{Name: "q", Prefix: "team", Tags: stored})}
+		s := imagestest.NewStore(t, meter, limited)
+		for i := range uint64(stored) {
+			imagestest.PutImage(t, s, "team/a", i, fmt.Sprint("v", i))
+		}
+		require.NoError(t, imagestest.NewStore(t, meter, db.Options{}).DeleteTag(t.Context(), "team/a", "v0", ""))
+
+		s = imagestest.NewStore(t, meter, limited)
+		meter.reads.Store(0)
+		require.NoError(t, push(t, s, "team/a", []byte("layer")))
+		require.Less(t, meter.reads.Load(), int64(20))
+		imagestest.PutImage(t, s, "team/a", stored, "new")
+		require.EqualValues(t, stored, quotaUsed(t, s).Tags)
+	})
+}
