@@ -29,7 +29,7 @@ type Options struct {
 	Keep func(repository string) time.Duration
 	// Has reports whether a repository is mirrored. If Has is nil, all repositories are mirrored.
 	// Images in a repository that is not mirrored are never evicted, because they could not be
-	// fetched again.
+	// fetched again. The answer for a repository must never change.
 	Has func(repository string) bool
 	// Lacks returns how many bytes should be freed on the disk to leave space for pushes. If it is
 	// nil, the cache ignores the free disk space.
@@ -51,8 +51,13 @@ type Cache struct {
 	store     *images.Store
 	records   *store.Records
 	limits    Options
+	totals    *db.Ledgers   // counts only the repositories that are mirrored
 	evicting  ctxlock.Mutex // held during an eviction
 	storing   ctxlock.Mutex // held during storePulls
+	// candidates holds the least recently pulled manifests that the last eviction did not reach,
+	// oldest first. A full cache evicts at each miss, and would otherwise sort all images each
+	// time. It is guarded by evicting.
+	candidates []format.ListEntry
 
 	mu sync.Mutex
 	// pulls buffers the pull times that are not stored yet. Its keys are the manifests' entry names
@@ -67,7 +72,7 @@ type Cache struct {
 // New returns a Cache. It does no I/O.
 func New(s *images.Store, opt Options) *Cache {
 	return &Cache{
-		collector: gc.New(s, gc.Options{}), store: s, records: s.Records(), limits: opt,
+		collector: gc.New(s, gc.Options{}), store: s, records: s.Records(), limits: opt, totals: db.NewLedgers(s.Records(), opt.Has),
 		evicting: ctxlock.New(), storing: ctxlock.New(), pulls: make(map[string]format.Timestamp), pulled: make(chan struct{}, 1),
 	}
 }
@@ -183,32 +188,8 @@ func (c *Cache) account(p Part, err error) {
 
 // Mirrored returns the total bytes of mirrored content, counting shared layers once.
 func (c *Cache) Mirrored(ctx context.Context) (int64, error) {
-	return c.mirrored(ctx, func(string) bool { return true })
-}
-
-// mirrored is like Mirrored, but includes only the selected repositories.
-func (c *Cache) mirrored(ctx context.Context, selected func(repository string) bool) (int64, error) {
-	list, err := c.records.List(ctx, db.MirroredList)
-	if err != nil {
-		return 0, err
-	}
-	// Count each digest only once, although it has an entry for each repository that contains it.
-	// The entries of one digest are adjacent in the list. If their sizes differ, the largest size
-	// counts.
-	last := ""
-	size := uint64(0)
-	sum := uint64(0)
-	for e := range list.All() {
-		key := db.CountKey(e.Name)
-		if key != last {
-			last, size = key, 0
-		}
-		if e.Size > size && selected(e.Name[len(key):]) {
-			sum += e.Size - size
-			size = e.Size
-		}
-	}
-	return int64(sum), nil
+	used, err := db.NewLedgers(c.records, nil).Used(ctx, db.MirroredList)
+	return used.Bytes, err
 }
 
 func (c *Cache) has(repository string) bool { return c.limits.Has == nil || c.limits.Has(repository) }
@@ -216,11 +197,11 @@ func (c *Cache) has(repository string) bool { return c.limits.Has == nil || c.li
 // size returns the total bytes of the mirrored repositories, which is what Options.Space limits. It
 // also saves the value for Stats.
 func (c *Cache) size(ctx context.Context) (int64, error) {
-	bytes, err := c.mirrored(ctx, c.has)
+	used, err := c.totals.Used(ctx, db.MirroredList)
 	if err == nil {
-		c.used.Store(bytes)
+		c.used.Store(used.Bytes)
 	}
-	return bytes, err
+	return used.Bytes, err
 }
 
 // Stats describes how full a cache is.

@@ -7,6 +7,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"math"
 	"math/rand/v2"
 	"strings"
 	"sync/atomic"
@@ -491,4 +492,34 @@ func TestStoringPullsWaitsForEarlierCall(t *testing.T) {
 	})
 	require.NoError(t, cache.StorePulls(t.Context()))
 	require.ErrorIs(t, second, context.DeadlineExceeded)
+}
+
+// A miss in a full cache evicts the oldest image without looking at all the others.
+func TestMissInFullCacheExaminesFewEntries(t *testing.T) {
+	const held = 100
+	w := &cacheModel{Registry: imagestest.NewRegistry(t, imagestest.NewMemStore(1)), pulled: make(map[string]time.Time)}
+	image := func(seed uint64) *mirroredImage {
+		content := imagestest.Random(100, seed)
+		return &mirroredImage{blobs: [][]byte{content}, manifest: imagestest.Image(t, imagestest.Describe(content, v1.MediaTypeImageConfig), nil)}
+	}
+	examined := 0
+	w.has = func(string) bool {
+		examined++
+		return true
+	}
+	w.space = held * int64(100+len(image(0).manifest))
+	w.restart(0)
+	fewest := math.MaxInt // a compaction of the list can make one miss read it again
+	for seed := range uint64(held + 5) {
+		w.Advance(time.Hour)
+		examined = 0
+		w.fetch(w.nodes[0], "docker.io/a", image(seed))
+		if seed >= held {
+			fewest = min(fewest, examined)
+			_, err := w.Manifest(t.Context(), "docker.io/a", digest.FromBytes(image(seed-held).manifest))
+			require.ErrorIs(t, err, images.ErrManifestUnknown)
+		}
+	}
+	require.EqualValues(t, 5, w.nodes[0].cache.Stats().Removed)
+	require.Less(t, fewest, 20)
 }

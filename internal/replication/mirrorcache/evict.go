@@ -40,11 +40,12 @@ func (c *Cache) shrink(ctx context.Context) error {
 			// One call of evict may not be enough. It counts the layers that it removes from a
 			// repository as freed, but a layer still takes up space if another repository has it
 			// too.
-			freed, err := c.evict(ctx, eviction{bytes: used - c.limits.Space, by: "(mirror.space)"})
+			resumed := c.candidates
+			freed, err := c.evict(ctx, eviction{bytes: used - c.limits.Space, by: "(mirror.space)", queue: resumed})
 			if err != nil {
 				return err
 			}
-			if freed == 0 {
+			if freed == 0 && len(resumed) == 0 {
 				return errSpaceUsed
 			}
 		}
@@ -71,6 +72,8 @@ type eviction struct {
 	// disk space immediately, but makes running downloads of the content fail.
 	cut bool
 	by  string // the user name that tag histories record for the eviction
+	// queue holds the manifests to consider, oldest first. By default, these are all manifests.
+	queue []format.ListEntry
 
 	*Cache
 	list *store.List
@@ -100,25 +103,26 @@ func (c *Cache) evict(ctx context.Context, e eviction) (freed int64, err error) 
 	if err := e.readList(ctx); err != nil {
 		return 0, err
 	}
-	var manifests []format.ListEntry
-	for entry := range e.list.All() {
-		if t, _, ok := db.ParseItem(entry.Name); ok && t.Kind == db.ItemManifest && c.has(t.Repository) {
-			manifests = append(manifests, entry)
-		}
+	if len(e.queue) == 0 {
+		e.queue = e.manifestsByAge()
 	}
-	slices.SortFunc(manifests, func(a, b format.ListEntry) int { return cmp.Compare(a.Timestamp, b.Timestamp) })
-	for i := range manifests {
+	for ; len(e.queue) > 0; e.queue = e.queue[1:] {
 		if ctx.Err() != nil {
 			err = context.Cause(ctx)
 		}
-		unused := e.now.Sub(manifests[i].Timestamp.Time())
+		oldest := &e.queue[0]
+		unused := e.now.Sub(oldest.Timestamp.Time())
 		if err != nil || e.freed >= e.bytes || unused < beingPulled {
 			break
 		}
-		t, _, _ := db.ParseItem(manifests[i].Name)
+		t, _, _ := db.ParseItem(oldest.Name)
 		if e.expired == nil || e.expired(t.Repository, unused) {
-			err = e.consider(ctx, &manifests[i], &t)
+			err = e.consider(ctx, oldest, &t)
 		}
+	}
+	c.candidates = nil
+	if e.freed >= e.bytes {
+		c.candidates = slices.Clone(e.queue[:min(len(e.queue), maxCandidates)])
 	}
 	c.removed.Add(int64(e.images))
 	if e.images > 0 {
@@ -130,6 +134,20 @@ func (c *Cache) evict(ctx context.Context, e eviction) (freed int64, err error) 
 		err = c.change(ctx, slices.DeleteFunc(e.later, func(moved format.ListEntry) bool { return e.gone[moved.Name] }))
 	}
 	return e.freed, err
+}
+
+// maxCandidates limits Cache.candidates.
+const maxCandidates = 1000
+
+// manifestsByAge returns the entries of the mirrored manifests, least recently pulled first.
+func (e *eviction) manifestsByAge() (manifests []format.ListEntry) {
+	for entry := range e.list.All() {
+		if t, _, ok := db.ParseItem(entry.Name); ok && t.Kind == db.ItemManifest && e.has(t.Repository) {
+			manifests = append(manifests, entry)
+		}
+	}
+	slices.SortFunc(manifests, func(a, b format.ListEntry) int { return cmp.Compare(a.Timestamp, b.Timestamp) })
+	return manifests
 }
 
 // readList loads the list of cached content into e.list. It first writes this process's buffered
