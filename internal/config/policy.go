@@ -204,6 +204,7 @@ func (k *rulesChecker) access(c *Config) *policy.Access {
 		access.Rules = append(access.Rules, rule)
 	}
 	access.Robots = k.robots(p)
+	access.IndexGroups()
 	return access
 }
 

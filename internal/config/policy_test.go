@@ -57,6 +57,7 @@ func TestAccessRules(t *testing.T) {
 			{Name: "operators", Admin: []string{"root"}},
 		},
 	}
+	want.IndexGroups()
 	s, err := config.Load(file(t, embedded+rulesOfAccess))
 	require.NoError(t, err)
 	require.Equal(t, want, s.Policy.Access)

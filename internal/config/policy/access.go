@@ -57,6 +57,8 @@ type Access struct {
 	// AccessRule.Pull, but cannot be local groups themselves.
 	Groups map[string][]string
 	Robots []RobotRule
+
+	indexed map[string]members // see IndexGroups
 }
 
 // AccessRule permits actions in repositories. For each action, it lists the clients that may
@@ -136,21 +138,27 @@ func (a *Access) HasReporters() bool {
 }
 
 func (a *Access) permits(r *AccessRule, u User, repository string, action Action) bool {
+	// The repository is tested first, because it rules out most rules cheaply.
+	return (action == Admin || r.covers(repository, u.Name)) && a.grants(r, u, action)
+}
+
+// grants reports whether a rule lists the user for an action.
+func (a *Access) grants(r *AccessRule, u User, action Action) bool {
 	switch action {
 	case Admin: // Anonymous clients are never admins, even through a group.
 		return u.Name != "" && !u.Delegated && a.names(r.Admin, u)
 	case Pull:
-		return (a.names(r.Pull, u) || a.names(r.Push, u)) && r.covers(repository, u.Name) || a.permits(r, u, repository, Scan) || a.permits(r, u, repository, Report)
+		return a.names(r.Pull, u) || a.names(r.Push, u) || a.grants(r, u, Scan) || a.grants(r, u, Report)
 	case Report:
 		// Anonymous clients may never report running images, because each reported list must have a
 		// named user as its owner.
-		return u.Name != "" && a.names(r.Report, u) && r.covers(repository, u.Name)
+		return u.Name != "" && a.names(r.Report, u)
 	case Scan: // Anonymous clients never write scan results, even through a group.
-		return u.Name != "" && !u.Delegated && a.names(r.Scan, u) && r.covers(repository, u.Name)
+		return u.Name != "" && !u.Delegated && a.names(r.Scan, u)
 	case Push:
-		return a.names(r.Push, u) && r.covers(repository, u.Name)
+		return a.names(r.Push, u)
 	case Delete:
-		return a.names(r.Delete, u) && r.covers(repository, u.Name)
+		return a.names(r.Delete, u)
 	}
 	return false
 }
@@ -158,6 +166,9 @@ func (a *Access) permits(r *AccessRule, u User, repository string, action Action
 // covers reports whether the rule applies to a repository.
 func (r *AccessRule) covers(repository, user string) bool {
 	return slices.ContainsFunc(r.Repositories, func(pattern string) bool {
+		if prefixDiffers(pattern, repository) {
+			return false
+		}
 		if IsHome(pattern) {
 			name, ok := r.HomeName(user)
 			if !ok {
@@ -174,7 +185,7 @@ func (r *AccessRule) covers(repository, user string) bool {
 func (a *Access) names(list []string, u User) bool {
 	return slices.ContainsFunc(list, func(entry string) bool {
 		if group, ok := LocalGroup(entry); ok {
-			return slices.ContainsFunc(a.Groups[group], func(member string) bool { return Named(member, u) })
+			return a.membersOf(group).include(u)
 		}
 		return Named(entry, u)
 	})
@@ -268,7 +279,7 @@ func CheckClients(entry string) error {
 	}
 	issuerName, rest, hasIssuer := strings.Cut(name, ":")
 	switch {
-	case hasIssuer && strings.ContainsAny(issuerName, `*?[]{}\`):
+	case hasIssuer && strings.ContainsAny(issuerName, globCharacters):
 		return fmt.Errorf("%s: wildcards are only allowed after the colon, not in the issuer", issuerName)
 	case isGroup && !hasIssuer:
 		return CheckGroup(name)

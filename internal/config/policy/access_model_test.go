@@ -127,7 +127,10 @@ func FuzzAccess(f *testing.F) {
 				Scan: some(clients...), Report: some(clients...),
 			})
 		}
-		for range 50 {
+		for i := range 100 {
+			if i == 50 {
+				a.IndexGroups()
+			}
 			u := User{Name: pick("", "alice", "bob", "shop", "*", "a*", "a/b", "robot:shop-ci", "robot:x", "kc:ann", "kc:b/x", "leads", "users", "anonymous")}
 			if r.IntN(2) == 0 {
 				u.Groups = []string{pick("kc:staff", "kc:x", "gh:staff", "leads", "all")}

@@ -39,6 +39,24 @@ func Unspaced(pattern string) string {
 	return innerBraces.ReplaceAllStringFunc(pattern, func(braces string) string { return aroundMarks.ReplaceAllString(braces, "$1") })
 }
 
+// globCharacters are the characters with a special meaning in a pattern.
+const globCharacters = `*?[]{}\`
+
+// prefixDiffers reports whether the literal beginning of a pattern already rules out a name. It is
+// much faster than a match.
+func prefixDiffers(pattern, name string) bool {
+	for i := range min(len(pattern), len(name)) {
+		switch pattern[i] {
+		case '*', '?', '[', '{', '\\':
+			return false
+		}
+		if pattern[i] != name[i] {
+			return true
+		}
+	}
+	return false
+}
+
 // checkPattern checks the syntax of a pattern.
 func checkPattern(pattern string) error {
 	switch {

@@ -43,7 +43,7 @@ func IsQuotaPrefix(prefix string) bool {
 	if parent, isHome := homesBelow(prefix); isHome {
 		prefix = parent + "user"
 	}
-	return !strings.ContainsAny(prefix, `*?[]{}\`) && strings.Trim(prefix, "/") == prefix && CheckRepositories(prefix) == nil
+	return !strings.ContainsAny(prefix, globCharacters) && strings.Trim(prefix, "/") == prefix && CheckRepositories(prefix) == nil
 }
 
 // homesBelow returns "home/" for the prefix home/{user}, or false unless its last component is

@@ -88,15 +88,18 @@ func (c *call) repositories(n int) (page []string, more bool, err error) {
 	if c.grant.Visible == nil {
 		return c.h.store.Repositories(c.r.Context(), last, n)
 	}
+	// Most users see most repositories, so the batches start at the size of the page, and double.
+	size := min(n, defaultListSize) + 1
 	for more = true; more && len(page) <= n; {
 		var batch []string
-		if batch, more, err = c.h.store.Repositories(c.r.Context(), last, defaultListSize); err != nil {
+		if batch, more, err = c.h.store.Repositories(c.r.Context(), last, size); err != nil {
 			return nil, false, err
 		}
 		if len(batch) == 0 {
 			break
 		}
 		last = batch[len(batch)-1]
+		size = min(2*size, defaultListSize)
 		for _, name := range batch {
 			if c.grant.Visible(name) {
 				page = append(page, name)
