@@ -96,7 +96,7 @@ any one.`,
 			// Ignore SIGHUP, which would otherwise end the process. A node has no settings to
 			// reload.
 			defer onHangup(func() {})()
-			n, err := node.OpenDir(data, list, node.Config{
+			n, err := backend.OpenNode(data, list, node.Config{
 				Listen:      address,
 				AllowRemote: remote,
 				Peers:       peers,

@@ -175,7 +175,12 @@ func (b *backend) startCompaction() wire.Status {
 	store := b.store
 	go func() { // the method close cancels this goroutine, and waits for it
 		defer b.release()
-		err := store.Compact(ctx)
+		var err error
+		if classifier := b.node.classifier.Load(); classifier != nil {
+			err = store.CompactContent(ctx, *classifier)
+		} else {
+			err = store.Compact(ctx)
+		}
 		cancel()
 		if err != nil && !errors.Is(err, context.Canceled) {
 			b.node.log.Error("compaction failed", "backend", b.id, "group", b.group, "error", err)

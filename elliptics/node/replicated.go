@@ -39,6 +39,8 @@ func (n linkedNode) Unlinked() (paths []string) {
 
 func (n linkedNode) SetReadOnly(readOnly bool) { n.readOnly.Store(readOnly) }
 
+func (n linkedNode) SetClassifier(c engine.Classifier) { n.classifier.Store(&c) }
+
 // records implements nodelink.Records for a replicated group.
 type records struct {
 	node    *Node

@@ -137,7 +137,7 @@ func openNode(ctx context.Context, p config.Parameters, logger *slog.Logger, adj
 	}
 	cfg.Starting = ctx
 	adjust(&cfg)
-	n, err := node.OpenDir(p.Embedded, p.Groups, cfg)
+	n, err := OpenNode(p.Embedded, p.Groups, cfg)
 	return n, adviseMember(err)
 }
 

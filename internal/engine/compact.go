@@ -104,6 +104,7 @@ func (s *DB) retireActive(ctx context.Context, dead int64) error {
 	defer s.mu.Unlock()
 	if g := s.active; g != nil && int64(g.end)-s.live[g.id] > dead {
 		s.active = nil
+		s.trim(g)
 	}
 	return nil
 }
@@ -247,6 +248,11 @@ func (s *DB) fits(g *segment) bool {
 // compactSegments compacts each segment in which live data makes up less than the given percentage.
 // rate limits the writes in bytes per second; 0 means no limit.
 func (s *DB) compactSegments(ctx context.Context, percent int64, rate int64) error {
+	return s.compactUnless(ctx, percent, rate, func(*segment) bool { return false })
+}
+
+// compactUnless is like compactSegments, but leaves out the segments for which skip returns true.
+func (s *DB) compactUnless(ctx context.Context, percent, rate int64, skip func(*segment) bool) error {
 	select {
 	case s.compacting <- struct{}{}:
 		defer func() { <-s.compacting }()
@@ -272,6 +278,9 @@ func (s *DB) compactSegments(ctx context.Context, percent int64, rate int64) err
 	slices.SortFunc(todo, func(a, b *segment) int { return cmp.Compare(s.live[a.id], s.live[b.id]) })
 	s.mu.Unlock()
 	for _, g := range todo {
+		if skip(g) {
+			continue
+		}
 		tombstoneBytes, err := s.neededTombstones(ctx, g)
 		if err != nil {
 			return err

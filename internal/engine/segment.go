@@ -20,6 +20,9 @@ type segment struct {
 	path string
 	// identity tells file from another file at the same path. It is nil if it is unknown.
 	identity os.FileInfo
+	// cleanAt is the number of live bytes when the segment was last found to hold no deleted
+	// content. Every later deletion lowers that number. It is guarded by DB.compacting.
+	cleanAt int64
 
 	// The fields below are guarded by DB.mu.
 	end       uint64 // position of the next frame

@@ -26,6 +26,8 @@ type Node interface {
 	Unlinked() []string
 	// SetReadOnly makes the whole node refuse or accept writes, like the command STATUS.
 	SetReadOnly(readOnly bool)
+	// SetClassifier makes requests for defragmentation use engine.DB.CompactContent.
+	SetClassifier(c engine.Classifier)
 }
 
 // Link is embedded in node.Node. It exports no field or method, so other packages can get the Node

@@ -415,3 +415,16 @@ func (s *state) decode(b []byte) error {
 	s.applied = positionOf(applied)
 	return err
 }
+
+// LoggedChanges returns the changes of which a reserved record holds a copy.
+func LoggedChanges(k Key, data []byte) ([]Change, error) {
+	if slices.Contains([]Key{stateKey, historyKey, divergedKey, ownerKey}, k) || len(data) < 8 {
+		return nil, nil
+	}
+	var e pb.Entry
+	if err := proto.Unmarshal(data[8:], &e); err != nil || e.GetType() != pb.EntryNormal {
+		return nil, err
+	}
+	_, changes, err := decode(e.GetData())
+	return changes, err
+}

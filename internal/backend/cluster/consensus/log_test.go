@@ -98,3 +98,20 @@ func TestCrashDoesNotCommitReplacedEntry(t *testing.T) {
 		require.NotEqual(t, uint64(2), m.log.applied.term, "after %d of %d writes", kept, all)
 	}
 }
+
+func TestLoggedChanges(t *testing.T) {
+	g := newGroup(t, 1)
+	g.run()
+	change := Change{Key: keys[0], Flags: 7, Data: []byte("content")}
+	require.NoError(t, g.members[1].Propose(1, change))
+	g.run()
+	var logged []Change
+	for k, r := range g.disks[1].now {
+		if IsReserved(&k) {
+			changes, err := LoggedChanges(k, r.Data)
+			require.NoError(t, err)
+			logged = append(logged, changes...)
+		}
+	}
+	require.Equal(t, []Change{change}, logged)
+}
