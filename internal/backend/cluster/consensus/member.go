@@ -45,6 +45,7 @@ type Member struct {
 
 	ticks         int // number of ticks since Open
 	leaderContact int // the latest tick at which this member was the leader or heard from a leader
+	suspicion     suspicion
 
 	failed         error // why the member has stopped
 	divergenceSync Sync  // syncs the record that Member.mark has written; nil if there is none
@@ -146,6 +147,9 @@ func (m *Member) Tick() {
 			m.leaderContact = m.ticks
 		}
 		m.raft.Tick()
+		if err := m.campaignInTurn(); err != nil {
+			return err
+		}
 		return m.retryPeriodically()
 	})
 }
@@ -187,6 +191,10 @@ func (m *Member) step(msg *pb.Message) error {
 			}
 		}
 		return nil
+	case pb.MsgPreVote:
+		if m.outranks(msg) {
+			return nil
+		}
 	case pb.MsgHeartbeat:
 		m.lastAck = ack{}
 	case pb.MsgReadIndex:

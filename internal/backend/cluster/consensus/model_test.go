@@ -139,7 +139,7 @@ func TestSimulation(t *testing.T) {
 		require.Empty(t, violation, "seed %d", seed)
 		for name, n := range map[string]int{
 			"answers": w.answers, "session reads": w.sessionReads, "crashes": w.crashes, "voter changes": w.voterChanges,
-			"snapshots": w.snapshots, "incremental parts": w.incremental,
+			"snapshots": w.snapshots, "incremental parts": w.incremental, "noticed crashes": w.noticedCrashes, "false alarms": w.falseAlarms,
 		} {
 			total[name] += n
 		}

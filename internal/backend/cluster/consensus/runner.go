@@ -226,8 +226,14 @@ func (r *Runner) Receive(msg *pb.Message) {
 	if t := msg.GetType(); (t == pb.MsgApp || t == pb.MsgHeartbeat) && !slices.Contains(r.Status().Conflicts, msg.GetFrom()) {
 		r.watchdog.leaderless.Store(0)
 	}
+	receive := func(m *Member) {
+		if msg.GetType() == pb.MsgPreVote { // the sender may have noticed a crash since this member's last tick
+			r.checkLeader()
+		}
+		m.Receive(msg)
+	}
 	select {
-	case r.events <- func(m *Member) { m.Receive(msg) }:
+	case r.events <- receive:
 	default:
 	}
 }
@@ -334,6 +340,7 @@ func (r *Runner) run() {
 			return
 		case <-ticks.C:
 			r.member.Tick()
+			r.checkLeader()
 			if time.Duration(r.watchdog.syncing.Load())*tick >= handOverAfter {
 				r.member.handOver()
 			}

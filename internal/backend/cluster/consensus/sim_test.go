@@ -56,6 +56,7 @@ type world struct {
 	rollbacks       bool   // whether disks are rolled back to earlier copies
 	fixedMembership bool
 	churn           bool // whether the membership changes often
+	refusals        bool // whether members notice refused connections
 	faulty          bool // whether faults are injected; world.heal clears it
 
 	now      int64
@@ -78,6 +79,7 @@ type world struct {
 	// These counters show that a run has exercised the code under test.
 	answers, sessionReads, crashes, snapshots, incremental, voterChanges int
 	diverged, lostEntries, readers                                       int
+	noticedCrashes, falseAlarms                                          int
 }
 
 // testCapacity is small, so that members often need snapshots.
@@ -89,6 +91,7 @@ func newWorld(t *testing.T, seed uint64, plant string, rollbacks bool) *world {
 	w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 1)), plant: plant, faulty: true, clients: make([]*request, 4), states: []map[Key]value{{}, {}}}
 	w.rollbacks, w.fixedMembership = rollbacks, rollbacks && seed%2 == 0
 	w.inputs, w.applied, w.churn = map[uint64]input{}, map[uint64]bool{}, seed%4 == 3
+	w.refusals = plant == "" && seed%3 != 0
 	bootstrap := [][]uint64{{1}, {1, 2, 3}, {1, 2, 3, 4, 5}}[w.rng.IntN(3)]
 	for range bootstrap {
 		w.add(bootstrap)
@@ -387,6 +390,23 @@ func (w *world) written(s *server) {
 	}
 }
 
+// refuseConnection often tells a member that its leader has crashed if that is true, and sometimes
+// if it is not. Each member notices independently.
+func (w *world) refuseConnection(s *server) {
+	leader := s.member.raft.BasicStatus().Lead
+	if !w.refusals || leader == 0 || leader == s.id || s.legacy {
+		return
+	}
+	switch isDown := w.servers[leader-1].member == nil; {
+	case isDown && w.rng.IntN(2) == 0:
+		w.noticedCrashes++
+		s.member.SuspectLeader(leader)
+	case !isDown && w.rng.IntN(10) == 0:
+		w.falseAlarms++
+		s.member.SuspectLeader(leader)
+	}
+}
+
 // step performs one random event.
 func (w *world) step() {
 	w.now++
@@ -401,6 +421,7 @@ func (w *world) step() {
 	case n < 500:
 		if s.member != nil {
 			s.member.Tick()
+			w.refuseConnection(s)
 			w.advance(s)
 		}
 	case n < 6500:

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	pb "go.etcd.io/raft/v3/raftpb"
@@ -60,7 +61,10 @@ type Network struct {
 	all     sync.WaitGroup
 }
 
-var _ consensus.Network = (*Network)(nil)
+var (
+	_ consensus.Network       = (*Network)(nil)
+	_ consensus.CrashDetector = (*Network)(nil)
+)
 
 // NewNetwork returns a network that knows no members yet, and makes its calls with c.
 func NewNetwork(c *Client) *Network {
@@ -155,6 +159,10 @@ func (n *Network) Err(id uint64) error {
 	}
 	return nil
 }
+
+// Refuses implements consensus.CrashDetector. A closed stream alone does not count, because a
+// change of the secrets closes the streams too.
+func (n *Network) Refuses(id uint64) bool { return errors.Is(n.Err(id), syscall.ECONNREFUSED) }
 
 // Format returns the protocol version that a member advertised when it was last reached, or 0 if it
 // has not been reached.

@@ -180,6 +180,7 @@ func TestFailedMembersCauseNoDelay(t *testing.T) {
 			n.Send(&pb.Message{To: new(to)})
 			assert.ErrorContains(c, n.Err(to), reason)
 		}, time.Minute, 10*time.Millisecond, "member %d", to)
+		require.Equal(t, reason == "refused", n.Refuses(to), "member %d", to)
 	}
 	require.NoError(t, n.Err(2))
 	require.ErrorIs(t, n.SendSnapshotPart(t.Context(), 8, consensus.SnapshotPart{Last: true}), errNoAddress)
