@@ -27,6 +27,10 @@ const (
 // bookkeeping. Nearly every segment has such garbage, so Compact rewrites nearly the whole store.
 // All calls for a store must pass the same Classifier.
 func (s *DB) CompactContent(ctx context.Context, c Classifier) error {
+	// Unlike Compact, ignore no garbage in the active segment, because a purged secret can be tiny.
+	if err := s.retireActive(ctx, 0); err != nil {
+		return err
+	}
 	err := s.compactUnless(ctx, 100, 0, func(g *segment) bool { return s.isClean(ctx, g, c) })
 	s.diskReserve.refill()
 	return err

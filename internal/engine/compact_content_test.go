@@ -23,10 +23,10 @@ func (notesAreBookkeeping) Content(_ Key, _ uint64, data []byte) [][]byte {
 }
 
 // fillSegment makes the active segment so large that small records are a tiny part of it, and gives
-// it more than ignoredDead bytes of dead bookkeeping.
+// it some dead bookkeeping.
 func fillSegment(t *testing.T, s *DB, n int) {
 	require.NoError(t, set(s, key(1000+n), make([]byte, 400<<10)))
-	require.NoError(t, set(s, key(999), append([]byte("note"), make([]byte, ignoredDead)...)))
+	require.NoError(t, set(s, key(999), []byte("note to overwrite")))
 	require.NoError(t, set(s, key(999), []byte("note")))
 }
 
