@@ -3,6 +3,7 @@ package gc
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -31,7 +32,6 @@ func (r *collection) collectNow(ctx context.Context) error {
 		return err
 	}
 	r.start = r.records.Now()
-	p := &purge{collection: r, request: Purge{By: collectorActor}, gentle: r.only != nil}
 	// Repeat until nothing changes, because deleting an index orphans its children, and deleting a
 	// child orphans its attachments.
 	for before := -1; before != r.Manifests+r.Erased; {
@@ -40,33 +40,14 @@ func (r *collection) collectNow(ctx context.Context) error {
 			return err
 		}
 	}
-	err := r.eachReview(ctx, db.ReviewLink, func(review db.Review) error {
-		p.request.Repository = review.Repository
-		rec, err := r.records.Read(ctx, db.LinkKey(review.Repository, review.Digest))
-		if err != nil {
-			return err
-		}
-		if rec == nil || rec.State == format.StateTombstone {
-			return r.countPurged(p, review, p.removeContent(ctx, review.Digest))
-		}
-		awaited, err := r.awaitsManifest(ctx, review)
-		if err != nil {
-			return err
-		}
-		if awaited {
-			r.Postponed++
-			return nil
-		}
-		_, err = p.removeBlob(ctx, review.Digest)
-		return r.countPurged(p, review, err)
-	})
+	err := r.eachBatch(ctx, db.ReviewLink, func(reviews []db.Review) error { return r.removeLinks(ctx, reviews) })
 	// If r.only is set, the caller is FreeQuota, and its work is done. The remaining steps remove
 	// uploads and blobs that are in no repository, and neither counts towards a quota.
 	if err != nil || r.only != nil {
 		return err
 	}
 	err = r.eachReview(ctx, db.ReviewBlob, func(review db.Review) error {
-		p.request.Repository = ""
+		p := r.newPurge("")
 		return r.countPurged(p, review, p.removeContent(ctx, review.Digest))
 	})
 	if err != nil {
@@ -81,16 +62,33 @@ func (r *collection) collectNow(ctx context.Context) error {
 	})
 }
 
-// eachReview calls f once for each pending review of the given kind. It skips the reviews whose
-// blob or manifest is certainly still in use.
+func (r *collection) newPurge(repository string) *purge {
+	return &purge{collection: r, request: Purge{Repository: repository, By: collectorActor}, gentle: r.only != nil}
+}
+
+// eachReview is like eachBatch, but passes the reviews one by one.
 func (r *collection) eachReview(ctx context.Context, kind db.ReviewKind, f func(db.Review) error) error {
+	return r.eachBatch(ctx, kind, func(reviews []db.Review) error {
+		for _, review := range reviews {
+			if err := r.skips.Tolerate(f(review)); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// eachBatch passes each pending review of the given kind to f once. It skips the reviews whose
+// object is certainly still in use, or already removed.
+func (r *collection) eachBatch(ctx context.Context, kind db.ReviewKind, f func([]db.Review) error) error {
 	clear(r.seen)
+	garbage := &batcher{size: reviewBatch, process: func(reviews []db.Review) error { return f(r.withoutRemoved(ctx, reviews)) }}
 	batch := &batcher{size: reviewBatch, process: func(reviews []db.Review) error {
 		for i, needed := range r.areNeeded(ctx, reviews) {
 			if needed {
 				continue
 			}
-			if err := r.skips.Tolerate(f(reviews[i])); err != nil {
+			if err := garbage.add(reviews[i]); err != nil {
 				return err
 			}
 		}
@@ -108,25 +106,43 @@ func (r *collection) eachReview(ctx context.Context, kind db.ReviewKind, f func(
 	if err != nil {
 		return err
 	}
-	return batch.flush()
+	if err := batch.flush(); err != nil {
+		return err
+	}
+	return garbage.flush()
 }
 
-// awaitsManifest reports whether a blob was pushed recently and no manifest of the repository has
-// referred to it since. The client may still push that manifest, so the blob must be kept, and is
-// added to Result.Awaited.
-func (r *collection) awaitsManifest(ctx context.Context, review db.Review) (bool, error) {
-	until, err := r.db.AwaitedUntil(ctx, review.Repository, review.Digest, r.records.ListEverywhere)
-	if err != nil || until.IsZero() {
-		return false, err
+// withoutRemoved drops the reviews whose records are tombstones in all groups. Reviews stay pending
+// after an immediate run, and after an upload has finished, so there are many of these.
+func (r *collection) withoutRemoved(ctx context.Context, reviews []db.Review) []db.Review {
+	var keys []string
+	for _, review := range reviews {
+		keys = append(keys, removableKeys(review)...)
 	}
-	blob, err := r.records.Read(ctx, db.BlobKey(review.Digest))
-	if err == nil && blob != nil {
-		r.Awaited.Add(blob.Size(), until)
+	found, err := r.records.ReadSame(ctx, keys, nil)
+	if err != nil {
+		return reviews // executing them reports the error
 	}
-	return true, err
+	mayExist := func(key string) bool { return found.Records[key] == nil || found.Records[key].Exists() }
+	return slices.DeleteFunc(reviews, func(review db.Review) bool { return !slices.ContainsFunc(removableKeys(review), mayExist) })
 }
 
-// countPurged moves the results of the purge p into the run's counters. err is the error that the
+// removableKeys returns the records that collectNow can remove for a review.
+func removableKeys(review db.Review) []string {
+	switch review.Kind {
+	case db.ReviewManifest:
+		return []string{db.ManifestKey(review.Repository, review.Digest)}
+	case db.ReviewLink:
+		return []string{db.LinkKey(review.Repository, review.Digest), db.BlobKey(review.Digest)}
+	case db.ReviewBlob:
+		return []string{db.BlobKey(review.Digest)}
+	case db.ReviewUpload:
+		return []string{db.UploadKey(review.Name)}
+	}
+	return nil
+}
+
+// countPurged adds the results of the purge p to the run's counters. err is the error that the
 // purge returned. If err is ErrPushInProgress, countPurged counts the object as postponed and
 // returns nil. Otherwise, it returns err.
 func (r *collection) countPurged(p *purge, review db.Review, err error) error {
@@ -140,7 +156,6 @@ func (r *collection) countPurged(p *purge, review db.Review, err error) error {
 	if len(p.result.Gone) > 0 {
 		r.reportDecision(Removed, review, p.result.Bytes, time.Time{})
 	}
-	p.result = Purged{}
 	return err
 }
 

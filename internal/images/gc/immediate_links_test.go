@@ -1,0 +1,41 @@
+package gc_test
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+)
+
+// Enough images are deleted for concurrent removals. Each blob is in two repositories, and is
+// removed and counted once, unless one of them keeps it.
+func TestConcurrentRemovalsOfSharedBlobs(t *testing.T) {
+	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3))
+	var kept []*db.Manifest
+	for seed := range uint64(40) {
+		for _, repository := range []string{"a", "b"} {
+			m := imagestest.PutImage(t, a.Store, repository, seed, fmt.Sprint("v", seed))
+			if repository == "b" && seed%4 == 0 {
+				kept = append(kept, m)
+			} else {
+				require.NoError(t, a.DeleteManifest(t.Context(), repository, m.Digest, ""))
+			}
+		}
+	}
+	imagestest.PutBlob(t, a.Store, "a", []byte("unfinished"))
+	for _, dry := range []bool{true, false} {
+		done, err := gc.New(a.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{Now: true, DryRun: dry})
+		require.NoError(t, err)
+		require.Equal(t, 2*70, done.Links)
+		require.Equal(t, 2*30, done.Blobs)
+		require.EqualValues(t, len("unfinished"), done.Awaited.Bytes)
+	}
+	for _, m := range kept {
+		imagestest.RequireComplete(t, a.Store, "b", m)
+	}
+	require.Empty(t, a.Fsck(false))
+}
