@@ -29,15 +29,24 @@ type buckets struct {
 	proxy          *bucketProxy
 }
 
+// parseBucket parses the flag -bucket, and checks that the environment has credentials.
+func parseBucket(address string) (*url.URL, error) {
+	u, err := url.Parse(address)
+	if err != nil || u.Scheme != "http" || len(u.Path) < 2 {
+		return nil, errors.New("-bucket: expected http://HOST:PORT/BUCKET")
+	}
+	if os.Getenv("AWS_ACCESS_KEY_ID") == "" || os.Getenv("AWS_SECRET_ACCESS_KEY") == "" || os.Getenv("AWS_REGION") == "" {
+		return nil, errors.New("-bucket: set AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, and AWS_REGION")
+	}
+	return u, nil
+}
+
 // run prints the table that the flags -storm, -lifecycle, -recovery, -evicted, and -images
 // select.
 func (b *buckets) run(ctx context.Context, o options, out io.Writer) (err error) {
-	u, err := url.Parse(o.bucket)
-	if err != nil || u.Scheme != "http" || len(u.Path) < 2 {
-		return errors.New("-bucket: expected http://HOST:PORT/BUCKET")
-	}
-	if os.Getenv("AWS_ACCESS_KEY_ID") == "" || os.Getenv("AWS_SECRET_ACCESS_KEY") == "" || os.Getenv("AWS_REGION") == "" {
-		return errors.New("-bucket: set AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, and AWS_REGION")
+	u, err := parseBucket(o.bucket)
+	if err != nil {
+		return err
 	}
 	b.proxy = newBucketProxy(u)
 	proxy, err := serveOn("127.0.0.1:0", b.proxy)

@@ -10,6 +10,7 @@
 //
 //	[-rounds 3] [-rows push] [-servers elliptics] [-size 512MiB] [-zot PROGRAM]
 //	-growth tags=100000,repositories=100000,blobs=1000000 [-store DIR]
+//	-lived-in 1000,10000,100000 [-teams 100] [-bucket URL] [-zot PROGRAM] [-old PROGRAM]
 //	-reports -store DIR [-old PROGRAM] [-rows 'du|ls']
 //	-links [-rows 'oras|40ms'] [-size 128MiB] [-zot PROGRAM]
 //	-stall
@@ -61,6 +62,8 @@ func main() {
 type options struct {
 	ours, old, distribution, rows, servers, dir, json, growth, store, cache, bucket string
 	rounds, groups, cluster, crowd, images, storm, slow                             int
+	livedIn                                                                         []int
+	teams                                                                           int
 	counts                                                                          float64
 	stall, links, reports, reuse, evicted, recovery, login, failover, lifecycle     bool
 	settle, limit, period                                                           time.Duration
@@ -105,6 +108,11 @@ func parse() options {
 	flag.IntVar(&o.storm, "storm", 0, "measures small requests while this `number` of nodes pull an image at once over TLS; -cache mirrors the image, and -bucket evicts it")
 	flag.IntVar(&o.slow, "slow", 0, "with -storm: `number` of further clients that read 10 kB/s")
 	flag.BoolVar(&o.login, "login", false, "with -storm: the registries require a password")
+	flag.Func("lived-in", "measures each operation under all rules, at these ascending `numbers` of images; -bucket adds a backup", func(text string) (err error) {
+		o.livedIn, err = parseSizes(text)
+		return err
+	})
+	flag.IntVar(&o.teams, "teams", 100, "with -lived-in: `number` of teams, each with ten users, an access rule, and a quota")
 	flag.Parse()
 	return o
 }
@@ -141,7 +149,7 @@ func run(ctx context.Context) error {
 	defer func() { _ = os.RemoveAll(dir) }()
 	scale := load.FullScale.Times(o.counts)
 	scale.Size = int64(o.size)
-	if o.bucket != "" {
+	if o.bucket != "" && o.livedIn == nil {
 		return runBuckets(ctx, o, comparison{scale: scale, rounds: o.rounds, dir: dir, say: say})
 	}
 	if o.reports {
@@ -171,6 +179,8 @@ func run(ctx context.Context) error {
 	var all []measurement
 	var slow []load.Row
 	switch {
+	case o.livedIn != nil:
+		return runLivedIn(ctx, o, c, os.Stdout)
 	case o.storm > 0:
 		return newStorm(c, o).run(ctx, os.Stdout)
 	case o.links:
@@ -265,7 +275,7 @@ func selectKinds(ctx context.Context, o options, dir string) ([]kind, error) {
 		switch {
 		case o.storm > 0 && o.cluster > 1:
 			all = append(all, clustered("old", old, o.cluster, true))
-		case o.storm > 0:
+		case o.storm > 0 || o.livedIn != nil:
 			all = append(all, ours("old", old, o.groups))
 		case o.cluster > 1:
 			all = []kind{clustered("old", old, o.cluster, false), clustered("new", binary, o.cluster, false)}

@@ -45,11 +45,15 @@ type setup struct {
 	users         string        // the htpasswd file with load.User; "" if clients need no login
 	upstream      string        // URL of the registry to cache; "" for none
 	nodeRoundTrip time.Duration // latency between the registry and its Elliptics nodes
+	// rules holds further sections for the configuration of this project's registry, which then
+	// also writes an audit log. Other registries ignore it.
+	rules string
 }
 
 // server is a running registry.
 type server struct {
 	url       string
+	program   string     // the executable if the function ours has started the registry, and otherwise ""
 	processes []*process // empty if this program has not started the registry
 	links     []*delay.Link
 	term      func(context.Context) (uint64, error) // returns the Raft term; nil without a cluster
@@ -81,7 +85,7 @@ func running(name, url string) kind {
 // for latency between the registry and its nodes, each group gets its own node process.
 func ours(name, binary string, groups int) kind {
 	return kind{name, func(ctx context.Context, with setup) (*server, error) {
-		s := &server{}
+		s := &server{program: binary}
 		storage := "    embedded: " + filepath.Join(with.dir, "data") + "\n    sync: always\n"
 		if groups > 1 || with.nodeRoundTrip > 0 {
 			var nodes, numbers []string
@@ -95,7 +99,11 @@ func ours(name, binary string, groups int) kind {
 			}
 			storage = "    nodes: [" + strings.Join(nodes, ", ") + "]\n    groups: [" + strings.Join(numbers, ", ") + "]\n"
 		}
-		return s, s.serve(ctx, with, "elliptics:\n"+storage, nil, binary, "serve", "--config")
+		var env []string
+		if with.rules != "" {
+			env = []string{"REGISTRY_LOG_AUDIT=" + filepath.Join(with.dir, "audit.log")}
+		}
+		return s, s.serve(ctx, with, "elliptics:\n"+storage+with.rules, env, binary, "serve", "--config")
 	}}
 }
 

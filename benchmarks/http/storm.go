@@ -165,13 +165,22 @@ func (s *storm) prepare() error {
 	if !s.fleet.Login {
 		return nil
 	}
+	s.with.users = filepath.Join(s.dir, "htpasswd")
+	return writeUsers(s.with.users, load.User)
+}
+
+// writeUsers writes an htpasswd file in which all users have load.Password.
+func writeUsers(file string, users ...string) error {
 	const cost = 5 // the default of "htpasswd -B"
 	hash, err := bcrypt.GenerateFromPassword([]byte(load.Password), cost)
 	if err != nil {
 		return err
 	}
-	s.with.users = filepath.Join(s.dir, "htpasswd")
-	return os.WriteFile(s.with.users, fmt.Appendf(nil, "%s:%s\n", load.User, hash), 0o600)
+	var text []byte
+	for _, user := range users {
+		text = fmt.Appendf(text, "%s:%s\n", user, hash)
+	}
+	return os.WriteFile(file, text, 0o600)
 }
 
 // probeImage is the image whose manifest the probes read and tag.

@@ -33,8 +33,8 @@ type Client struct {
 	base       string
 	http       *http.Client
 	meter      meter
-	bufferSize int64 // of the buffer with which PullBlob verifies a blob
-	login      bool  // send User and Password with each request
+	bufferSize int64  // of the buffer with which PullBlob verifies a blob
+	password   string // sent with each request, unless it is empty
 
 	onHandshake func(took time.Duration) // called after each TLS handshake; may be nil
 }
@@ -77,7 +77,10 @@ const (
 )
 
 // LogIn makes the client send its credentials. It must not be called during a request.
-func (c *Client) LogIn() { c.login = true }
+func (c *Client) LogIn() { c.password = Password }
+
+// UseToken is like LogIn, but sends the secret of a token instead of Password.
+func (c *Client) UseToken(secret string) { c.password = secret }
 
 // Close closes idle connections.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
@@ -134,8 +137,8 @@ func (c *Client) do(ctx context.Context, r request) (*http.Response, error) {
 	for name, value := range r.header {
 		req.Header.Set(name, value)
 	}
-	if c.login {
-		req.SetBasicAuth(User, Password)
+	if c.password != "" {
+		req.SetBasicAuth(User, c.password)
 	}
 	resp, err := c.http.Do(req)
 	if err != nil {
