@@ -1,7 +1,6 @@
 package server_test
 
 import (
-	"flag"
 	"fmt"
 	"maps"
 	"net/http"
@@ -19,11 +18,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/goldentest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
-
-var update = flag.Bool("update", false, "write the golden lists of metrics")
 
 // scrape returns the registry's own metrics by name and labels, without histogram buckets. Node
 // addresses are replaced by their index.
@@ -82,7 +80,7 @@ func golden(series map[string]string) string {
 func requireGolden(t *testing.T, name string, scrape func() map[string]string) {
 	t.Helper()
 	file := filepath.Join("testdata", "metrics-"+name+".txt")
-	if *update {
+	if goldentest.Updating() {
 		time.Sleep(time.Second)
 		require.NoError(t, os.WriteFile(file, []byte(golden(scrape())), 0o600))
 	}
@@ -95,7 +93,7 @@ func requireGolden(t *testing.T, name string, scrape func() map[string]string) {
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
-	require.Equal(t, strings.Split(string(want), "\n"), strings.Split(got, "\n"), "if that is meant: go test ./internal/server -run %s -update", t.Name())
+	require.Equal(t, strings.Split(string(want), "\n"), strings.Split(got, "\n"), goldentest.Advice)
 }
 
 // requireReady waits until /readyz gives the expected response on both the main and the debug

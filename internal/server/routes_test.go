@@ -17,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/goldentest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/driverfs"
@@ -102,13 +103,7 @@ func (a answers) require(t *testing.T, name string) {
 	for _, line := range routeRequests {
 		fmt.Fprintf(&b, "%s\n\t%s\n", line, strings.Join(a[line], "\n\t"))
 	}
-	file := filepath.Join("testdata", name)
-	if *update {
-		require.NoError(t, os.WriteFile(file, []byte(b.String()), 0o600))
-	}
-	want, err := os.ReadFile(file)
-	require.NoError(t, err)
-	require.Equal(t, strings.Split(string(want), "\n"), strings.Split(b.String(), "\n"), "if that is meant: go test ./internal/server -run %s -update", t.Name())
+	goldentest.Check(t, filepath.Join("testdata", name), b.String())
 }
 
 // writeAsDistribution stores a file as Distribution's driver does.
