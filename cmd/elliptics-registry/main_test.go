@@ -16,6 +16,7 @@ import (
 	"github.com/sirupsen/logrus"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/htpasswd"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/memory"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
@@ -30,6 +31,7 @@ const asProgram = "ELLIPTICS_REGISTRY_TEST_AS_PROGRAM"
 func TestMain(m *testing.M) {
 	fsync.SkipInTests()
 	engine.LimitReserveInTests()
+	htpasswd.LowerCostInTests()
 	// On a store that garbage collection has never visited, commands look up its work lists for
 	// every hour since timescale.Epoch. Move the epoch forward to save time. This is safe, because
 	// no store in these tests is older than the oldest archive in testdata/stores.
@@ -44,6 +46,7 @@ func TestMain(m *testing.M) {
 	// Run several tests in parallel, because they mostly wait for other processes. A -parallel flag
 	// on the command line overrides this value.
 	_ = flag.Set("test.parallel", "12")
+	_ = os.Unsetenv("SSL_CERT_FILE") // Every new S3 client would parse this file again.
 	debug.SetGCPercent(400)
 	debug.SetMemoryLimit(512 << 20)
 	kvtest.UseLargeStacks()

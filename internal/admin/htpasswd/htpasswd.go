@@ -52,10 +52,16 @@ func CheckName(name string) error {
 	return nil
 }
 
+// cost is the bcrypt cost of new hashes.
+var cost = bcrypt.DefaultCost
+
+// LowerCostInTests makes new hashes cheap for the whole process. Only TestMain may call it.
+func LowerCostInTests() { cost = bcrypt.MinCost }
+
 // Line returns the htpasswd line for a user, with a bcrypt hash of the password and a trailing
 // newline.
 func Line(user, password string) ([]byte, error) {
-	hash, err := bcrypt.GenerateFromPassword([]byte(password), bcrypt.DefaultCost)
+	hash, err := bcrypt.GenerateFromPassword([]byte(password), cost)
 	if err != nil {
 		return nil, err
 	}
