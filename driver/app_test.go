@@ -23,6 +23,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 // app is Distribution's registry with this driver, and an HTTP client for it.
@@ -124,6 +125,7 @@ func (a *app) pages(path, field string) (pages [][]string) {
 // The catalog contains each repository exactly once, with any page size. With Distribution's other
 // drivers, nested repositories cause panics or endless loops.
 func TestCatalogInPages(t *testing.T) {
+	longtest.Skip(t)
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}

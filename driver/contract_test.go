@@ -13,6 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/driver"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 // operations returns all operations that take a path.
@@ -207,6 +208,7 @@ func TestNoEntriesBelowFiles(t *testing.T) {
 // Two clients push the same layer while a third one pulls it. A reader must receive the complete
 // file that it opened.
 func TestMoveOntoOpenFile(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	d := open(t, ellipticstest.Start(t), map[string]any{"chunksize": "64KiB", "trashgrace": "1h"})
 	ctx := context.Background()

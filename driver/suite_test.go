@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/driver"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups/ioservtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 // TestSuite runs on the servers and groups of ioservtest.Given (default: group
@@ -78,6 +79,7 @@ func suiteDriver(t *testing.T) *driver.Driver {
 // node stops at the first Move, which is near the middle because the tests run in the order of
 // their names.
 func TestSuiteOnThreeGroupsOfThreeNodes(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 1, 1, 2, 2, 2, 3, 3, 3)
 	d := open(t, c, map[string]any{"groups": "1 2 3"})

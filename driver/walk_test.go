@@ -14,6 +14,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 // walk returns the visited paths. It calls visit, if not nil, for each of them.
@@ -55,6 +56,7 @@ func TestWalkGoesByComponents(t *testing.T) {
 // A walk with a hint visits exactly the paths that a full walk visits after the hint, whether the
 // hint exists or not.
 func TestWalkAfterHint(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	d := open(t, ellipticstest.Start(t), nil)
 	name := rapid.SampledFrom([]string{"a", "a-b", "a0", "B", "b", "_x"})

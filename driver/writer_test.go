@@ -15,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 // smallChunks split files of a few hundred KiB into several chunks.
@@ -220,6 +221,7 @@ func TestShortContentIsAnError(t *testing.T) {
 // If several writers write to one path concurrently, the last writer wins. A reader always gets the
 // complete content of one of the writers.
 func TestConcurrentPutsAreNeverMixed(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	for name, size := range map[string]int{"inline": 1000, "chunks": 200_000} {
 		t.Run(name, func(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 func TestReconnect(t *testing.T) {
@@ -425,6 +426,7 @@ func TestMaxQueued(t *testing.T) {
 }
 
 func TestManyKeysInParallel(t *testing.T) {
+	longtest.Skip(t)
 	_, n := cluster(t, 1, 2)
 	s := n.NewSession(1, 2).WithChecker(elliptics.All)
 	var wg sync.WaitGroup

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
@@ -31,6 +32,7 @@ func newGroupsSite(t *testing.T, s *s3test.Server, groups *ellipticstest.Cluster
 }
 
 func TestGroupsRecoverIntoNewGroups(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	fake, groups := s3test.NewServer(t), ellipticstest.Start(t, 1, 2, 3)
 	require.ErrorContains(t, newGroupsSite(t, fake, groups, "local: 16MiB, ").start(), "bucket.local")

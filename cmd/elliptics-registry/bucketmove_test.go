@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
@@ -28,6 +29,7 @@ func copyObjects(t *testing.T, from, to s3.Client) {
 
 // The test follows docs/recipes/move-bucket.md.
 func TestMoveToAnotherBucket(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	for name, complete := range map[string]bool{"as documented": true, "with an incomplete copy": false} {
 		t.Run(name, func(t *testing.T) {

@@ -12,10 +12,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
 )
 
 func TestStopBacksUpTheLastPushOrSaysSo(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	const warning = `the bucket may lack the last changes; run \"bucket sync\"`
 	for name, tc := range map[string]struct {

@@ -21,6 +21,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
@@ -60,6 +61,7 @@ func startTLSProxy(t *testing.T, ip string, daysLeft int) (url, ca string) {
 }
 
 func TestStatusExplainsCertificates(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	for _, c := range []struct {
 		ip        string

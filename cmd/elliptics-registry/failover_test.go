@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"oras.land/oras-go/v2/registry/remote/auth"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
 )
@@ -78,6 +79,7 @@ func (c *robotClient) pull(tag string) error { return c.do("GET", "/v2/shop/app/
 
 // TestFailoverKeepsLogins kills the main site while robots push and pull.
 func TestFailoverKeepsLogins(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	const rules = `policy: {access: [{name: shop, repositories: ["shop/**"], push: ["robot:ci"], pull: ["robot:dr"]}, {name: dr, admin: ["robot:dr"]}]}
 `

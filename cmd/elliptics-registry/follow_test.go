@@ -25,6 +25,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -97,6 +98,7 @@ func (m *testMember) awaitFollowStatus(text string) {
 }
 
 func TestFollowOnEveryBackend(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	source := startSite(t, "embedded", "")[0]
 	c := &client{t: t, base: source.base}
@@ -216,6 +218,7 @@ func TestMoveFromHarbor(t *testing.T) {
 
 // TestFollowManual runs the failover and the failback of docs/recipes/second-site.md.
 func TestFollowManual(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	text, err := os.ReadFile("../../docs/recipes/second-site.md")
 	require.NoError(t, err)

@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/importv1/v1test"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
@@ -88,6 +89,7 @@ func copyDir(t *testing.T, from string) string {
 // On every kind of terminal, a long-running command leaves only its results on the screen, and no
 // progress lines.
 func TestLongCommands(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("the race detector does not change the output, and makes this test take minutes")
@@ -156,6 +158,7 @@ func TestProgressLineFitsTerminal(t *testing.T) {
 // Ctrl-C stops a command immediately. The command reports its partial results, erases the progress
 // line, and exits with a status that marks the run as incomplete.
 func TestLongCommandInterrupted(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	dir := oldRegistry(t)
 	require.Zero(t, runCommand(t, "import-v1", "--data", dir, "team/app:1").status)
@@ -176,6 +179,7 @@ func TestLongCommandInterrupted(t *testing.T) {
 // All commands write reports the same way: as JSON in a file, or on standard output in place of the
 // text.
 func TestReports(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	dir := oldRegistry(t)
 	for _, args := range [][]string{

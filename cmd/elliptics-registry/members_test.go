@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 )
 
@@ -106,6 +107,7 @@ func fileSums(t *testing.T, dir string) map[string][32]byte {
 // Commands can read the data of a stopped cluster member. No command changes the member's files,
 // whether the command succeeds or is refused.
 func TestCommandsOnStoppedMember(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	members, _ := startTestCluster(t, 3)
 	m := members[2]
@@ -208,6 +210,7 @@ func (m *testMember) restart(edit func(string) string) {
 // An earlier version allowed the "node" command to change a cluster member's data directory.
 // "scrub" detects a member that has diverged in this way.
 func TestScrubFindsDivergedMember(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	members, _ := startTestCluster(t, 3)
 	r := runProgram(t, nil, "scrub", "--config", members[0].config)

@@ -13,6 +13,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
@@ -21,6 +22,7 @@ import (
 // The backup omits mirrored images, so a mirrored layer is evicted only if a pushed image shares
 // it. The mirror must serve it before, during, and after that eviction.
 func TestMirrorServesWhileItsLayerIsEvicted(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	shared := string(imagestest.Random(17<<20, 1)) // larger than bucket.local
 	other := string(imagestest.Random(evictedLayerSize, 2))

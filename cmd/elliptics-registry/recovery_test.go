@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
@@ -67,6 +68,7 @@ func isBlobRequest(r *http.Request, method string) bool {
 }
 
 func TestEmptyRegistryWaitsForItsBucket(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	fake := s3test.NewServer(t)
 	old := newBucketSite(t, fake)
@@ -142,6 +144,7 @@ func TestEmptyRegistryWithCorrectedPrefix(t *testing.T) {
 }
 
 func TestRecoveryReportsWhatIsMissing(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	fake := s3test.NewServer(t)
 	old := newBucketSite(t, fake)
@@ -281,6 +284,7 @@ func TestReadOnlyRecoveryNeverWrites(t *testing.T) {
 // An empty cluster refuses to form if its bucket already holds a backup. Its data directories thus
 // stay usable for both remedies: setting bucket.restore, and running "restore".
 func TestEmptyClusterOnUsedBucket(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	fake := s3test.NewServer(t)
 	old := newBucketSite(t, fake)

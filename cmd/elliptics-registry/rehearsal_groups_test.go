@@ -14,12 +14,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 // Group 1 is wiped before group 3 has ever run. The registry cannot distinguish this state from the
 // loss of two disks, so /readyz advises a command. After that command, groups 1 and 3 alone can
 // serve the image.
 func TestWipeBeforeLastGroupStarts(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	dir, addresses := t.TempDir(), unusedAddresses(t, 4)
 	start := func(group uint32) *node.Node {

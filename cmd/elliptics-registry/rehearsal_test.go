@@ -15,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/local"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -70,6 +71,7 @@ func (m *testMember) eraseChunks() {
 // The quorum is lost, and only one of three survivors has a layer. An operator who recovers another
 // survivor, and follows the messages, ends with a complete cluster.
 func TestSurvivorsLackALayer(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	members, _ := startTestCluster(t, 3)
 	recovered, lacking, complete := members[0], members[1], members[2]
@@ -117,6 +119,7 @@ func TestSurvivorsLackALayer(t *testing.T) {
 // "export --snapshot" fails on a machine that has lost contact with its cluster, and removes no
 // earlier dated export.
 func TestBackupOfOutdatedMember(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	members, _ := startTestCluster(t, 3)
 	m, dir := members[2], t.TempDir()
@@ -157,6 +160,7 @@ func TestBackupOfStoppedOnlyMember(t *testing.T) {
 // A single server has lost a data file. The steps of the runbook lead to a registry without
 // problems.
 func TestRunbookDataFilesAreMissing(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	dir, address := t.TempDir(), unusedAddresses(t, 1)[0]
 	m := &testMember{t: t, data: filepath.Join(dir, "data"), config: filepath.Join(dir, "config.yml"), base: "http://" + address}
@@ -185,6 +189,7 @@ func TestRunbookDataFilesAreMissing(t *testing.T) {
 
 // The last machine of a cluster has lost the end of a data file, so it refuses a plain recovery.
 func TestRecoverWithMissingData(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	members, _ := startTestCluster(t, 2)
 	m := members[0]
@@ -211,6 +216,7 @@ func TestRecoverWithMissingData(t *testing.T) {
 // One of the two nodes of a group is lost permanently. After the advised command, scrub restores
 // its data.
 func TestNodeIsGone(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 1, 2, 3)
 	dir := t.TempDir()

@@ -9,12 +9,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
 // With --remember, registries and nodes do not mistake the mount point of an unmounted disk for a
 // new data directory.
 func TestUnmountedDisk(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	for _, words := range [][]string{{"serve", "--listen", "0"}, {"node"}} {
 		t.Run(words[0], func(t *testing.T) {

@@ -23,6 +23,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/crypto/bcrypt"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
@@ -69,6 +70,7 @@ var (
 // After a restore, a registry with a random history of two months must show the same pages and
 // command output, and its rules must make the same decisions.
 func TestRestoredRegistryIsTheSame(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	for seed := range *sameSeeds {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
 )
@@ -104,6 +105,7 @@ var removalPaths = []removalPath{
 // Every path either spares a running image, or warns whoever removes it. If the image can no longer
 // be pulled, the status says so.
 func TestRemovalsSpareOrReportRunningImages(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	var source *pusher
 	s := newRunningSite(t, upstream(t, func(p *pusher) { source = p }))

@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
@@ -41,6 +42,7 @@ func requireHealthy(t *testing.T, args ...string) {
 }
 
 func TestNewRegistriesAreHealthy(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	source := startSite(t, "embedded", "")[0]
 	source.pushTag("v1", http.StatusCreated)
@@ -209,6 +211,7 @@ func damageLayer(t *testing.T, data, layer string) {
 }
 
 func TestProblemsOfTheBackup(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	fake := s3test.NewServer(t)
 	site := newBucketSite(t, fake)
@@ -245,6 +248,7 @@ func TestClaimedBucketIsAProblem(t *testing.T) {
 }
 
 func TestProblemsOfMaintenance(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	members, _ := startTestCluster(t, 1)
 	m := members[0]

@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
 )
@@ -88,6 +89,7 @@ func replacementOf(t *testing.T, original string, evict bool) (dir string) {
 
 // A bucket that an earlier version wrote restores everything that was backed up.
 func TestBucketOfEarlierVersion(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	for _, c := range []struct {
 		archive, registry string
@@ -129,6 +131,7 @@ func TestBucketOfEarlierVersion(t *testing.T) {
 
 // An older snapshot in such a bucket restores too.
 func TestOlderSnapshotOfEarlierVersion(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	archive, want := storeOf(t, "d4bd9191")
 	dir := replacementOf(t, archive, false)

@@ -25,6 +25,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
 )
@@ -210,8 +211,12 @@ func requireUpload(t *testing.T, address string, want storeContents) {
 // testdata/stores/README.md lists.
 func TestStoreOfEarlierVersion(t *testing.T) {
 	t.Parallel()
-	for _, commit := range []string{"ee2d9e7", "d687163", "fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a"} {
+	commits := []string{"ee2d9e7", "d687163", "fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a"}
+	for _, commit := range commits {
 		t.Run(commit, func(t *testing.T) {
+			if commit != commits[len(commits)-1] {
+				longtest.Skip(t)
+			}
 			t.Parallel()
 			dir, want := storeOf(t, commit)
 			testEarlierStore(t, dir, filepath.Join(dir, "source"), want)
@@ -233,6 +238,7 @@ func forEachArchivedCluster(t *testing.T, test func(t *testing.T, dir string, wa
 // One member of an archived cluster has all data, although the data was pushed through another
 // member, and serves it after "cluster recover".
 func TestRecoverMemberOfEarlierVersion(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	forEachArchivedCluster(t, testRecoverEarlierMember)
 }
@@ -255,6 +261,7 @@ func testRecoverEarlierMember(t *testing.T, dir string, want storeContents) {
 
 // An archived cluster starts again in different directories and with different addresses.
 func TestClusterOfEarlierVersion(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	forEachArchivedCluster(t, testEarlierCluster)
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/plantedtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
@@ -36,6 +37,7 @@ var (
 // exceptions, scans, retention, quotas, and a bucket with eviction, together with its follower and
 // a cache. After each step, it checks the properties in together_checks_test.go.
 func TestFeaturesTogether(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	for i := range uint64(*togetherSeeds) {
 		seed := *togetherFirst + i

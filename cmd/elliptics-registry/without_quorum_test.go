@@ -15,6 +15,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"golang.org/x/crypto/bcrypt"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 // These tests mostly wait for a quorum that never comes. Parallel tests start roughly in reverse
@@ -53,6 +55,7 @@ func startSurvivor(t *testing.T, edit func(string) string) (m *testMember, image
 // Without a quorum, logins with a password still work, but stored tokens do not. A mirror passes
 // images that it has not cached through from the upstream.
 func TestAccessWithoutQuorum(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	m, image, token := startSurvivor(t, func(s string) string { return s })
 	byDigest := "/v2/app/manifests/" + image.String()
@@ -72,6 +75,7 @@ func TestAccessWithoutQuorum(t *testing.T) {
 // If the operator has opted in to all stale reads, stored tokens and tags work without a quorum
 // too. A mirror still refuses blocked images.
 func TestAccessWithAllStaleReads(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	m, _, token := startSurvivor(t, func(s string) string { return strings.Replace(s, "embedded:", "stalereads: all, embedded:", 1) })
 	require.Equal(t, http.StatusOK, first(m.get("/v2/app/manifests/latest", token)))
@@ -85,6 +89,7 @@ func first(status int, _, _ string) int { return status }
 // TestQuorumLossManual runs the commands of docs/runbooks/lost-quorum.md on the last of three
 // members.
 func TestQuorumLossManual(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	text, err := os.ReadFile("../../docs/runbooks/lost-quorum.md")
 	require.NoError(t, err)

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 // both runs a test over the in-process connection, over TCP, and over a unix socket.
@@ -187,6 +188,7 @@ func requireBacklog(t testing.TB, n *Node) {
 // TestSlowReader has a client that requests much more than it reads. The node buffers a limited
 // amount, keeps serving other clients, and frees everything when the client is disconnected.
 func TestSlowReader(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	both(t, func(t *testing.T, transport func(*Config)) {
 		n := startNode(t, transport, func(cfg *Config) { cfg.MaxMemory = 64 << 20 })
@@ -248,6 +250,7 @@ func TestManyInFlight(t *testing.T) {
 // TestLargeAndSmall moves records of many sizes both ways, with a few in flight, and compares the
 // bytes.
 func TestLargeAndSmall(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	both(t, func(t *testing.T, transport func(*Config)) {
 		// Provide enough memory for all requests. Otherwise, on a slow machine, the node would

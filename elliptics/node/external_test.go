@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 // announce sends only the beginning of a WRITE. The request declares size bytes of data, but has
@@ -110,6 +111,7 @@ func TestLongestRecord(t *testing.T) {
 
 // A very long read is canceled when its connection or the node closes.
 func TestEndlessRecord(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")

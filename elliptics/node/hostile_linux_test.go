@@ -18,6 +18,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 // hostile describes how one connection misbehaves towards a node, until either side closes it.
@@ -234,6 +235,7 @@ func startBesieged(t testing.TB) *Node {
 // the external memory budget. An in-process client is unaffected, and an external client still
 // makes progress.
 func TestHostileNeighbours(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	count := 24
 	if testing.Short() {

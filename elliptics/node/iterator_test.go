@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 func iteratorHeader() wire.Header {
@@ -412,6 +413,7 @@ func TestIterateDamaged(t *testing.T) {
 
 // TestManyBatches crosses the boundary at which an iterator reopens the engine's iterator.
 func TestManyBatches(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	n := startNode(t, func(cfg *Config) { cfg.Sync = SyncNone })
 	c := dial(t, n)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
@@ -64,6 +65,7 @@ func (m *meter) total() (n int) {
 }
 
 func TestRequestsOfAnIdleDay(t *testing.T) {
+	longtest.Skip(t)
 	m := newMeter(t)
 	for range 24 * 60 * 60 {
 		m.second(1)
@@ -76,6 +78,7 @@ func TestRequestsOfAnIdleDay(t *testing.T) {
 //
 //	go test ./internal/bucket -v -run BusyDay -busy.time 24h -timeout 0
 func TestRequestsOfABusyDay(t *testing.T) {
+	longtest.Skip(t)
 	m := newMeter(t)
 	var pushes uint64
 	push := func() {

@@ -19,6 +19,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/restore"
@@ -106,7 +107,7 @@ func TestSimulation(t *testing.T) {
 		})
 	}
 	t.Run("the successor's snapshots expire after a listing", func(t *testing.T) { simulateFaults(t, 806) })
-	seeds := *simSeeds
+	seeds := longtest.Seeds(*simSeeds)
 	if testing.Short() {
 		seeds = min(seeds, 3)
 	}

@@ -9,6 +9,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 // compactUntilDone runs background compaction until it finds no more work, and returns the bytes
@@ -29,6 +31,7 @@ func compactUntilDone(t testing.TB, s *DB) int64 {
 // Compaction of an idle store eventually stops, no matter how much was deleted. This also holds if
 // old segments still contain live data, and it holds after a restart.
 func TestCompactionOfDeletionsEnds(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -188,6 +191,7 @@ func TestAppendsToLongRecords(t *testing.T) {
 // The test changes records, compacts segments, and deletes the index in random order. The store
 // must never lose data, and must never bring back truncated or deleted data.
 func TestCompactionAndLostIndex(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")

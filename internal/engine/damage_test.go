@@ -11,11 +11,14 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 // A flipped byte anywhere in a segment causes an error for its own record only, and never wrong
 // data.
 func TestFlippedBytes(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 // crowd simulates a registry whose small records fill a disk. Each simulated image has one record
@@ -155,6 +157,7 @@ func (c *crowd) check() {
 // share of the reserved disk space. Garbage collection always finds room, both before and after a
 // restart. Afterwards, the disk can store almost as many records as it did originally.
 func TestDiskFullOfSmallRecords(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("one thing after the other, for minutes with the race detector")

@@ -17,6 +17,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 var (
@@ -33,6 +35,7 @@ var (
 //
 // There must be no wrong bytes, hangs, panics, or unreported losses, and the store must work again.
 func TestFaults(t *testing.T) {
+	longtest.Skip(t)
 	rounds := *faultRounds
 	if testing.Short() {
 		rounds = min(rounds, 24)

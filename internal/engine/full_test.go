@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 // blockedFlush is how long Close waits for the index in tests whose disk may never accept it. If
@@ -317,6 +319,7 @@ func TestReserveServesWritesThatFreeSpace(t *testing.T) {
 // A disk that is repeatedly filled and emptied can store the same amount each time, even if a tenth
 // of the data is never deleted.
 func TestFullDiskIsEmptiedAndFilledAgain(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")

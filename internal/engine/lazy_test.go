@@ -11,12 +11,15 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 // A change with Change.Lazy is not synced at once. A crash may undo only the most recent such
 // changes, and never one that precedes an acknowledged change. Each record keeps the Info.Index of
 // its most recent surviving change. The Raft log relies on both properties.
 func TestCrashOfLazyChanges(t *testing.T) {
+	longtest.Skip(t)
 	for seed := range 20 {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			const records, changes = 6, 150

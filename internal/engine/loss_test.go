@@ -13,6 +13,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 // lossOptions returns options that spread a test's records over several segments.
@@ -212,6 +214,7 @@ func TestEndOfTheLogIsMissing(t *testing.T) {
 
 // After any damage to the index files, the store starts and has all records.
 func TestIndexIsDamaged(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")

@@ -12,6 +12,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 // pageCache models how Linux handles a failed writeback: the failed sync marks the dirty pages as
@@ -119,6 +121,7 @@ func (c *pageCache) evict(t testing.TB, fs vfs.FS) (lost int) {
 // After a failed sync and a restart, all data that the store serves is really on the disk, so the
 // data is still readable after the page cache is evicted.
 func TestRestartAfterFailedSync(t *testing.T) {
+	longtest.Skip(t)
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -38,6 +39,7 @@ func (s orderedStore) Batch(ctx context.Context, group uint32, parts []kv.Part) 
 // With ordered batches, requests take other steps, and a mount writes its link earlier. The
 // histories must pass the same checks as in TestModel.
 func TestModelWithOrderedBatches(t *testing.T) {
+	longtest.Skip(t)
 	playSeeds(t, "model", *modelSeed, *modelRuns, *modelTrace, func(t *testing.T, seed uint64, trace func(string, ...any)) (string, *model) {
 		return playWith(t, seed, trace, func(m *model) {
 			m.sim.Groups = m.sim.Groups[:1] // a cluster is one group

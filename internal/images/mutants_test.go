@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -315,6 +316,7 @@ func (m oneGroupWritten) Write(ctx context.Context, g uint32, key string, w kv.W
 // groups.TestConditionsWhileMisplaced and TestJoin show that a merge neither overwrites newer data
 // nor removes anything immediately.
 func TestModelFindsPlantedBugs(t *testing.T) {
+	longtest.Skip(t)
 	kvtest.UseOneThread(t)
 	bugs := []struct {
 		name  string

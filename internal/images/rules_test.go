@@ -13,6 +13,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -82,6 +83,7 @@ func TestLostVoteMovesNoOtherTag(t *testing.T) {
 // lost messages and concurrent readers. At most one value wins, and a value that was read never
 // changes.
 func TestRaceForAnImmutableTag(t *testing.T) {
+	longtest.Skip(t)
 	for seed := range uint64(6) { // every combination of registry count and loss rate
 		groups := kvtest.NewMem(1, 2, 3)
 		var stores []*images.Store

@@ -8,6 +8,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -68,6 +69,7 @@ func (m deletesTwice) Write(ctx context.Context, g uint32, key string, w kv.Writ
 // A deletion fails with ErrTagUnknown only if the tag was absent at some instant, even with
 // concurrent pushes.
 func TestModelOfOneTag(t *testing.T) {
+	longtest.Skip(t)
 	for seed := uint64(1); seed <= 30; seed++ {
 		if wrong, _ := playTag(t, seed, nil); wrong != "" {
 			t.Errorf("seed %d: %s", seed, wrong)

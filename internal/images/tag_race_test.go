@@ -13,6 +13,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
@@ -25,6 +26,7 @@ import (
 // request runs on a separate registry. After all requests have finished, the tag must be in the tag
 // list if and only if the tag exists.
 func TestTagIsListedAfterARace(t *testing.T) {
+	longtest.Skip(t)
 	kvtest.UseOneThread(t)
 	seeds := uint64(600)
 	if testing.Short() {

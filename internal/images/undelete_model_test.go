@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -258,6 +259,7 @@ var (
 )
 
 func TestModelUndeletes(t *testing.T) {
+	longtest.Skip(t)
 	playSeeds(t, "undelete", *undeleteSeed, *undeleteRuns, *undeleteTrace, func(t *testing.T, seed uint64, trace func(string, ...any)) (string, *model) {
 		return playUndelete(t, seed, nil, trace)
 	})

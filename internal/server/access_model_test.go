@@ -17,6 +17,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
 )
 
@@ -69,6 +70,7 @@ type accessModel struct {
 // and {user}, and mounts from any repository. No user can read, change, or delete more than the
 // model allows, and everything that the model allows works.
 func TestAccessModel(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")

@@ -19,6 +19,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
@@ -223,6 +224,7 @@ func startHealthySite(t *testing.T, storage string) *client {
 // If clients see anything wrong, the status reports a problem. After the repair, it reports none.
 // The test knows no problem codes, so that it can find the missing ones.
 func TestStatusAgreesWithClients(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	if *accidentSeeds > 8 {
 		debug.SetMemoryLimit(4 << 30) // Many sites at once would keep the garbage collector busy.
@@ -267,6 +269,7 @@ func TestStatusAfterEachAccident(t *testing.T) {
 // Without the recent failures, clients see a failure while the status claims health. So
 // TestStatusAgreesWithClients can fail.
 func TestClientsExposeABlindStatus(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := startHealthySite(t, onOneServer)
 	server.WithoutRecentFailures(c.processes[0].Server)

@@ -17,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 const testChunk = 64 << 10
@@ -153,6 +154,7 @@ func TestContentThatCannotBeRead(t *testing.T) {
 
 // The registry stops reading a blob when its client disconnects.
 func TestClientThatLeaves(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := ellipticstest.Start(t)
 	content := random(600 * testChunk)

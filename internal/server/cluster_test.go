@@ -13,6 +13,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 )
 
@@ -41,6 +42,7 @@ func startTwo(t *testing.T, debug string, more ...string) (machines []*running, 
 // Two registries started with the same settings form a cluster. Health checks, metrics, and the web
 // page report its problems.
 func TestHealthOfACluster(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	debug := porttest.Address(t)
 	machines, names, _ := startTwo(t, debug)

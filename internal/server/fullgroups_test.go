@@ -12,6 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 // A full dnet_ioserv has no reserve, so it can refuse any write, even that of a deletion. Two of
@@ -19,6 +20,7 @@ import (
 // it has reached the third server. Reads must keep working, and a repeated deletion must
 // finish the first.
 func TestRefusedChangesLeaveImagesReadable(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)
 	r := run(t, configFile{elliptics: onCluster(c, 1, 2, 3)}.load(t))

@@ -20,6 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups/ioservtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
@@ -184,12 +185,14 @@ func stored(t *testing.T, client *elliptics.Client, remote string) (bytes uint64
 // leaves each group. No pull fails, no data is lost, and the original nodes drop the keys that they
 // no longer own.
 func TestGrowth(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 1, 1)
 	grow(t, c, []uint32{1}, c.Remotes())
 }
 
 func TestGrowthOfThreeGroups(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("it takes minutes with the race detector, and TestGrowth runs the same code")

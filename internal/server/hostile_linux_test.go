@@ -19,6 +19,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 )
 
@@ -224,6 +225,7 @@ func (s *siege) round(n int) error {
 // The test is not parallel, because its busy goroutines would make the short timeouts of other
 // tests expire.
 func TestHostileNeighbours(t *testing.T) {
+	longtest.Skip(t)
 	count, rounds := 64, 3
 	if testing.Short() {
 		count, rounds = 16, 1

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
@@ -47,6 +48,7 @@ func putTag(t *testing.T, registry, tag string, manifest []byte) (status int, co
 // Fifty clients of two registries on three groups race to set one immutable tag, and to set more
 // tags than the quota allows.
 func TestRulesWithRacingClients(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)
 	var registries []string

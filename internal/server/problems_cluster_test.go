@@ -12,6 +12,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
@@ -43,6 +44,7 @@ func startTrio(t *testing.T, sections string, prepare ...func(*server.Server)) *
 }
 
 func TestProblemsOfACluster(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := startTrio(t, "")
 	for _, m := range c.machines {
@@ -76,6 +78,7 @@ func TestProblemsOfACluster(t *testing.T) {
 }
 
 func TestReplacedClusterSecretIsAProblem(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := startTrio(t, "")
 	file, status := c.settings[0].Storage.Secret, c.machines[0].status()
@@ -116,6 +119,7 @@ func TestMachineWithAnOldKeyIsAProblem(t *testing.T) {
 }
 
 func TestUnfinishedRemovalIsAProblem(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := startTrio(t, "", server.WithoutGracePeriods)
 	status := c.machines[0].status()

@@ -19,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/goldentest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
@@ -248,6 +249,7 @@ func TestNotReadyWithoutANode(t *testing.T) {
 // A group that has refused writes is probed again, so it is reported as healthy again even if no
 // client pushes.
 func TestReadyAgain(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)
 	debug := porttest.Address(t)

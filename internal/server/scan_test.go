@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 )
 
@@ -91,6 +92,7 @@ func storeScan(t *testing.T, url, user, repository, d string, header ...string) 
 
 // For every user, adding repositories that the user may not pull changes no byte of any response.
 func TestSearchAndFindingsRevealNothingHidden(t *testing.T) {
+	longtest.Skip(t)
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}

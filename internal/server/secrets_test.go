@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
@@ -16,6 +17,7 @@ import (
 // Every key that can hold a secret has one, and every server that the keys name fails. The helpers
 // run and request then check the logs, the errors, the pages, and the metrics.
 func TestFailuresRevealNoSecret(t *testing.T) {
+	longtest.Skip(t)
 	server.SetFlushTimeout(t, 10*time.Millisecond)
 	rejecting := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("WWW-Authenticate", `Basic realm="test"`)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
@@ -155,6 +156,7 @@ func TestRangeIsOneWindow(t *testing.T) {
 // If the storage has high latency, a reader fetches entire chunks, and so needs few round trips. If
 // the latency is low, the reader fetches smaller ranges.
 func TestReadAheadAdaptsToLatency(t *testing.T) {
+	longtest.Skip(t)
 	data := randomBytes(36<<20, 1)
 	roundTrips := func(latency time.Duration) (n int) {
 		synctest.Test(t, func(t *testing.T) {

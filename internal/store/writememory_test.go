@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
@@ -122,6 +123,7 @@ func TestNoMemoryForUploads(t *testing.T) {
 // For any timing of the client and any memory limit, the stored content equals the input, and the
 // number of extents is bounded.
 func TestWriterWithStalls(t *testing.T) {
+	longtest.Skip(t)
 	seeds := 40
 	if testing.Short() {
 		seeds = 8

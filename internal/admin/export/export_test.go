@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -395,6 +396,7 @@ func TestExportOfADamagedRegistry(t *testing.T) {
 // Whichever single record is damaged or missing, an export is complete or says that it is not. The
 // exception is a missing catalog, tag, or untagged manifest, which looks as if it was never pushed.
 func TestExportNeverOmitsSilently(t *testing.T) {
+	longtest.Skip(t)
 	build := func() *kvtest.Mem {
 		groups := kvtest.NewMem(1)
 		app := pusher{t, open(t, groups, images.Options{}), "app"}

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -450,6 +451,7 @@ func TestImportSparseTar(t *testing.T) {
 // The order survives an export and an import, even with repeated pushes and with more tags than
 // an import sets one by one.
 func TestImportKeepsOrderOfManyTags(t *testing.T) {
+	longtest.Skip(t)
 	s := registry(t)
 	p := pusher{t, s, "app"}
 	m := image(p.blob("{}"), p.blob("layer"))

@@ -17,6 +17,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -257,6 +258,7 @@ func TestImportKeepsPushOrder(t *testing.T) {
 // tag keeps pointing to the old image, other repositories are imported, and the next run completes
 // the import.
 func TestImportFromFaultyRegistry(t *testing.T) {
+	longtest.Skip(t)
 	var pages atomic.Int64
 	endlessPages := func(w http.ResponseWriter, r *http.Request) {
 		respond(200, `{"tags":[]}`, "Link", fmt.Sprintf(`<?last=%d>; rel="next"`, pages.Add(1)))(w, r)
@@ -375,6 +377,7 @@ func TestImportRestoresLostLayer(t *testing.T) {
 }
 
 func TestImportLimitsImages(t *testing.T) {
+	longtest.Skip(t)
 	withRemote(t, func(t *testing.T, source *sourceRegistry, target *images.Store) {
 		deep := source.push("deep")
 		top := deep.image("a layer", nil)
@@ -433,6 +436,7 @@ func TestImportDuringOutage(t *testing.T) {
 }
 
 func TestImportResumesLargeBlob(t *testing.T) {
+	longtest.Skip(t)
 	layer := strings.Repeat("01234567", 1<<20) // the smallest blob whose transfer can be resumed
 	request := "GET /v2/app/blobs/" + digest.FromString(layer).String()
 	var want contents // the same for every source

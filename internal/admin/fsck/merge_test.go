@@ -18,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -54,6 +55,7 @@ func (t target) connected(tt *testing.T, group uint32, n int) {
 // A group grows from one node to three, and shrinks again. Nothing is lost, and nothing is removed
 // before all records have moved.
 func TestMerge(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -179,6 +181,7 @@ func TestMergeOfOtherPrograms(t *testing.T) {
 // An interrupted merge resumes. If a node fails, the merge reports the records that it could not
 // move.
 func TestMergeResumes(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -253,6 +256,7 @@ func TestMergeDryRunCountsEverything(t *testing.T) {
 
 // Scrub first moves misplaced records, and then makes the groups equal.
 func TestScrubMergesFirst(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 1, 2)
 	c.Stop(2)
@@ -316,6 +320,7 @@ func TestFsckBeforeMerge(t *testing.T) {
 // A node is never reported as safe to stop while it still stores data of any program. The findings
 // name the command that moves the data.
 func TestLeavingNodeHoldsData(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")

@@ -24,6 +24,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
@@ -199,6 +200,7 @@ func TestGraceIsNotTooShort(t *testing.T) {
 
 // Scrub backfills a new group, which then takes part in quorums like any other group.
 func TestScrubBackfillsNewGroup(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)
 	d := open(t, c, "1 2")
@@ -234,6 +236,7 @@ func TestScrubBackfillsNewGroup(t *testing.T) {
 // If most nodes are still connecting when a run starts, the run waits for them, and does not report
 // any node as unreachable.
 func TestNodesAreAwaited(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 1, 2, 1, 2)
 	open(t, c, "1 2").noTrash(t)
@@ -265,6 +268,7 @@ func TestEveryGroupMustAnswer(t *testing.T) {
 
 // An interrupted run resumes where it stopped, and keeps its findings.
 func TestInterruptedRunResumes(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	for _, command := range []func(target, context.Context, Options) (*Report, error){target.fsck, target.scrub} {
 		c := ellipticstest.Start(t, 1, 2)

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/local"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -50,6 +51,7 @@ func TestBootstrapMemberRestarts(t *testing.T) {
 // The bootstrap member waits until it knows its own address. If it recorded another machine's
 // address instead, that machine would replace it by joining, and the cluster would never form.
 func TestBootstrapMemberCannotReachItself(t *testing.T) {
+	longtest.Skip(t)
 	simulate(t, 3, func(t *testing.T, s *site) {
 		name, id := s.names[1], identity{Member: newID(), Cluster: newID(), Bootstrap: true}
 		require.NoError(t, id.save(s.dirs[name]))

@@ -12,11 +12,13 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/local"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 // A copy of a stopped member's data directory continues as the same member, even on a machine with
 // another name.
 func TestDirectoriesMove(t *testing.T) {
+	longtest.Skip(t)
 	for name, test := range map[string]struct{ moved, restarted int }{
 		"one member, while its peers keep running": {1, 1},
 		"one, with a restart of all":               {1, 3},
@@ -52,6 +54,7 @@ func TestDirectoriesMove(t *testing.T) {
 // An operator copies cluster.json from a stopped peer. The machine must not run its own log under
 // the peer's ID.
 func TestIdentityOfAnotherMachineIsRefused(t *testing.T) {
+	longtest.Skip(t)
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.form(s.names...)
 		s.write(s.names[0], 0)
@@ -94,6 +97,7 @@ func TestOnlyMemberWithoutItsLogIsRefused(t *testing.T) {
 // knows of the push. The member must not form a majority with the machine that has missed the push,
 // because the push would be lost.
 func TestMemberWithoutItsLogDoesNotVote(t *testing.T) {
+	longtest.Skip(t)
 	for name, bootstrap := range map[string]bool{"the bootstrap member": true, "another member": false} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, 3, func(t *testing.T, s *site) {
@@ -124,6 +128,7 @@ func TestMemberWithoutItsLogDoesNotVote(t *testing.T) {
 // A clone is a second process that runs on a copy of a member's data directory. It is refused,
 // whether it can reach the original member or only the other members.
 func TestCloneIsRefused(t *testing.T) {
+	longtest.Skip(t)
 	simulate(t, 4, func(t *testing.T, s *site) {
 		names, original, clone := s.names[:3], s.names[1], s.names[3]
 		s.form(names...)
@@ -148,6 +153,7 @@ func TestCloneIsRefused(t *testing.T) {
 // If a cluster has only one voter, a clone of that voter has a quorum by itself. The learner must
 // keep following the original voter.
 func TestCloneOfTheOnlyVoterIsRefused(t *testing.T) {
+	longtest.Skip(t)
 	simulate(t, 3, func(t *testing.T, s *site) {
 		names, clone := s.names[:2], s.names[2]
 		s.form(names...)
@@ -249,6 +255,7 @@ func TestLearnerFindsMovedVoter(t *testing.T) {
 }
 
 func TestDamagedMembershipIsRepaired(t *testing.T) {
+	longtest.Skip(t)
 	for name, machines := range map[string]int{"from another member": 3, "without another member": 1} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, machines, func(t *testing.T, s *site) {
@@ -336,6 +343,7 @@ func TestMachineOfAnotherClusterDoesNotBlockTheStart(t *testing.T) {
 // continue as a majority. When reg1 returns, it has diverged, and its membership still says that
 // reg3 was removed. The majority must ignore that removal.
 func TestDivergedMembershipDoesNotSpread(t *testing.T) {
+	longtest.Skip(t)
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.form(s.names...)
 		diverged, restored := s.names[0], s.names[1:]
@@ -370,6 +378,7 @@ func TestDivergedMembershipDoesNotSpread(t *testing.T) {
 // A request to rejoin expires when the member takes part in its cluster again, because the export
 // that was made for the rejoin is then out of date.
 func TestRejoinRequestExpires(t *testing.T) {
+	longtest.Skip(t)
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.form(s.names...)
 		name := s.names[0]
@@ -387,6 +396,7 @@ func TestRejoinRequestExpires(t *testing.T) {
 // A rolled-back member has stopped, and is restarted before a quorum could confirm its history. It
 // must not vote again, although the machine that knew of the rollback has restarted too.
 func TestRollbackIsRememberedAcrossRestarts(t *testing.T) {
+	longtest.Skip(t)
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.form(s.names...)
 		witness, restored, behind := s.withRole(RoleLeader)[0], s.withRole(RoleVoter)[0], s.withRole(RoleVoter)[1]

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -14,6 +15,7 @@ import (
 // The test sends such a large record from a follower to the leader, from the leader to the
 // followers, and in a snapshot to a new member.
 func TestRecordLargerThan64MiB(t *testing.T) {
+	longtest.Skip(t)
 	if testing.Short() {
 		t.Skip("it needs about 1 GiB of memory")
 	}

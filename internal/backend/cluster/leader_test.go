@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -34,6 +35,7 @@ func TestRemove(t *testing.T) {
 }
 
 func TestRemoveTheOnlyVoter(t *testing.T) {
+	longtest.Skip(t)
 	simulate(t, 2, func(t *testing.T, s *site) {
 		s.form(s.names...)
 		voter, learner := s.withRole(RoleLeader)[0], s.withRole(RoleLearner)[0]
@@ -49,6 +51,7 @@ func TestRemoveTheOnlyVoter(t *testing.T) {
 
 // The last machine replaces its damaged chunks before the machines with the intact copies leave.
 func TestShrinkingToOneMachineRepairsItsChunks(t *testing.T) {
+	longtest.Skip(t)
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.form(s.names...)
 		last := s.names[0]
@@ -87,6 +90,7 @@ func (s *site) awaitAdviceToStart(at, leaving string) {
 
 // A learner that is rebooting during its removal may have the only intact copy of a chunk.
 func TestShrinkingWaitsForAStoppedLearner(t *testing.T) {
+	longtest.Skip(t)
 	simulate(t, 2, func(t *testing.T, s *site) {
 		s.form(s.names...)
 		voter, learner := s.withRole(RoleLeader)[0], s.withRole(RoleLearner)[0]
@@ -122,6 +126,7 @@ func TestEachRemovalChecksTheLastDisk(t *testing.T) {
 
 // With three machines, a cancellation leaves the future voters and one removal unchanged.
 func TestRepeatedRemovalChecksTheLastDisk(t *testing.T) {
+	longtest.Skip(t)
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.form(s.names...)
 		last, others := s.withRole(RoleLeader)[0], s.withRole(RoleVoter)
@@ -142,6 +147,7 @@ func TestRepeatedRemovalChecksTheLastDisk(t *testing.T) {
 // One machine has missed a chunk, the second has a damaged copy, and the third is down when it is
 // removed.
 func TestRemovalWaitsForTheOnlyIntactCopy(t *testing.T) {
+	longtest.Skip(t)
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.form(s.names...)
 		missing, damaged, intact := s.names[0], s.names[1], s.names[2]
@@ -162,6 +168,7 @@ func TestRemovalWaitsForTheOnlyIntactCopy(t *testing.T) {
 // A leaving machine fails its health check only when the cluster no longer needs it. It then keeps
 // serving until load balancers have noticed. During that time, its removal can still be cancelled.
 func TestDrainAndCancel(t *testing.T) {
+	longtest.Skip(t)
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.form(s.names...)
 		leaving, down, other := s.names[0], s.names[1], s.names[2]
@@ -185,6 +192,7 @@ func TestDrainAndCancel(t *testing.T) {
 // Only the member that wrote a chunk knows which member missed the chunk. Even if the writer is
 // lost, removing two members must not drop the last copy of the chunk.
 func TestRemovalsKeepChunksThatAMemberMissed(t *testing.T) {
+	longtest.Skip(t)
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.form(s.names...)
 		holder, missing, writer := s.withRole(RoleLeader)[0], s.withRole(RoleVoter)[0], s.withRole(RoleVoter)[1]
@@ -202,6 +210,7 @@ func TestRemovalsKeepChunksThatAMemberMissed(t *testing.T) {
 
 // All three voters are removed at once, and are replaced by one new machine or by three.
 func TestMigrateToNewMachines(t *testing.T) {
+	longtest.Skip(t)
 	for name, count := range map[string]int{"one": 1, "three": 3} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, 3+count, func(t *testing.T, s *site) {
@@ -226,6 +235,7 @@ func TestMigrateToNewMachines(t *testing.T) {
 }
 
 func TestSpareTakesOverTheVoteOfAFailedMachine(t *testing.T) {
+	longtest.Skip(t)
 	simulate(t, 4, func(t *testing.T, s *site) {
 		s.form(s.names...)
 		failed, spare := s.withRole(RoleVoter)[0], s.withRole(RoleLearner)[0]

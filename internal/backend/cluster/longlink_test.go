@@ -8,6 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 // The tests in this file count the round trips that operations wait for. The clock is simulated,
@@ -63,6 +65,7 @@ func TestRoundTripsOfRequests(t *testing.T) {
 // A backfill takes one round trip for every 16 chunks, and a snapshot takes one for every 4,096
 // records or 4 MiB.
 func TestRoundTripsOfCatchingUp(t *testing.T) {
+	longtest.Skip(t)
 	for _, c := range []struct {
 		what  string
 		count int

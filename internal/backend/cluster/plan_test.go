@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 // conditions lists every combination of running, usable, and failed that the leader can see in a
@@ -73,6 +75,7 @@ func (p plan) apply(members []candidate) (next []candidate, changed bool) {
 // converges. The fault tolerance never drops below the lower of its initial and final values. The
 // change finishes if all members that are not leaving are usable.
 func TestPlansAreSafeAndConverge(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	size, clusters := 7, 0
 	if testing.Short() {

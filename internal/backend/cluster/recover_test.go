@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 // recover runs Recover on a stopped machine.
@@ -27,6 +29,7 @@ func (s *site) recover(name string) error {
 // After two of three machines were lost, Recover turns the third machine into a new cluster, which
 // other machines can join.
 func TestRecover(t *testing.T) {
+	longtest.Skip(t)
 	s := newSite(t, 3)
 	s.startAll(s.names...)
 	for i := range 5 {
@@ -82,6 +85,7 @@ func TestRecoveredElsewhere(t *testing.T) {
 // clusters then keep running and report the split, until the operator makes the machines of the old
 // cluster rejoin.
 func TestRecoverBesideAHiddenMajority(t *testing.T) {
+	longtest.Skip(t)
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.form(s.names...)
 		recovered, old := s.names[2], s.names[:2]
@@ -141,6 +145,7 @@ func TestTwoRecoveredClustersReportTheSplit(t *testing.T) {
 // and rejoins after the new cluster has already grown again. That machine must not discard the
 // chunk as garbage.
 func TestRecoveredClusterGetsChunksFromSurvivors(t *testing.T) {
+	longtest.Skip(t)
 	simulate(t, 4, func(t *testing.T, s *site) {
 		old := s.names[:3]
 		recovered, survivor, lost := old[0], old[1], old[2]

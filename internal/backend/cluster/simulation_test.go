@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
@@ -41,7 +42,7 @@ func TestSimulation(t *testing.T) {
 	incidents := slices.DeleteFunc(slices.Clone(incidents), func(i incident) bool { return *simOnly != "" && i.name != *simOnly })
 	require.NotEmpty(t, incidents, "no incident is named %q", *simOnly)
 	require.Positive(t, *simFirst, "-sim.first")
-	seeds := *simSeeds
+	seeds := longtest.Seeds(*simSeeds)
 	if testing.Short() {
 		seeds = min(seeds, 2)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
@@ -40,6 +41,7 @@ func (f *fixture) hasMissingNode() bool {
 // All registries of a cluster learn that a node has left. This includes running registries,
 // registries that start later, and registries with other namespaces.
 func TestRegistriesLearnOfDepartures(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	f := start(t, 3, 3)
 	f.populate()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -95,6 +96,7 @@ func TestDiskOfLeavingNodeIsReplaced(t *testing.T) {
 // Each server has two disks with different ids, and mounts one or the other at random. A read may
 // fail, but it never reports an acknowledged key as missing or returns an older version.
 func TestDisksAreSwapped(t *testing.T) {
+	longtest.Skip(t)
 	for seed := *ringsSeed; seed < *ringsSeed+*ringsRuns; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()

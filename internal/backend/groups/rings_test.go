@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -131,6 +132,7 @@ func (c *churn) allRunning() bool {
 // Nodes stop and start at random, before and after the group is rebalanced. A read may fail, but it
 // never reports an acknowledged key as missing or returns an older version.
 func TestNodesComeAndGo(t *testing.T) {
+	longtest.Skip(t)
 	for seed := *ringsSeed; seed < *ringsSeed+*ringsRuns; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()

@@ -19,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -165,6 +166,7 @@ func (f *wipeFixture) removeMarkers() {
 }
 
 func TestWipedNodeIsNotInSync(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		nodes int

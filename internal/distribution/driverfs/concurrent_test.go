@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
@@ -22,6 +23,7 @@ import (
 // Several registries concurrently put, move, and delete files and trees. In any order, every
 // readable file is listed up to the root, no content is mixed, and all registries agree at the end.
 func TestConcurrentTrees(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	eachSetup(t, func(t *testing.T, s *kvtest.Mem) {
 		for seed := range uint64(30) {

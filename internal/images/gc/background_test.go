@@ -9,6 +9,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -20,6 +21,7 @@ import (
 // A registry runs garbage collection and retention in the background, unless it is in read-only
 // mode. In that mode, the operator expects nothing to be removed.
 func TestBackgroundCollection(t *testing.T) {
+	longtest.Skip(t)
 	for readOnly, days := range map[bool]time.Duration{true: 2, false: 5} { // a blob is removed on the fourth day
 		synctest.Test(t, func(t *testing.T) {
 			start := time.Now()

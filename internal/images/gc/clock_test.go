@@ -10,6 +10,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
@@ -110,6 +111,7 @@ func TestCollectionAfterClockWasAhead(t *testing.T) {
 // If a registry is shut down before its first garbage collection, it still finds its garbage when
 // it is started years later.
 func TestCollectionAfterYears(t *testing.T) {
+	longtest.Skip(t)
 	eachMem(t, func(t *testing.T, groups *kvtest.Mem) {
 		w := &wall{now: time.Now()}
 		s, _ := w.begin(t, groups)

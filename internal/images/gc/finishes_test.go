@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -158,6 +159,7 @@ func (s *faultySite) remainingGarbage() (n int) {
 
 // One bad record keeps at most the image that it belongs to, and only while it is bad.
 func TestCollectionContinuesAfterBadRecord(t *testing.T) {
+	longtest.Skip(t)
 	for name, c := range map[string]struct {
 		groups []uint32
 		status error
@@ -208,6 +210,7 @@ func (s *faultySite) scrub(key string) (all []check.Finding) {
 
 // A rejection may pass, so scrub discards nothing, even if it may accept losses.
 func TestScrubReportsRejectedRecord(t *testing.T) {
+	longtest.Skip(t)
 	for _, groups := range [][]uint32{{2}, {1, 2, 3}} {
 		withEachBadRecord(t, groups, 2, wire.ErrInvalid, func(s *faultySite, key string) {
 			findings := s.scrub(key)
@@ -230,6 +233,7 @@ func (s *faultySite) requireCopied(key string) {
 }
 
 func TestBackfillUsesOtherReplicaOfRejectedRecord(t *testing.T) {
+	longtest.Skip(t)
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(timescale.Epoch))
 		withEachBadRecord(t, []uint32{1, 2, 3}, 2, wire.ErrInvalid, func(s *faultySite, key string) {

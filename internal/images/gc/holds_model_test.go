@@ -16,6 +16,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -31,9 +32,9 @@ var holdsRuns = flag.Int("holds.runs", 40, "how many random histories TestHoldsM
 // with an independent model of what keeps a manifest. It also checks that every dry run changes
 // nothing, and reports exactly what the real run then does.
 func TestHoldsModel(t *testing.T) {
-	runs := *holdsRuns
+	runs := longtest.Seeds(*holdsRuns)
 	if testing.Short() {
-		runs /= 5
+		runs = max(runs/5, 1)
 	}
 	for seed := range uint64(runs) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

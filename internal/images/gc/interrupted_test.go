@@ -9,6 +9,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
@@ -20,6 +21,7 @@ import (
 // collection must not mistake the resulting list entry for an orphan, at whichever storage
 // operation of the request the collection runs.
 func TestConditionalWritesStayListed(t *testing.T) {
+	longtest.Skip(t)
 	for name, set := range map[string]func(ctx context.Context, s *images.Store, m *db.Manifest) error{
 		"undelete": func(ctx context.Context, s *images.Store, _ *db.Manifest) error {
 			_, err := s.Undelete(ctx, images.Undelete{Repository: "r", Tag: "v1"})

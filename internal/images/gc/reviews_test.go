@@ -10,6 +10,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
@@ -19,6 +20,7 @@ import (
 // removes all of it after the image is deleted. This is true for any digest algorithm, and however
 // images share blobs.
 func TestReviewOfAllKindsOfImages(t *testing.T) {
+	longtest.Skip(t)
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
@@ -117,6 +119,7 @@ func TestReviewOfAllKindsOfImages(t *testing.T) {
 // The number of reads in a garbage collection is proportional to the number of deleted images, not
 // to the registry's size, even if all images share a layer.
 func TestReviewOfADeletionCostsTheDeletion(t *testing.T) {
+	longtest.Skip(t)
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 var walks = flag.Int("registers.walks", 20_000, "walks through made-up scenarios")
@@ -34,6 +36,7 @@ func TestAllWorlds(t *testing.T) {
 // Larger scenarios are explored by random walks. The correct protocol must pass, and every planted
 // bug must be found.
 func TestPlantedBugs(t *testing.T) {
+	longtest.Skip(t)
 	skipIfShort(t)
 	for _, s := range []struct {
 		scenario
@@ -144,6 +147,7 @@ func TestOldValuesKeepTheirTimestamps(t *testing.T) {
 
 // Randomly generated scenarios cover the cases that the fixed scenarios miss.
 func TestRandomScenarios(t *testing.T) {
+	longtest.Skip(t)
 	rng := rand.New(rand.NewPCG(1, 2))
 	tagged := []string{"put", "put", "put", "remove", "remove", "removeUnused", "finish", "untag", "undelete", "get", "get", "get", "head"}
 	layered := []string{"put", "put", "put", "put blob", "put blob", "purge", "purge", "get", "get"}

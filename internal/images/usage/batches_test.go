@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
@@ -15,6 +16,7 @@ import (
 )
 
 func TestOverlappingBatchesAgreeWithSingleRepositories(t *testing.T) {
+	longtest.Skip(t)
 	s, random := imagestest.NewStore(t, kvtest.NewMem(1), db.Options{}), rand.New(rand.NewPCG(1, 2))
 	const repositories = 2*store.BulkReads + 10
 	for i := range repositories {

@@ -15,6 +15,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -252,6 +253,7 @@ func TestUndeletePausesTag(t *testing.T) {
 }
 
 func TestUnusualChangesNeedConfirmation(t *testing.T) {
+	longtest.Skip(t)
 	eachSource(t, func(t *testing.T, source, local *site) {
 		ctx := t.Context()
 		source.pushMany("app", 32)
@@ -292,6 +294,7 @@ func TestUnusualChangesNeedConfirmation(t *testing.T) {
 }
 
 func TestSourceThatLosesDataDamagesNothing(t *testing.T) {
+	longtest.Skip(t)
 	notFound := func(w http.ResponseWriter, r *http.Request, registry http.Handler) {
 		switch {
 		case strings.HasSuffix(r.URL.Path, "/tags/list"):

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
@@ -64,6 +65,7 @@ func (s *site) pushOrder(repository string) (tags []string) {
 }
 
 func TestImportAndFollowEveryProduct(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	for _, product := range remotetest.Products {
 		withProduct(t, product, func(t *testing.T, source, local *site) {

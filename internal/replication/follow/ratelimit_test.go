@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
@@ -18,6 +19,7 @@ import (
 // Every poll needs more requests than the limit allows in a window. The test runs in virtual time,
 // and counts windows.
 func TestPollsProgressUnderRateLimits(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	products := []remotetest.Product{
 		{Name: "hourly limit", Sources: []string{"invented"}, Limit: remotetest.Limit{Requests: 1, Window: time.Hour, RetryAfter: true}},
@@ -55,6 +57,7 @@ func TestPollsProgressUnderRateLimits(t *testing.T) {
 // test varies the limit, so that the limit falls on each kind of request. The smallest limit allows
 // one blob per window.
 func TestPollsProgressWhereverTheLimitFalls(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	for requests := 5; requests <= 12; requests++ {
 		limit := remotetest.Limit{Requests: requests, Window: time.Hour}

@@ -20,6 +20,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
@@ -341,7 +342,7 @@ func (s *simulation) converge(p *process) {
 
 func TestSimulation(t *testing.T) {
 	t.Parallel()
-	runs := *simulationRuns
+	runs := longtest.Seeds(*simulationRuns)
 	if testing.Short() {
 		runs = min(runs, 3)
 	}
@@ -392,6 +393,7 @@ func withStaleTags() middleware {
 }
 
 func TestSimulationFindsPlantedBugs(t *testing.T) {
+	longtest.Skip(t)
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
@@ -170,6 +171,7 @@ func TestMovingTagsDoNotStarveOtherTags(t *testing.T) {
 
 // The memory for a comparison grows with the number of tags.
 func TestLargeRepositoriesAreComparedOneAtATime(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	for _, plain := range []bool{false, true} {
 		inVirtualTime(t, plain, func(t *testing.T, source, local *site, f *follow.Follower) {

@@ -13,6 +13,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -116,6 +117,7 @@ func (m *delayedTag) failStorage(operation, text string) {
 // Whatever happens to the mirror, clients get no image that upstream withdraws within the delay. No
 // pull fails, and legitimate images arrive in the end.
 func TestHijackIsNeverServed(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	for seed := range uint64(12) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

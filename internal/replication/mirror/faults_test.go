@@ -13,6 +13,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 )
 
@@ -62,6 +63,7 @@ func changed(o *origin, change func(h http.Header, body []byte) []byte) fault {
 // TestFaults checks the response to clients for each upstream fault, both for a cached and for an
 // uncached image.
 func TestFaults(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")

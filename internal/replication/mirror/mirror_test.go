@@ -20,6 +20,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
@@ -221,6 +222,7 @@ func TestUpstreamTimeout(t *testing.T) {
 // A blob is fetched once for any number of clients, and a client that stops reading does not block
 // the other clients.
 func TestManyClientsOneDownload(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	o := newOrigin(t)
 	layer := random(10<<20, 1)

@@ -19,6 +19,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
@@ -96,6 +97,7 @@ func (h within) RoundTrip(r *http.Request) (*http.Response, error) {
 // All upstreams are down for a day, each in a different way. Everything pulled earlier is still
 // served, and upstream is queried at most once a minute for each object.
 func TestADayWithoutUpstreams(t *testing.T) {
+	longtest.Skip(t)
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}

@@ -15,11 +15,14 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 // Upstream disconnects, stalls, ignores ranges, or sends wrong bytes. No client ever receives a
 // wrong blob as complete, no wrong data is stored, and pulls succeed once upstream recovers.
 func TestFaultyTransfers(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	for seed := range uint64(20) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
@@ -192,6 +195,7 @@ func TestFailuresDoNotPileUp(t *testing.T) {
 // each range or just closes the connection. A client that reads one small range does not wait for
 // the download.
 func TestParallelRanges(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	const part, parts = 5 << 20, 6
 	content := random(part*parts, 1)

@@ -18,6 +18,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
@@ -167,6 +168,7 @@ var outages = map[string]fault{
 // Once a tag has been pulled for a platform, it can be pulled for that platform after any sequence
 // of events. While upstream works, clients get the image that the tag currently points to upstream.
 func TestPulledTagSurvivesOutages(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	for seed := range uint64(30) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

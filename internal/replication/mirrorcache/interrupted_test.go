@@ -12,6 +12,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
@@ -21,6 +22,7 @@ import (
 // storage operation of the eviction the push happens. Such a push can arrive through a registry
 // that does not mirror the same repository names.
 func TestPushDuringEviction(t *testing.T) {
+	longtest.Skip(t)
 	mirrored := upstreamImage(t, 0)
 	subject := imagestest.Describe(mirrored.manifest, v1.MediaTypeImageManifest)
 	layer, config := mirrored.blobs[1], []byte("{}")
@@ -115,6 +117,7 @@ func TestPushDuringEviction(t *testing.T) {
 // If a registry is killed while it evicts an image, no data leaks, and nothing that other images
 // need is removed.
 func TestKilledRemovals(t *testing.T) {
+	longtest.Skip(t)
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 // counted records the number of bytes that a server sends.
@@ -42,6 +44,7 @@ func (c *countedConn) Write(p []byte) (int, error) {
 // Like containerd, the client reads a blob by repeatedly requesting an open-ended range, reading a
 // part, and closing the connection.
 func TestOpenRangesThatAreClosed(t *testing.T) {
+	longtest.Skip(t)
 	g := newRegistry(t)
 	g.handler.openPause = time.Minute // long enough for any machine
 	const size = 20 << 20

@@ -11,6 +11,8 @@ import (
 
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 // postMeasured posts a JSON body, and returns the status and the bytes that were allocated.
@@ -46,6 +48,7 @@ func hostileBodies(accepted parameters, limit int) (bodies []string) {
 // No route holds a large body of a viewer without the permission, and none decodes a body into many
 // times its size. The test is not parallel, because it measures the allocations of the process.
 func TestEveryRouteBoundsItsBody(t *testing.T) {
+	longtest.Skip(t)
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/sbom"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -99,6 +100,7 @@ func TestStorageFailureIsReportedAndNotCached(t *testing.T) {
 }
 
 func TestLongListsAreCutWithANotice(t *testing.T) {
+	longtest.Skip(t)
 	s := newSite(t)
 	layer := s.blob("app", []byte("layer"), v1.MediaTypeImageLayer)
 	m := s.manifestWith(`{"config":{"Env":[` + repeat(`"A=1"`, maxRows+1) + `]}}`)
@@ -144,6 +146,7 @@ func TestLongListsAreCutWithANotice(t *testing.T) {
 }
 
 func TestUnreadSBOMIsNeverAnEmptyList(t *testing.T) {
+	longtest.Skip(t)
 	for reason, content := range map[string]string{
 		"its format is unknown": `{"dependencies":[{"name":"openssl"}]}`,
 		"it is XML":             `<bom/>`,

@@ -22,6 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
@@ -168,6 +169,7 @@ func decide(t *testing.T, gs *quorum.Groups, value string) string {
 // A node gets a new disk. Reads return the acknowledged version or fail, even while another node is
 // down, and the registries backfill the disk automatically.
 func TestNewDiskIsBackfilled(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	servers := startServers(t)
 	registries := []*store.Records{openRegistry(t, servers, 1, 2, 3), openRegistry(t, servers, 1, 2, 3)}
@@ -238,6 +240,7 @@ func TestNewDiskIsBackfilled(t *testing.T) {
 // must be backfilled automatically. Group 2 has the only copies of some records, so the backfill
 // must wait while a server of group 2 is down.
 func TestWipedServerIsBackfilled(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	servers := startServers(t, 1, 2)
 	s := openRegistry(t, servers, 1, 2, 3)

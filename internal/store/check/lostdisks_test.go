@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -59,6 +60,7 @@ func (in incident) needsOperator() bool {
 // every acknowledged write, and otherwise names the command that does. Either way, each group then
 // has all data.
 func TestEveryLossOfDisksHasAnExit(t *testing.T) {
+	longtest.Skip(t)
 	for _, in := range allIncidents() {
 		t.Run(fmt.Sprintf("%+v", in), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

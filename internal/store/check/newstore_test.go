@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -68,6 +69,7 @@ func backfill(t *testing.T, s *store.Records) error {
 // From the first write to a new store, an acknowledged record survives the loss of a minority of
 // the disks, whichever groups are running and whether or not a registry has ever seen them all.
 func TestNewStoreSurvivesLostDisks(t *testing.T) {
+	longtest.Skip(t)
 	for seed := range uint64(200) {
 		synctest.Test(t, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 0))

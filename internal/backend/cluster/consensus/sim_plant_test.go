@@ -8,6 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 // A planted bug is a deliberate fault that disables one safeguard, without changing the product
@@ -36,6 +38,7 @@ var firstSeeds = map[string]uint64{
 }
 
 func TestSimulationFindsPlantedBugs(t *testing.T) {
+	longtest.Skip(t)
 	if testing.Short() {
 		t.Skip("the search uses one goroutine, so it gains nothing from the race detector; it runs without -short")
 	}

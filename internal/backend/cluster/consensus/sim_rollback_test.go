@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 // Rolling back disks breaks Raft's assumptions, so acknowledged writes can be lost and histories
@@ -95,6 +97,7 @@ func runWithRollbacks(t *testing.T, seed uint64, plant string) (*world, string) 
 }
 
 func TestSimulationWithRollbacks(t *testing.T) {
+	longtest.Skip(t)
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}

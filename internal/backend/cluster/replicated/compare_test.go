@@ -18,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/replicated"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/local"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -71,6 +72,7 @@ func hasRaceDetector() bool {
 
 // Writes, appends, and removals during a comparison of several ranges cause no false alarm.
 func TestCompareUnderLoad(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	ms := newMachinesWith(t, 3, noBackgroundComparison)
 	stable := 5000

@@ -1,0 +1,27 @@
+#!/usr/bin/env bash
+# Runs the tests that "go test ./..." skips or shortens, which are those that use the package
+# internal/base/longtest. Arguments are passed to "go test". With --list, it only lists the tests.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+# shellcheck disable=SC2016 # the dollar signs are awk's
+tests=$(grep -rl --include='*.go' '/base/longtest"' . | xargs awk '
+  /^(func|var) / { name = $2; sub(/\(.*/, "", name) }
+  /longtest\.[A-Z]/ {
+    if (name !~ /^Test/) {
+      print FILENAME ":" FNR ": use longtest directly in a test function" >"/dev/stderr"
+      exit 1
+    }
+    package = FILENAME
+    sub("/[^/]*$", "", package)
+    print package, name
+  }' | sort -u)
+
+if [ "${1:-}" = --list ]; then
+  echo "$tests"
+  exit
+fi
+names=$(cut -d ' ' -f 2 <<<"$tests" | paste -sd '|' -)
+packages=$(cut -d ' ' -f 1 <<<"$tests" | sort -u)
+# shellcheck disable=SC2086 # each package is one argument
+"${GO:-go}" test -timeout 30m -run "^($names)\$" $packages "$@"
