@@ -2,10 +2,6 @@
 
 package export
 
-import "os"
-
-func lock(*os.File) (bool, error) { return true, nil }
-
 // syncAll does nothing on this system, because the syncfs system call, which syncs a whole file
 // system, exists only on Linux.
 func syncAll(string) error { return nil }
