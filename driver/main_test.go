@@ -21,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
@@ -30,6 +31,7 @@ import (
 func TestMain(m *testing.M) {
 	imagestest.StartEpochNow()
 	fsync.SkipInTests()
+	engine.LimitReserveInTests()
 	// Most tests spend most of their time waiting, so run several in parallel. A -parallel flag on
 	// the command line overrides this.
 	_ = flag.Set("test.parallel", "8")

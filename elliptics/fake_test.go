@@ -21,12 +21,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
 // The tests create much garbage and keep little, so the garbage collector can run less often.
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(400)
 	fsync.SkipInTests()
+	engine.LimitReserveInTests()
 	goleak.VerifyTestMain(m)
 }
 

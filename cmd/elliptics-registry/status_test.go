@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -90,12 +91,17 @@ func TestStatus(t *testing.T) {
 	require.Contains(t, run(cli.StatusUsage, "status", stripping.URL, "--token-file", admin).errOut, "forward the Authorization header")
 
 	// Without a login of Docker, the command uses the login of Podman.
-	session := t.TempDir()
+	home := t.TempDir()
+	session := filepath.Join(home, ".config")
 	login := base64.StdEncoding.EncodeToString([]byte("robot:" + adminSecret))
 	auths := fmt.Appendf(nil, `{"auths": {%q: {"auth": %q}}}`, strings.TrimPrefix(m.base, "http://"), login)
-	require.NoError(t, os.Mkdir(filepath.Join(session, "containers"), 0o700))
+	require.NoError(t, os.MkdirAll(filepath.Join(session, "containers"), 0o700))
 	require.NoError(t, os.WriteFile(filepath.Join(session, "containers", "auth.json"), auths, 0o600))
-	podman := runProgram(t, []string{"XDG_RUNTIME_DIR=" + session, "REGISTRY_AUTH_FILE="}, "status", m.base)
+	location := "XDG_RUNTIME_DIR=" + session
+	if runtime.GOOS != "linux" {
+		location = "HOME=" + home
+	}
+	podman := runProgram(t, []string{location, "REGISTRY_AUTH_FILE="}, "status", m.base)
 	require.Contains(t, podman.out, "Version:", podman.errOut)
 
 	// Only an administrator's token can revoke tokens.

@@ -27,6 +27,7 @@ func TestMain(m *testing.M) {
 	debug.SetGCPercent(400)
 	debug.SetMemoryLimit(256 << 20) // reusing memory is cheaper than faulting in new pages
 	fsync.SkipInTests()
+	engine.LimitReserveInTests()
 	// Several tests mostly wait, so let them overlap. A -parallel flag on the command line
 	// overrides this.
 	_ = flag.Set("test.parallel", "6")

@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -48,7 +49,11 @@ func TestConfigErrors(t *testing.T) {
 }
 
 func TestListen(t *testing.T) {
-	for _, listen := range []string{"127.0.0.1:0", "localhost:0", "127.0.0.2:0"} {
+	other := "127.0.0.2"
+	if runtime.GOOS != "linux" {
+		other = "127.0.0.1" // Other systems, such as macOS, have only one IPv4 loopback address.
+	}
+	for _, listen := range []string{"127.0.0.1:0", "localhost:0", other + ":0"} {
 		n := startNode(t, func(c *Config) { c.Listen = listen })
 		require.True(t, n.Addr().Addr().IsLoopback())
 		require.Equal(t, n.Addr().String()+":2", n.Remote())
@@ -58,7 +63,7 @@ func TestListen(t *testing.T) {
 	// has dialed.
 	n := startNode(t, func(c *Config) { c.Listen, c.AllowRemote = "0.0.0.0:0", true })
 	require.True(t, strings.HasPrefix(n.Remote(), "127.0.0.1:"), n.Remote())
-	for _, host := range []string{"127.0.0.1", "127.0.0.3"} {
+	for _, host := range []string{"127.0.0.1", other} {
 		address := net.JoinHostPort(host, strings.Split(n.Remote(), ":")[1])
 		nc, err := net.Dial("tcp", address)
 		require.NoError(t, err)

@@ -11,6 +11,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 	"testing"
 	"time"
 
@@ -146,6 +147,9 @@ func TestLocalContent(t *testing.T) {
 		testContentOfThisMachine(t, dir, map[string]any{"embedded": dir, "sync": "none"})
 	})
 	t.Run("another node", func(t *testing.T) {
+		if runtime.GOOS != "linux" {
+			t.Skip("only Linux reads the files of another node")
+		}
 		dir := t.TempDir()
 		other, err := Open(t.Context(), parameters(t, map[string]any{"embedded": dir, "sync": "none", "listen": "127.0.0.1:0"}), log)
 		require.NoError(t, err)

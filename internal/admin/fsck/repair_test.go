@@ -27,6 +27,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -37,6 +38,7 @@ import (
 func TestMain(m *testing.M) {
 	imagestest.StartEpochNow()
 	fsync.SkipInTests()
+	engine.LimitReserveInTests()
 	debug.SetGCPercent(400)
 	// A merge waits for route changes to propagate, so let tests overlap. A -parallel flag on the
 	// command line overrides this.
