@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/crypto/bcrypt"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
@@ -148,6 +149,7 @@ func TestExceptionCommands(t *testing.T) {
 }
 
 func TestOlderDiskRevivesNoException(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	fake := s3test.NewServer(t)
 	live, older := newApprovingSite(t, fake), newApprovingSite(t, fake)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -158,6 +159,7 @@ var (
 )
 
 func TestModelRules(t *testing.T) {
+	longtest.Skip(t)
 	playSeeds(t, "rules", *rulesSeed, *rulesRuns, *rulesTrace, func(t *testing.T, seed uint64, trace func(string, ...any)) (string, *model) {
 		return playRules(t, seed, nil, trace)
 	})
@@ -212,6 +214,7 @@ func playRace(t *testing.T, seed uint64, plant func(*mutant) kv.Store) (wrong st
 }
 
 func TestModelOfAnImmutableTag(t *testing.T) {
+	longtest.Skip(t)
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}

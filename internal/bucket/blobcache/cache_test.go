@@ -16,6 +16,8 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 // blob is a Source whose object can differ from the content that its digest describes.
@@ -320,6 +322,7 @@ func (s *faultySource) damageFile(c *Cache, at int64) {
 // Under concurrent reads and faults, a whole blob is never wrong, every error has a cause, and the
 // cache stays within its limit. The cleanup of newCache checks that nothing leaks.
 func TestRandomReads(t *testing.T) {
+	longtest.Skip(t)
 	var blobs []*blob
 	for i, size := range []int{1, 2, blockSize, blockSize + 1, 2*blockSize + 2, minRangeSize + 1, minRangeSize + 2, 2*minRangeSize + 1, 2*minRangeSize + 2} {
 		blobs = append(blobs, newBlob(size, byte(i)))

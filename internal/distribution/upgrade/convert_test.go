@@ -18,6 +18,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/driverfs"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
@@ -449,6 +450,7 @@ func (f *former) missing() (missing []string) {
 // At whatever point a conversion is killed, every image is readable in the old or the new layout,
 // and the next run resumes the conversion.
 func TestKilledConversion(t *testing.T) {
+	longtest.Skip(t)
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}

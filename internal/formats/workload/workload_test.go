@@ -11,6 +11,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/text/encoding/unicode"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 var hash = strings.Repeat("0123456789abcdef", 4)
@@ -122,6 +124,7 @@ func (e *endless) Read(p []byte) (int, error) {
 }
 
 func TestEndlessInputIsRefused(t *testing.T) {
+	longtest.Skip(t)
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}

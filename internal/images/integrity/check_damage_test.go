@@ -8,6 +8,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
@@ -54,6 +55,7 @@ func (s *stock) chunk(name string) string {
 // The check detects every kind of lost data. Either the check repairs the damage, or the user can
 // delete the affected object.
 func TestCheckFindsDamage(t *testing.T) {
+	longtest.Skip(t)
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}

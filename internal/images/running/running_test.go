@@ -11,6 +11,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
@@ -218,6 +219,7 @@ func TestDamagedListProtectsEveryImage(t *testing.T) {
 }
 
 func TestReporterCannotFillTheList(t *testing.T) {
+	longtest.Skip(t)
 	r := newRegistry(t)
 	replace := func(environment, reporter string, n int) error {
 		return running.Replace(t.Context(), r.Store, reportOfSize(environment, reporter, n))

@@ -10,6 +10,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -37,6 +38,7 @@ func mustRead(t *testing.T, s *Store, tag string) Stored {
 
 // The model holds if the state passes through the storage, and two registries take turns.
 func TestModelWithStorage(t *testing.T) {
+	longtest.Skip(t)
 	stores, r := newStores(t), rand.New(rand.NewPCG(1, 0))
 	for seed := range uint64(25) { // The names of some tags begin with those of others.
 		require.NoError(t, simulate(seed, func(_ Tag, o Observation, rules Rules) Tag {

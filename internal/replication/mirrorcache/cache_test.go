@@ -18,6 +18,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
@@ -233,6 +234,7 @@ func (w *cacheModel) ofPushed(repository string, d digest.Digest) bool {
 // The cache never exceeds its size limit. It evicts the least recently pulled images first, even if
 // they share layers, and never evicts pushed images.
 func TestCacheModel(t *testing.T) {
+	longtest.Skip(t)
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -322,6 +323,7 @@ func (r *trial) check(p *plan.Plan, before, after behavior) {
 // The test edits a random policy, asks for a plan, applies the policy, and compares what the
 // registry then does.
 func TestPlanPredictsWhatHappens(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	seeds := uint64(30)
 	if testing.Short() {

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
@@ -109,6 +110,7 @@ func TestExpiryOfASignatureIsAnnounced(t *testing.T) {
 
 // A check that reaches a limit must neither pass nor call the image unsigned.
 func TestLimitsLeaveTheVerdictUndecided(t *testing.T) {
+	longtest.Skip(t)
 	t.Run("many bundles", func(t *testing.T) {
 		f := newFixture(t)
 		image := f.image()

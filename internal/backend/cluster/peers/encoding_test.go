@@ -15,6 +15,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 func snapshotParts(t *rapid.T) consensus.SnapshotPart {
@@ -55,6 +56,7 @@ func TestSnapshotPart(t *testing.T) {
 
 // A list can grow beyond the size of any message. A snapshot must still be able to carry it.
 func TestRecordLargerThanAMessage(t *testing.T) {
+	longtest.Skip(t)
 	secret := NewSecret()
 	to := newPeer(t, 2, secret)
 	n := NewNetwork(newClient(t, secretsOf(t, secret), 1))
