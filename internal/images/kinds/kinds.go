@@ -7,6 +7,10 @@
 // (statefile.Line). Each kind of fact is stored in its own parts, and the snapshot lists the kinds
 // that it covers. A restore can therefore distinguish a kind that has no facts from a kind that the
 // snapshot's writer did not know.
+//
+// A new kind needs one entry in table.go. To back it up, give it a Name and a Codec, such as
+// copyLists or copyRecords, and use it in randomHistory, which tests restores. If users can notice
+// that a kind is not backed up, say so in the manual.
 package kinds
 
 import (

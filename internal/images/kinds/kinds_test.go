@@ -34,7 +34,7 @@ func TestTableHasEveryDeclaredKey(t *testing.T) {
 			if literal, ok := n.(*ast.BasicLit); ok && keyPrefix.MatchString(literal.Value) {
 				found++
 				if Of(strings.Trim(literal.Value, `"`)) == nil {
-					t.Errorf("%s: add %s of %s to internal/images/kinds/table.go; CONTRIBUTING.md has the recipe", file, literal.Value, name)
+					t.Errorf("%s: add %s of %s to internal/images/kinds/table.go; the package comment explains how", file, literal.Value, name)
 				}
 			}
 		}
