@@ -198,10 +198,7 @@ func sameGrants(a, b *policy.Access) bool {
 	if a == nil || b == nil {
 		return a == b
 	}
-	withOtherGroups := *a
-	withOtherGroups.Groups = b.Groups
-	withOtherGroups.Robots = b.Robots
-	return reflect.DeepEqual(&withOtherGroups, b)
+	return reflect.DeepEqual(a.Rules, b.Rules)
 }
 
 // addToken records that a change affects a token. It does nothing if t is nil.
