@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/dustin/go-humanize"
 	"github.com/opencontainers/go-digest"
@@ -74,6 +75,13 @@ func limited(s *semaphore.Weighted, serve func(*request) (*page, error)) func(*r
 	return func(r *request) (*page, error) {
 		return withReader(r.Context(), s, 1, func() (*page, error) { return serve(r) })
 	}
+}
+
+// extendTimeout replaces pageTimeout for the rest of the request, including its response.
+func (r *request) extendTimeout(timeout time.Duration) {
+	ctx, cancel := context.WithTimeout(r.untimed, timeout)
+	context.AfterFunc(r.untimed, cancel)
+	r.Request = r.WithContext(ctx)
 }
 
 // Notices are sentences that tell what a page could not read or has left out.

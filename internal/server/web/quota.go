@@ -193,9 +193,7 @@ func (h *Handler) free(r *request) (*page, error) {
 	}
 	defer h.freeing.Unlock()
 	if !r.wantsJSON() { // A script repeats the request after pageTimeout, but a browser waits.
-		ctx, cancel := context.WithTimeout(r.untimed, cleanupTimeout)
-		defer cancel()
-		r.Request = r.WithContext(ctx)
+		r.extendTimeout(cleanupTimeout)
 	}
 	done, err := h.opt.Collector.FreeQuota(r.Context(), repositories)
 	v := &Freed{Manifests: done.Erased, Blobs: done.Links, UnfinishedPushes: done.Awaited}

@@ -95,6 +95,19 @@ type Repository struct {
 	Running *RunningSummary `json:"running,omitempty"`
 }
 
+// RunningScan returns the scan status of the running images, or nil if it would only repeat that of
+// the newest tag.
+func (r Repository) RunningScan() *ScanStatus {
+	running := r.Running.Scan
+	if running == nil || r.Assessment == nil || r.Assessment.Scan == nil {
+		return running
+	}
+	if newest := r.Assessment.Scan; newest.State == running.State && newest.Findings == running.Findings {
+		return nil
+	}
+	return running
+}
+
 func (h *Handler) repositories(r *request) (*page, error) {
 	v := &Repositories{Search: strings.ToLower(strings.TrimSpace(r.query("q"))), Namespace: r.query("in"), Repositories: []Repository{}}
 	v.Sort, v.Rows = r.choice("sort", "pushed", "name", "size"), r.rows(pageSize, largePage)

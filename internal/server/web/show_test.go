@@ -55,10 +55,10 @@ func TestShow(t *testing.T) {
 		return descriptions[service]
 	}
 	s.fill(200, 280_000)
+	s.scanAndRun()
 	for build := range byte(5) {
 		s.image("ci/nightly", "ci-shop", amd64, []string{"COPY . /app"}, [][]byte{bytes.Repeat([]byte{build}, 3<<20)}, "latest")
 	}
-	s.scanAndRun()
 	mux := http.NewServeMux()
 	mux.Handle("/ui/", s.handler)
 	mux.Handle("/{$}", http.RedirectHandler("/ui/", http.StatusFound))
@@ -71,7 +71,7 @@ func TestShow(t *testing.T) {
 var descriptions = map[string]string{
 	"checkout": "Takes orders from the cart", "frontend": "The storefront", "search": "Product search", "payments": "Charges and refunds",
 	"invoices": "Renders invoices as PDF", "stock": "Tracks the warehouses", "mail": "Sends order confirmations",
-	"login": "Customer accounts", "gateway": "The public API", "ingest": "Loads supplier catalogs", "scheduler": "Runs periodic jobs",
+	"nightly": "Builds of the main branch", "login": "Customer accounts", "gateway": "The public API", "ingest": "Loads supplier catalogs", "scheduler": "Runs periodic jobs",
 }
 
 // scanAndRun scans the images of the sample registry, and reports some as running.

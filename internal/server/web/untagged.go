@@ -95,14 +95,14 @@ func (h *Handler) deleteUntagged(r *request) (*page, error) {
 		return &page{Title: "Deleting untagged images", Section: "repositories", template: "progress.html", view: v}, err
 	}
 	next := link("untagged/", repository)
-	if _, err := h.opt.Images.Overview(r.untimed, repository); err != nil {
+	if _, err := h.opt.Images.Overview(r.Context(), repository); err != nil {
 		next = "space" // The repository is empty, but may still fill a quota.
 	}
 	message := "Deleted " + many(v.Done, "untagged image") + "."
 	if v.Done == 0 {
 		return h.confirmed(r, next, message, v), nil
 	}
-	return h.redirect(r.untimed, next, url.Values{"done": {doneCleaned}, "text": {message}, "repository": {repository}, "cleanup": {v.Cleanup}}), nil
+	return h.redirect(r.Context(), next, url.Values{"done": {doneCleaned}, "text": {message}, "repository": {repository}, "cleanup": {v.Cleanup}}), nil
 }
 
 func (h *Handler) restoreUntagged(r *request) (*page, error) {
@@ -122,8 +122,8 @@ func (h *Handler) restoreUntagged(r *request) (*page, error) {
 func (h *Handler) runCleanupStep(
 	r *request, action string, step func(context.Context, *images.Store, untagged.Request) (untagged.Result, error),
 ) (*CleanupResult, error) {
-	ctx, cancel := context.WithTimeout(r.untimed, cleanupTimeout)
-	defer cancel()
+	r.extendTimeout(cleanupTimeout)
+	ctx := r.Context()
 	repository := r.PostForm.Get("repository")
 	result, err := withReader(ctx, h.readers.cleanups, 1, func() (untagged.Result, error) {
 		return step(ctx, h.opt.Running.Store, untagged.Request{
