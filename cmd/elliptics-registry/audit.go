@@ -58,3 +58,16 @@ func auditRecord(action string, image images.ImageRef) *access.Record {
 	}
 	return r
 }
+
+// imageAuditor opens the audit log, and returns a function that records an action on an image.
+func imageAuditor(settings *config.Settings) (func(action string, image images.ImageRef, failed bool), error) {
+	log, err := openAudit(settings)
+	return func(action string, image images.ImageRef, failed bool) {
+		record := auditRecord(action, image)
+		record.User = account()
+		if failed {
+			record.Reason = "failed"
+		}
+		log.Write(*record)
+	}, err
+}

@@ -22,6 +22,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/export"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -299,14 +300,17 @@ func restored(t *testing.T, path string) map[string]digest.Digest {
 	report, err := importer.New(source, s, importer.Options{}).Run(t.Context())
 	require.NoError(t, err)
 	require.Empty(t, report.Problems)
-	names, err := repositoriesIn(t.Context(), s, "")
+	operator := imageadmin.Operator{Store: s}
+	all, err := listImages(t.Context(), operator, images.ImageRef{})
 	require.NoError(t, err)
-	for _, name := range names {
-		if err := eachTag(t.Context(), s, name, func(tag images.Tag) error {
+	for _, name := range all.Repositories {
+		list, err := listImages(t.Context(), operator, images.ImageRef{Repository: name})
+		if errors.Is(err, images.ErrNameUnknown) {
+			continue
+		}
+		require.NoError(t, err)
+		for _, tag := range list.Tags {
 			values[name+":"+tag.Name] = tag.Digest
-			return nil
-		}); !errors.Is(err, images.ErrNameUnknown) {
-			require.NoError(t, err)
 		}
 	}
 	return values

@@ -1,10 +1,12 @@
 package main
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/spf13/cobra"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
@@ -13,16 +15,16 @@ import (
 )
 
 func dismissCommand() *cobra.Command {
-	var flags settingsFlags
+	var target registryTarget
 	var undo bool
 	cmd := &cobra.Command{
-		Use:   "dismiss ID",
+		Use:   "dismiss [URL] ID",
 		Short: "Turn a problem whose cause is deliberate into a notice",
 		Long: `Turn a problem whose cause is deliberate into a notice, which does not affect the verdict
 of "status". If a problem can be dismissed, its remedy names its ID.
 
 The dismissal applies to all machines, and survives restarts. It also applies if
-the same problem ends and returns, so "status" lists the dismissals that match nothing.` + cli.ExitHelp,
+the same problem ends and returns, so "status" lists the dismissals that match nothing.` + adminURLHelp + cli.ExitHelp,
 		Example: `  elliptics-registry dismiss backup-dropped:5f0c9a4e`,
 		Args:    cobra.ExactArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
@@ -30,32 +32,43 @@ the same problem ends and returns, so "status" lists the dismissals that match n
 			if !problem.IsID(id) {
 				return cli.Usagef(`%q is not the ID of a problem; copy the ID from the remedy that "status" shows`, id)
 			}
-			settings, err := flags.loadExisting()
+			if target.url != "" {
+				return target.runRemotely(cmd, func(remote apiclient.Commands) error { return dismiss(cmd, remote, id, undo) })
+			}
+			settings, err := target.settings.loadWithoutURL()
 			if err != nil {
 				return err
 			}
 			record := &access.Record{Action: access.ActionDismiss, Problem: id}
-			result := id + " is dismissed"
 			if undo {
 				record.Action = access.ActionUndismiss
-				result = id + " is no longer dismissed"
 			}
 			return withImages(cmd, settings, func(storage *backend.Storage, _ *images.Store) error {
-				return withAudit(settings, false, record, func() error {
-					changed, err := storage.SetDismissed(cmd.Context(), id, !undo)
-					if err != nil {
-						return err
-					}
-					if undo && !changed {
-						return cli.ProblemsError{Err: fmt.Errorf(`%s was not dismissed; "status" lists the dismissed problems as notices`, id)}
-					}
-					_, err = fmt.Fprintln(cmd.OutOrStdout(), result)
-					return err
-				})
+				return withAudit(settings, false, record, func() error { return dismiss(cmd, storage, id, undo) })
 			})
 		}),
 	}
-	flags.addWithLookup(cmd)
+	target.attach(cmd)
 	cmd.Flags().BoolVar(&undo, "undo", false, "make it a problem again")
 	return cmd
+}
+
+// dismisser is the local storage, or an apiclient.Commands.
+type dismisser interface {
+	SetDismissed(ctx context.Context, id string, dismissed bool) (changed bool, err error)
+}
+
+func dismiss(cmd *cobra.Command, d dismisser, id string, undo bool) error {
+	changed, err := d.SetDismissed(cmd.Context(), id, !undo)
+	result := "is dismissed"
+	switch {
+	case err != nil:
+		return err
+	case undo && !changed:
+		return cli.ProblemsError{Err: fmt.Errorf(`%s was not dismissed; "status" lists the dismissed problems as notices`, id)}
+	case undo:
+		result = "is no longer dismissed"
+	}
+	_, err = fmt.Fprintln(cmd.OutOrStdout(), id, result)
+	return err
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/export"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
@@ -215,9 +216,9 @@ func TestToolsSayWhatIsEvicted(t *testing.T) {
 	t.Parallel()
 	s := newEvictedSite(t)
 	require.Regexp(t, `left 4 blobs, 4.0 MiB, only in the bucket; "fsck --download".*\n.*and bucket.local`, s.restored)
-	var space spaceReport
+	var space imageadmin.SpaceReport
 	s.json(0, "du", &space)
-	require.Equal(t, &evictedSpace{evictedLayers, evictedBytes}, space.Evicted)
+	require.Equal(t, &imageadmin.EvictedSpace{evictedLayers, evictedBytes}, space.Evicted)
 	require.Greater(t, space.Total.Bytes, int64(evictedBytes))
 	require.Regexp(t, `about 1\.\d KiB is on the disk, and 4\.0 MiB is only in the bucket`, s.run(0, "du"))
 	require.Contains(t, s.run(0, "du shop"), "the whole registry has about 4.0 MiB")
@@ -248,9 +249,9 @@ func TestRemovedBlobsNoLongerCountAsEvicted(t *testing.T) {
 	s := newEvictedSite(t)
 	requireEvicted := func(blobs int) {
 		t.Helper()
-		var space spaceReport
+		var space imageadmin.SpaceReport
 		s.json(0, "du", &space)
-		require.Equal(t, &evictedSpace{blobs, int64(blobs) * evictedLayerSize}, space.Evicted)
+		require.Equal(t, &imageadmin.EvictedSpace{blobs, int64(blobs) * evictedLayerSize}, space.Evicted)
 	}
 	s.run(0, "purge --yes shop/app@"+string(s.manifests[0].Digest))
 	requireEvicted(evictedLayers - 1)

@@ -105,7 +105,7 @@ deleted image may have to be repeated. Images that a retention rule deleted rema
 restorable for their full day, unless you add --include-expired.
 
 An image whose tag was overwritten is not garbage. It stays until it is deleted, for
-example by a retention rule with "untagged".` + cli.ExitHelp,
+example by "rm --untagged" or by a retention rule.` + cli.ExitHelp,
 		Args: cobra.NoArgs,
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
 			if includeExpired && !now {

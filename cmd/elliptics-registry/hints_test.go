@@ -19,8 +19,12 @@ func TestMistakesNameTheirRemedy(t *testing.T) {
 	t.Parallel()
 	_, settings := stopped(t, func(p *pusher) { p.image("shop/app", "1", "anna", "the app", nil) })
 	for line, want := range map[string]string{
-		"ls https://registry.test":            "this command is local",
-		"du https://registry.test/shop":       "this command is local",
+		"ls https://registry.test":            "cannot be combined",
+		"du shop https://registry.test":       "du [URL]",
+		"rm a:1 https://registry.test":        "must be the first argument",
+		"mirror pull https://r.test a/b":      "this command is local",
+		"purge https://registry.test a":       "this command is local",
+		"restore shop/app:1":                  "undelete",
 		"fsck https://registry.test":          "this command is local",
 		"rm registry.test/shop/app:1":         "omit the registry's address: shop/app:1",
 		"mirror pull docker.io/alpine":        "--config",

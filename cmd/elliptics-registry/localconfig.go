@@ -27,7 +27,7 @@ func (f *settingsFlags) withLocalConfig(defaults *config.Settings) *config.Setti
 	if os.Getenv(directoryVariable) != "" { // The variable would make every file match.
 		return defaults
 	}
-	found, err := config.Load(localConfig)
+	found, err := loadConfig(localConfig)
 	if err != nil || !isSameDirectory(found.Storage.Embedded, defaults.Storage.Embedded) {
 		return defaults
 	}

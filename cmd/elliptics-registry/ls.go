@@ -2,51 +2,33 @@ package main
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"strings"
 	"time"
 
-	"github.com/opencontainers/go-digest"
 	"github.com/spf13/cobra"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
 
-// imageList is the JSON output of "ls". It lists either repositories, or the tags of one
-// repository.
-type imageList struct {
-	Repositories []string    `json:"repositories,omitzero"`
-	Repository   string      `json:"repository,omitempty"`
-	Tags         []listedTag `json:"tags,omitzero"`
-}
-
-type listedTag struct {
-	Name      string        `json:"name"`
-	Digest    digest.Digest `json:"digest"`
-	MediaType string        `json:"media_type"`
-	Size      int64         `json:"size"` // the size of the image's manifests and their blobs, in bytes
-	Set       time.Time     `json:"set"`
-	By        string        `json:"by,omitempty"`
-}
-
 func lsCommand() *cobra.Command {
-	var flags settingsFlags
+	var target registryTarget
 	var table cli.DigestTable
-	var asJSON bool
+	var asJSON, onlyUntagged bool
 	cmd := &cobra.Command{
-		Use:     "ls [REPOSITORY[:TAG]]",
+		Use:     "ls [URL] [REPOSITORY[:TAG]]",
 		Aliases: []string{"list", "images", "tags"},
 		Short:   "List repositories, or the tags of one",
 		Long: `List repositories, or the tags of a REPOSITORY with the digest and the total size of each
 image, and the time when the tag was set. A prefix lists the repositories below it, as in
 "ls team".
 
+--untagged lists the images that have no tag, such as those that a push has overwritten,
+each with its platforms and referrers. "rm --untagged" removes them.
+
 See also "history" for earlier states of a tag, and "du" for the space that repositories
-use.` + cli.ExitHelp,
+use.` + urlHelp + cli.ExitHelp,
 		Args: cobra.MaximumNArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			var want images.ImageRef
@@ -59,89 +41,52 @@ use.` + cli.ExitHelp,
 					return cli.Usagef("%q: omit the digest; expected REPOSITORY or REPOSITORY:TAG", args[0])
 				}
 			}
-			settings, err := flags.loadExisting()
-			if err != nil {
-				return err
+			if onlyUntagged && (want.Repository == "" || want.Tag != "") {
+				return cli.Usagef(`--untagged needs a REPOSITORY without a tag; "du" shows which ones have untagged images`)
 			}
-			want.Repository, _ = options.FullName(settings, want.Repository)
-			return withImages(cmd, settings, func(_ *backend.Storage, store *images.Store) error {
-				list, err := listImages(cmd.Context(), store, want.Repository, want.Tag)
+			if onlyUntagged {
+				return target.runOn(cmd, &want, func(operator imageOperator) error {
+					return listUntagged(cmd, operator, want.Repository, asJSON, &table)
+				})
+			}
+			return target.run(cmd, func(operator imageOperator) error {
+				list, err := listImages(cmd.Context(), operator, want)
 				if err != nil {
-					return asProblem(err)
+					return err
 				}
 				if asJSON {
 					return (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), list)
 				}
-				return table.Print(cmd.OutOrStdout(), list.rows())
+				return table.Print(cmd.OutOrStdout(), imageRows(list))
 			})
 		}),
 	}
-	flags.addWithLookup(cmd)
+	target.attach(cmd)
 	table.AddFlags(cmd.Flags())
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON instead of a table")
+	cmd.Flags().BoolVar(&onlyUntagged, "untagged", false, "list the images without a tag instead")
 	return cmd
 }
 
-// listImages returns the list that "ls" prints, which depends on the value of within:
-//   - For a repository name, it lists the repository's tags, or just onlyTag if that is set.
-//   - For any other name, such as "team", it lists the repositories that begin with "team/".
-//   - For "", it lists all repositories.
-func listImages(ctx context.Context, store *images.Store, within, onlyTag string) (*imageList, error) {
-	list := &imageList{}
-	if within != "" {
-		list.Repository, list.Tags = within, []listedTag{}
-		add := func(t images.Tag) error {
-			row, err := describeTag(ctx, store, within, t)
-			if err == nil {
-				list.Tags = append(list.Tags, row)
-			}
-			return err
-		}
-		if onlyTag != "" {
-			t, err := store.Tag(ctx, within, onlyTag)
-			if err == nil {
-				err = add(t)
-			}
-			return list, err
-		}
-		err := eachTag(ctx, store, within, add)
-		if !errors.Is(err, images.ErrNameUnknown) {
-			return list, err
-		}
-		below, rerr := repositoriesIn(ctx, store, within+"/")
-		if rerr != nil || len(below) == 0 {
-			return nil, errors.Join(rerr, err)
-		}
-		return &imageList{Repositories: below}, nil
+// listImages joins all pages of a list.
+func listImages(ctx context.Context, operator imageOperator, within images.ImageRef) (*imageadmin.ImageList, error) {
+	page, err := operator.List(ctx, within, "")
+	if err != nil {
+		return nil, err
 	}
-	var err error
-	list.Repositories, err = repositoriesIn(ctx, store, "")
-	return list, err
-}
-
-// repositoriesIn lists the repositories whose names begin with a prefix.
-func repositoriesIn(ctx context.Context, store *images.Store, prefix string) ([]string, error) {
-	const page = 10_000
-	found := []string{}
-	for after, more := prefix, true; more; {
-		var names []string
-		var err error
-		if names, more, err = store.Repositories(ctx, after, page); err != nil {
+	list := page.ImageList
+	for page.Next != "" {
+		if page, err = operator.List(ctx, within, page.Next); err != nil {
 			return nil, err
 		}
-		for _, name := range names {
-			if !strings.HasPrefix(name, prefix) {
-				return found, nil // The names are sorted, so no later name has the prefix.
-			}
-			after = name
-			found = append(found, name)
-		}
+		list.Repositories = append(list.Repositories, page.Repositories...)
+		list.Tags = append(list.Tags, page.Tags...)
 	}
-	return found, nil
+	return &list, nil
 }
 
-// rows returns the list as a table.
-func (l *imageList) rows() (rows [][]string) {
+// imageRows returns the list as a table.
+func imageRows(l *imageadmin.ImageList) (rows [][]string) {
 	if l.Repository == "" {
 		rows = append(rows, []string{"REPOSITORY"})
 		for _, name := range l.Repositories {
@@ -154,22 +99,4 @@ func (l *imageList) rows() (rows [][]string) {
 		rows = append(rows, []string{t.Name, string(t.Digest), cli.Size(t.Size), t.Set.Format(time.RFC3339)})
 	}
 	return rows
-}
-
-// describeTag returns the entry that "ls" lists for a tag, including the size of the tag's image.
-func describeTag(ctx context.Context, store *images.Store, repository string, t images.Tag) (listedTag, error) {
-	row := listedTag{Name: t.Name, Digest: t.Digest, Set: t.Set.UTC(), By: t.By}
-	m, err := store.Manifest(ctx, repository, t.Digest)
-	if errors.Is(err, images.ErrManifestUnknown) {
-		// The tag's manifest is missing. List the tag anyway, and leave the diagnosis to "fsck".
-		return row, nil
-	}
-	if err == nil {
-		row.MediaType = m.MediaType
-		row.Size, err = store.ImageSize(ctx, repository, t.Digest)
-	}
-	if err != nil {
-		return row, fmt.Errorf("%s:%s: %w", repository, t.Name, err)
-	}
-	return row, nil
 }

@@ -14,8 +14,8 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
-	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
 // runIn runs a command on the registry in a directory.
@@ -47,7 +47,7 @@ func TestListAndRemove(t *testing.T) {
 	require.Equal(t, "REPOSITORY\nshop/app\nshop/web\n", list("images", "shop/"))
 	require.Regexp(t, `^TAG +DIGEST +SIZE +SET\n1\.0 +`+string(app.Digest)+` +8\.\d KiB +\d{4}-\S+Z\nall +`+string(index.Digest)+` +8\.\d KiB .*\nlatest .*\nleak .*\n$`, list("tags", "shop/app"))
 	require.Equal(t, 2, strings.Count(list("ls", "shop/app:1.0"), "\n"))
-	var documents imageList
+	var documents imageadmin.ImageList
 	require.NoError(t, json.Unmarshal([]byte(list("ls", "shop/app", "--json")), &documents))
 	require.Len(t, documents.Tags, 4)
 	require.Equal(t, "anna", documents.Tags[0].By)
@@ -98,7 +98,7 @@ func TestListAndRemove(t *testing.T) {
 	require.Contains(t, r.errOut, "shop/app:none: unknown tag")
 	var removed []bool
 	for d := json.NewDecoder(strings.NewReader(r.out)); d.More(); {
-		var one imageRemovalReport
+		var one imageadmin.ImageRemoval
 		require.NoError(t, d.Decode(&one))
 		removed = append(removed, one.Complete)
 	}
@@ -135,7 +135,7 @@ func TestPrintable(t *testing.T) {
 	}
 	var out bytes.Buffer
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	require.NoError(t, writeHistory(&out, []images.TagVersion{{Set: at, By: "a\n2026-01-02T03:04:05Z  (deleted)\x1b[1A"}}, false, &cli.DigestTable{}))
+	require.NoError(t, writeHistory(&out, []imageadmin.HistoryEntry{{Time: at, By: "a\n2026-01-02T03:04:05Z  (deleted)\x1b[1A"}}, false, &cli.DigestTable{}))
 	require.Equal(t, 2, strings.Count(out.String(), "\n"))
 	require.NotContains(t, out.String(), "\x1b")
 	out.Reset()

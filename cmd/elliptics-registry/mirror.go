@@ -71,6 +71,9 @@ their tags move.` + cli.ExitHelp,
   elliptics-registry mirror pull --platform linux/amd64,linux/arm64 registry.k8s.io/pause`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
+			if len(args) > 1 && cli.IsURL(args[0]) {
+				return cli.RefuseURL(args[0])
+			}
 			wanted, err := mirror.ParsePlatforms(platforms)
 			if err != nil {
 				return cli.Usagef("--platform: %w", err)

@@ -33,7 +33,7 @@ If a delayed tag serves the blocked image, the tag moves to its waiting image wi
 delay. Check that image first; "mirror waiting" lists it.
 
 Clients that then ask the upstream registry itself, as Docker and containerd may do, are
-not stopped: block their way to it.` + mirrorChangeHelp + cli.ExitHelp,
+not stopped: block their way to it.` + adminURLHelp + cli.ExitHelp,
 		Example: `  elliptics-registry mirror block https://mirror.example.com docker.io/library/alpine:3.19 --reason CVE-2026-1234`,
 		Args:    cobra.RangeArgs(1, 2),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
@@ -92,7 +92,7 @@ func mirrorUnblockCommand() *cobra.Command {
 		Use:   "unblock [URL] IMAGE",
 		Short: "Let a blocked image be fetched again",
 		Long: `Allow a blocked image again. Use the name that "mirror blocked" prints. All registries of
-a cluster follow within seconds.` + mirrorChangeHelp + cli.ExitHelp,
+a cluster follow within seconds.` + adminURLHelp + cli.ExitHelp,
 		Args: cobra.RangeArgs(1, 2),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			address, image, err := splitImage(args)

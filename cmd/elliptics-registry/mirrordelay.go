@@ -56,7 +56,7 @@ func mirrorReleaseCommand() *cobra.Command {
 images that wait for the same tag are skipped.
 
 REPOSITORY:TAG releases the image that the tag points to upstream now. To release only
-the image that you have checked, write REPOSITORY:TAG@DIGEST.` + mirrorChangeHelp + cli.ExitHelp,
+the image that you have checked, write REPOSITORY:TAG@DIGEST.` + adminURLHelp + cli.ExitHelp,
 		Example: `  elliptics-registry mirror release https://mirror.example.com docker.io/library/alpine:3`,
 		Args:    cobra.RangeArgs(1, 2),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {

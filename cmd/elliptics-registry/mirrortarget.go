@@ -39,8 +39,8 @@ type mirrorTarget struct {
 }
 
 const (
-	mirrorChangeHelp = "\n\nWith a URL, the command works from any machine. The login needs the admin permission."
-	mirrorListHelp   = "\n\nWith a URL, the command works from any machine, and lists what the login may see."
+	adminURLHelp   = "\n\nWith a URL, the command works from any machine. The login needs the admin permission."
+	mirrorListHelp = "\n\nWith a URL, the command works from any machine, and lists what the login may see."
 )
 
 func (t *mirrorTarget) addFlags(cmd *cobra.Command, jsonUsage string) {
@@ -98,15 +98,8 @@ func (t *mirrorTarget) localOperator(settings *config.Settings, store *images.St
 	if t.action == "" {
 		return operator, nil
 	}
-	log, err := openAudit(settings)
-	operator.Audit = func(image images.ImageRef, failed bool) {
-		record := auditRecord(t.action, image)
-		record.User = account()
-		if failed {
-			record.Reason = "failed"
-		}
-		log.Write(*record)
-	}
+	audit, err := imageAuditor(settings)
+	operator.Audit = func(image images.ImageRef, failed bool) { audit(t.action, image, failed) }
 	return operator, err
 }
 

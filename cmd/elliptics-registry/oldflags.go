@@ -51,6 +51,6 @@ func acceptOldFlags(collect *cobra.Command) {
 	f.BoolP("delete-untagged", "m", false, "")
 	f.Duration("grace", 0, "")
 	// These calls fail only for unknown flags.
-	_ = f.MarkDeprecated("delete-untagged", "it has no effect: use a retention rule with untagged, see docs/guide/05-space-and-retention.md")
+	_ = f.MarkDeprecated("delete-untagged", `it has no effect: use a retention rule with untagged, or "rm REPOSITORY --untagged", see docs/guide/05-space-and-retention.md`)
 	_ = f.MarkDeprecated("grace", "it has no effect: use storage.elliptics.keepdeleted")
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
@@ -105,7 +106,7 @@ func TestEveryCommandObeysTheRegistrysProtections(t *testing.T) {
 		require.Equal(t, before, tags(), name)
 	})
 
-	var removal imageRemovalReport
+	var removal imageadmin.ImageRemoval
 	require.NoError(t, json.Unmarshal([]byte(run("rm shop/app:1 --json").out), &removal))
 	require.Greater(t, time.Until(*removal.Until), 9*24*time.Hour, "keepdeleted applies")
 }

@@ -31,6 +31,7 @@ These flags can lose data, so read the command's help first:
 | --- | --- |
 | ~bucket claim --take-over~ | It claims the bucket of an unrelated registry, or a bucket that lacks this registry's evicted layers. Those layers are then lost. |
 | ~bucket drop --yes~ | It deletes snapshots, and the changes that only they hold. |
+| ~rm --free~ | It makes all deletions in the repository permanent, including those of other users. |
 | ~--accept-loss~ of ~serve~, ~node~, ~export~, and ~cluster recover~ | It opens a data directory with missing files, whose records are then lost. |
 | ~cluster rejoin --accept-loss~ | It discards the pushes that only this machine has. |
 | ~garbage-collect --now~ | It frees space immediately, so deleted images can no longer be restored. |

@@ -79,7 +79,7 @@ func choiceVars(flags *pflag.FlagSet, c *restore.Choice) {
 
 func (f *restoreFlags) run(cmd *cobra.Command, args []string) error {
 	if !s3.IsURL(args[0]) {
-		return cli.Usagef(`expected s3://BUCKET/PREFIX; to restore an export, use "import"`)
+		return cli.Usagef(`expected s3://BUCKET/PREFIX; to restore an export, use "import", and for a deleted image, "undelete"`)
 	}
 	if f.options.Claim == f.drill {
 		return cli.Usagef("give either --claim, to replace the registry that wrote the backup, or --drill, for a read-only copy")

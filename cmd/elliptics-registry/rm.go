@@ -5,40 +5,27 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
+	"slices"
 	"time"
 
 	"github.com/opencontainers/go-digest"
 	"github.com/spf13/cobra"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
-	"github.com/elliptics-registry/elliptics-registry/internal/config"
-	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
 
-// imageRemovalReport is what "rm" reports in JSON for each image.
-type imageRemovalReport struct {
-	DryRun    bool          `json:"dry_run"`
-	Reference string        `json:"reference"`
-	Complete  bool          `json:"complete"`
-	Digest    digest.Digest `json:"digest"`              // the image's digest
-	Removed   bool          `json:"removed"`             // whether the image itself was removed, not just a tag
-	NeededBy  string        `json:"needed_by,omitempty"` // the tag or index that still uses the image
-	Tags      []string      `json:"tags"`                // removed tags
-	Until     *time.Time    `json:"until,omitempty"`     // the deadline for restoring the image
-	Running   []string      `json:"running,omitempty"`   // environments, such as Kubernetes clusters, that still run the removed tag or image
+type rmFlags struct {
+	target                   registryTarget
+	report                   cli.ReportFlags
+	dry, untagged, free, yes bool
 }
 
 func rmCommand() *cobra.Command {
-	var flags settingsFlags
-	var report cli.ReportFlags
-	var dry bool
+	var f rmFlags
 	cmd := &cobra.Command{
-		Use:     "rm REPOSITORY:TAG|REPOSITORY@DIGEST...",
+		Use:     "rm [URL] REPOSITORY[:TAG|@DIGEST]...",
 		Aliases: []string{"delete", "remove", "rmi"},
 		Short:   "Remove images",
 		Long: `Remove images. REPOSITORY:TAG removes the tag, and also the image unless another tag or
@@ -49,129 +36,140 @@ cannot be removed, the rest still are.
 says. After that, layers that no other image uses are removed. Tags that a policy makes
 immutable cannot be removed.
 
+REPOSITORY --untagged removes the images that "ls --untagged" lists, which breaks
+deployments that pin them by digest. It keeps running images, and those that were pushed
+without a tag in the last 70 minutes. "undelete REPOSITORY --untagged" undoes it.
+
+Deleted images count towards a quota while they can be restored. --free makes all
+deletions in the repository permanent, including earlier ones and those of other users.
+It frees nothing if a removal fails. REPOSITORY --free removes no further images.
+
 To remove a whole repository, use "repository rm". To remove a secret permanently, use
 "purge". A mirrored image returns with its next pull: to keep it out, use "mirror block".
-Registries can run meanwhile.` + cli.ExitHelp,
+Registries can run meanwhile.` + urlHelp + cli.ExitHelp,
 		Args: cobra.MinimumNArgs(1),
-		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
-			wanted := make([]images.ImageRef, len(args))
-			for i, arg := range args {
-				var err error
-				if wanted[i], err = parseReference(arg); err != nil {
-					return err
-				}
-				if wanted[i].Tag == "" && wanted[i].Digest == "" {
-					return cli.Usagef("%q names no image; expected REPOSITORY:TAG or REPOSITORY@DIGEST; to remove the entire repository, use repository rm %s", arg, arg)
-				}
-			}
-			settings, err := flags.loadFor(&report)
-			if err != nil {
-				return err
-			}
-			return withImages(cmd, settings, func(_ *backend.Storage, store *images.Store) error {
-				return withDryRun(store, dry, func(store *images.Store) error { return removeImages(cmd, settings, store, wanted, dry, &report) })
-			})
-		}),
+		RunE: cli.WithExitStatus(f.run),
 	}
-	flags.addWithLookup(cmd)
-	report.AddFlags(cmd, "print nothing")
-	cmd.Flags().BoolVarP(&dry, "dry-run", "d", false, "only list what would be removed")
+	f.target.attach(cmd)
+	f.report.AddFlags(cmd, "print nothing")
+	cmd.Flags().BoolVarP(&f.dry, "dry-run", "d", false, "only list what would be removed")
+	cmd.Flags().BoolVar(&f.untagged, "untagged", false, "remove the untagged images of each REPOSITORY")
+	cmd.Flags().BoolVar(&f.free, "free", false, "then make all deletions in these repositories permanent, to free their quota")
+	cmd.Flags().BoolVar(&f.yes, "yes", false, "with --free, do not ask for confirmation on a terminal")
 	return cmd
 }
 
-// withDryRun calls f with the store. If dry is true, f instead gets a view of the store that
-// discards all changes.
-func withDryRun(store *images.Store, dry bool, f func(*images.Store) error) error {
-	if dry {
-		return store.WithScratch(f)
-	}
-	return f(store)
-}
-
-// removeImages removes several images. It continues after an error that concerns only one image,
-// such as an unknown or immutable tag (a cli.ProblemsError). It stops at any other error, such as
-// unreachable storage, because that would affect the remaining images too.
-func removeImages(cmd *cobra.Command, settings *config.Settings, store *images.Store, wanted []images.ImageRef, dry bool, flags *cli.ReportFlags) error {
-	var reports []any
-	var failed []error
-	for _, want := range wanted {
-		var mirrored bool
-		want.Repository, mirrored = options.FullName(settings, want.Repository)
-		if len(wanted) > 1 && !flags.Quiet {
-			fmt.Fprintf(flags.Text(cmd.OutOrStdout()), "%s:\n", &want)
-		}
-		request := images.RemoveImage{Repository: want.Repository, Tag: want.Tag, Digest: want.Digest, By: "(rm)"}
-		err := withAudit(settings, dry, auditRecord(string(policy.Delete), want), func() error {
-			report, err := removeImage(cmd, store, request, dry, flags)
-			if report != nil {
-				reports = append(reports, report)
-			}
-			return err
-		})
-		if err == nil {
-			if mirrored && !flags.Quiet {
-				fmt.Fprintln(flags.Text(cmd.OutOrStdout()), "it is mirrored, so the next pull fetches it again; to keep it out: mirror block", &want)
-			}
-			continue
-		}
-		failed = append(failed, explainAddress(err, want, mirrored))
-		if !errors.As(err, new(cli.ProblemsError)) {
-			failed = []error{cli.IncompleteError{Err: errors.Join(failed...)}}
-			break
-		}
-	}
-	return errors.Join(append(failed, flags.Write(cmd.OutOrStdout(), reports...))...)
-}
-
-// explainAddress adds advice to the error about an unknown image whose name begins like a host
-// name. Such a name cannot be refused in advance, because it is a valid repository name.
-func explainAddress(err error, want images.ImageRef, mirrored bool) error {
-	host, rest, hasPath := strings.Cut(want.Repository, "/")
-	isUnknown := errors.Is(err, images.ErrTagUnknown) || errors.Is(err, images.ErrManifestUnknown) || errors.Is(err, images.ErrNameUnknown)
-	if mirrored || !isUnknown || !hasPath || !strings.Contains(host, ".") {
+func (f *rmFlags) run(cmd *cobra.Command, args []string) error {
+	wanted, err := f.parse(args)
+	if err != nil {
 		return err
 	}
-	want.Repository = rest
-	return fmt.Errorf("%w; this command is local, so omit the registry's address: %s", err, &want)
-}
-
-// removeImage removes one image. It returns no report if the image cannot be identified.
-func removeImage(cmd *cobra.Command, store *images.Store, request images.RemoveImage, dry bool, flags *cli.ReportFlags) (report *imageRemovalReport, err error) {
-	ctx := cmd.Context()
-	if request.Digest, err = cli.ExpandDigest(request.Digest, func(found func(digest.Digest)) error {
-		return eachTag(ctx, store, request.Repository, func(t images.Tag) error { found(t.Digest); return nil })
-	}); err != nil {
-		return nil, asProblem(err)
-	}
-	done, err := store.RemoveImage(ctx, request)
-	report = &imageRemovalReport{
-		DryRun: dry, Reference: images.Name(request.Repository, request.Tag, request.Digest),
-		Complete: err == nil, Digest: done.Digest, Removed: err == nil && done.User == "", NeededBy: done.User, Tags: append([]string{}, done.Tags...),
-	}
-	if err == nil {
-		until := done.Until.UTC().Truncate(time.Second)
-		report.Until = &until
-		if !flags.Quiet {
-			printImageRemoval(flags.Text(cmd.OutOrStdout()), report, request.Repository)
+	return f.target.run(cmd, func(operator imageOperator) error {
+		names, err := resolveAll(cmd.Context(), operator, wanted)
+		if err != nil {
+			return err
 		}
-		warnIfRunning(cmd, store, request.Repository, report)
-	}
-	return report, asProblem(explainFull(err))
+		r := &rmRun{rmFlags: f, cmd: cmd, operator: operator, names: names, text: unlessQuiet(cmd, &f.report)}
+		err = r.remove(wanted)
+		return errors.Join(explainFull(err), f.report.Write(cmd.OutOrStdout(), r.reports...))
+	})
 }
 
-// warnIfRunning prints a warning if an environment has reported that it runs the removed image or
-// tags. It stores the names of these environments in r.Running.
-func warnIfRunning(cmd *cobra.Command, store *images.Store, repository string, r *imageRemovalReport) {
-	var removed digest.Digest
-	if r.Removed {
-		removed = r.Digest
+func (f *rmFlags) parse(args []string) (wanted []images.ImageRef, err error) {
+	if f.yes && !f.free {
+		return nil, cli.Usagef("--yes has no effect without --free")
 	}
-	list, err := running.Read(cmd.Context(), store)
-	if err == nil {
-		r.Running, err = list.Affected(cmd.Context(), repository, r.Tags, removed)
+	for _, arg := range args {
+		image, err := parseReference(arg)
+		switch {
+		case err != nil:
+			return nil, err
+		case f.untagged && namesImage(image):
+			return nil, cli.Usagef("--untagged needs a REPOSITORY without a tag or digest")
+		case !f.untagged && !f.free && !namesImage(image):
+			return nil, cli.Usagef("%q names no image; expected REPOSITORY:TAG or REPOSITORY@DIGEST; to remove the entire repository, use repository rm %s", arg, arg)
+		}
+		wanted = append(wanted, image)
 	}
-	warnOfEnvironments(cmd, r.Reference, r.Running, err)
+	return wanted, f.report.Check()
 }
+
+// resolveAll replaces the repositories in wanted with their stored names, and returns each once.
+func resolveAll(ctx context.Context, operator imageOperator, wanted []images.ImageRef) (names []imageadmin.ResolvedName, err error) {
+	resolved := make(map[string]string)
+	for i, image := range wanted {
+		if resolved[image.Repository] == "" {
+			name, err := operator.Resolve(ctx, image.Repository)
+			if err != nil {
+				return nil, err
+			}
+			resolved[image.Repository] = name.Repository
+			names = append(names, name)
+		}
+		wanted[i].Repository = resolved[image.Repository]
+	}
+	return names, nil
+}
+
+// rmRun holds the state of a running "rm".
+type rmRun struct {
+	*rmFlags
+	cmd      *cobra.Command
+	operator imageOperator
+	names    []imageadmin.ResolvedName
+	text     io.Writer
+	reports  []any
+}
+
+func (r *rmRun) remove(wanted []images.ImageRef) error {
+	if r.free {
+		if err := r.confirmFree(); err != nil {
+			return err
+		}
+	}
+	var err error
+	if r.untagged {
+		err = r.eachRepository(r.removeUntagged)
+	} else {
+		err = r.removeImages(slices.DeleteFunc(wanted, func(image images.ImageRef) bool { return !namesImage(image) }))
+	}
+	if err != nil || !r.free {
+		return err
+	}
+	return r.eachRepository(r.freeQuota)
+}
+
+func (r *rmRun) eachRepository(f func(repository string) error) error {
+	for _, name := range r.names {
+		if err := f(name.Repository); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *rmRun) removeImages(wanted []images.ImageRef) error {
+	if len(wanted) == 0 {
+		return nil
+	}
+	result, err := r.operator.Remove(r.cmd.Context(), wanted, r.dry)
+	for _, report := range result.Images {
+		r.reports = append(r.reports, report)
+		if len(wanted) > 1 {
+			fmt.Fprintf(r.text, "%s:\n", report.Reference)
+		}
+		if report.Complete {
+			r.printRemoval(report)
+			warnOfEnvironments(r.cmd, report.Reference, report.Running, nil)
+		}
+	}
+	if result.RunningUnknown {
+		r.cmd.PrintErrln(runningUnknownWarning)
+	}
+	return err
+}
+
+const runningUnknownWarning = `warning: cannot check whether the removed images run; see "status"`
 
 // warnOfEnvironments prints a warning that lists the environments that still run a removed image
 // or repository. If err is not nil, it warns instead that the environments could not be determined.
@@ -183,54 +181,38 @@ func warnOfEnvironments(cmd *cobra.Command, name string, environments []string, 
 	}
 }
 
-func printImageRemoval(w io.Writer, r *imageRemovalReport, repository string) {
+func (r *rmRun) printRemoval(report imageadmin.ImageRemoval) {
 	verb, stays := "removed", "stays"
-	if r.DryRun {
+	if r.dry {
 		verb, stays = "would remove", "would stay"
 	}
-	for _, tag := range r.Tags {
-		fmt.Fprintf(w, "%s tag %s\n", verb, tag)
+	for _, tag := range report.Tags {
+		fmt.Fprintf(r.text, "%s tag %s\n", verb, tag)
 	}
-	if r.Removed {
-		fmt.Fprintf(w, "%s image %s\n", verb, r.Digest)
+	image, _ := imageadmin.ParseReference(report.Reference) // It comes from a valid argument.
+	restorable := report.Reference
+	if report.Removed {
+		restorable = images.Name(image.Repository, "", report.Digest)
+		fmt.Fprintf(r.text, "%s image %s\n", verb, report.Digest)
 	} else {
-		user := r.NeededBy
+		user := report.NeededBy
 		if digest.Digest(user).Validate() != nil {
 			user = "tag " + user
 		}
-		fmt.Fprintf(w, "image %s %s: %s uses it\n", r.Digest, stays, user)
+		fmt.Fprintf(r.text, "image %s %s: %s uses it\n", report.Digest, stays, user)
 	}
-	if !r.DryRun {
-		back := repository + "@" + string(r.Digest)
-		if !r.Removed {
-			back = r.Reference
-		}
-		fmt.Fprintf(w, "to restore it until %s: undelete %s\n", r.Until.Format(time.RFC3339), back)
+	if report.Until != nil && !r.dry && !r.free {
+		fmt.Fprintf(r.text, "to restore it until %s: undelete %s\n", report.Until.Format(time.RFC3339), restorable)
+	}
+	if slices.ContainsFunc(r.names, func(n imageadmin.ResolvedName) bool { return n.Mirrored && n.Repository == image.Repository }) {
+		fmt.Fprintln(r.text, "it is mirrored, so the next pull fetches it again; to keep it out: mirror block", image)
 	}
 }
 
-// eachTag calls f for each tag of a repository, in order.
-func eachTag(ctx context.Context, store *images.Store, repository string, f func(images.Tag) error) error {
-	const page = 1000
-	for after, more := "", true; more; {
-		var names []string
-		var err error
-		if names, more, err = store.Tags(ctx, repository, after, page); err != nil {
-			return err
-		}
-		for _, name := range names {
-			after = name
-			t, err := store.Tag(ctx, repository, name)
-			if errors.Is(err, images.ErrTagUnknown) {
-				continue // The tag was deleted after it was listed.
-			}
-			if err != nil {
-				return err
-			}
-			if err := f(t); err != nil {
-				return err
-			}
-		}
+// unlessQuiet returns the writer for the text of a command whose --quiet prints nothing.
+func unlessQuiet(cmd *cobra.Command, flags *cli.ReportFlags) io.Writer {
+	if flags.Quiet {
+		return io.Discard
 	}
-	return nil
+	return flags.Text(cmd.OutOrStdout())
 }

@@ -19,6 +19,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/export"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/importv1"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/probe"
@@ -92,16 +93,19 @@ var jsonDocuments = map[string]struct {
 	"cluster status":                 {"", cluster.Status{}},
 	"check-access":                   {"check-access anna shop/app", permission{}},
 	"check-config":                   {"", plan.Plan{}}, // TestPlan runs it
-	"du":                             {"du", spaceReport{}},
+	"du":                             {"du", imageadmin.SpaceReport{}},
 	"exception add":                  {"", exceptions.Exception{}}, // TestExceptionCommands runs these three
 	"exception list":                 {"", exceptions.ExceptionList{}},
 	"exception withdraw":             {"", exceptions.Exception{}},
 	"fsck":                           {"fsck", fsck.Report{}},
 	"garbage-collect":                {"garbage-collect", collectReport{}},
 	"health":                         {"health", ready.Condition{}},
-	"history":                        {"history shop/app:1.0", tagVersion{}},
-	"ls":                             {"ls shop/app", imageList{}},
-	"rm":                             {"rm shop/other:1.0", imageRemovalReport{}},
+	"history":                        {"history shop/app:1.0", imageadmin.HistoryEntry{}},
+	"ls":                             {"ls shop/app", imageadmin.ImageList{}},
+	"rm":                             {"rm shop/other:1.0", imageadmin.ImageRemoval{}},
+	"ls --untagged":                  {"ls shop/app --untagged", untaggedList{}},
+	"rm --untagged":                  {"rm shop/app --untagged", cleanupReport{}},
+	"rm --free":                      {"", freeReport{}}, // TestDailyCommandsAreTheSameByURL runs it
 	"export":                         {"export FILE-images", export.ExportReport{}},
 	"import":                         {"", importer.Report{}}, // TestImport runs it
 	"import-v1":                      {"", importv1.Report{}}, // TestImportV1 runs it
@@ -122,7 +126,7 @@ var jsonDocuments = map[string]struct {
 	"mirror blocked":                 {"mirror blocked", mirroradmin.BlockList{}},
 	"probe":                          {"", probe.Report{}}, // TestProbe runs it
 	"purge":                          {"purge --yes shop/app@DIGEST", purgeReport{}},
-	"repository rm":                  {"repository rm shop/old", removalReport{}},
+	"repository rm":                  {"repository rm shop/old", imageadmin.RepositoryRemoval{}},
 	"running confirm":                {"", running.Release{}}, // TestRunningImages runs these four
 	"running list":                   {"", running.EnvironmentList{}},
 	"running report":                 {"", running.Receipt{}},
@@ -134,7 +138,7 @@ var jsonDocuments = map[string]struct {
 	"token create":                   {"token create --for robot:ci --actions pull --expires 1d", newToken{}},
 	"token list":                     {"token list", tokenList{}},
 	"token revoke":                   {"token revoke TOKEN", tokenEntry{}},
-	"undelete":                       {"undelete shop/gone@DELETED", undeleteReport{}},
+	"undelete":                       {"undelete shop/gone@DELETED", imageadmin.Restoration{}},
 	"elliptics backends":             {"elliptics backends", backendDocument{}},
 	"elliptics backends defrag":      {"", backendDocument{}}, // not run, like the next commands: it changes the store
 	"elliptics backends disable":     {"", backendDocument{}},

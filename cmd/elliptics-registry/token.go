@@ -154,12 +154,12 @@ func ownerCredential(settings *config.Settings, name string) (string, error) {
 }
 
 func tokenCreateCommand() *cobra.Command {
-	var flags settingsFlags
+	var target registryTarget
 	var owner, name, expires string
 	var repositories, actions []string
 	var asJSON bool
 	cmd := &cobra.Command{
-		Use:   "create --for robot:NAME",
+		Use:   "create [URL] --for robot:NAME",
 		Short: "Create a token, and print its secret",
 		Long: `Create a token, and print its secret, which cannot be shown again. Use it as the password
 of docker login or any other client, with any user name:
@@ -171,7 +171,10 @@ policy.access determines what robot:shop-ci may do; --repositories and --actions
 that further. The token of a user in auth.htpasswd becomes invalid when the user is removed
 or the password changes. policy.robots can limit the lifetime of a robot's tokens.
 
-All registries accept the token immediately.` + cli.ExitHelp,
+All registries accept the token immediately.
+
+With a URL, the command works from any machine. The login must be a password, and the
+owner must be that user, or a robot that the user manages.` + cli.ExitHelp,
 		Args: cobra.NoArgs,
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
 			if owner == "" {
@@ -195,48 +198,19 @@ All registries accept the token immediately.` + cli.ExitHelp,
 				}
 				request.Expires = time.Now().Add(after)
 			}
-			settings, err := flags.loadExisting()
-			if err != nil {
-				return err
+			if target.url == "" {
+				return createLocalToken(cmd, &target.settings, request, asJSON)
 			}
-			if request.OwnerCredential, err = ownerCredential(settings, owner); err != nil {
-				return err
-			}
-			t, err := request.Token(settings.Policy.Access, time.Now())
-			if err != nil {
-				return cli.UsageError{Err: err}
-			}
-			return withTokens(cmd, settings, func(store *tokens.Store, audit *access.Audit) error {
-				made, secret, err := store.Create(cmd.Context(), t)
-				if err != nil {
+			return target.runRemotely(cmd, func(remote apiclient.Commands) error {
+				var made newToken
+				if err := remote.CreateToken(cmd.Context(), remoteTokenRequest{owner, name, expires, repositories, actions}, &made); err != nil {
 					return err
 				}
-				audit.Write(access.Record{Action: access.ActionTokenCreate, User: account(), Credential: made.Credential(), For: made.For.Name})
-				entry := entryOf(&made, settings)
-				if settings.Policy.Access == nil && settings.Config.Auth.Type() == "" {
-					warning := "tokens have no effect until the configuration has auth or policy.access"
-					if settings.File == "" {
-						warning = "no --config was given, so the token was not checked against any rules; it takes effect if the registry has auth or policy.access"
-					}
-					entry.Warnings = append(entry.Warnings, warning)
-				}
-				if asJSON {
-					return (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), newToken{entry, secret})
-				}
-				end := "it does not expire"
-				if !made.Expires.IsZero() {
-					end = "it expires at " + made.Expires.Format(time.RFC3339)
-				}
-				fmt.Fprintf(cli.PrintableLines(cmd.ErrOrStderr()), "token %s for %s; %s\n", made.ID, made.For.Name, end)
-				for _, warning := range entry.Warnings {
-					fmt.Fprintln(cli.PrintableLines(cmd.ErrOrStderr()), "warning:", warning)
-				}
-				_, err = fmt.Fprintln(cmd.OutOrStdout(), secret)
-				return err
+				return made.print(cmd, asJSON)
 			})
 		}),
 	}
-	flags.addWithLookup(cmd)
+	target.attach(cmd)
 	cmd.Flags().StringVar(&owner, "for", "", "owner of the token: robot:`NAME`, or a user of auth.htpasswd")
 	cmd.Flags().StringVar(&name, "name", "", "`name` that identifies the token, such as laptop")
 	cmd.Flags().StringSliceVar(&repositories, "repositories", nil, "restrict the token to repositories that match these `patterns`, such as 'shop/**'")
@@ -244,6 +218,53 @@ All registries accept the token immediately.` + cli.ExitHelp,
 	cmd.Flags().StringVar(&expires, "expires", "", "`duration` until the token expires, such as 90d (default: the maximum in policy.robots, or never)")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the token in JSON, with its secret")
 	return cmd
+}
+
+func createLocalToken(cmd *cobra.Command, flags *settingsFlags, request tokens.Request, asJSON bool) error {
+	settings, err := flags.loadWithoutURL()
+	if err != nil {
+		return err
+	}
+	if request.OwnerCredential, err = ownerCredential(settings, request.For); err != nil {
+		return err
+	}
+	t, err := request.Token(settings.Policy.Access, time.Now())
+	if err != nil {
+		return cli.UsageError{Err: err}
+	}
+	return withTokens(cmd, settings, func(store *tokens.Store, audit *access.Audit) error {
+		made, secret, err := store.Create(cmd.Context(), t)
+		if err != nil {
+			return err
+		}
+		audit.Write(access.Record{Action: access.ActionTokenCreate, User: account(), Credential: made.Credential(), For: made.For.Name})
+		entry := entryOf(&made, settings)
+		if settings.Policy.Access == nil && settings.Config.Auth.Type() == "" {
+			warning := "tokens have no effect until the configuration has auth or policy.access"
+			if settings.File == "" {
+				warning = "no --config was given, so the token was not checked against any rules; it takes effect if the registry has auth or policy.access"
+			}
+			entry.Warnings = append(entry.Warnings, warning)
+		}
+		return newToken{entry, secret}.print(cmd, asJSON)
+	})
+}
+
+func (t newToken) print(cmd *cobra.Command, asJSON bool) error {
+	if asJSON {
+		return (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), t)
+	}
+	end := "it does not expire"
+	if t.Expires != nil {
+		end = "it expires at " + t.Expires.Format(time.RFC3339)
+	}
+	messages := cli.PrintableLines(cmd.ErrOrStderr())
+	fmt.Fprintf(messages, "token %s for %s; %s\n", t.ID, t.For, end)
+	for _, warning := range t.Warnings {
+		fmt.Fprintln(messages, "warning:", warning)
+	}
+	_, err := fmt.Fprintln(cmd.OutOrStdout(), cli.Printable(t.Secret))
+	return err
 }
 
 func tokenListCommand() *cobra.Command {

@@ -2,41 +2,22 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"slices"
 	"strings"
 
-	"github.com/spf13/cobra"
-
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
-	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 )
 
-// checkTarget returns a usage error if a command mixes the two ways to reach a registry: --config
-// and --data cannot be used with a URL, and --token-file and --ca require a URL.
-func checkTarget(cmd *cobra.Command, hasURL bool) error {
-	switch given := cmd.Flags().Changed; {
-	case hasURL && (given("config") || given("data")):
-		return cli.Usagef("a URL cannot be combined with --config or --data")
-	case !hasURL && (given("token-file") || given("ca")):
-		return cli.Usagef("--token-file and --ca need the registry's URL as the first argument")
-	}
-	return nil
-}
-
-// loadWithoutURL loads the settings of an existing local registry for a command that also takes a
-// URL. If it finds no registry, and neither --config nor --data was given, the error suggests
-// passing the URL of a remote registry.
-func (f *settingsFlags) loadWithoutURL() (*config.Settings, error) {
-	settings, err := f.loadExisting()
-	if errors.Is(err, fs.ErrNotExist) && !f.given("config") && !f.given("data") {
-		return nil, cli.Usagef("%w, or give its URL as the first argument", err)
-	}
-	return settings, err
+// remoteTokenRequest holds the flags of "token create" for the JSON API.
+type remoteTokenRequest struct {
+	For          string   `json:"for"`
+	Name         string   `json:"name,omitempty"`
+	Expires      string   `json:"expires,omitempty"`
+	Repositories []string `json:"repositories,omitempty"`
+	Actions      []string `json:"actions,omitempty"`
 }
 
 // withRemoteTokens connects to the registry at address, and calls tool with the list of tokens that

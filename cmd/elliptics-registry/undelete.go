@@ -5,71 +5,60 @@ import (
 	"fmt"
 	"io"
 	"regexp"
-	"strings"
 	"time"
 
-	"github.com/opencontainers/go-digest"
 	"github.com/spf13/cobra"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
 
-// undeleteReport is what "undelete" reports in JSON.
-type undeleteReport struct {
-	DryRun    bool            `json:"dry_run"`
-	Reference string          `json:"reference"`
-	Manifests []digest.Digest `json:"manifests"`        // restored manifests, including children and referrers
-	Tags      []string        `json:"tags"`             // restored tags
-	Digest    digest.Digest   `json:"digest,omitempty"` // the manifest that the requested tag now points to
-	// Until is the time at which the first of the restored manifests would have become impossible
-	// to restore, had it stayed deleted.
-	Until *time.Time `json:"until"`
-}
-
 func undeleteCommand() *cobra.Command {
-	var flags settingsFlags
+	var target registryTarget
 	var report cli.ReportFlags
-	var dry bool
+	var dry, onlyUntagged bool
 	cmd := &cobra.Command{
-		Use:   "undelete REPOSITORY[:TAG|@DIGEST]",
+		Use:   "undelete [URL] REPOSITORY[:TAG|@DIGEST]",
 		Short: "Restore deleted or overwritten images",
-		Long: `Restore images that were deleted, or overwritten by a push to their tag. This is
-possible until storage.elliptics.keepdeleted has passed, which is one day by default.
+		Long: `Restore images that were deleted, or overwritten by a push to their tag. A deleted
+image can be restored until storage.elliptics.keepdeleted has passed, which is one day by
+default. An overwritten image stays until it is deleted.
 
   - REPOSITORY@DIGEST restores a deleted image or index, with its children, its
     signatures and other referrers, and those of its tags that were not set again.
-  - REPOSITORY:TAG points a tag to its previous image. The current image stays in the
-    repository.
+  - REPOSITORY:TAG restores a deleted tag. If the tag exists, it moves back to its
+    previous image, and the current image stays in the repository.
   - REPOSITORY:TAG@DIGEST points a tag to an earlier image that "history" lists.
-  - REPOSITORY restores the images that "repository rm" has removed.
+  - REPOSITORY restores the images that "repository rm" has removed, or with --untagged,
+    those of the latest "rm --untagged" that are still deleted.
 
-Registries can keep running. An interrupted run can be repeated.` + cli.ExitHelp,
+Registries can keep running. An interrupted run can be repeated, but repeating a
+successful REPOSITORY:TAG moves the tag again. In scripts, add the digest.` + urlHelp + cli.ExitHelp,
 		Args: cobra.ExactArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			want, err := parseReference(args[0])
 			if err != nil {
 				return err
 			}
-			settings, err := flags.loadFor(&report)
-			if err != nil {
+			if onlyUntagged && namesImage(want) {
+				return cli.Usagef("--untagged needs a REPOSITORY without a tag or digest")
+			}
+			if err := report.Check(); err != nil {
 				return err
 			}
-			want.Repository, _ = options.FullName(settings, want.Repository)
-			request := images.Undelete{Repository: want.Repository, Tag: want.Tag, Digest: want.Digest}
-			return withImages(cmd, settings, func(_ *backend.Storage, store *images.Store) error {
-				return withAudit(settings, dry, auditRecord(access.ActionUndelete, want), func() error {
-					return withDryRun(store, dry, func(store *images.Store) error { return undelete(cmd, store, request, dry, &report) })
-				})
+			return target.runOn(cmd, &want, func(operator imageOperator) error {
+				if onlyUntagged {
+					return restoreUntagged(cmd, operator, want.Repository, dry, &report)
+				}
+				return undelete(cmd, operator, want, dry, &report)
 			})
 		}),
 	}
-	flags.addWithLookup(cmd)
+	target.attach(cmd)
 	report.AddFlags(cmd, "print nothing")
 	cmd.Flags().BoolVarP(&dry, "dry-run", "d", false, "only list what would be restored, and how long that is possible")
+	cmd.Flags().BoolVar(&onlyUntagged, "untagged", false, "undo the latest removal of the repository's untagged images")
 	return cmd
 }
 
@@ -100,98 +89,44 @@ func checkRepository(name string) error {
 	return nil
 }
 
-// parseReference parses REPOSITORY[:TAG][@DIGEST]. The digest may be abbreviated, in which case the
-// caller must complete it with cli.ExpandDigest.
-func parseReference(s string) (want images.ImageRef, err error) {
+// parseReference parses an argument of the form REPOSITORY[:TAG][@DIGEST]. The digest may be
+// abbreviated.
+func parseReference(s string) (images.ImageRef, error) {
 	if err := refuseAddress(s); err != nil {
-		return want, err
+		return images.ImageRef{}, err
 	}
-	name, d, hasDigest := strings.Cut(s, "@")
-	name, tag, hasTag := strings.Cut(name, ":")
-	want = images.ImageRef{Repository: name, Tag: tag, Digest: digest.Digest(d)}
-	if err := images.CheckRepository(name); err != nil {
-		return want, cli.UsageError{Err: err}
-	}
-	if hasTag {
-		if err := images.CheckTag(tag); err != nil {
-			return want, cli.UsageError{Err: err}
-		}
-	}
-	if hasDigest && !cli.IsShortDigest(d) {
-		if err := want.Digest.Validate(); err != nil {
-			return want, cli.Usagef("%w: %q", err, d)
-		}
-	}
-	return want, nil
+	image, err := imageadmin.ParseReference(s)
+	return image, asProblem(err)
 }
 
-func undelete(cmd *cobra.Command, store *images.Store, want images.Undelete, dry bool, flags *cli.ReportFlags) error {
-	var err error
-	if want.Digest, err = cli.ExpandDigest(want.Digest, func(found func(digest.Digest)) error {
-		if want.Tag == "" {
-			return nil
-		}
-		list, err := store.History(cmd.Context(), want.Repository, want.Tag)
-		for _, v := range list {
-			found(v.Digest)
-		}
-		return err
-	}); err != nil {
-		return asProblem(err)
-	}
+// namesImage reports whether a reference names more than a repository.
+func namesImage(image images.ImageRef) bool { return image.Tag != "" || image.Digest != "" }
+
+func undelete(cmd *cobra.Command, operator imageOperator, want images.ImageRef, dry bool, flags *cli.ReportFlags) error {
 	show := cli.StartProgress(cmd, flags.Quiet)
-	defer show.End()
 	show.Update(cli.Stage{Name: "restoring"})
-	done, err := store.Undelete(cmd.Context(), want)
+	report, err := operator.Undelete(cmd.Context(), want, dry)
 	show.End()
-	report := undeleteReport{
-		DryRun: dry, Reference: want.String(),
-		Manifests: append([]digest.Digest{}, done.Manifests...), Tags: append([]string{}, done.Tags...),
+	if report == nil {
+		return err
 	}
-	if !done.Until.IsZero() {
-		until := done.Until.UTC().Truncate(time.Second)
-		report.Until = &until
-	}
-	if want.Tag != "" && err == nil {
-		if t, terr := store.Tag(cmd.Context(), want.Repository, want.Tag); terr == nil {
-			report.Digest = t.Digest
-		}
-	}
-	if !flags.Quiet {
-		printUndeleted(flags.Text(cmd.OutOrStdout()), &report, err)
-	}
-	return errors.Join(asProblem(err), flags.Write(cmd.OutOrStdout(), report))
+	printUndeleted(unlessQuiet(cmd, flags), report, err)
+	return errors.Join(err, flags.Write(cmd.OutOrStdout(), report))
 }
 
-// asProblem wraps err in a cli.ProblemsError, which gives exit status 1, if err says that an image
-// is missing or protected. It returns other errors unchanged, such as a failure to read the
-// storage. Scripts can thus tell a definite refusal from a command that could not finish.
-func asProblem(err error) error {
-	for _, e := range []error{
-		images.ErrTooLate, images.ErrNotDeleted, images.ErrManifestUnknown, images.ErrBlobUnknown, images.ErrTagUnknown,
-		images.ErrNameUnknown, images.ErrDenied, images.ErrPrecondition,
-	} {
-		if errors.Is(err, e) {
-			return cli.ProblemsError{Err: err}
-		}
-	}
-	var used *images.InUseError
-	if errors.As(err, &used) {
-		return cli.ProblemsError{Err: err}
-	}
-	return err
-}
-
-func printUndeleted(w io.Writer, r *undeleteReport, err error) {
-	verb := "restored"
+func printUndeleted(w io.Writer, r *imageadmin.Restoration, err error) {
+	verb, moved := "restored", "moved"
 	if r.DryRun {
-		verb = "would restore"
+		verb, moved = "would restore", "would move"
 	}
 	for _, d := range r.Manifests {
 		fmt.Fprintf(w, "%s manifest %s\n", verb, d)
 	}
 	for _, tag := range r.Tags {
 		fmt.Fprintf(w, "%s tag %s\n", verb, tag)
+	}
+	if r.Previous != "" {
+		fmt.Fprintf(w, "the tag was not deleted, so it %s back from %s\n", moved, r.Previous)
 	}
 	if r.Digest != "" && !r.DryRun {
 		fmt.Fprintf(w, "the tag now points to %s\n", r.Digest)

@@ -25,7 +25,7 @@ func (t *DigestTable) AddFlags(flags *pflag.FlagSet) {
 	flags.BoolVar(&t.whole, "no-trunc", false, "print full digests, even on a narrow terminal")
 }
 
-var fullDigest = regexp.MustCompile(`^[a-z0-9]+:[0-9a-f]{32,}$`)
+var fullDigest = regexp.MustCompile(`^ *[a-z0-9]+:[0-9a-f]{32,}$`)
 
 // Print writes the rows as a table with aligned columns. The first row is the header.
 func (t *DigestTable) Print(out io.Writer, rows [][]string) error {
@@ -83,33 +83,6 @@ func terminalWidth(out io.Writer) int {
 	return width
 }
 
-// shortDigest matches an abbreviated digest.
-var shortDigest = regexp.MustCompile(`^[a-z0-9]+:[0-9a-f]{7,31}$`)
-
-// ExpandDigest returns the full digest that d abbreviates. If d is not abbreviated, it is returned
-// unchanged. The function "each" lists the known digests, by calling found once for each of them.
-// ExpandDigest returns a UsageError unless exactly one of them begins with d.
-func ExpandDigest(d digest.Digest, each func(found func(digest.Digest)) error) (digest.Digest, error) {
-	if !shortDigest.MatchString(string(d)) {
-		return d, nil
-	}
-	var matches []digest.Digest
-	err := each(func(whole digest.Digest) {
-		if strings.HasPrefix(string(whole), string(d)) && (len(matches) == 0 || matches[0] != whole) {
-			matches = append(matches, whole)
-		}
-	})
-	switch {
-	case err != nil:
-		return "", err
-	case len(matches) == 0:
-		return "", Usagef("%s: no known digest has this prefix; give the full digest", d)
-	case len(matches) > 1:
-		return "", Usagef("%s: several digests have this prefix, such as %s and %s; give the full digest", d, matches[0], matches[1])
-	}
-	return matches[0], nil
-}
-
 // Plural formats a count with its noun in the singular or plural, as in "1 tag" or "2 tags".
 func Plural(n int, thing string) string {
 	if n == 1 {
@@ -128,6 +101,3 @@ func ShortDigest(d digest.Digest) string {
 	}
 	return string(d)
 }
-
-// IsShortDigest reports whether s is an abbreviated digest.
-func IsShortDigest(s string) bool { return shortDigest.MatchString(s) }

@@ -106,6 +106,9 @@ func CheckUsage(root *cobra.Command) {
 			case cmd.HasSubCommands() && len(args) > 0:
 				return unknownCommand(cmd, args[0])
 			case want != nil && want(cmd, args) != nil:
+				if len(args) > 0 && IsURL(args[0]) && cmd.Flag("config") != nil && cmd.Flag("ca") == nil {
+					return RefuseURL(args[0])
+				}
 				return Usagef("wrong number of arguments: expected %q %s", strings.TrimSuffix(cmd.UseLine(), " [flags]"), SeeHelp(cmd))
 			}
 			return nil
@@ -125,9 +128,14 @@ func CheckUsage(root *cobra.Command) {
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error { return noEmptyValues(cmd.Flags()) }
 }
 
+// IsURL reports whether an argument is meant to be the URL of a registry.
+func IsURL(arg string) bool {
+	return strings.HasPrefix(arg, "https://") || strings.HasPrefix(arg, "http://")
+}
+
 // RefuseURL returns a usage error if an argument of a local command is the URL of a registry.
 func RefuseURL(arg string) error {
-	if !strings.HasPrefix(arg, "https://") && !strings.HasPrefix(arg, "http://") {
+	if !IsURL(arg) {
 		return nil
 	}
 	return Usagef("this command is local, and takes no URL; run it on the registry's machine, with --config FILE")

@@ -57,12 +57,17 @@ type Error struct {
 	Message string   `json:"error"`
 	Reasons []string `json:"reasons"` // why the registry is not ready; only /readyz sets this field
 
+	// Result is the finished part of the work of a command.
+	Result json.RawMessage `json:"result"`
+
 	sentLogin bool
 }
 
 func (e *Error) Error() string {
 	return fmt.Sprintf("the registry responded with status %d: %.500s", e.Status, e.Message)
 }
+
+const notTheAPI = "the response is not from the JSON API; check the URL, its scheme, and any proxy"
 
 // Status returns the HTTP status of an *Error, and 0 for any other error.
 func Status(err error) int {
@@ -150,10 +155,10 @@ func (c *Client) send(ctx context.Context, target *url.URL, body []byte, refused
 		c.certificate.Store(response.TLS.PeerCertificates[0])
 	}
 	decoder := json.NewDecoder(io.LimitReader(response.Body, maxResponse))
-	if response.StatusCode != http.StatusOK {
+	if response.StatusCode != http.StatusOK && response.StatusCode != http.StatusCreated {
 		refusal := &Error{Status: response.StatusCode, sentLogin: password != ""}
 		if decoder.Decode(refusal) != nil || refusal.Message == "" {
-			refusal.Message = "the response is not from the JSON API; check the URL, its scheme, and any proxy"
+			refusal.Message = notTheAPI
 		}
 		return refusal
 	}

@@ -37,13 +37,14 @@ func New(h *registry.Registry, state *ready.Readiness, m *status.Monitor, log *s
 		Cluster: func(ctx context.Context) web.Cluster { return describeStorage(ctx, h, state, m) },
 		Version: h.Settings.Version, Trust: h.PullRules.Trust, PullRules: h.PullRules, Logger: log,
 		Status: m.Check, RecentStatus: m.Recent, Running: runningOptions(h), Waiting: h.Waiting,
-		Mirror: h.MirrorOperator(),
+		Mirror: h.MirrorOperator(), Commands: commandOperator(h), SetDismissed: h.Storage.SetDismissed,
 		Done: func(r *http.Request, done web.Change) {
 			record := access.Record{Action: done.Action, User: done.User, Repository: done.Repository, Digest: done.Digest, Denied: done.Denied != "", Reason: cmp.Or(done.Denied, done.Failure)}
 			if done.Tag != "" {
 				record.Tags = []string{done.Tag}
 			}
 			record.Environment = done.Environment
+			record.Problem = done.Problem
 			record.Exception = done.Exception
 			x := observe.ExchangeOf(r)
 			record.Client, record.Request = x.Client, x.ID

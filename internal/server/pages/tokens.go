@@ -83,7 +83,11 @@ func (p *tokenPage) Create(r *http.Request, t web.Token, creator *web.Viewer) (w
 		return web.NewToken{}, err
 	}
 	p.write(r, access.ActionTokenCreate, creator.Name, &made)
-	return web.NewToken{ID: made.ID, For: made.For.Name, Secret: secret, Expires: made.Expires, Warnings: made.Warnings(rules)}, nil
+	return web.NewToken{
+		ID: made.ID, For: made.For.Name, Secret: secret, Expires: made.Expires, Warnings: made.Warnings(rules),
+		Name: made.Name, Repositories: t.Repositories, Actions: t.Actions,
+		Created: made.Created, By: made.By, ExpiresSoon: made.ExpiresSoon(time.Now()),
+	}, nil
 }
 
 func (p *tokenPage) Revoke(r *http.Request, id, user string) error {

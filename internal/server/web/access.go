@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
@@ -119,6 +120,13 @@ type NewToken struct {
 	Secret   string    `json:"secret"`
 	Expires  time.Time `json:"expires,omitzero"`
 	Warnings []string  `json:"warnings,omitempty"` // mismatches between the token and the access rules
+
+	Name         string    `json:"name,omitempty"`
+	Repositories []string  `json:"repositories,omitempty"`
+	Actions      []string  `json:"actions,omitempty"`
+	Created      time.Time `json:"created,omitzero"`
+	By           string    `json:"by,omitempty"`
+	ExpiresSoon  bool      `json:"expires_soon,omitempty"`
 }
 
 // RevokedToken is the response to revoking a token.
@@ -268,7 +276,8 @@ func (h *Handler) readAudit(v *Access, hideRoutine bool) error {
 func isLocalName(name string) bool { return !strings.Contains(name, ":") }
 
 var tokenParameters = parameters{
-	"name": textField.orBlank(), "robot": textField.orBlank(), "repositories": listField.orBlank(), "actions": textField.orBlank(), "days": numberField.orBlank(),
+	"name": textField.orBlank(), "repositories": listField.orBlank(), "actions": listField.orBlank(),
+	"robot": textField.orBlank(), "for": textField, "days": numberField.orBlank(), "expires": textField,
 }
 
 func (h *Handler) createToken(r *request) (*page, error) {
@@ -290,40 +299,70 @@ func (h *Handler) createToken(r *request) (*page, error) {
 	return h.accessPage(r, &Access{Secret: created.Secret, For: t.For, Warnings: created.Warnings})
 }
 
-// requestedToken returns the token that a request describes, if the viewer may create it.
+// requestedToken returns the token that a request describes, if the viewer may create it. The token
+// store checks the repositories and the actions.
 func (h *Handler) requestedToken(r *request) (t Token, err error) {
 	if r.viewer.ByToken {
 		return t, &Problem{http.StatusForbidden, "A token cannot create other tokens. Sign in with your password."}
 	}
-	t.Name, t.For = strings.TrimSpace(r.PostForm.Get("name")), r.viewer.Name
-	t.Repositories = strings.Fields(strings.ReplaceAll(strings.Join(r.PostForm["repositories"], " "), ",", " "))
-	switch robot := strings.TrimSpace(r.PostForm.Get("robot")); {
-	case robot == "robot:":
-		return t, badRequest("The name of the robot is missing after the colon.")
-	case robot != "":
-		t.For = "robot:" + strings.TrimPrefix(robot, "robot:")
-	case !isLocalName(r.viewer.Name):
-		return t, badRequest("You get a token of your own when you sign in with your provider.")
+	t.Name = strings.TrimSpace(r.PostForm.Get("name"))
+	t.Repositories = r.words("repositories")
+	t.Actions = r.words("actions")
+	if len(t.Actions) == 0 && r.PostForm.Get("actions") != "" {
+		return t, listField.mismatch("actions")
 	}
-	if !r.viewer.mayManage(t.For) {
-		message := fmt.Sprintf("Creating a token for %.120s requires the admin permission, or a rule in policy.robots that makes you its manager.", t.For)
-		return t, &Problem{http.StatusForbidden, message}
+	if t.For, err = requestedOwner(r); err != nil {
+		return t, err
 	}
-	switch actions := r.PostForm.Get("actions"); actions {
-	case "":
-	case Pull, Push:
-		t.Actions = []string{actions}
-	default:
-		return t, badRequest(`The parameter "actions" must be "pull" or "push". Omit it to give the token all permissions of its owner.`)
+	lifetime, err := requestedLifetime(r.PostForm.Get("days"), r.PostForm.Get("expires"))
+	if lifetime > 0 {
+		t.Expires = h.opt.Now().Add(lifetime)
 	}
-	if days := r.PostForm.Get("days"); days != "" {
+	return t, err
+}
+
+// requestedOwner returns the owner of a new token: the viewer, or a robot that the viewer manages.
+func requestedOwner(r *request) (string, error) {
+	owner := cmp.Or(r.PostForm.Get("for"), r.viewer.Name)
+	robot := strings.TrimSpace(r.PostForm.Get("robot"))
+	if robot != "" {
+		owner = "robot:" + strings.TrimPrefix(robot, "robot:")
+	}
+	switch {
+	case robot != "" && r.PostForm.Has("for"):
+		return "", badRequest(`The parameters "for" and "robot" cannot be combined.`)
+	case owner == "robot:":
+		return "", badRequest("The name of the robot is missing after the colon.")
+	case owner == r.viewer.Name && !isLocalName(owner):
+		return "", badRequest("You get a token of your own when you sign in with your provider.")
+	case owner != r.viewer.Name && !strings.HasPrefix(owner, "robot:"):
+		return "", &Problem{http.StatusForbidden, "A token for another user can be created only on the server. For a robot, write robot:NAME."}
+	case !r.viewer.mayManage(owner):
+		message := fmt.Sprintf("Creating a token for %.120s requires the admin permission, or a rule in policy.robots that makes you its manager.", owner)
+		return "", &Problem{http.StatusForbidden, message}
+	}
+	return owner, nil
+}
+
+// requestedLifetime returns the lifetime of a new token, or 0 if both parameters are empty.
+func requestedLifetime(days, expires string) (time.Duration, error) {
+	switch {
+	case days != "" && expires != "":
+		return 0, badRequest(`The parameters "days" and "expires" cannot be combined.`)
+	case days != "":
 		n, err := strconv.Atoi(days)
 		if err != nil || n < 1 || n > 3650 {
-			return t, badRequest("The token can last from 1 to 3650 days.")
+			return 0, badRequest("The token can last from 1 to 3650 days.")
 		}
-		t.Expires = h.opt.Now().Add(time.Duration(n) * 24 * time.Hour)
+		return time.Duration(n) * 24 * time.Hour, nil
+	case expires != "":
+		lifetime, ok := config.ParseDuration(expires)
+		if !ok || lifetime <= 0 {
+			return 0, badRequest(`The parameter "expires" must be a duration, such as 90d or 12h.`)
+		}
+		return lifetime, nil
 	}
-	return t, nil
+	return 0, nil
 }
 
 func (h *Handler) revokeToken(r *request) (*page, error) {

@@ -45,6 +45,7 @@ var bodyRules = map[string]bodyRule{
 	"POST /ui/plan":            adminBody,
 	"POST /ui/delete":          deleterBody,
 	"POST /ui/undelete":        deleterBody,
+	"POST /ui/commands/rm":     deleterBody,
 	"POST /ui/free":            deleterBody,
 	"POST /ui/tokens/create":   userBody,
 	"POST /ui/tokens/revoke":   userBody,

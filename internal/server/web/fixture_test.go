@@ -93,6 +93,8 @@ func newSiteOfAge(t testing.TB, age time.Duration, change ...func(*Options)) *si
 	opt.Running.Store = s.images
 	opt.Exceptions = s.images
 	opt.Mirror.Store = s.images
+	opt.Commands.Store = s.images
+	opt.SetDismissed = func(context.Context, string, bool) (bool, error) { return true, nil }
 	opt.Scans, opt.Search = scans.New(s.images), search.New(s.images, search.Options{})
 	opt.ReadRunning = func(ctx context.Context) (*running.List, error) { return running.Read(ctx, s.images) }
 	for _, f := range change {

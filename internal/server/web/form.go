@@ -32,6 +32,7 @@ const (
 type fieldType struct {
 	description  string // the accepted values in words, for error messages
 	list, number bool
+	boolean      bool
 	blankInForm  bool // a form may leave the value empty, because browsers also submit empty inputs
 	formOnly     bool
 	inEveryJSON  bool // a JSON body must have the field
@@ -41,6 +42,7 @@ var (
 	textField   = fieldType{description: "a string that is not empty"}
 	listField   = fieldType{description: "a string or a list of strings, none of them empty", list: true}
 	numberField = fieldType{description: "an integer", number: true}
+	boolField   = fieldType{description: "true or false", boolean: true}
 	// pageField is the type of a form field that names the page to which the browser returns after
 	// the action.
 	pageField = fieldType{blankInForm: true, formOnly: true}
@@ -105,6 +107,14 @@ func (r *request) bodyType() string {
 	return mediaType
 }
 
+// isSet returns the value of a boolField.
+func (r *request) isSet(name string) bool { return r.PostForm.Get(name) == "true" }
+
+// words returns the names in a listField, whose values may each hold several names.
+func (r *request) words(name string) []string {
+	return slices.Collect(strings.FieldsSeq(strings.ReplaceAll(strings.Join(r.PostForm[name], " "), ",", " ")))
+}
+
 func badRequest(format string, args ...any) error {
 	return &Problem{http.StatusBadRequest, fmt.Sprintf(format, args...)}
 }
@@ -154,6 +164,8 @@ func (p parameters) decodeForm(body string) (url.Values, error) {
 		case len(form[name]) > 1 && !want.list:
 			return nil, repeated(name)
 		case slices.ContainsFunc(form[name], isBlank) && !want.blankInForm:
+			return nil, want.mismatch(name)
+		case want.boolean && form.Get(name) != "true" && form.Get(name) != "false":
 			return nil, want.mismatch(name)
 		}
 	}
@@ -237,8 +249,11 @@ func (t fieldType) convert(token json.Token) (string, error) {
 		_, err := strconv.Atoi(string(number))
 		return string(number), err
 	}
+	if value, ok := token.(bool); ok && t.boolean {
+		return strconv.FormatBool(value), nil
+	}
 	text, _ := token.(string)
-	if t.number || isBlank(text) {
+	if t.number || t.boolean || isBlank(text) {
 		return "", errMismatch
 	}
 	return text, nil

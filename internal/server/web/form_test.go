@@ -83,8 +83,8 @@ func TestBadJSONChangesNothing(t *testing.T) {
 	c := newAPIClient(t, func(o *Options) { o.Tokens = tokens })
 	for _, body := range []string{
 		`null`, `[]`, `{`, `{} {}`, `{"repository": "a"}`, `{"repositories": []}`, `{"repositories": null}`, `{"repositories": [null]}`, `{"repositories": " "}`,
-		`{"repositories": ","}`, `{"repositories": [["a"]]}`, `{"actions": ["pull"]}`, `{"robot": 1}`, `{"days": "7"}`, `{"days": 1.5}`, `{"days": 0}`, `{"days": null}`,
-		`{"robot": "robot:"}`, `{"actions": "pull", "actions": "push"}`,
+		`{"repositories": ","}`, `{"repositories": [["a"]]}`, `{"actions": []}`, `{"robot": 1}`, `{"days": "7"}`, `{"days": 1.5}`, `{"days": 0}`, `{"days": null}`,
+		`{"robot": "robot:"}`, `{"robot": "a", "for": "robot:b"}`, `{"days": 1, "expires": "1d"}`, `{"expires": "0s"}`, `{"actions": "pull", "actions": "push"}`,
 		`{"name": "` + strings.Repeat("x", 1<<20) + `"}`,
 	} {
 		c.call(400, "/ui/tokens/create", body)

@@ -381,6 +381,136 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/WaitingImages"}}}
         default: {$ref: "#/components/responses/Error"}
 
+  /ui/commands/name:
+    get:
+      operationId: resolveName
+      summary: Find the stored name of a repository
+      description: The other routes need this name for a mirrored repository. The repository need not exist.
+      parameters:
+        - {name: repository, in: query, required: true, schema: {type: string}, description: "A name such as docker.io/alpine."}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/ResolvedName"}}}
+        default: {$ref: "#/components/responses/CommandError"}
+
+  /ui/commands/ls:
+    get:
+      operationId: runLs
+      summary: List repositories or tags, as the command ls does
+      description: A page has up to 1,000 tags or 10,000 repositories.
+      parameters:
+        - {name: within, in: query, schema: {type: string}, description: "A prefix, or REPOSITORY[:TAG]. By default, all repositories are listed."}
+        - {name: after, in: query, schema: {type: string}, description: "The field next of the previous page."}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/ListPage"}}}
+        default: {$ref: "#/components/responses/CommandError"}
+
+  /ui/commands/history:
+    get:
+      operationId: runHistory
+      summary: List the changes of a tag, as the command history does
+      description: It requires the permission pull.
+      parameters:
+        - {name: image, in: query, required: true, schema: {type: string}, description: "REPOSITORY:TAG[@DIGEST]."}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/History"}}}
+        default: {$ref: "#/components/responses/CommandError"}
+
+  /ui/commands/du:
+    get:
+      operationId: runDu
+      summary: Measure repositories, as the command du does
+      description: Without the permission admin, it has only the visible repositories, their total, and their quotas.
+      parameters:
+        - {name: within, in: query, schema: {type: string}, description: "A repository or a prefix."}
+        - {name: unique, in: query, schema: {type: string, enum: ["false", "true"]}, description: "Also measures what no other repository shares."}
+        - {name: exact, in: query, schema: {type: string, enum: ["false", "true"]}, description: "Reads all unreferenced blobs instead of a sample."}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/SpaceReport"}}}
+        default: {$ref: "#/components/responses/CommandError"}
+
+  /ui/commands/rm:
+    post:
+      operationId: runRm
+      summary: Remove images, as the command rm does
+      description: It requires the permissions pull and delete for all images, and continues after an unknown or protected one.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/RemoveImagesRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Removals"}}}
+        default: {$ref: "#/components/responses/CommandError"}
+
+  /ui/commands/repository-rm:
+    post:
+      operationId: runRepositoryRm
+      summary: Remove a repository with all of its images
+      description: It requires the permissions pull and delete. Repeat an interrupted request.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/RemoveRepositoryRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/RemovedRepository"}}}
+        default: {$ref: "#/components/responses/CommandError"}
+
+  /ui/commands/undelete:
+    post:
+      operationId: runUndelete
+      summary: Restore images, as the command undelete does
+      description: It requires the permissions push and delete. Unlike /ui/undelete, it moves an existing tag back each time.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/RestoreImageRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Restoration"}}}
+        default: {$ref: "#/components/responses/CommandError"}
+
+  /ui/commands/free:
+    post:
+      operationId: runFree
+      summary: Make the deletions in a repository permanent, as rm --free does
+      description: It is like /ui/free, but can run for 30 minutes.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/FreeRepositoryRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/FreedQuota"}}}
+        default: {$ref: "#/components/responses/CommandError"}
+
+  /ui/dismiss:
+    post:
+      operationId: dismissProblem
+      summary: Turn a problem into a notice
+      description: It requires the permission admin.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/DismissRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Dismissal"}}}
+        default: {$ref: "#/components/responses/Error"}
+
   /ui/blocked:
     get:
       operationId: listBlockedImages
@@ -674,6 +804,9 @@ components:
         404 for an unknown or hidden name, 409 for a conflict with a rule or with the current
         state, 415 for a body that is not JSON, and 503 if the registry is busy or its storage failed.
       content: {application/json: {schema: {$ref: "#/components/schemas/Problem"}}}
+    CommandError:
+      description: Like Error, and 507 if the disk is full.
+      content: {application/json: {schema: {$ref: "#/components/schemas/CommandFailure"}}}
 
   schemas:
     Strings:
@@ -713,7 +846,9 @@ components:
         name: {type: string, minLength: 1, description: "A label, such as laptop."}
         robot: {type: string, minLength: 1, description: "The robot that owns the token. By default, the user owns it."}
         repositories: {$ref: "#/components/schemas/Strings", description: "Restricts the token to these patterns, such as shop/**."}
-        actions: {enum: [pull, push], description: Restricts the token to this action.}
+        actions: {$ref: "#/components/schemas/Strings", description: "Restricts the token to some of pull, push, delete, admin, scan, and report."}
+        for: {type: string, minLength: 1, description: "Instead of robot: robot:NAME, or the user's own name."}
+        expires: {type: string, minLength: 1, description: "Instead of days: a duration, such as 12h or 90d."}
         days: {type: integer, minimum: 1, maximum: 3650, description: "The lifetime. The default is the maximum in policy.robots, or else no expiry."}
     AddExceptionRequest:
       type: object
@@ -1050,6 +1185,210 @@ components:
         since: {type: string, format: date-time, description: When this registry first saw the tag with this digest.}
         until: {type: string, format: date-time, description: When the delay ends. The image waits longer if upstream cannot confirm it then.}
         skipped: {type: boolean, description: "Upstream has replaced the image within minlifetime, so it will not be served when the delay ends."}
+    CommandFailure:
+      type: object
+      required: [error]
+      properties:
+        error: {type: string}
+        result: {type: [object, "null"], description: "The finished part of the work, in the format of a successful response."}
+    RemoveImagesRequest:
+      type: object
+      additionalProperties: false
+      required: [image]
+      properties:
+        image: {$ref: "#/components/schemas/Strings", description: "REPOSITORY:TAG or REPOSITORY@DIGEST."}
+        dry_run: {type: boolean}
+    RemoveRepositoryRequest:
+      type: object
+      additionalProperties: false
+      required: [repository]
+      properties:
+        repository: {type: string, minLength: 1}
+        dry_run: {type: boolean}
+    RestoreImageRequest:
+      type: object
+      additionalProperties: false
+      required: [image]
+      properties:
+        image: {type: string, minLength: 1, description: "REPOSITORY[:TAG][@DIGEST]."}
+        dry_run: {type: boolean}
+    FreeRepositoryRequest:
+      type: object
+      additionalProperties: false
+      required: [repository]
+      properties:
+        repository: {type: string, minLength: 1}
+    DismissRequest:
+      type: object
+      additionalProperties: false
+      required: [id]
+      properties:
+        id: {type: string, minLength: 1, description: "The ID from the problem's remedy."}
+        undo: {type: boolean, description: "Makes it a problem again."}
+    Dismissal:
+      type: object
+      required: [changed]
+      properties:
+        changed: {type: boolean}
+    ResolvedName:
+      type: object
+      required: [repository, mirrored, has_quota]
+      properties:
+        repository: {type: string}
+        mirrored: {type: boolean}
+        has_quota: {type: boolean, description: "A quota limits its bytes."}
+    ListPage:
+      type: object
+      properties:
+        repositories: {type: array, items: {type: string}}
+        repository: {type: string}
+        tags: {type: array, items: {$ref: "#/components/schemas/ListedTag"}}
+        next: {type: string, description: "Absent on the last page."}
+    ListedTag:
+      type: object
+      required: [name, digest, media_type, size, set]
+      properties:
+        name: {type: string}
+        digest: {type: string}
+        media_type: {type: string}
+        size: {type: integer, description: "The bytes of all platforms."}
+        set: {type: string, format: date-time}
+        by: {type: string}
+    History:
+      type: object
+      required: [changes]
+      properties:
+        changes: {type: array, items: {$ref: "#/components/schemas/HistoryEntry"}, description: "Newest first."}
+    HistoryEntry:
+      type: object
+      required: [time]
+      properties:
+        time: {type: string, format: date-time}
+        digest: {type: string, description: "Absent if the change deleted the tag."}
+        by: {type: string}
+        with: {type: string, description: "The image that was deleted with the tag."}
+        state: {type: string, description: "The state of the image: there, deleted, or gone."}
+        until: {type: string, format: date-time, description: "The end of the restore period."}
+    SpaceReport:
+      type: object
+      required: [repositories, total]
+      properties:
+        repositories: {type: array, items: {$ref: "#/components/schemas/MeasuredSpace"}}
+        total: {$ref: "#/components/schemas/MeasuredSpace"}
+        estimated: {type: boolean}
+        garbage: {$ref: "#/components/schemas/Garbage"}
+        free_by: {type: string, format: date-time}
+        unfinished_uploads: {type: array, items: {$ref: "#/components/schemas/UnfinishedUpload"}}
+        mirrored: {$ref: "#/components/schemas/MirroredSpace"}
+        evicted: {$ref: "#/components/schemas/EvictedSpace"}
+        quotas: {type: array, items: {$ref: "#/components/schemas/QuotaUsage"}}
+    MeasuredSpace:
+      type: object
+      required: [tags, manifests, bytes, unique]
+      properties:
+        repository: {type: string}
+        tags: {type: integer}
+        manifests: {type: integer}
+        bytes: {type: integer}
+        unique: {type: integer, description: "It is -1 unless it was requested."}
+        unused: {type: integer, description: "The bytes of deleted images and unfinished pushes."}
+        untagged: {type: integer, description: "The bytes that only untagged images use."}
+        untagged_images: {type: integer}
+    Garbage:
+      type: object
+      required: [blobs, bytes, trash]
+      properties:
+        blobs: {type: integer}
+        bytes: {type: integer}
+        trash: {type: integer, description: "In bytes."}
+    UnfinishedUpload:
+      type: object
+      required: [repository, id, bytes, changed, expires]
+      properties:
+        repository: {type: string}
+        id: {type: string}
+        bytes: {type: integer}
+        changed: {type: string, format: date-time}
+        expires: {type: string, format: date-time}
+    MirroredSpace:
+      type: object
+      required: [bytes]
+      properties:
+        bytes: {type: integer}
+        space: {type: integer, description: "The limit in bytes."}
+    EvictedSpace:
+      type: object
+      required: [blobs, bytes]
+      properties:
+        blobs: {type: integer}
+        bytes: {type: integer}
+    QuotaUsage:
+      type: object
+      required: [rule, scope, bytes, tags]
+      properties:
+        rule: {type: string}
+        scope: {type: string}
+        bytes: {type: integer}
+        max_bytes: {type: integer}
+        tags: {type: integer}
+        max_tags: {type: integer}
+    Removals:
+      type: object
+      required: [images]
+      properties:
+        images: {type: array, items: {$ref: "#/components/schemas/ImageRemoval"}}
+        running_unknown: {type: boolean, description: "The lists of running images are unreadable."}
+    ImageRemoval:
+      type: object
+      required: [dry_run, reference, complete, digest, removed, tags]
+      properties:
+        dry_run: {type: boolean}
+        reference: {type: string}
+        complete: {type: boolean}
+        digest: {type: string}
+        removed: {type: boolean, description: "The image itself was removed, not only a tag."}
+        needed_by: {type: string, description: "The tag or index that keeps the image."}
+        tags: {type: array, items: {type: string}}
+        until: {type: string, format: date-time, description: "The end of the restore period."}
+        running: {type: array, items: {type: string}, description: "The environments that run it."}
+    RemovedRepository:
+      type: object
+      required: [dry_run, repository, complete, manifests, tags]
+      properties:
+        dry_run: {type: boolean}
+        repository: {type: string}
+        complete: {type: boolean}
+        manifests: {type: integer}
+        tags: {type: integer}
+        until: {type: string, format: date-time, description: "The end of the restore period."}
+        items: {type: array, items: {$ref: "#/components/schemas/RemovedItem"}, description: "Only in a dry run."}
+        running: {type: array, items: {type: string}}
+        running_unknown: {type: boolean, description: "The lists of running images are unreadable."}
+    RemovedItem:
+      type: object
+      required: [digest]
+      properties:
+        tag: {type: string, description: "Absent for a manifest."}
+        digest: {type: string}
+        media_type: {type: string}
+        subject: {type: string}
+        size: {type: integer}
+    Restoration:
+      type: object
+      required: [dry_run, reference, manifests, tags, until]
+      properties:
+        dry_run: {type: boolean}
+        reference: {type: string}
+        manifests: {type: array, items: {type: string}}
+        tags: {type: array, items: {type: string}}
+        digest: {type: string, description: "The image that the tag now points to."}
+        previous: {type: string, description: "The image from which the tag has moved back."}
+        until: {type: [string, "null"], format: date-time}
+    FreedQuota:
+      type: object
+      properties:
+        quotas: {type: array, items: {$ref: "#/components/schemas/QuotaUsage"}}
+        unfinished_pushes: {$ref: "#/components/schemas/AwaitedBlobs"}
     BlockRequest:
       type: object
       additionalProperties: false
@@ -2090,6 +2429,12 @@ components:
         id: {type: string}
         for: {type: string}
         secret: {type: string, description: The password. It cannot be retrieved later.}
+        name: {type: string}
+        repositories: {type: array, items: {type: string}}
+        actions: {type: array, items: {type: string}}
+        created: {type: string, format: date-time}
+        by: {type: string}
+        expires_soon: {type: boolean}
         expires: {type: string, format: date-time}
         warnings: {type: array, items: {type: string}, description: Says where it does not agree with the access rules.}
     RevokedToken:

@@ -69,13 +69,19 @@ func TestAPIRefusesWhatOpenAPIForbids(t *testing.T) {
 		"/ui/free":          {`{"repository": ["team/other"]}`},
 		"/ui/delete":        {`{"repository": "team/other", "tag": ["a"], "untag": ["b"], "digest": ["DIGEST"]}`},
 		"/ui/undelete":      {`{"repository": "team/other", "tag": ["a"], "digest": ["DIGEST"]}`, `{"repository": "team/other", "tag": "a", "version": "DIGEST", "now": "DIGEST"}`},
-		"/ui/tokens/create": {`{"name": "ci", "robot": "ci", "repositories": ["a"], "actions": "pull", "days": 7}`},
+		"/ui/tokens/create": {`{"name": "ci", "robot": "ci", "repositories": ["a"], "actions": "pull", "days": 7}`, `{"for": "robot:ci", "expires": "12h"}`},
 		"/ui/tokens/revoke": {`{"id": "one"}`},
 		"/ui/login":         {`{"name": "alice", "password": "secret"}`},
 		"/ui/logout":        {`{}`},
 
 		"/ui/untagged/delete":  {`{"repository": "team/app", "cleanup": "0123456789abcdef"}`},
 		"/ui/untagged/restore": {`{"repository": "team/app", "cleanup": "0123456789abcdef"}`},
+
+		"/ui/commands/rm":            {`{"image": ["team/app:1"], "dry_run": true}`},
+		"/ui/commands/repository-rm": {`{"repository": "team/app", "dry_run": true}`},
+		"/ui/commands/undelete":      {`{"image": "team/app:1", "dry_run": true}`},
+		"/ui/commands/free":          {`{"repository": "team/app"}`},
+		"/ui/dismiss":                {`{"id": "backup-dropped:5f0c9a4e", "undo": true}`},
 
 		"/ui/mirror/block":   {`{"image": "docker.io/library/app:1", "reason": "CVE-1"}`},
 		"/ui/mirror/unblock": {`{"image": "docker.io/library/app:1"}`},

@@ -326,6 +326,14 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 	c.call(200, "/ui/untagged/delete", `{"repository": "team/nightly"}`)
 	require.Contains(t, c.call(200, "/ui/deleted", ""), `"cleanup"`)
 	c.call(200, "/ui/untagged/restore", `{"repository": "team/nightly"}`)
+	for _, query := range []string{"name?repository=team/app", "ls", "ls?within=team/app", "history?image=team/app:latest", "du"} {
+		c.call(200, "/ui/commands/"+query, "")
+	}
+	c.call(200, "/ui/commands/rm", `{"image": "team/app:1", "dry_run": true}`)
+	c.call(200, "/ui/commands/repository-rm", `{"repository": "team/app", "dry_run": true}`)
+	c.call(200, "/ui/commands/undelete", `{"image": "team/app:latest", "dry_run": true}`)
+	c.call(200, "/ui/commands/free", `{"repository": "team/empty"}`)
+	c.call(200, "/ui/dismiss", `{"id": "backup-dropped:5f0c9a4e"}`)
 	c.checkQueries()
 	c.checkRequiredQueries()
 	c.call(200, "/ui/undelete", fmt.Sprintf(`{"repository": "team/app", "tag": "latest", "version": %q, "now": %q}`, first.Digest, second.Digest))

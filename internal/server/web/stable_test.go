@@ -4,6 +4,7 @@ import (
 	"reflect"
 	"testing"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
@@ -31,6 +32,10 @@ var documentTypes = map[string]any{
 	"/ui/untagged": UntaggedPage{}, "POST /ui/untagged/delete": CleanupResult{},
 
 	"/ui/running": EnvironmentList{}, "POST /ui/running/report": running.Receipt{}, "POST /ui/running/confirm": running.Release{},
+
+	"/ui/commands/name": imageadmin.ResolvedName{}, "/ui/commands/ls": imageadmin.ListPage{}, "/ui/commands/history": imageadmin.History{},
+	"/ui/commands/du": imageadmin.SpaceReport{}, "POST /ui/commands/rm": imageadmin.Removals{}, "POST /ui/commands/free": imageadmin.FreedQuota{},
+	"POST /ui/commands/repository-rm": imageadmin.RemovedRepository{}, "POST /ui/commands/undelete": imageadmin.Restoration{}, "POST /ui/dismiss": Dismissal{},
 
 	"/ui/blocked": BlockedImages{}, "POST /ui/mirror/block": mirroradmin.BlockResult{}, "POST /ui/mirror/unblock": mirroradmin.BlockEntry{}, "POST /ui/mirror/release": mirroradmin.ReleasedImage{},
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/memo"
@@ -120,6 +121,11 @@ type Options struct {
 	// Mirror blocks and releases the images of the pull-through cache. Its Store is required, and
 	// the Handler sets By and Audit for each request.
 	Mirror mirroradmin.Operator
+	// Commands does the work of the daily commands. Its Store is required, and the Handler sets
+	// Visible, By, and Audit for each request.
+	Commands imageadmin.Operator
+	// SetDismissed dismisses a problem or undoes that. It is required.
+	SetDismissed func(ctx context.Context, id string, dismissed bool) (changed bool, err error)
 	// Trust returns the keys and CAs that currently verify signatures. By default, there are none.
 	Trust func() *signature.TrustStore
 	// PullRules checks images against the pull rules. It may be nil if the registry has no pull
@@ -161,6 +167,7 @@ type Change struct {
 	Digest     digest.Digest // "" for a whole repository, or for a tag regardless of its digest
 	Denied     string        // the reason for the denial, or ""
 	Failure    string        // why a scan has no result, or ""
+	Problem    string        // the ID of the problem that is dismissed, or ""
 	// Environment names the environment whose list of running images the action changes, or is "".
 	Environment string
 	// Exception is the exception to a pull rule that the action approves or withdraws, or nil.
@@ -255,6 +262,7 @@ func New(opt Options) *Handler {
 	h.addExceptionRoutes()
 	h.page("GET /ui/waiting", h.waiting)
 	h.addMirrorRoutes()
+	h.addCommandRoutes()
 	h.page("GET /ui/space", h.spacePage)
 	h.page("GET /ui/free", h.confirmFree)
 	h.action("/ui/free", parameters{"repository": listField}, h.free)

@@ -1,0 +1,90 @@
+package apiclient
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strconv"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/untagged"
+)
+
+// Untagged lists the untagged images of a repository. With onlyTotals, it omits Listing.Images.
+func (c Commands) Untagged(ctx context.Context, repository string, onlyTotals bool) (*untagged.Listing, error) {
+	all := []untagged.Image{}
+	seen := make(map[digest.Digest]bool) // A concurrent push moves images to the next page.
+	for n := 1; ; n++ {
+		var page struct {
+			untagged.Listing
+			Pages     int  `json:"pages"`
+			MayDelete bool `json:"may_delete"`
+		}
+		err := c.get(ctx, "untagged/"+repository, url.Values{"n": {"1000"}, "page": {strconv.Itoa(n)}}, &page)
+		if imageadmin.KindOf(err) == imageadmin.Unknown {
+			return nil, fmt.Errorf("%s: %w", repository, images.ErrNameUnknown)
+		}
+		if err != nil {
+			return nil, err
+		}
+		for _, image := range page.Images {
+			if !onlyTotals && !seen[image.Digest] {
+				seen[image.Digest] = true
+				all = append(all, image)
+			}
+		}
+		if onlyTotals || n >= page.Pages {
+			page.Images = all
+			if !page.MayDelete {
+				page.Refused = cmp.Or(page.Refused, "the registry does not let this login delete from "+repository)
+			}
+			return &page.Listing, nil
+		}
+	}
+}
+
+// RemoveUntagged deletes the images that a listing has found deletable.
+func (c Commands) RemoveUntagged(ctx context.Context, preview *untagged.Listing, progress imageadmin.Progress) (untagged.Result, error) {
+	return c.runSteps(ctx, "untagged/delete", map[string]any{"repository": preview.Repository, "cleanup": preview.Cleanup}, progress)
+}
+
+// RestoreUntagged undoes the latest cleanup of a repository. It supports no dry run.
+func (c Commands) RestoreUntagged(ctx context.Context, repository string, dryRun bool, progress imageadmin.Progress) (untagged.Result, error) {
+	if dryRun {
+		err := errors.New("--untagged --dry-run does not work with a URL; the web page Deleted lists the cleanups")
+		return untagged.Result{}, imageadmin.Error{Kind: imageadmin.Invalid, Err: err}
+	}
+	return c.runSteps(ctx, "untagged/restore", map[string]any{"repository": repository}, progress)
+}
+
+// runSteps repeats a request until no images are left, and returns the sum of the results.
+func (c Commands) runSteps(ctx context.Context, path string, request map[string]any, progress imageadmin.Progress) (sum untagged.Result, err error) {
+	for {
+		var step untagged.Result
+		if err := c.post(ctx, path, request, &step); err != nil {
+			return sum, err
+		}
+		step.Digests = append(sum.Digests, step.Digests...)
+		slices.Sort(step.Digests)
+		step.Bytes += sum.Bytes
+		step.Until = cmp.Or(sum.Until, step.Until) // The first images expire first.
+		sum = step
+		progress(len(sum.Digests), len(sum.Digests)+sum.Left)
+		if sum.Left == 0 {
+			return sum, nil
+		}
+		request["cleanup"] = sum.Cleanup
+	}
+}
+
+// Free makes all deletions in a repository permanent.
+func (c Commands) Free(ctx context.Context, repository string) (freed imageadmin.FreedQuota, err error) {
+	err = c.post(ctx, "commands/free", map[string]any{"repository": repository}, &freed)
+	return freed, err
+}

@@ -1,0 +1,93 @@
+// Package imageadmin does the work of the daily commands, such as "ls", "rm", and "undelete".
+//
+// A local command calls an Operator on the storage. With a URL, the registry calls the Operator
+// instead, after it has checked the permissions. Either way, the command prints the same result.
+// A method that changes images returns its result even after an error, to describe the finished
+// part. That result is nil if the work has not begun.
+package imageadmin
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+)
+
+// Operator lists, removes, and restores images. Store is required.
+type Operator struct {
+	Store *images.Store
+	// FullName returns the stored name of a repository, which differs for the short name of a
+	// mirrored one. By default, nothing is mirrored.
+	FullName func(repository string) (name string, mirrored bool)
+	// Visible selects the repositories for List. By default, all are visible.
+	Visible func(repository string) bool
+	// MirrorSpace is the size limit of the pull-through cache in bytes, or 0.
+	MirrorSpace int64
+	By          string // the actor in the histories of tags
+	// Audit is called after each attempted change. It may be nil.
+	Audit func(action string, image images.ImageRef, failed bool)
+}
+
+// These are the actions for Operator.Audit.
+const (
+	ActionDelete   = "delete"
+	ActionUndelete = "undelete"
+	ActionPurge    = "purge"
+)
+
+// Progress receives the number of finished items, and their total, which is 0 if it is unknown.
+type Progress func(done, total int)
+
+// ResolvedName describes how the configuration treats a repository, which need not exist.
+type ResolvedName struct {
+	Repository string `json:"repository"` // the name that the other methods expect
+	Mirrored   bool   `json:"mirrored"`
+	HasQuota   bool   `json:"has_quota"` // a quota limits its bytes, as Free requires
+}
+
+// Resolve returns the stored name of a repository.
+func (o Operator) Resolve(_ context.Context, repository string) (ResolvedName, error) {
+	name := o.resolve(repository)
+	for _, scope := range o.Store.Rules().Scopes(name.Repository) {
+		if slices.ContainsFunc(scope.Quotas, func(q *policy.Quota) bool { return q.Bytes > 0 }) {
+			name.HasQuota = true
+		}
+	}
+	return name, nil
+}
+
+func (o Operator) resolve(repository string) ResolvedName {
+	name := ResolvedName{Repository: repository}
+	if o.FullName != nil {
+		name.Repository, name.Mirrored = o.FullName(repository)
+	}
+	return name
+}
+
+// withDryRun calls f with o, or for a dry run, with an Operator that discards all changes.
+func (o Operator) withDryRun(dryRun bool, f func(Operator) error) error {
+	if !dryRun {
+		return f(o)
+	}
+	return o.Store.WithScratch(func(scratch *images.Store) error {
+		o.Store = scratch
+		o.Audit = nil
+		return f(o)
+	})
+}
+
+func (o Operator) audit(action string, image images.ImageRef, err error) {
+	if o.Audit != nil {
+		o.Audit(action, image, err != nil)
+	}
+}
+
+// deadline returns the end of a restore period for a report, or nil if there is none.
+func deadline(t time.Time) *time.Time {
+	if t.IsZero() {
+		return nil
+	}
+	return new(t.UTC().Truncate(time.Second))
+}

@@ -1,0 +1,103 @@
+package imageadmin
+
+import (
+	"context"
+	"errors"
+	"regexp"
+	"strings"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/untagged"
+)
+
+var shortDigest = regexp.MustCompile(`^[a-z0-9]+:[0-9a-f]{7,31}$`)
+
+func isShort(d digest.Digest) bool { return shortDigest.MatchString(string(d)) }
+
+// ParseReference parses REPOSITORY[:TAG][@DIGEST]. The digest may be abbreviated, and the methods
+// of Operator complete it. Errors have the kind Invalid.
+func ParseReference(s string) (images.ImageRef, error) {
+	name, d, hasDigest := strings.Cut(s, "@")
+	name, tag, hasTag := strings.Cut(name, ":")
+	image := images.ImageRef{Repository: name, Tag: tag, Digest: digest.Digest(d)}
+	if err := images.CheckRepository(name); err != nil {
+		return image, Error{Invalid, err}
+	}
+	if err := images.CheckTag(tag); hasTag && err != nil {
+		return image, Error{Invalid, err}
+	}
+	if err := image.Digest.Validate(); hasDigest && !isShort(image.Digest) && err != nil {
+		return image, errorf(Invalid, "%w: %.200q", err, d)
+	}
+	return image, nil
+}
+
+var errNoMatch = errors.New("no known digest has this prefix; give the full digest")
+
+// expand returns the only known digest that begins with an abbreviation.
+func expand(short digest.Digest, known []digest.Digest) (match digest.Digest, err error) {
+	for _, d := range known {
+		if !strings.HasPrefix(string(d), string(short)) {
+			continue
+		}
+		if match != "" && match != d {
+			return "", errorf(Invalid, "%s: several digests have this prefix, such as %s and %s; give the full digest", short, match, d)
+		}
+		match = d
+	}
+	if match == "" {
+		return "", errorf(Invalid, "%s: %w", short, errNoMatch)
+	}
+	return match, nil
+}
+
+// expandFromHistory completes an image's digest from the history of its tag.
+func (o Operator) expandFromHistory(ctx context.Context, image images.ImageRef) (digest.Digest, error) {
+	if !isShort(image.Digest) {
+		return image.Digest, nil
+	}
+	var known []digest.Digest
+	if image.Tag != "" {
+		versions, err := o.Store.History(ctx, image.Repository, image.Tag)
+		if err != nil {
+			return "", err
+		}
+		for _, v := range versions {
+			known = append(known, v.Digest)
+		}
+	}
+	return expand(image.Digest, known)
+}
+
+// expandFromRepository completes an image's digest from the tagged images, or else from the
+// untagged ones.
+func (o Operator) expandFromRepository(ctx context.Context, image images.ImageRef) (digest.Digest, error) {
+	if !isShort(image.Digest) {
+		return image.Digest, nil
+	}
+	var known []digest.Digest
+	for after, more := "", true; more; {
+		tags, next, err := o.readTags(ctx, image.Repository, after)
+		if err != nil {
+			return "", err
+		}
+		for _, t := range tags {
+			known = append(known, t.Digest)
+		}
+		after = next
+		more = next != ""
+	}
+	if d, err := expand(image.Digest, known); !errors.Is(err, errNoMatch) {
+		return d, err
+	}
+	listing, err := untagged.List(ctx, o.Store, image.Repository)
+	if err != nil {
+		return "", err
+	}
+	for _, listed := range listing.Images {
+		known = append(known, listed.Digest)
+	}
+	return expand(image.Digest, known)
+}

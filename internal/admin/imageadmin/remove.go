@@ -1,0 +1,156 @@
+package imageadmin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
+)
+
+// ImageRemoval is what "rm" reports in JSON for each image.
+type ImageRemoval struct {
+	DryRun    bool          `json:"dry_run"`
+	Reference string        `json:"reference"`
+	Complete  bool          `json:"complete"`
+	Digest    digest.Digest `json:"digest"`              // the image's digest
+	Removed   bool          `json:"removed"`             // whether the image itself was removed, not just a tag
+	NeededBy  string        `json:"needed_by,omitempty"` // the tag or index that still uses the image
+	Tags      []string      `json:"tags"`                // removed tags
+	Until     *time.Time    `json:"until,omitempty"`     // the deadline for restoring the image
+	Running   []string      `json:"running,omitempty"`   // environments, such as Kubernetes clusters, that still run the removed tag or image
+}
+
+// Removals is the result of Remove.
+type Removals struct {
+	// Images has the requested images in order, up to the error that has stopped the removal.
+	Images         []ImageRemoval `json:"images"`
+	RunningUnknown bool           `json:"running_unknown,omitempty"` // the lists of running images are unreadable
+}
+
+// Remove removes images. It continues after an unknown or protected image, and joins those errors.
+// It stops at any other error, which would probably affect the remaining images too.
+func (o Operator) Remove(ctx context.Context, wanted []images.ImageRef, dryRun bool) (*Removals, error) {
+	result := &Removals{Images: []ImageRemoval{}}
+	return result, o.withDryRun(dryRun, func(o Operator) error {
+		var failures []error
+		for _, image := range wanted {
+			err := o.removeImage(ctx, image, dryRun, result)
+			o.audit(ActionDelete, image, err)
+			if err == nil {
+				continue
+			}
+			failures = append(failures, o.explainAddress(err, image))
+			if kind := KindOf(err); kind == Failed || kind == Invalid {
+				return Error{kind, errors.Join(failures...)}
+			}
+		}
+		return errors.Join(failures...)
+	})
+}
+
+// removeImage removes one image, and adds it to the result unless it cannot be identified.
+func (o Operator) removeImage(ctx context.Context, image images.ImageRef, dryRun bool, result *Removals) (err error) {
+	if image.Digest, err = o.expandFromRepository(ctx, image); err != nil {
+		return err
+	}
+	done, err := o.Store.RemoveImage(ctx, images.RemoveImage{Repository: image.Repository, Tag: image.Tag, Digest: image.Digest, By: o.By})
+	report := ImageRemoval{
+		DryRun: dryRun, Reference: image.String(), Complete: err == nil, Digest: done.Digest,
+		Removed: err == nil && done.User == "", NeededBy: done.User, Tags: append([]string{}, done.Tags...),
+	}
+	if err == nil {
+		report.Until = deadline(done.Until)
+		if o.findEnvironments(ctx, image.Repository, &report) != nil {
+			result.RunningUnknown = true
+		}
+	}
+	result.Images = append(result.Images, report)
+	return err
+}
+
+// findEnvironments sets r.Running.
+func (o Operator) findEnvironments(ctx context.Context, repository string, r *ImageRemoval) error {
+	list, err := running.Read(ctx, o.Store)
+	if err != nil {
+		return err
+	}
+	var removed digest.Digest
+	if r.Removed {
+		removed = r.Digest
+	}
+	r.Running, err = list.Affected(ctx, repository, r.Tags, removed)
+	return err
+}
+
+// explainAddress adds advice to the error about an unknown image whose name begins like a host
+// name. Such a name cannot be refused in advance, because it is a valid repository name.
+func (o Operator) explainAddress(err error, image images.ImageRef) error {
+	host, rest, hasPath := strings.Cut(image.Repository, "/")
+	if KindOf(err) != Unknown || !hasPath || !strings.Contains(host, ".") || o.resolve(image.Repository).Mirrored {
+		return err
+	}
+	image.Repository = rest
+	return fmt.Errorf("%w; omit the registry's address: %s", err, image)
+}
+
+// RepositoryRemoval is what "repository rm" reports in JSON.
+type RepositoryRemoval struct {
+	DryRun     bool       `json:"dry_run"`
+	Repository string     `json:"repository"`
+	Complete   bool       `json:"complete"`
+	Manifests  int        `json:"manifests"`
+	Tags       int        `json:"tags"`
+	Until      *time.Time `json:"until,omitempty"` // the deadline for restoring the repository
+}
+
+// RemovedRepository is the result of RemoveRepository.
+type RemovedRepository struct {
+	RepositoryRemoval
+	Items          []RemovedItem `json:"items,omitempty"`           // only in a dry run
+	Running        []string      `json:"running,omitempty"`         // the environments that run any of its images
+	RunningUnknown bool          `json:"running_unknown,omitempty"` // the lists of running images are unreadable
+}
+
+// RemovedItem is a tag or a manifest of a removed repository.
+type RemovedItem struct {
+	Tag       string        `json:"tag,omitempty"` // "" for a manifest
+	Digest    digest.Digest `json:"digest"`
+	MediaType string        `json:"media_type,omitempty"`
+	Subject   digest.Digest `json:"subject,omitempty"`
+	Size      int64         `json:"size,omitempty"` // the size of the manifest itself, in bytes
+}
+
+// RemoveRepository removes all images of a repository. The progress counts manifests.
+func (o Operator) RemoveRepository(ctx context.Context, repository string, dryRun bool, progress Progress) (*RemovedRepository, error) {
+	result := new(RemovedRepository)
+	manifests := 0
+	found := func(item images.RemovedItem) {
+		if item.Tag == "" {
+			manifests++
+			progress(manifests, 0)
+		}
+		if dryRun {
+			result.Items = append(result.Items, RemovedItem(item))
+		}
+	}
+	done, err := o.Store.RemoveRepository(ctx, images.RemoveRepository{Repository: repository, By: o.By, DryRun: dryRun, Found: found})
+	if !dryRun {
+		o.audit(ActionDelete, images.ImageRef{Repository: repository}, err)
+	}
+	result.RepositoryRemoval = RepositoryRemoval{
+		DryRun: dryRun, Repository: repository, Complete: err == nil,
+		Manifests: done.Manifests, Tags: done.Tags, Until: deadline(done.Until),
+	}
+	if done.Manifests > 0 {
+		list, err := running.Read(ctx, o.Store)
+		result.Running = list.WhereAny(repository)
+		result.RunningUnknown = err != nil
+	}
+	return result, err
+}

@@ -1,0 +1,65 @@
+package imageadmin
+
+import (
+	"context"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+)
+
+// Restoration is what "undelete" reports in JSON.
+type Restoration struct {
+	DryRun    bool            `json:"dry_run"`
+	Reference string          `json:"reference"`
+	Manifests []digest.Digest `json:"manifests"`          // restored manifests, including children and referrers
+	Tags      []string        `json:"tags"`               // restored tags
+	Digest    digest.Digest   `json:"digest,omitempty"`   // the manifest that the requested tag now points to
+	Previous  digest.Digest   `json:"previous,omitempty"` // the manifest from which that tag has moved back
+	// Until is the time at which the first of the restored manifests would have become impossible
+	// to restore, had it stayed deleted.
+	Until *time.Time `json:"until"`
+}
+
+// Undelete restores a tag, an image, or a repository, as images.Store.Undelete does.
+func (o Operator) Undelete(ctx context.Context, image images.ImageRef, dryRun bool) (report *Restoration, err error) {
+	err = o.withDryRun(dryRun, func(o Operator) (err error) {
+		report, err = o.undelete(ctx, image, dryRun)
+		o.audit(ActionUndelete, image, err)
+		return err
+	})
+	return report, err
+}
+
+func (o Operator) undelete(ctx context.Context, image images.ImageRef, dryRun bool) (_ *Restoration, err error) {
+	if image.Digest, err = o.expandFromHistory(ctx, image); err != nil {
+		return nil, err
+	}
+	before := o.targetOfTag(ctx, image)
+	done, err := o.Store.Undelete(ctx, images.Undelete{Repository: image.Repository, Tag: image.Tag, Digest: image.Digest, By: o.By})
+	report := &Restoration{
+		DryRun: dryRun, Reference: image.String(), Until: deadline(done.Until),
+		Manifests: append([]digest.Digest{}, done.Manifests...), Tags: append([]string{}, done.Tags...),
+	}
+	if err != nil {
+		return report, err
+	}
+	report.Digest = o.targetOfTag(ctx, image)
+	if report.Digest != before {
+		report.Previous = before
+	}
+	return report, nil
+}
+
+// targetOfTag returns the digest that image.Tag points to, or "" if it cannot be read.
+func (o Operator) targetOfTag(ctx context.Context, image images.ImageRef) digest.Digest {
+	if image.Tag == "" {
+		return ""
+	}
+	t, err := o.Store.Tag(ctx, image.Repository, image.Tag)
+	if err != nil {
+		return ""
+	}
+	return t.Digest
+}

@@ -1,0 +1,20 @@
+package pages
+
+import (
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/registry"
+)
+
+// commandOperator returns the operator for the routes of the daily commands.
+func commandOperator(h *registry.Registry) imageadmin.Operator {
+	operator := imageadmin.Operator{Store: h.Images, MirrorSpace: int64(h.Settings.Config.Mirror.Space)}
+	if cache := h.MirrorOperator().Cache; cache != nil {
+		operator.FullName = func(repository string) (string, bool) {
+			if name, err := cache.Mirrored(repository); err == nil {
+				return name, true
+			}
+			return repository, false
+		}
+	}
+	return operator
+}
