@@ -182,6 +182,10 @@ func requireAnswers(t *testing.T, address string, answers []storeAnswer) {
 	for _, want := range answers {
 		resp, body := askStore(t, http.MethodGet, address+want.Path, "", "Accept", ociImage, "Accept", ociIndex)
 		require.Equal(t, http.StatusOK, resp.StatusCode, "%s: %s", want.Path, body)
+		isList := strings.Contains(want.Path, "/tags/list") || strings.Contains(want.Path, "/_catalog")
+		if isList && !strings.HasSuffix(want.Body, "\n") { // 4b952b8a and earlier did not end the line.
+			body = []byte(strings.TrimSuffix(string(body), "\n"))
+		}
 		got := storeAnswer{want.Path, resp.Header.Get("Content-Type"), resp.Header.Get("Docker-Content-Digest"), fmt.Sprintf("%x", sha256.Sum256(body)), "", len(body)}
 		if want.Body != "" {
 			got.Body = string(body)

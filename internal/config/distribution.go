@@ -111,11 +111,11 @@ func replaceDriver(storage *yaml.Node, driver string) (rootDirectory string, err
 	case "inmemory":
 		return "", fmt.Errorf("%s, and mount a tmpfs at %s", steps, DistributionRoot)
 	case "s3", "s3aws":
-		return "", fmt.Errorf(`%s, mount a volume at %s, and then run "registry import s3://%s" in the container, `+
+		return "", fmt.Errorf(`%s, mount a volume at %s, and then run "elliptics-registry import s3://%s" in the container, `+
 			"with the bucket's endpoint and credentials in AWS_* variables",
 			steps, DistributionRoot, path.Join(cmp.Or(parameter("bucket"), "BUCKET"), parameter("rootdirectory")))
 	default:
-		return "", fmt.Errorf(`%s, mount a volume at %s, and then run "registry import URL" in the container, with the URL of the old registry`,
+		return "", fmt.Errorf(`%s, mount a volume at %s, and then run "elliptics-registry import URL" in the container, with the URL of the old registry`,
 			steps, DistributionRoot)
 	}
 	rootDirectory, err = filepath.Abs(cmp.Or(parameter("rootdirectory"), DistributionRoot))

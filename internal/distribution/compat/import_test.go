@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distfs"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
@@ -103,6 +104,7 @@ func (w *world) requireProblem(kind problem.Kind) problem.Problem {
 // Whichever registry receives the pushes, each tag ends up with its last one, and a deleted image
 // returns only if it is pushed again. A copy of the volume without its times changes nothing.
 func TestModel(t *testing.T) {
+	longtest.Skip(t)
 	for seed := range uint64(20) {
 		synctest.Test(t, func(t *testing.T) { runModel(newWorld(t), seed) })
 	}
