@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -93,6 +94,7 @@ func TestOutdatedDiskCancelsNoLoss(t *testing.T) {
 // Random sets of one old and two new disks answer. While the group counts as in sync, a read may
 // fail, but it never misses an acknowledged write.
 func TestDisksAnswerInAnyOrder(t *testing.T) {
+	longtest.Skip(t)
 	for seed := *ringsSeed; seed < *ringsSeed+*ringsRuns; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
@@ -24,7 +25,7 @@ func (r *trial) guarantees(unsigned map[string]*images.Manifest) set {
 	all := set{}
 	note := func(holds bool, what ...any) {
 		if holds {
-			all[fmt.Sprint(what)] = true
+			all[fmt.Sprintln(what...)] = true
 		}
 	}
 	rules := r.Rules()
@@ -45,6 +46,7 @@ func (r *trial) guarantees(unsigned map[string]*images.Manifest) set {
 }
 
 func TestPlanMissesNoFutureLoss(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	r := &trial{world: newWorld(t), Rand: rand.New(rand.NewPCG(1, 0)), rules: make(map[string][]string)}
 	unsigned := make(map[string]*images.Manifest)
