@@ -25,6 +25,7 @@ import (
 type film struct {
 	t       *testing.T
 	address string // the metrics endpoint
+	rules   string // the file of the alerts
 	step    time.Duration
 	steps   int
 	lasting bool              // assume that a group that is slow now stays slow until the next scrape
@@ -37,19 +38,20 @@ type film struct {
 type moment struct{ real, played float64 }
 
 var (
-	alerts     = "../deploy/monitoring/alerts.yml"
-	metricName = regexp.MustCompile(`elliptics_registry_[a-z_]+`)
-	metricLine = regexp.MustCompile(`(?m)^(elliptics_registry_[a-z_]+)(\{.*\})? (\S+)$`)
+	alerts            = "../deploy/monitoring/alerts.yml"
+	recommendedAlerts = "../deploy/monitoring/recommended.yml"
+	metricName        = regexp.MustCompile(`elliptics_registry_[a-z_]+`)
+	metricLine        = regexp.MustCompile(`(?m)^(elliptics_registry_[a-z_]+)(?:\{(.*)\})? (\S+)$`)
 )
 
 func newFilm(t *testing.T, address string, step time.Duration) *film {
-	return &film{t: t, address: address, step: step, series: map[string]string{}, moments: map[string]moment{}}
+	return &film{t: t, address: address, rules: alerts, step: step, series: map[string]string{}, moments: map[string]moment{}}
 }
 
 // take scrapes the metrics, and repeats their values for the given number of steps.
 func (f *film) take(steps int) {
 	f.t.Helper()
-	text, err := os.ReadFile(alerts)
+	text, err := os.ReadFile(f.rules)
 	require.NoError(f.t, err)
 	watched := metricName.FindAllString(string(text), -1)
 	now := map[string]string{`up{job="elliptics-registry"}`: "0"}
@@ -61,7 +63,8 @@ func (f *film) take(steps int) {
 		now[`up{job="elliptics-registry"}`] = "1"
 		for _, m := range metricLine.FindAllStringSubmatch(string(b), -1) {
 			if slices.Contains(watched, m[1]) {
-				now[m[1]+m[2]] = f.value(m[1], m[1]+m[2], m[3])
+				series := fmt.Sprintf(`%s{job="elliptics-registry",%s}`, m[1], m[2])
+				now[series] = f.value(m[1], series, m[3])
 			}
 		}
 	}
@@ -104,13 +107,16 @@ func (f *film) now() time.Duration { return time.Duration(f.steps) * f.step }
 
 // fires expects exactly these specific alerts to fire at the latest step. RegistryHasProblem is
 // ignored, because the registry's grace periods do not pass in simulated time.
-func (f *film) fires(names ...string) {
+func (f *film) fires(names ...string) { f.firesWith(`alertname!="RegistryHasProblem"`, names...) }
+
+// firesWith expects exactly these alerts among those that a label matcher selects.
+func (f *film) firesWith(matcher string, names ...string) {
 	samples := []map[string]any{}
 	for _, name := range names {
 		samples = append(samples, map[string]any{"labels": `{alertname="` + name + `"}`, "value": 1})
 	}
 	f.checks = append(f.checks, map[string]any{
-		"expr":      `group by (alertname) (ALERTS{alertstate="firing",alertname!="RegistryHasProblem"})`,
+		"expr":      `group by (alertname) (ALERTS{alertstate="firing",` + matcher + `})`,
 		"eval_time": (f.now() - f.step).String(), "exp_samples": samples,
 	})
 }
@@ -118,7 +124,7 @@ func (f *film) fires(names ...string) {
 // play evaluates the alerts with promtool.
 func (f *film) play() {
 	f.t.Helper()
-	rules, err := filepath.Abs(alerts)
+	rules, err := filepath.Abs(f.rules)
 	require.NoError(f.t, err)
 	input := []map[string]string{}
 	for _, name := range slices.Sorted(maps.Keys(f.series)) {

@@ -46,12 +46,16 @@ func TestTokensOfTheManualHaveTheLeastRights(t *testing.T) {
 				return status != http.StatusUnauthorized && status != http.StatusForbidden
 			}
 
-			// Only the CI robot of a team, such as robot:shop-ci, pushes, and only for that team.
+			// Only the probe and CI robots, such as robot:shop-ci, push, each in its own place.
 			team, isCI := strings.CutSuffix(strings.TrimPrefix(token.For, "robot:"), "-ci")
-			assert.True(t, may(http.MethodGet, "/v2/"+team+"/app/tags/list"), where)
-			assert.Equal(t, isCI, may(http.MethodPost, "/v2/"+team+"/app/blobs/uploads/"), where)
+			own := team + "/app"
+			if team == "probe" {
+				own = "monitoring/probe"
+			}
+			assert.True(t, may(http.MethodGet, "/v2/"+own+"/tags/list"), where)
+			assert.Equal(t, isCI || team == "probe", may(http.MethodPost, "/v2/"+own+"/blobs/uploads/"), where)
 			assert.False(t, may(http.MethodPost, "/v2/other/app/blobs/uploads/"), where)
-			assert.False(t, may(http.MethodDelete, "/v2/"+team+"/app/manifests/1"), where)
+			assert.False(t, may(http.MethodDelete, "/v2/"+own+"/manifests/1"), where)
 			assert.Equal(t, team == "planner", may(http.MethodGet, "/ui/status"), where)
 			assert.Equal(t, team == "scanner", slices.Contains(token.Actions, policy.Scan), where)
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/probe"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
@@ -22,6 +23,7 @@ func (m *testMember) probe(status int, args ...string) (report probe.Report) {
 }
 
 func TestProbe(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	m := startSite(t, "embedded", "policy: {access: [{name: a, repositories: [check], push: ['robot:probe'], pull: [anonymous]}]}")[0]
 	token := filepath.Join(t.TempDir(), "token")
@@ -41,6 +43,7 @@ func TestProbe(t *testing.T) {
 }
 
 func TestProbeOnEveryBackend(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	for _, kind := range siteBackends {
 		t.Run(kind, func(t *testing.T) {

@@ -207,6 +207,7 @@ func TestGroupsWithoutBucketHonorARestore(t *testing.T) {
 }
 
 func TestCloneIsToldToUseAnotherPrefix(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	fake := s3test.NewServer(t)
 	production, clone := newBucketSite(t, fake), newBucketSite(t, fake)
@@ -232,6 +233,7 @@ func TestCloneIsToldToUseAnotherPrefix(t *testing.T) {
 }
 
 func TestEmptyRegistryRefusesTheParentOfABackup(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	fake := s3test.NewServer(t)
 	require.NoError(t, fake.Client(t).Put(t.Context(), "archive/blobs/unrelated", nil))

@@ -208,10 +208,23 @@ func completeStatus(ctx context.Context, api *apiFlags, client *apiclient.Client
 	return problem.NewStatus([]problem.Problem{p}, []problem.Machine{{}}), nil
 }
 
+// maxNotices limits how many notices with the same code are printed.
+const maxNotices = 5
+
 func printStatus(out io.Writer, status problem.Status) error {
 	t := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(t, status.Summary())
+	notices := make(map[string]int)
 	for _, p := range slices.Concat(status.Problems, status.Notices) {
+		if p.Severity == problem.Notice {
+			notices[p.Code]++
+		}
+		if notices[p.Code] == maxNotices+1 {
+			fmt.Fprintf(t, "notice\t%s\tThere are more of these.\n\t\tAdd --json to see all.\n", cli.Printable(p.Code))
+		}
+		if notices[p.Code] > maxNotices {
+			continue
+		}
 		cause := p.Cause
 		if len(p.Machines) > 0 {
 			cause = "On " + strings.Join(p.Machines, ", ") + ": " + cause

@@ -127,7 +127,7 @@ probe:
   enabled: false
   schedule: "*/5 * * * *"
   repository: monitoring/probe # optionally with a tag
-  existingSecret: "" # a Secret whose key token holds the output of "token create --for robot:probe"
+  existingSecret: "" # a Secret whose key token holds the output of "token create --for robot:probe --repositories monitoring/probe --actions pull,push"
   flags: [] # such as [--read-only], or [--ca, /etc/probe/ca.crt] if the Secret has the key ca.crt
 
 # A pod that scans images for vulnerabilities: docs/reference/scanning.md. It needs url.

@@ -186,13 +186,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The background task {{ $labels.task }} fails on {{ $labels.instance }}."
-          description: "The log and the Cluster page name the cause. docs/runbooks/failures.md has the next step."
+          description: "The log and the Status page name the cause. docs/runbooks/failures.md has the next step."
       - alert: RegistryImagesWillBeRefused
         expr: sum by (rule) (max by (rule, status) (elliptics_registry_pull_rule_images{status=~"upcoming|reported"})) > 0
         labels: {severity: warning}
         annotations:
           summary: "The pull rule {{ $labels.rule }} will refuse recently pulled images within 14 days, or would if it were enforced."
-          description: "The web page Refusals lists the images. Sign or rebuild them, or add exceptions."
+          description: "The web page Refused pulls lists the images. Sign or rebuild them, or add exceptions."
       - alert: RegistryGarbageStays
         expr: time() - max(elliptics_registry_review_last_success_timestamp_seconds) > 36 * 3600 # reviewwindow may limit collection to once a day
         labels: {severity: warning}

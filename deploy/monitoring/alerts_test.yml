@@ -232,12 +232,12 @@ tests:
         alertname: RegistryTaskFails
         exp_alerts:
           - exp_labels: {"instance": "a", "task": "retention", "severity": "warning"}
-            exp_annotations: {"summary": "The background task retention fails on a.", "description": "The log and the Cluster page name the cause. docs/runbooks/failures.md has the next step."}
+            exp_annotations: {"summary": "The background task retention fails on a.", "description": "The log and the Status page name the cause. docs/runbooks/failures.md has the next step."}
       - eval_time: 55m
         alertname: RegistryTaskFails
         exp_alerts:
           - exp_labels: {"instance": "a", "task": "webhook", "severity": "warning"}
-            exp_annotations: {"summary": "The background task webhook fails on a.", "description": "The log and the Cluster page name the cause. docs/runbooks/failures.md has the next step."}
+            exp_annotations: {"summary": "The background task webhook fails on a.", "description": "The log and the Status page name the cause. docs/runbooks/failures.md has the next step."}
       - {eval_time: 95m, alertname: RegistryTaskFails, exp_alerts: []}
   - name: RegistryBackupLags
     interval: 1m
@@ -320,7 +320,7 @@ tests:
         alertname: RegistryImagesWillBeRefused
         exp_alerts:
           - exp_labels: {"rule": "production", "severity": "warning"}
-            exp_annotations: {"summary": "The pull rule production will refuse recently pulled images within 14 days, or would if it were enforced.", "description": "The web page Refusals lists the images. Sign or rebuild them, or add exceptions."}
+            exp_annotations: {"summary": "The pull rule production will refuse recently pulled images within 14 days, or would if it were enforced.", "description": "The web page Refused pulls lists the images. Sign or rebuild them, or add exceptions."}
   - name: RegistryProblemsLeft
     interval: 1m
     input_series:

@@ -104,4 +104,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The pull rule {{ $labels.rule }} will refuse recently pulled images within 14 days."
-          description: "The web page Refusals lists the images. Sign or rebuild them, or add exceptions."
+          description: "The web page Refused pulls lists the images. Sign or rebuild them, or add exceptions."

@@ -103,7 +103,7 @@ func (s Status) behindAdvice(recoveryAdvice string) (advice string) {
 			"If the other registry is the unwanted one, stop it, restart this one, and check the status again."
 	default:
 		advice += "Another registry may be running on this bucket. Give a staging copy " + move +
-			"Otherwise, check the status again in a minute, or see docs/runbooks/lost-disk.md."
+			"Otherwise, check the status again in a minute, or see docs/runbooks/two-registries.md."
 	}
 	return advice + repeatAdvice(s)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/registry"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/status"
 )
 
 // Check validates the settings without starting a registry. It opens no port and changes nothing.
@@ -73,7 +74,8 @@ func checkMachines(machines []string) error {
 }
 
 // Warnings returns the warnings that a starting registry would log about the files that the
-// configuration names. Examples are ignored htpasswd lines and an expired certificate.
+// configuration names. Examples are ignored htpasswd lines and an expired certificate. It adds the
+// warnings about status.notices.
 func Warnings(s *config.Settings) []string {
 	var w warnings
 	log := slog.New(&w)
@@ -87,7 +89,7 @@ func Warnings(s *config.Settings) []string {
 	if message := boot.ForeignImages(s.Storage.Embedded, config.DistributionRoot); message != "" {
 		log.Warn(message)
 	}
-	return w.messages
+	return append(w.messages, status.NoticeWarnings(s.Config)...)
 }
 
 // warnings is a slog.Handler that collects messages.

@@ -198,7 +198,8 @@ func TestFullQuotaIsAProblem(t *testing.T) {
 	r.status().RequireHealthy(t) // An oversized push is the client's mistake.
 	push(600, http.StatusForbidden)
 	r.status().Rehearse(t, "quota-full", func(p problem.Problem) {
-		require.Contains(t, p.Cause, `"team"`)
+		require.Contains(t, p.Cause, `"team" for team/`)
+		require.NotEmpty(t, p.ID)
 		require.NotContains(t, p.Cause, "private-name")
 		editFile(t, settings.File, "bytes: 1000", "bytes: 9000")
 		require.NoError(t, r.Reload())

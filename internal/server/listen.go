@@ -82,7 +82,7 @@ func awaitHandshake(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 }
 
 // listen starts the HTTP servers. Until Run is called, s.starting handles their requests.
-func (s *Server) listen(onBadCertificate func(client string)) error {
+func (s *Server) listen(onBadCertificate func()) error {
 	// If another registry process is already running with this configuration, both the data
 	// directory and the address are in use. Check the directory first, because its error is more
 	// helpful. A replacement for Distribution waits for the directory instead.

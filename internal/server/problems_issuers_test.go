@@ -142,8 +142,8 @@ func TestWrongClientSecretIsAProblem(t *testing.T) {
 	status.RequireHealthy(t)
 }
 
-// The registry cannot ask these signers for their keys.
-func TestUnknownKeyForAKnownUserIsAProblem(t *testing.T) {
+// The registry cannot ask these signers for their keys, and anybody can forge such a token.
+func TestUnknownKeyForAKnownUserIsANotice(t *testing.T) {
 	t.Parallel()
 	const signer = "https://127.0.0.1:1"
 	sections := map[string]string{
@@ -175,21 +175,9 @@ func TestUnknownKeyForAKnownUserIsAProblem(t *testing.T) {
 				require.Equal(t, want, resp.StatusCode, "%s", b)
 			}
 			logIn("192.0.2.1", oldKey, alice, http.StatusOK)
-
-			// Strangers, unknown users, and old tokens do not count.
-			logIn("198.51.100.1", newKey, alice, http.StatusUnauthorized)
-			logIn("192.0.2.1", newKey, alice.With(oidctest.Claims{"sub": "bob"}), http.StatusUnauthorized)
-			logIn("192.0.2.1", newKey, alice.With(oidctest.Claims{"exp": 1}), http.StatusUnauthorized)
-			status.RequireHealthy(t)
-
 			logIn("192.0.2.2", newKey, alice, http.StatusUnauthorized)
-			status.Rehearse(t, "requests-refused", func(p problem.Problem) {
-				require.Contains(t, p.Cause, "192.0.2.2")
-				writeKeySet(t, keys, newKey)
-				r.end(t)()
-				r = runFile(t, file, afterFailures(1))
-			})
-			logIn("192.0.2.2", newKey, alice, http.StatusOK)
+			status.Await(t, "auth-key-unknown")
+			status.RequireHealthy(t)
 		})
 	}
 }

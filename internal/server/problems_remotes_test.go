@@ -70,7 +70,7 @@ func TestStoppedTokenServerIsAProblem(t *testing.T) {
 	key, cert, _ := newCertificate(t, t.TempDir(), "tokens")
 	realm := newFlakyServer(t, respondWith(http.StatusUnauthorized))
 	more := fmt.Sprintf("auth: {token: {realm: %q, service: s, issuer: i, rootcertbundle: %q}}\n", realm.url, cert) + monitorRule
-	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: more}.load(t), server.WithoutGracePeriods)
+	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: more}.load(t), afterFailures(1))
 	status := r.statusForRobot(t)
 	get := func(authorization string, want int) {
 		resp, _ := request(t, "GET", r.url+"/v2/", nil, "Authorization", authorization)

@@ -90,7 +90,7 @@ func TestPublicHostThatStopsWorkingIsAProblem(t *testing.T) {
 	request(t, "GET", r.url+"/v2/", nil)
 	status.RequireHealthy(t) // That was a health check.
 
-	request(t, "GET", r.url+"/v2/", nil, "User-Agent", "docker/28.0.0")
+	request(t, "GET", r.url+"/v2/app/manifests/1", nil)
 	status.Rehearse(t, "config-host-unreachable", func(problem.Problem) { as(t, "alice", "GET", r.url+"/v2/token", nil) })
 }
 

@@ -103,7 +103,9 @@ func TestBackfillIsAProblem(t *testing.T) {
 	settings := configFile{elliptics: onCluster(c, 1, 2, 3)}.load(t)
 	markInSync(t, c, settings, 2, 3)
 	obstacle := c.Fail(0, wire.CmdIterator, -1, node.Fault{Status: wire.ErrAgain})
-	run(t, settings, server.WithoutGracePeriods).status().Rehearse(t, "storage-backfilling", func(problem.Problem) { obstacle.Stop() })
+	status := run(t, settings).status()
+	require.False(t, status.ClaimsHealth(t), "the start hides the backfill")
+	status.Rehearse(t, "storage-backfilling", func(problem.Problem) { obstacle.Stop() })
 }
 
 // A status never says "ok" for a subject that it could not check.

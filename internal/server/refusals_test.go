@@ -191,10 +191,10 @@ func TestExpiredTokenCAIsAProblem(t *testing.T) {
 	writeAuthority(t, ca, issueChanged(t, nil, "ca.test", expire))
 	realm := newFlakyServer(t, respondWith(http.StatusUnauthorized))
 	more := fmt.Sprintf("auth: {token: {realm: %q, service: s, issuer: i, rootcertbundle: %q}}\n", realm.url, ca) + monitorRule
-	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: more}.load(t), server.WithoutGracePeriods)
+	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: more}.load(t), afterFailures(1))
 	status := r.statusForRobot(t)
 	status.RequireHealthy(t) // Tokens without a certificate chain would still work.
-	request(t, "GET", r.url+"/v2/", nil, "Authorization", "Bearer refused")
+	request(t, "GET", r.url+"/v2/", nil, "Authorization", "Bearer a.refused.token")
 	require.Contains(t, status.Await(t, "certificate-invalid").Cause, "auth.token.rootcertbundle")
 }
 

@@ -11,6 +11,12 @@ import (
 	"strings"
 )
 
+// IsUnreachable reports whether an error means that no connection could be opened.
+func IsUnreachable(err error) bool {
+	network, ok := errors.AsType[*net.OpError](err)
+	return ok && network.Op == "dial"
+}
+
 // likelyCause explains the error of a step, and names the remedy.
 func likelyCause(step string, err error) string {
 	if response, ok := errors.AsType[*ResponseError](err); ok {
@@ -18,8 +24,6 @@ func likelyCause(step string, err error) string {
 	}
 	invalid, isInvalid := errors.AsType[x509.CertificateInvalidError](err)
 	_, isUnverified := errors.AsType[*tls.CertificateVerificationError](err)
-	network, isNetwork := errors.AsType[*net.OpError](err)
-	isUnreachable := isNetwork && network.Op == "dial"
 	switch {
 	case isInvalid && invalid.Reason == x509.Expired:
 		return "The certificate of the registry or its proxy has expired, or this machine's clock is wrong."
@@ -45,7 +49,7 @@ func likelyCause(step string, err error) string {
 		return "The probe was interrupted."
 	case step == "connect":
 		return "The registry or its proxy is down or unreachable. Check the URL, DNS, and any firewall."
-	case isUnreachable:
+	case IsUnreachable(err):
 		return "Clients are sent to an unreachable address. Check http.host, auth.token.realm, and the proxy's Host header."
 	case errors.Is(err, context.DeadlineExceeded):
 		return `The network or a proxy is too slow, or the storage hangs. Check any rate limit, and run "status".`

@@ -10,8 +10,10 @@ import (
 )
 
 const (
-	// maxHabits is the number of slots in Regressions. A habit replaces the one in its slot.
+	// maxHabits is the number of slots in Regressions.
 	maxHabits = 8192
+	// ways is how many slots a habit can occupy, as in a set-associative cache.
+	ways = 8
 	// habitDays is how many days after its last success a habit is forgotten.
 	habitDays = 7
 	// MaxSnapshot is the greatest size of a result of Regressions.Snapshot, in bytes.
@@ -59,7 +61,7 @@ func NewRegressions(limits Limits, snapshot []byte) *Regressions {
 	r := &Regressions{table: NewTable(limits)}
 	for ; len(snapshot) >= 8; snapshot = snapshot[8:] {
 		value := binary.BigEndian.Uint64(snapshot)
-		r.slot(Habit(value)).Store(value&^failingFlag | suspectFlag)
+		r.slot(Habit(value & habitMask)).Store(value&^failingFlag | suspectFlag)
 	}
 	return r
 }
@@ -67,7 +69,21 @@ func NewRegressions(limits Limits, snapshot []byte) *Regressions {
 // SetLimits replaces the limits.
 func (r *Regressions) SetLimits(limits Limits) { r.table.SetLimits(limits) }
 
-func (r *Regressions) slot(h Habit) *atomic.Uint64 { return &r.slots[h>>habitShift%maxHabits] }
+// slot returns the slot that holds a habit, or else the least recently used one of its set.
+func (r *Regressions) slot(h Habit) *atomic.Uint64 {
+	set := r.slots[h>>habitShift%(maxHabits/ways)*ways:][:ways]
+	oldest := &set[0]
+	for i := range set {
+		value := set[i].Load()
+		if Habit(value&habitMask) == h {
+			return &set[i]
+		}
+		if value>>dayShift&dayMask < oldest.Load()>>dayShift&dayMask {
+			oldest = &set[i]
+		}
+	}
+	return oldest
+}
 
 func dayOf(t time.Time) uint16 { return uint16(t.Unix()/(24*60*60)) & dayMask }
 

@@ -100,3 +100,13 @@ func TestRegressionsNeedASuccess(t *testing.T) {
 	snapshot, _ := r.Snapshot()
 	require.LessOrEqual(t, len(snapshot), MaxSnapshot)
 }
+
+func TestBusyRegistryKeepsMostHabits(t *testing.T) {
+	const habits = 5700
+	r := NewRegressions(limits, nil)
+	for i := range habits {
+		r.Succeed(HabitOf("read", strconv.Itoa(i*i)), time.Now())
+	}
+	snapshot, _ := r.Snapshot()
+	require.Greater(t, len(snapshot)/8, habits*9/10)
+}

@@ -19,6 +19,14 @@ func (p Problem) Dismissible(subject string) Problem {
 	return p
 }
 
+// DismissiblePart is like Dismissible for one of several clients or images. Each has a problem of
+// its own, so that its dismissal holds while the others come and go. whole is the subject under
+// which earlier versions dismissed all of them together.
+func (p Problem) DismissiblePart(subject, whole string) Problem {
+	p.wholeID = p.Dismissible(whole).ID
+	return p.Dismissible(subject)
+}
+
 var idSyntax = regexp.MustCompile(`^([a-z-]+):[0-9a-f]{8}$`)
 
 // IsID reports whether a text has the form of a Problem.ID, and begins with a defined code.
@@ -30,6 +38,9 @@ func IsID(text string) bool {
 // Dismiss turns the problems that have one of the IDs into notices.
 func Dismiss(problems []Problem, ids []string) {
 	for i, p := range problems {
+		if p.wholeID != "" && slices.Contains(ids, p.wholeID) {
+			p.ID = p.wholeID
+		}
 		if p.ID != "" && slices.Contains(ids, p.ID) {
 			p.Remedy = fmt.Sprintf(`This was dismissed. To make it a problem again, run "dismiss --undo %s".`, p.ID)
 			problems[i] = p.AsNotice()

@@ -80,6 +80,9 @@ type Problem struct {
 	Remedy   string   `json:"remedy"`
 	// ID is set if an operator can dismiss the problem; see Dismissible.
 	ID string `json:"id,omitempty"`
+
+	wholeID   string // see DismissiblePart
+	isRefusal bool   // see AsRefusal
 }
 
 // AsNotice returns the problem with the severity Notice.

@@ -60,9 +60,8 @@ func newExternalTokens(c *config.Config, unknown access.UnknownKeys, log *slog.L
 				recordLackOfScope(r)
 				return "", refusal
 			}
-			if claimedUser, isUnknown := trusted.lackSignerOf(r); isUnknown {
+			if trusted.lackSignerOf(r) {
 				unknown.OfTokenServer()
-				recordClaimedUser(r.Context(), claimedUser)
 				// The access log gets the whole error, and the client only the refusal.
 				return "", fmt.Errorf("the token's signature matches no key in auth.token.rootcertbundle or auth.token.jwks: %w", refusal)
 			}

@@ -2,16 +2,19 @@ package login
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
+	"net/url"
 	"strings"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidc"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
@@ -38,8 +41,8 @@ type Methods struct {
 	UnknownKeys access.UnknownKeys
 	// IssuerRefusals counts the tokens that each issuer has refused since it last accepted one.
 	IssuerRefusals *failure.Table
-	// TokenServer implements external, and is nil if that is nil.
-	TokenServer *TokenServer
+	// TokenRoots holds the certificates in auth.token.rootcertbundle.
+	TokenRoots []*x509.Certificate
 }
 
 // NewMethods sets up the configured authentication methods, and fails if one of their files is
@@ -51,11 +54,7 @@ func NewMethods(c *config.Config, log *slog.Logger) (l Methods, err error) {
 	l.UnknownKeys = access.NewUnknownKeys(failure.QuietPeriod)
 	l.IssuerRefusals = failure.NewTable(failure.DefaultLimits)
 	if len(c.Auth.OIDC) > 0 {
-		unknownKey := func(ctx context.Context, issuer, user string) {
-			l.UnknownKeys.OfIssuer(issuer)
-			recordClaimedUser(ctx, user)
-		}
-		if l.Issuers, err = newIssuers(c.Auth.OIDC, oidc.Options{Logger: log, UnknownKey: unknownKey, Refusals: l.IssuerRefusals}); err != nil {
+		if l.Issuers, err = newIssuers(c.Auth.OIDC, oidc.Options{Logger: log, UnknownKey: l.UnknownKeys.OfIssuer, Refusals: l.IssuerRefusals}); err != nil {
 			return l, err
 		}
 		l.sources = append(l.sources, l.Issuers)
@@ -69,13 +68,16 @@ func NewMethods(c *config.Config, log *slog.Logger) (l Methods, err error) {
 	if c.Auth.Token == nil {
 		return l, nil
 	}
-	verify, err := newExternalTokens(c, l.UnknownKeys, log)
-	if err != nil {
-		return l, err
-	}
-	l.TokenServer = newTokenServer(c.Auth.Token, verify)
-	l.external = l.TokenServer.authorize
-	return l, nil
+	l.TokenRoots, _ = credentials.ReadCertificates(c.Auth.Token.RootCertBundle) // The key is optional.
+	l.external, err = newExternalTokens(c, l.UnknownKeys, log)
+	return l, err
+}
+
+// AcceptsExternal reports whether a token is valid under auth.token, which must be configured.
+func (l *Methods) AcceptsExternal(ctx context.Context, token string) bool {
+	r := &http.Request{URL: new(url.URL), Header: http.Header{"Authorization": {"Bearer " + token}}}
+	_, err := l.external(r.WithContext(ctx), nil)
+	return err == nil
 }
 
 // tokens returns the store for robot tokens and personal tokens. The store accepts a personal token
@@ -164,12 +166,5 @@ func IsPublic(a *access.Authorizer) func(repository string) bool {
 	return func(repository string) bool {
 		_, public := a.May(access.Identity{}, repository, policy.Pull)
 		return public
-	}
-}
-
-// recordClaimedUser sets Exchange.ClaimedUser, if the context belongs to a client's request.
-func recordClaimedUser(ctx context.Context, user string) {
-	if x := observe.FromContext(ctx); x != nil {
-		x.ClaimedUser = user
 	}
 }

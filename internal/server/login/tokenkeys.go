@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/distribution/distribution/v3/registry/auth/token"
 	"github.com/go-jose/go-jose/v4"
@@ -43,20 +42,17 @@ func readTokenKeys(t *config.Token) tokenKeys {
 }
 
 // lackSignerOf reports whether a request has a bearer token that names the configured issuer, but
-// that no trusted key has signed. It also returns the token's user, unless the token has expired.
-func (k tokenKeys) lackSignerOf(r *http.Request) (claimedUser string, isUnknown bool) {
+// that no trusted key has signed.
+func (k tokenKeys) lackSignerOf(r *http.Request) bool {
 	t, claims, ok := parseBearer(r)
 	if !ok || claims.Issuer != k.issuer {
-		return "", false
-	}
-	if time.Now().Unix() < claims.Expiration {
-		claimedUser = claims.Subject
+		return false
 	}
 	hasSigned := func(key crypto.PublicKey) bool { return t.JWT.Claims(key) == nil }
 	if certified, err := t.VerifySigningKey(token.VerifyOptions{Roots: k.roots}); err == nil && hasSigned(certified) {
-		return "", false
+		return false
 	}
-	return claimedUser, !slices.ContainsFunc(k.keys, hasSigned)
+	return !slices.ContainsFunc(k.keys, hasSigned)
 }
 
 // parseBearer parses the bearer token of a request without verifying it.

@@ -19,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirrorcache"
@@ -81,6 +82,7 @@ func TestNamesInUseAreExported(t *testing.T) {
 	m.Used("hello", images.Usage{Tags: 1})
 	m.Catalogued(1)
 	m.SetScans(1, time.Now())
+	m.SetQuotas([]usage.QuotaUsage{{MaxBytes: 1, MaxTags: 1}})
 	m.SetTokens([]metrics.Token{{Owner: "robot:ci", ID: "1"}})
 	exported := scrape(t, m)
 	name := regexp.MustCompile(`elliptics_registry_[a-z_]+`)

@@ -25,9 +25,6 @@ type Exchange struct {
 	Began      time.Time
 	// FormerUser is the owner of credentials that were refused although they are genuine, or "".
 	FormerUser string
-	// ClaimedUser is the user in a current token that no configured key has signed, or "". Anybody
-	// can forge such a token.
-	ClaimedUser string
 	// LacksScope is true if a valid token of the server in auth.token does not permit the request.
 	LacksScope bool
 	// PullRule is the name of the pull rule that has refused the request, or "".

@@ -5,7 +5,6 @@ import (
 	"io"
 	"log"
 	"log/slog"
-	"net"
 	"os"
 	"strings"
 	"time"
@@ -81,21 +80,19 @@ func (s stdout) Write(p []byte) (int, error) {
 
 // ServerLog returns the log of an http.Server. Most of its messages are about clients' mistakes,
 // and serve only for debugging. It calls onBadCertificate when a certificate fails a TLS handshake.
-func ServerLog(to *slog.Logger, onBadCertificate func(client string)) *log.Logger {
+func ServerLog(to *slog.Logger, onBadCertificate func()) *log.Logger {
 	return log.New(serverMessages{to, onBadCertificate}, "", 0)
 }
 
 type serverMessages struct {
 	log              *slog.Logger
-	onBadCertificate func(client string) // gets the address without the port
+	onBadCertificate func()
 }
 
 func (m serverMessages) Write(p []byte) (int, error) {
 	message := strings.TrimSpace(string(p))
-	if rest, ok := strings.CutPrefix(message, "http: TLS handshake error from "); ok && strings.Contains(rest, "certificate") {
-		address, _, _ := strings.Cut(rest, ": ")
-		client, _, _ := net.SplitHostPort(address) // A Unix socket has no host.
-		m.onBadCertificate(client)
+	if strings.HasPrefix(message, "http: TLS handshake error") && strings.Contains(message, "certificate") {
+		m.onBadCertificate()
 	}
 	if cause, ok := strings.CutPrefix(message, "http: Accept error: "); ok {
 		m.log.Error("cannot accept connections; check the limit of open files", "error", cause)

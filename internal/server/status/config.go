@@ -34,22 +34,26 @@ var (
 // configFileProblems compares the configuration file with the settings that are in effect.
 func (m *Monitor) configFileProblems(context.Context) ([]problem.Problem, error) {
 	loaded := m.loaded.Load()
+	// The last reload stands in for a file that cannot be compared.
+	var reloaded []problem.Problem
 	if keys := m.settings.NeedRestart(loaded); len(keys) > 0 {
-		return []problem.Problem{pendingRestart(keys)}, nil
+		reloaded = append(reloaded, pendingRestart(keys))
 	}
 	if failed := m.failedReloads.Load(); m.settings.File == "" || failed != nil && len(*failed) > 0 {
-		return nil, nil
+		return reloaded, nil
 	}
 	if _, err := os.Stat(m.settings.File); err != nil {
-		return []problem.Problem{missingConfig(m.settings.File, err)}, nil
+		return append(reloaded, missingConfig(m.settings.File, err)), nil
 	}
 	if isPipe(m.settings.File) {
-		return nil, nil // A pipe cannot be read twice.
+		return reloaded, nil // A pipe cannot be read twice.
 	}
 	list := m.compareConfigFile(loaded)
 	if m.isFreshlyEdited(m.settings.File) || slices.ContainsFunc(loaded.Config.Signatures, func(a config.Authority) bool { return m.isFreshlyEdited(a.File) }) {
 		for i := range list {
-			list[i] = list[i].AsNotice()
+			if len(reloaded) == 0 || list[i].Code != restartNeeded.Code {
+				list[i] = list[i].AsNotice()
+			}
 		}
 	}
 	return list, nil
@@ -106,11 +110,22 @@ func pendingRestart(keys []string) problem.Problem {
 
 const restartAdvice = `If the changes are intended, test them with "check-config", and restart the registry, one machine at a time. Otherwise, undo them.`
 
+// NoticeWarnings describes the entries of status.notices that have no effect. They are not errors,
+// because another version of the registry may know their codes.
+func NoticeWarnings(c *config.Config) (warnings []string) {
+	for _, code := range c.Status.Notices {
+		if !slices.Contains(problem.Kinds(), problem.Kind{Code: code, Severity: problem.Warning}) {
+			warnings = append(warnings, fmt.Sprintf("status.notices: %q is not the code of a warning; see docs/reference/problems.md", code))
+		}
+	}
+	return warnings
+}
+
 // configNotices reports the settings that are doubtful, but may be deliberate.
 func (m *Monitor) configNotices(context.Context) (list []problem.Problem, _ error) {
 	loaded := m.loaded.Load()
 	// A tolerated mistake can be harmless, so it must not change the exit status after an upgrade.
-	if warnings := slices.Concat(loaded.Tolerated, loaded.Warnings); len(warnings) > 0 {
+	if warnings := slices.Concat(loaded.Tolerated, loaded.Warnings, NoticeWarnings(loaded.Config)); len(warnings) > 0 {
 		list = append(list, configWarning.New("The configuration had warnings when it was loaded: "+problem.Examples(warnings),
 			`Correct what "check-config" lists, and reload the registry.`))
 	}

@@ -38,6 +38,7 @@ func (m *Monitor) hasOutage(ctx context.Context) bool {
 // Start regularly updates the evidence of problems, even if nobody asks for the
 // status. It first discards the errors of the startup.
 func (m *Monitor) Start(ctx context.Context) (stop func()) {
+	recordStop := m.recordStart()
 	m.traffic.Failures.Logged.Clear()
 	m.traffic.Failures.Warned.Clear()
 	ctx, cancel := context.WithCancel(ctx)
@@ -55,6 +56,7 @@ func (m *Monitor) Start(ctx context.Context) (stop func()) {
 		cancel()
 		loop.Wait()
 		m.traffic.SaveHabits(0)
+		recordStop()
 	}
 }
 

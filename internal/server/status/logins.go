@@ -136,10 +136,3 @@ func (m *Monitor) issuerProblems(ctx context.Context) ([]problem.Problem, error)
 func (m *Monitor) unknownKeyNotices(context.Context) ([]problem.Problem, error) {
 	return m.registry.Logins.UnknownKeys.Notices(), nil
 }
-
-func (m *Monitor) tokenServerProblems(ctx context.Context) ([]problem.Problem, error) {
-	if t := m.registry.Logins.TokenServer; t != nil {
-		return t.Problems(ctx, m.Grace.Issuer), nil
-	}
-	return nil, nil
-}

@@ -71,6 +71,7 @@ type Monitor struct {
 	explainsFailures func(context.Context) bool
 
 	losses        losses
+	crashingSince atomic.Pointer[time.Time]         // the first of the last loopCrashes crashes, or nil
 	members       atomic.Pointer[[]problem.Machine] // the cluster's members, as clusterProblems last saw them
 	dismissed     atomic.Pointer[[]string]          // the IDs of the dismissed problems, as they were last read
 	failedReloads atomic.Pointer[[]problem.Problem] // the result of the last reload
@@ -132,17 +133,19 @@ func (m *Monitor) Check(ctx context.Context) problem.Status {
 	if status.Verdict != string(problem.Critical) {
 		status.Notices = append(status.Notices, m.unusedDismissals(ctx, status.Notices)...)
 	}
-	if status.Verdict != problem.OK || m.isStarting() {
+	if status.Verdict != problem.OK {
 		return status
 	}
 	// The status must never be more optimistic than /readyz, even if no check knows the reason.
 	c := m.ready.Condition(ctx)
-	if c.Status == ready.StatusOK {
+	if c.Status == ready.StatusOK || m.isStarting() && c.Status != ready.StatusCopying {
 		return status
 	}
 	unexplained := problem.Incomplete.New("The health check reports: "+strings.Join(c.Reasons, "; "),
 		"Check the status again in a minute. If the problem remains, read the log.")
-	return problem.NewStatus(append(status.Notices, unexplained), status.Machines)
+	list := append(slices.Clone(status.Notices), unexplained)
+	problem.Demote(list, m.loaded.Load().Config.Status.Notices)
+	return problem.NewStatus(list, status.Machines)
 }
 
 // Recent returns the status for web pages and metrics. It is cheaper than Check, because
@@ -170,9 +173,10 @@ func (m *Monitor) status(ctx context.Context, timeout time.Duration, list func(*
 	return problem.NewStatus(problems, []problem.Machine{{Version: m.settings.Version}})
 }
 
-// dismiss turns the dismissed problems into notices. If the dismissals cannot be read in time, it
-// uses the last known ones.
+// dismiss turns the dismissed problems, and the warnings in status.notices, into notices. If the
+// dismissals cannot be read in time, it uses the last known ones.
 func (m *Monitor) dismiss(ctx context.Context, problems []problem.Problem) {
+	problem.Demote(problems, m.loaded.Load().Config.Status.Notices)
 	if !slices.ContainsFunc(problems, func(p problem.Problem) bool { return p.ID != "" }) {
 		return
 	}
@@ -200,7 +204,12 @@ func (m *Monitor) unusedDismissals(ctx context.Context, notices []problem.Proble
 // computing the status of the whole cluster.
 func (m *Monitor) report(ctx context.Context) cluster.Report {
 	settings := m.comparedSettings(ctx)
-	problems, notices := problem.SplitNotices(m.local.Check(ctx))
+	list := m.local.Check(ctx)
+	// The report omits the marks of AsRefusal and DismissiblePart, so apply them here.
+	ctx, cancel := context.WithTimeout(ctx, recentTimeout)
+	defer cancel()
+	m.dismiss(ctx, list)
+	problems, notices := problem.SplitNotices(list)
 	return cluster.Report{Version: m.settings.Version, Problems: problems, Notices: notices, Settings: settings}
 }
 

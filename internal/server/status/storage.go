@@ -77,11 +77,6 @@ func (m *Monitor) storageProblems(ctx context.Context) (list []problem.Problem, 
 		case ready.GroupFull:
 			list = append(list, storageFull.New(fmt.Sprintf("The disk of group %d is full.", g.Group), freeSpace))
 		case ready.GroupBackfilling:
-			// The groups of a newly created storage all begin by backfilling. So while the registry
-			// is starting, report a backfill only if something blocks it.
-			if m.isStarting() && c.BackfillObstacle == "" {
-				continue
-			}
 			list = append(list, storageBackfilling.New(fmt.Sprintf("Group %d has a new or wiped disk, and is not part of the quorum until it is backfilled.", g.Group),
 				cmp.Or(c.BackfillObstacle, m.backfillAdvice())))
 		}

@@ -147,7 +147,7 @@ func failingUsers(uploads []startedUpload, span time.Duration) (users []string) 
 func (w *Watcher) abandonedUploadProblems(ctx context.Context) ([]problem.Problem, error) {
 	candidates, limits := w.uploads.recent()
 	// A wrong http.host has the same effect, and a problem of its own.
-	if !w.publicHost.isRight.Load() || len(failingUsers(candidates, limits.Span)) == 0 {
+	if w.addresses.takesUploads && !w.addresses.isReached.Load() || len(failingUsers(candidates, limits.Span)) == 0 {
 		return nil, nil
 	}
 	// Behind a load balancer, another registry may have received the data, and then the manifest.
@@ -167,11 +167,12 @@ func (w *Watcher) abandonedUploadProblems(ctx context.Context) ([]problem.Proble
 		}
 	}
 	users := failingUsers(abandoned, limits.Span)
-	if len(users) == 0 {
-		return nil, nil
+	var list []problem.Problem
+	for _, user := range users {
+		p := uploadsAbandoned.New("This client keeps starting uploads whose data never arrives: "+user,
+			`Run "probe" through any proxy, which must pass PATCH and PUT requests of any size and duration, with their queries and Host headers. `+
+				"This ends with a successful push to the same repository, or five minutes after its last attempt.")
+		list = append(list, p.DismissiblePart(fmt.Sprint([]string{user}), fmt.Sprint(users)))
 	}
-	p := uploadsAbandoned.New("These clients keep starting uploads whose data never arrives: "+problem.Examples(users),
-		"Read a client's error. A proxy in front of the registry must pass PATCH and PUT requests of any size and duration, with their queries; "+
-			"in nginx, set client_max_body_size to 0, and turn proxy_request_buffering off. This ends with a successful push to the same repository, or five minutes after its last attempt.")
-	return []problem.Problem{p.Dismissible(fmt.Sprint(users))}, nil
+	return list, nil
 }

@@ -59,7 +59,8 @@ func (f *Failures) Ended(x *observe.Exchange) {
 		return
 	}
 	if rule, ok := errors.AsType[*images.PolicyError](x.Err); ok && rule.QuotaFull {
-		f.Quotas.Fail(failure.Failure{Key: failure.Key{Cause: rule.Rule}, Request: maphash.String(f.seed, x.Repository)})
+		quota := fmt.Sprintf("%q for %s", rule.Rule, rule.Scope)
+		f.Quotas.Fail(failure.Failure{Key: failure.Key{Cause: quota}, Request: maphash.String(f.seed, x.Repository)})
 		return
 	}
 	isForeign := errors.Is(x.Err, api.ErrForeignUpload)
@@ -158,8 +159,8 @@ func (f *Failures) Problems() (list []problem.Problem) {
 		add(e, requestsFailing.New(cause+e.DescribeCount(), e.Remedy+" "+ending))
 	}
 	for _, e := range f.Quotas.Entries() {
-		add(e, quotaFull.New(fmt.Sprintf("The quota %q is full, and refuses pushes", e.Cause)+e.DescribeCount(),
-			`Raise the quota and reload the registry, or make room on the web page Space. `+ending))
+		add(e, quotaFull.New(fmt.Sprintf("The quota %s is full, and refuses pushes", e.Cause)+e.DescribeCount(),
+			`Raise the quota and reload the registry, or make room on the web page Space. `+ending).Dismissible(e.Cause))
 	}
 	for _, e := range f.Logged.Entries() {
 		add(e, errorsLogged.New(fmt.Sprintf("The log has the error %q", e.Message)+e.DescribeCount(),

@@ -73,7 +73,7 @@ func (*exhaustedListener) Close() error { return nil }
 // The failure is recognized by the wording of net/http, which a new version of Go may change.
 func TestAcceptErrorIsAFailure(t *testing.T) {
 	f := NewFailures()
-	s := &http.Server{ErrorLog: observe.ServerLog(failure.Counting(slog.New(slog.DiscardHandler), f.Logged, f.Warned), func(string) { t.Error("no certificate has failed") })}
+	s := &http.Server{ErrorLog: observe.ServerLog(failure.Counting(slog.New(slog.DiscardHandler), f.Logged, f.Warned), func() { t.Error("no certificate has failed") })}
 	s.ErrorLog.Print("http: TLS handshake error from 192.0.2.1:1: EOF")
 	require.ErrorIs(t, s.Serve(new(exhaustedListener)), net.ErrClosed)
 	entries := f.Logged.Entries()
@@ -98,27 +98,19 @@ func TestOnlyBadCertificatesCountAsFailedHandshakes(t *testing.T) {
 	require.Empty(t, r.regressions.Persistent())
 }
 
-func TestFailedHandshakesOfAKnownNetworkAreAProblem(t *testing.T) {
+func TestMonitorWithoutACertificateIsOnlyANotice(t *testing.T) {
 	r := refusalsWithoutStorage(false)
 	r.regressions.SetLimits(failure.Limits{Count: 1, Quiet: time.Hour})
-	succeed := func() {
-		request := httptest.NewRequest(http.MethodGet, "https://registry.test/v2/", nil)
-		request.RemoteAddr = "192.0.2.1:1"
-		request.TLS.VerifiedChains = [][]*x509.Certificate{nil}
-		r.Ended(&observe.Exchange{Request: request, Route: "base", Status: http.StatusOK, Began: time.Now()})
-	}
-	problemsAfterFailure := func(address string) []problem.Problem {
-		observe.ServerLog(slog.New(slog.DiscardHandler), r.HandshakeFailed).Print("http: TLS handshake error from " + address + ": tls: failed to verify certificate")
-		list, err := (&Watcher{refusals: r}).refusalProblems(t.Context())
-		require.NoError(t, err)
-		problems, _ := problem.SplitNotices(list)
-		return problems
-	}
-	succeed()
-	require.Empty(t, problemsAfterFailure("198.51.100.1:1"))
-	require.Len(t, problemsAfterFailure("192.0.2.7:1"), 1)
-	succeed()
-	require.Empty(t, problemsAfterFailure("[2001:db8::1]:1"))
+	request := httptest.NewRequest(http.MethodGet, "https://registry.test/v2/", nil)
+	request.RemoteAddr = "192.0.2.1:1"
+	request.TLS.VerifiedChains = [][]*x509.Certificate{nil}
+	r.Ended(&observe.Exchange{Request: request, Route: "base", Status: http.StatusOK, Began: time.Now()})
+	log := observe.ServerLog(slog.New(slog.DiscardHandler), r.HandshakeFailed)
+	log.Print("http: TLS handshake error from 192.0.2.7:1: tls: client didn't provide a certificate")
+	list, err := (&Watcher{refusals: r}).refusalProblems(t.Context())
+	require.NoError(t, err)
+	require.Len(t, list, 1)
+	require.Equal(t, problem.Notice, list[0].Severity)
 }
 
 func TestPullOfAnExpiredImageIsARegression(t *testing.T) {

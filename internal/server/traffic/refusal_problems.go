@@ -9,21 +9,16 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 )
 
-var (
-	requestsRefused = problem.Define("requests-refused", problem.Warning)
-	storageEmpty    = problem.Define("storage-empty", problem.Warning)
-)
+var storageEmpty = problem.Define("storage-empty", problem.Warning)
 
-// These are the causes of requests-refused. A list of the clients follows each.
+// These are the causes of requests-refused. The client follows each.
 const (
-	refusedLogin       = "Clients cannot log in with credentials that used to work"
-	refusedRight       = "Requests that used to work are refused"
-	refusedPath        = "Clients get status 404 for images or routes that worked before a restart, or before retention deleted them"
-	refusedUser        = "Clients try to log in as users who are no longer in the password file"
-	refusedByRule      = "Since the rules were changed, requests that used to work are always refused"
-	refusedReport      = "Reports of running images keep being refused, so new images are not protected"
-	refusedCertificate = "TLS handshakes keep failing, and none succeeds, in a network whose clients used to present valid certificates"
-	refusedKey         = "Tokens that no configured key has signed keep arriving for users who used to log in from the networks of these addresses"
+	refusedLogin  = "Clients cannot log in with credentials that used to work"
+	refusedRight  = "Requests that used to work are refused"
+	refusedPath   = "Clients get status 404 for images or routes that worked before a restart, or before retention deleted them"
+	refusedUser   = "Clients try to log in as users who are no longer in the password file"
+	refusedByRule = "Since the rules were changed, requests that used to work are always refused"
+	refusedReport = "Reports of running images keep being refused, so new images are not protected"
 	// Strangers can cause these two, so they are only notices.
 	refusedEntry     = "No logged-in client gets in any more, while others are refused"
 	refusedHandshake = "No client gets in any more, while TLS handshakes keep failing"
@@ -40,12 +35,9 @@ var refusalRemedies = map[string]string{
 	refusedByRule: `The log names the images, and "check-access USER IMAGE" explains a refused pull. Correct policy.pull, signatures, policy.immutable, or validation, ` +
 		"or change the images. Signers and followers must be listed under exempt.",
 	refusedReport: `The reporter's output has the reason. If an environment has a new reporter, remove the former list with "running rm".`,
-	refusedCertificate: "Check that their certificates have not expired, that http.tls.clientcas has their CA, and that they trust the registry's certificate. " +
-		"A change of http.tls.clientcas needs a restart. The log has the errors at the level debug.",
-	refusedKey: "If the signer of these tokens has a new key, get it from the signer, and add it to the keys in auth.oidc or auth.token. The latter needs a restart. " +
-		"Otherwise, the tokens are forged.",
-	refusedEntry:     "If these clients have a login, check that any proxy forwards the Authorization header. The access log has the reason.",
-	refusedHandshake: "If these are your clients, check that http.tls.clientcas has their CA, and that they trust the registry's certificate. The log has the errors at the level debug.",
+	refusedEntry:  "If these clients have a login, check that any proxy forwards the Authorization header. The access log has the reason.",
+	refusedHandshake: "If these are your clients, check that their certificates have not expired, that http.tls.clientcas has their CA, " +
+		"and that they trust the registry's certificate. The log has the errors at the level debug.",
 }
 
 // refusalProblems reports the requests that used to work, and that keep being refused.
@@ -58,16 +50,18 @@ func (w *Watcher) refusalProblems(context.Context) (list []problem.Problem, _ er
 		delete(byCause, refusedEntry) // The other causes are more specific.
 	}
 	for cause, entries := range byCause {
-		var habits, examples []string
+		var habits []string
 		for _, e := range entries {
 			habits = append(habits, e.Class)
-			examples = append(examples, e.Message+e.DescribeCount())
 		}
-		p := requestsRefused.New(cause+": "+problem.Examples(examples), refusalRemedies[cause]+" This ends with a success, or five minutes after the last refusal.")
-		if cause == refusedEntry || cause == refusedHandshake {
-			list = append(list, p.AsNotice())
-		} else {
-			list = append(list, p.Dismissible(fmt.Sprint(habits)))
+		for _, e := range entries {
+			p := problem.Refused.New(cause+": "+e.Message+e.DescribeCount(),
+				refusalRemedies[cause]+" This ends with a success, or five minutes after the last refusal.")
+			if cause == refusedEntry || cause == refusedHandshake {
+				list = append(list, p.AsNotice())
+			} else {
+				list = append(list, p.DismissiblePart(fmt.Sprint([]string{e.Class}), fmt.Sprint(habits)))
+			}
 		}
 	}
 	return list, nil

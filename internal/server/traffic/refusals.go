@@ -6,11 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"hash/maphash"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -57,8 +55,6 @@ type refusals struct {
 	isNewRule func(name string) bool
 	// hasLogins is true if anonymous clients are strangers, whose requests rarely count.
 	hasLogins bool
-	// hasFixedKeys is true if tokens are checked with keys that do not follow their signer's.
-	hasFixedKeys bool
 
 	// mayBeEmpty is true until a manifest is served or stored. It is always false for a cache.
 	mayBeEmpty atomic.Bool
@@ -77,7 +73,6 @@ func newRefusals(h *registry.Registry, known *Habits, former *formerSettings) *r
 		misses:     failure.NewTable(failure.DefaultLimits),
 		seed:       maphash.MakeSeed(),
 	}
-	f.hasFixedKeys = s.Config.Auth.Token != nil || slices.ContainsFunc(s.Config.Auth.OIDC, func(i config.OIDC) bool { return i.JWKS != "" })
 	f.mayBeEmpty.Store(s.Config.Proxy.RemoteURL == "" && len(s.Config.Mirror.Registries) == 0)
 	return f
 }
@@ -136,23 +131,6 @@ func rightHabit(x *observe.Exchange) failure.Habit {
 	return failure.HabitOf("right", x.User, x.Request.Method, x.Route, x.Repository)
 }
 
-// certificateHabit is the habit that clients in the network of an address present a valid
-// certificate.
-func certificateHabit(client string) failure.Habit {
-	return failure.HabitOf("certificate", networkOf(client))
-}
-
-// networkHabit is the habit that a user logs in from the network of an address.
-func networkHabit(user, client string) failure.Habit {
-	return failure.HabitOf("network", user, networkOf(client))
-}
-
-// networkOf drops the last part of an address. Single addresses would displace the other habits in
-// a large fleet.
-func networkOf(client string) string {
-	return client[:max(strings.LastIndexAny(client, ".:"), 0)]
-}
-
 func (*refusals) Begun(*observe.Exchange) {}
 
 func (f *refusals) Ended(x *observe.Exchange) {
@@ -165,8 +143,6 @@ func (f *refusals) Ended(x *observe.Exchange) {
 	switch {
 	case x.FormerUser != "":
 		f.loginFailed(x.FormerUser)
-	case x.ClaimedUser != "":
-		f.regressions.Fail(networkHabit(x.ClaimedUser, x.Client), refusedKey, x.Client)
 	case x.LacksScope:
 		f.rightRefused(x)
 	case x.Route == "page":
@@ -260,19 +236,11 @@ func (f *refusals) strangerRefused(x *observe.Exchange) {
 }
 
 // HandshakeFailed counts a TLS handshake that has failed because of a certificate.
-func (h *Habits) HandshakeFailed(client string) {
-	if habit := certificateHabit(client); h.regressions.HasWorked(habit) {
-		h.regressions.Fail(habit, refusedCertificate, client)
-		return
-	}
+func (h *Habits) HandshakeFailed() {
 	h.regressions.Fail(entryHabit, refusedHandshake, "a certificate is missing or untrusted")
 }
 
 func (f *refusals) succeeded(x *observe.Exchange) {
-	if tls := x.Request.TLS; tls != nil && len(tls.VerifiedChains) > 0 {
-		client, _, _ := net.SplitHostPort(x.Request.RemoteAddr)
-		f.regressions.Succeed(certificateHabit(client), x.Began)
-	}
 	// Strangers could displace all habits with the names that other routes accept, or with
 	// namespaces that the registry ignores.
 	if f.isStranger(x) && (x.Route != "manifest" || !x.Mirrors && namespaceOf(x) != "") {
@@ -283,9 +251,6 @@ func (f *refusals) succeeded(x *observe.Exchange) {
 	}
 	if x.User != "" {
 		f.regressions.Succeed(loginHabit(x.User), x.Began)
-	}
-	if x.User != "" && f.hasFixedKeys {
-		f.regressions.Succeed(networkHabit(x.User, x.Client), x.Began)
 	}
 	f.regressions.Succeed(rightHabit(x), x.Began)
 	switch {

@@ -14,13 +14,11 @@ import (
 type Watcher struct {
 	Failures *Failures
 
-	registry      *registry.Registry
-	refusals      *refusals
-	former        *formerSettings
-	uploads       *abandonedUploads
-	publicHost    *publicHost
-	realm         *realm
-	droppedLogins *droppedLogins
+	registry  *registry.Registry
+	refusals  *refusals
+	former    *formerSettings
+	uploads   *abandonedUploads
+	addresses *addresses
 }
 
 // NewWatcher returns a watcher of a registry. The failures and the habits are created separately,
@@ -29,29 +27,25 @@ func NewWatcher(h *registry.Registry, recent *Failures, known *Habits) *Watcher 
 	s := h.Settings
 	former := newFormerSettings(s, h.PullRules.Trust(), known.regressions)
 	return &Watcher{
-		Failures:      recent,
-		registry:      h,
-		refusals:      newRefusals(h, known, former),
-		former:        former,
-		uploads:       &abandonedUploads{limits: failure.DefaultLimits, hasPeers: h.Storage.Cluster != nil || s.Storage.Embedded == ""},
-		publicHost:    newPublicHost(s.Config),
-		realm:         newRealm(s, h.PublicURL),
-		droppedLogins: newDroppedLogins(h.PublicURL, s.Config.HTTP.Prefix),
+		Failures:  recent,
+		registry:  h,
+		refusals:  newRefusals(h, known, former),
+		former:    former,
+		uploads:   &abandonedUploads{limits: failure.DefaultLimits, hasPeers: h.Storage.Cluster != nil || s.Storage.Embedded == ""},
+		addresses: newAddresses(s, h.PublicURL),
 	}
 }
 
 // Observers returns the observers that must be notified of all requests.
 func (w *Watcher) Observers() []observe.Observer {
-	return []observe.Observer{w.Failures, w.refusals, w.publicHost, w.uploads, w.realm, w.droppedLogins}
+	return []observe.Observer{w.Failures, w.refusals, w.uploads, w.addresses}
 }
 
 // ProblemSources returns the checks that report what the observers have inferred.
 func (w *Watcher) ProblemSources() []problem.Source {
 	return []problem.Source{
-		{Name: "the public address", Check: w.publicHostProblems},
+		{Name: "the registry's addresses", Check: w.addressProblems, Interval: 30 * time.Second},
 		{Name: "the abandoned uploads", Check: w.abandonedUploadProblems, Interval: 5 * time.Second},
-		{Name: "the address for logins", Check: w.realm.problems, Interval: 30 * time.Second},
-		{Name: "the proxy", Check: w.droppedLogins.problems, Interval: 30 * time.Second},
 		{Name: "the former settings", Check: w.formerSettingsProblems},
 		{Name: "the refused requests", Check: w.refusalProblems},
 		{Name: "the missing images", Check: w.emptyStorageProblems, Interval: 5 * time.Second},
@@ -74,7 +68,7 @@ func (w *Watcher) SaveHabits(interval time.Duration) {
 func (w *Watcher) SetLimitsInTests(limits failure.Limits) {
 	for _, table := range []*failure.Table{
 		w.Failures.Requests, w.Failures.Logged, w.Failures.Warned, w.refusals.misses, w.registry.Logins.IssuerRefusals,
-		w.publicHost.abandoned, w.realm.challenges, w.droppedLogins.challenges,
+		w.addresses.unanswered,
 	} {
 		table.SetLimits(limits)
 	}

@@ -66,15 +66,19 @@ func (c *Checker) BlockedProblems(ctx context.Context, grace time.Duration) (lis
 		byStatus[v.Status] = append(byStatus[v.Status], fmt.Sprintf("%s@%s (rule %q)", image.repository, image.digest, v.Rule))
 	}
 	add := func(status Status, cause, remedy string) {
-		if names := slices.Sorted(slices.Values(byStatus[status])); len(names) > 0 {
-			p := pullsBlocked.New(cause+problem.Examples(names), findReason+remedy)
-			list = append(list, p.Dismissible(strings.Join(names, " ")))
+		names := slices.Sorted(slices.Values(byStatus[status]))
+		for _, name := range names {
+			p := pullsBlocked.New(cause+name, findReason+remedy).DismissiblePart(name, strings.Join(names, " "))
+			if status == Refused {
+				p = p.AsRefusal()
+			}
+			list = append(list, p)
 		}
 	}
 	add(Undecided, "Pulls keep failing, because a pull rule has no verdict for: ",
 		`If a scan is missing, start the scanner with "scan URL --every 10s", or read its log. Otherwise, replace or delete the image.`)
-	add(Refused, "A pull rule now refuses images that it has accepted before: ",
-		"Scan or sign the images again if they are still trusted. If a key in the section signatures is wrong, correct it, and reload the registry.")
+	add(Refused, "A pull rule now refuses an image that it has accepted before: ",
+		"Scan or sign the image again if it is still trusted. If a key in the section signatures is wrong, correct it, and reload the registry.")
 	return list, err
 }
 

@@ -4,12 +4,10 @@ import (
 	"cmp"
 	"context"
 	"crypto"
-	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/coreos/go-oidc/v3/oidc"
@@ -40,7 +38,7 @@ func (i *issuer) countRefusal(cause string) {
 func (s *Source) recordRefusal(ctx context.Context, url, raw string, refusal error) error {
 	if unknown, ok := errors.AsType[*unknownKeyError](refusal); ok {
 		i := s.issuer(unknown.issuer)
-		s.opt.UnknownKey(ctx, i.Name, i.claimedUser(raw))
+		s.opt.UnknownKey(i.Name)
 		i.countRefusal(causeKey)
 		return refusal
 	}
@@ -83,16 +81,6 @@ func (i *issuer) examineRefused(ctx context.Context, raw string) (user string) {
 	return i.userIn(c)
 }
 
-// claimedUser returns the user for Options.UnknownKey.
-func (i *issuer) claimedUser(raw string) string {
-	payload, _ := base64.RawURLEncoding.DecodeString(strings.Split(raw, ".")[1]) // issuerOf has checked the form.
-	c, isCurrent := i.currentClaims(payload)
-	if !isCurrent || i.JWKS == "" {
-		return ""
-	}
-	return i.userIn(c)
-}
-
 // currentClaims parses the payload of a token, and reports whether it is valid and has not expired.
 func (i *issuer) currentClaims(payload []byte) (c claims, isCurrent bool) {
 	var expiry float64
@@ -118,7 +106,7 @@ func (s *Source) refusalProblems(ctx context.Context) (list []problem.Problem) {
 			continue
 		case e.Cause == causeSettings:
 			p = tokensRefused.New(fmt.Sprintf("All tokens of the issuer %q are refused, although they are genuine and have the required claims", e.Class)+e.DescribeCount(),
-				"The access log has the reason. Compare the clocks, and compare audience and user in auth.oidc with the tokens that clients request."+ending)
+				"The access log has the reason. Compare the clocks, and compare audience and user in auth.oidc with the tokens that clients request."+ending).AsRefusal()
 		case e.Cause == causeClaims:
 			list = append(list, tokensRefused.New(fmt.Sprintf("All tokens of the issuer %q are refused, because they lack the required claims", e.Class)+e.DescribeCount(),
 				"The access log names the claim. If these are your clients, as after an organization was renamed, correct claims in auth.oidc."+ending).AsNotice())

@@ -33,9 +33,8 @@ type Options struct {
 	// Logger receives messages for the operator. By default they are discarded.
 	Logger *slog.Logger
 	// UnknownKey is called with an Issuer.Name when a login is refused because no key of that
-	// issuer has signed the token. Anybody can forge such a token. If the token is current, and the
-	// issuer's keys are fixed by Issuer.JWKS, user is the name that it claims, and otherwise "".
-	UnknownKey func(ctx context.Context, issuer, user string)
+	// issuer has signed the token. Anybody can forge such a token.
+	UnknownKey func(issuer string)
 	// Refusals counts the tokens that each issuer has refused since it last accepted one, for
 	// Source.Problems. By default they are not reported.
 	Refusals *failure.Table
@@ -71,7 +70,7 @@ func New(issuers []Issuer, opt Options) *Source {
 		opt.Now = time.Now
 	}
 	if opt.UnknownKey == nil {
-		opt.UnknownKey = func(context.Context, string, string) {}
+		opt.UnknownKey = func(string) {}
 	}
 	if opt.Refusals == nil {
 		opt.Refusals = failure.NewTable(failure.Limits{})

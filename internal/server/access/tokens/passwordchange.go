@@ -28,13 +28,14 @@ func (s *Store) PasswordChangeProblems(ctx context.Context) ([]problem.Problem, 
 		}
 		names = append(names, fmt.Sprintf("%s of %s", id, t.For.Name))
 	}
-	if len(names) == 0 {
-		return nil, nil
-	}
 	slices.Sort(names)
-	p := passwordChanged.New("Clients still use tokens that are invalid, because their owners' entries in the password file have changed: "+problem.Examples(names),
-		`Give each client that should keep its access a new token, and then run "token revoke ID" for the old one.`)
-	return []problem.Problem{p.Dismissible(fmt.Sprint(names))}, nil
+	var list []problem.Problem
+	for _, name := range names {
+		p := passwordChanged.New("A client still uses a token that is invalid, because its owner's entry in the password file has changed: "+name,
+			`If the client should keep its access, give it a new token. Then run "token revoke ID" for the old one.`)
+		list = append(list, p.AsRefusal().DismissiblePart(fmt.Sprint([]string{name}), fmt.Sprint(names)))
+	}
+	return list, nil
 }
 
 // hasNewPassword reports whether a token is invalid only because its owner's password has changed.

@@ -3,6 +3,7 @@ package tokens
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
@@ -38,6 +39,11 @@ func (s *Store) ExpiredProblems(ctx context.Context) ([]problem.Problem, error) 
 	if len(names) == 0 {
 		return nil, err
 	}
-	return []problem.Problem{tokenExpired.New("Tokens have expired while they were in use: "+problem.Examples(names),
-		`Give each client that should keep its access a new token, and then run "token revoke ID" for the old one.`)}, err
+	p := tokenExpired.New("Tokens have expired while they were in use: "+problem.Examples(names),
+		`Give each client that should keep its access a new token, and then run "token revoke ID" for the old one.`)
+	// A person's token often expires on purpose, and its owner sees the refusal.
+	if !slices.ContainsFunc(expired, func(t Token) bool { return IsRobot(t.For.Name) }) {
+		p = p.AsRefusal()
+	}
+	return []problem.Problem{p}, err
 }
