@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/certs"
@@ -50,6 +51,7 @@ func TestStatusWithClientCertificates(t *testing.T) {
 }
 
 func TestCommandsTrustTheCAInCertsDir(t *testing.T) {
+	longtest.Skip(t)
 	registry := goLive(t)
 	ca, err := os.ReadFile(filepath.Join(filepath.Dir(registry.config), "cert.pem"))
 	require.NoError(t, err)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -39,6 +40,7 @@ func editLocalConfig(t *testing.T, old, replacement string) {
 }
 
 func TestCommandsFindTheFileOfInit(t *testing.T) {
+	longtest.Skip(t)
 	const immutable = "  immutable: [{name: releases, repositories: [app], tags: ['v*']}]\n"
 	inDirectoryOfInit(t, "    - {name: nightly, repositories: [app], tags: ['nightly-*'], newest: 1}\n"+immutable)
 	run := func(status int, args string) result {

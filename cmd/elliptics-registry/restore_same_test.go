@@ -360,11 +360,11 @@ func (h *randomHistory) questions() []string {
 
 // mayDiffer matches the parts of answers that a restore may change.
 var mayDiffer = regexp.MustCompile(strings.Join([]string{
-	`"read": "[^"]*"|127\.0\.0\.1:\d+`,                           // the time of the request, and the server's address
-	`"free_by": "[^"]*"|(?m:^(kept until|recently pushed) .*\n)`, // the schedule of garbage collection
-	`will be free by \S+`,                                        // the same as "free_by"
-	`"bytes": \d+,\s+"images": \d+`,                              // the images that use a layer, including deleted images
-	`"with_packages": \d+`,                                       // lists of packages
+	`"read": "[^"]*"|127\.0\.0\.1:\d+`,                                // the time of the request, and the server's address
+	`"free_by": "[^"]*"|(?m:^(kept until|\d+ recently changed) .*\n)`, // the schedule of garbage collection
+	`will be free by \S+`,                                             // the same as "free_by"
+	`"bytes": \d+,\s+"images": \d+`,                                   // the images that use a layer, including deleted images
+	`"with_packages": \d+`,                                            // lists of packages
 }, "|"))
 
 // answers sends each question, which is a JSON API path or a command line, to the running registry,

@@ -25,6 +25,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
@@ -225,6 +226,7 @@ func (s *dailySite) stored() (names []string) {
 }
 
 func TestDailyCommandsAreTheSameByURL(t *testing.T) {
+	longtest.Skip(t)
 	for _, machines := range []int{1, 3} {
 		t.Run(cli.Plural(machines, "machine"), func(t *testing.T) {
 			if machines > 1 && testing.Short() {
@@ -276,6 +278,7 @@ func (s *dailySite) call(header http.Header, path, body string) (int, http.Heade
 }
 
 func TestDailyRoutesWithEveryLogin(t *testing.T) {
+	longtest.Skip(t)
 	s := newDailySite(t, 3)
 	basic := func(user, password string) http.Header {
 		return http.Header{"Authorization": {"Basic " + base64.StdEncoding.EncodeToString([]byte(user+":"+password))}}
@@ -339,6 +342,7 @@ func TestDailyRoutesWithEveryLogin(t *testing.T) {
 }
 
 func TestRemoteCommandsStayWithinTheirLogin(t *testing.T) {
+	longtest.Skip(t)
 	s := newDailySite(t, 1)
 	const cleaner = "cleaner:" + worldPassword
 	require.Equal(t, result{out: "REPOSITORY\npublic/base\n"}, s.remotely("", "ls URL"))
