@@ -9,6 +9,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -165,6 +166,7 @@ func TestCleanupIsUndoneAsAWholeOrFreesItsQuota(t *testing.T) {
 
 // In random repositories, the list agrees with Store.Holds, and the sizes agree with Space.
 func TestListAgreesWithHoldsAndSpace(t *testing.T) {
+	longtest.Skip(t)
 	for seed := range uint64(20) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		r := newRegistry(t, 1)

@@ -13,6 +13,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
@@ -29,6 +30,7 @@ func (s *site) overwrite(repository string, n int) (old []digest.Digest) {
 }
 
 func TestUntaggedImagesAreListedInPagesAndCleanedUpInSteps(t *testing.T) {
+	longtest.Skip(t)
 	if testing.Short() {
 		t.Skip("package untagged tests the concurrency with fewer images")
 	}
