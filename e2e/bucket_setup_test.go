@@ -15,14 +15,18 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// markedCommands returns the commands of the console block that follows a comment in a page of the
-// manual.
-func markedCommands(t *testing.T, page, comment string) string {
+// markedBlock returns the code block that follows a comment in a page of the manual.
+func markedBlock(t *testing.T, page, comment string) string {
 	text, err := os.ReadFile("../docs/" + page)
 	require.NoError(t, err)
 	_, rest, found := strings.Cut(string(text), "<!-- "+comment+" -->\n")
 	require.True(t, found, "the page has no comment %q", comment)
-	commands, _ := splitTranscript(codeBlock.FindStringSubmatch(rest)[2])
+	return codeBlock.FindStringSubmatch(rest)[2]
+}
+
+// markedCommands returns the commands of a marked console block.
+func markedCommands(t *testing.T, page, comment string) string {
+	commands, _ := splitTranscript(markedBlock(t, page, comment))
 	return commands
 }
 

@@ -19,7 +19,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -129,89 +128,6 @@ func TestExampleTLS(t *testing.T) {
 	e.pushAndPull(t, "127.0.0.1:"+port, "alice:s3cr3t")
 	_, err := command(t, nil, "skopeo", "inspect", "--cert-dir", filepath.Join(e.dir, "certs"), "--creds", "alice:wrong", "docker://127.0.0.1:"+port+"/team/image:1")
 	require.ErrorContains(t, err, "unauthorized")
-}
-
-// The team guide works as written on a fresh server with the package installed. The server is also
-// the client, podman replaces docker, and the certificate is self-signed.
-func TestExampleTeam(t *testing.T) {
-	t.Parallel()
-	page := readManualPage(t, "examples/team/README.md")
-	h := newHost(t, "--net")
-	copyInto(t, h, distFile(t, "*_"+runtime.GOARCH+".deb"), "/package.deb")
-	copyInto(t, h, imageTar(t), "/image.tar")
-	h.run("sh", "-ec", `
-mount -t sysfs sysfs /sys # podman looks for cgroups
-ip link set lo up
-echo 0 > /proc/sys/net/ipv4/ip_unprivileged_port_start # as the unit's capability
-echo '127.0.0.1 localhost registry.example.com' > /etc/hosts`)
-	run := func(commands string) string {
-		return h.run("sh", "-ec", `
-export HOME=/root
-apt() { dpkg --no-force-confold --no-force-confdef -i /package.deb; }
-systemctl() { if [ "$1" = reload ]; then kill -HUP "$(cat /run/registry.pid)"; fi; }
-elliptics_registry() {
-	case "$1 $2" in
-	init*) echo 's3cr3t of alice' | elliptics-registry "$@" --tls self-signed --password-stdin ;;
-	'user add') elliptics-registry "$@" > "/root/$3.password" && cat "/root/$3.password" ;;
-	*) elliptics-registry "$@" ;;
-	esac
-}
-podman() { command podman --root /images --runroot /run/images --storage-driver vfs "$@"; }
-docker() {
-	if [ "$1" = login ]; then echo "s3cr3t of $3" | podman "$@" --password-stdin; else podman "$@"; fi
-}
-mkdir -p /etc/elliptics-registry
-cd /etc/elliptics-registry
-`+regexp.MustCompile(`(?m)^elliptics-registry `).ReplaceAllString(commands, "elliptics_registry "))
-	}
-	// step runs the next block of the guide, and checks the output if the guide shows the expected
-	// output.
-	step := func() {
-		t.Helper()
-		commands, want := splitTranscript(page.next("console"))
-		if got := run(commands); want != "" {
-			require.Equal(t, stableOutput(want), stableOutput(got), commands)
-		}
-	}
-	skopeo := func(args ...string) string {
-		return h.run(append([]string{"sh", "-c", `skopeo "$@" 2>&1 && echo succeeded || true`, "sh"}, args...)...)
-	}
-	push := func(credentials, image string) string {
-		return skopeo("copy", "--dest-creds", credentials, "docker-archive:/image.tar", "docker://registry.example.com/"+image)
-	}
-
-	step() // the server
-	words := append(h.as("elliptics-registry"), h.execStart("elliptics-registry.service")...)
-	registry, err := launch(t, registryLine, exec.Command(words[0], words[1:]...))
-	require.NoError(t, err)
-	run(fmt.Sprintf("echo %d > /run/registry.pid", registry.cmd.Process.Pid))
-
-	run("install -D cert.pem /etc/docker/certs.d/registry.example.com/ca.crt")
-	h.run("sh", "-ec", `cd /etc/elliptics-registry; sed -i '/^policy:/,$d' config.yml; printf %s "$0" >> config.yml`, page.next("yaml"))
-	step() // the reload
-	requireLog(t, registry, "reloaded")
-	run("podman import -q /image.tar my-image")
-	step() // the clients
-
-	step() // a colleague
-	bob := "bob:" + strings.TrimSpace(run("cat /root/bob.password"))
-	require.Contains(t, push(bob, "team/app:1"), "succeeded")
-	require.Contains(t, push(bob, "team/app:2"), "succeeded")
-	require.Contains(t, push(bob, "public/app:1"), "denied")
-	require.Contains(t, skopeo("inspect", "--no-creds", "docker://registry.example.com/team/app:1"), "authentication")
-
-	step() // a robot
-	robot := "robot:" + strings.TrimSpace(run("cat /root/ci-token"))
-	require.Contains(t, push(robot, "team/app:nightly-1"), "succeeded")
-	require.Contains(t, push(robot, "public/app:1"), "denied")
-
-	step() // a colleague who leaves
-	require.NotContains(t, push(bob, "home/bob/app:1"), "succeeded")
-
-	h.run("sh", "-ec", `printf %s "$0" | sed -i '/^policy:/r /dev/stdin' /etc/elliptics-registry/config.yml`, page.next("yaml"))
-	step() // the quota and the retention rule
-	step() // the quota's usage
-	require.Empty(t, page.blocks)
 }
 
 // The registry directs clients to the token server.

@@ -125,10 +125,10 @@ func play(t *testing.T, page string) int {
 		t.Run(b[1], func(t *testing.T) {
 			before := transcripts[b[1]]
 			require.NotNil(t, before)
-			dir := serving(t, before)
+			dir, url := servingAt(t, before)
 			for _, part := range regexp.MustCompile(`(?m)^\$ `).Split(b[2], -1)[1:] {
 				command, want, _ := strings.Cut(part, "\n")
-				args := strings.Fields(command)
+				args := strings.Fields(strings.Replace(command, "https://registry.example.com", url, 1))
 				require.Equal(t, "elliptics-registry", args[0])
 				cmd := program(t, nil, args[1:]...)
 				cmd.Dir = dir
@@ -185,6 +185,12 @@ func stopped(t *testing.T, before func(p *pusher)) (dir string, settings *config
 
 // serving is like stopped, but also runs the registry until the test ends.
 func serving(t *testing.T, before func(p *pusher)) (dir string) {
+	dir, _ = servingAt(t, before)
+	return dir
+}
+
+// servingAt is like serving, but also returns the registry's URL.
+func servingAt(t *testing.T, before func(p *pusher)) (dir, url string) {
 	dir, settings := stopped(t, before)
 	server, err := server.New(t.Context(), settings, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
@@ -195,7 +201,7 @@ func serving(t *testing.T, before func(p *pusher)) (dir string) {
 		stop()
 		require.NoError(t, <-ended)
 	})
-	return dir
+	return dir, "http://" + server.Addr().String()
 }
 
 // The commands "undelete", "history", and "repository" report errors in one line.
