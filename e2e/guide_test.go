@@ -234,6 +234,7 @@ func TestGuide(t *testing.T) {
 	r.follow(backupPage, "import")
 	requireRestored()
 	r.onLaptop("elliptics-registry status https://registry.example.com")
+	r.follow(backupPage, "probe")
 }
 
 // backUp sets up the bucket, the exports, and the checks, and tests both backups.

@@ -24,7 +24,8 @@ policy:
       pull: [users]
       push: ["github:acme/shop"]
 status:
-  notices: [requests-refused]   # a removed user's client that keeps retrying is not a problem
+  # Routine events, such as a removed user's client that keeps retrying, are not problems.
+  notices: [requests-refused, token-expiring, pull-rule-will-refuse]
 storage:
   elliptics:
     embedded: /var/lib/elliptics-registry

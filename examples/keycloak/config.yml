@@ -40,7 +40,8 @@ policy:
       repositories: ["team/**"]
       push: ["jobs:ci"]
 status:
-  notices: [requests-refused]   # a removed user's client that keeps retrying is not a problem
+  # Routine events, such as a removed user's client that keeps retrying, are not problems.
+  notices: [requests-refused, token-expiring, pull-rule-will-refuse]
 storage:
   elliptics:
     embedded: /var/lib/elliptics-registry

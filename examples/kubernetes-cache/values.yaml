@@ -10,6 +10,7 @@ ingress:
   annotations: {cert-manager.io/cluster-issuer: letsencrypt}
 config:
   http: {trustedproxies: [10.0.0.0/8]} # the network of the ingress controller's pods
+  status: {notices: [requests-refused, token-expiring, pull-rule-will-refuse]} # routine events
   mirror:
     space: 180GiB
     registries:

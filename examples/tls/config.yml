@@ -16,7 +16,8 @@ auth:
     realm: registry.example.com
     path: /etc/elliptics-registry/htpasswd
 status:
-  notices: [requests-refused]   # a removed user's client that keeps retrying is not a problem
+  # Routine events, such as a removed user's client that keeps retrying, are not problems.
+  notices: [requests-refused, token-expiring, pull-rule-will-refuse]
 storage:
   delete:
     enabled: true

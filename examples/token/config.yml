@@ -14,7 +14,8 @@ auth:
     issuer: auth.example.com                         # issuer of the tokens
     rootcertbundle: /etc/elliptics-registry/auth.pem # certificates of the server's signing keys; or jwks: a JSON Web Key Set
 status:
-  notices: [requests-refused]   # a removed user's client that keeps retrying is not a problem
+  # Routine events, such as a removed user's client that keeps retrying, are not problems.
+  notices: [requests-refused, token-expiring, pull-rule-will-refuse]
 storage:
   delete:
     enabled: true
