@@ -164,7 +164,11 @@ func steady(s string) string {
 func stopped(t *testing.T, before func(p *pusher)) (dir string, settings *config.Settings) {
 	dir = t.TempDir()
 	data, file := filepath.Join(dir, "data"), filepath.Join(dir, "registry.yml")
-	text := fmt.Sprintf("version: 0.1\nhttp: {addr: '127.0.0.1:0'}\nlog: {level: error}\nstorage: {elliptics: {embedded: %s, sync: none}}\n%s", data, transcriptRules)
+	text := fmt.Sprintf(`version: 0.1
+http: {addr: '127.0.0.1:0'}
+log: {level: error}
+storage: {delete: {enabled: true}, elliptics: {embedded: %s, sync: none}}
+%s`, data, transcriptRules)
 	require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
 	settings, err := config.Load(file)
 	require.NoError(t, err)
