@@ -16,7 +16,7 @@
 //	-stall
 //	-failover [-cluster 5]
 //	-crowd 1000 -servers elliptics
-//	-storm 1200 -layer 4MiB [-login] [-slow 100] [-cluster 3] [-zot PROGRAM] [-old PROGRAM]
+//	-storm 1200 -layer 4MiB [-login] [-nat] [-slow 100] [-cluster 3] [-zot PROGRAM] [-old PROGRAM]
 //	-storm 1200 -layer 4MiB [-cache 127.0.0.1:5555 | -bucket URL]
 //	-old PROGRAM     (make bench-compare OLD=PROGRAM)
 //	-cache 127.0.0.1:5555 [-rounds 3] [-size 512MiB] [-url zot=http://127.0.0.1:5001]
@@ -60,15 +60,15 @@ func main() {
 
 // options are the values of the flags.
 type options struct {
-	ours, old, distribution, rows, servers, dir, json, growth, store, cache, bucket string
-	rounds, groups, cluster, crowd, images, storm, slow                             int
-	livedIn                                                                         []int
-	teams                                                                           int
-	counts                                                                          float64
-	stall, links, reports, reuse, evicted, recovery, login, failover, lifecycle     bool
-	settle, limit, period                                                           time.Duration
-	size, layer                                                                     byteSize
-	others                                                                          others
+	ours, old, distribution, rows, servers, dir, json, growth, store, cache, bucket  string
+	rounds, groups, cluster, crowd, images, storm, slow                              int
+	livedIn                                                                          []int
+	teams                                                                            int
+	counts                                                                           float64
+	stall, links, reports, reuse, evicted, recovery, login, nat, failover, lifecycle bool
+	settle, limit, period                                                            time.Duration
+	size, layer                                                                      byteSize
+	others                                                                           others
 }
 
 func parse() options {
@@ -107,6 +107,7 @@ func parse() options {
 	flag.IntVar(&o.crowd, "crowd", 0, "measures the peak memory with this `number` of concurrent pushes over TLS, which stall or outrun the disk")
 	flag.IntVar(&o.storm, "storm", 0, "measures small requests while this `number` of nodes pull an image at once over TLS; -cache mirrors the image, and -bucket evicts it")
 	flag.IntVar(&o.slow, "slow", 0, "with -storm: `number` of further clients that read 10 kB/s")
+	flag.BoolVar(&o.nat, "nat", false, "with -storm: all nodes share one address, instead of each having its own on loopback")
 	flag.BoolVar(&o.login, "login", false, "with -storm: the registries require a password")
 	flag.Func("lived-in", "measures each operation under all rules, at these ascending `numbers` of images; -bucket adds a backup", func(text string) (err error) {
 		o.livedIn, err = parseSizes(text)

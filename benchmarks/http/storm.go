@@ -34,7 +34,7 @@ type storm struct {
 }
 
 func newStorm(c comparison, o options) *storm {
-	return &storm{comparison: c, counts: o.counts, upstream: o.cache, fleet: fleet{Login: o.login, Nodes: o.storm, Slow: o.slow, Layer: int64(o.layer)}}
+	return &storm{comparison: c, counts: o.counts, upstream: o.cache, fleet: fleet{Login: o.login, NAT: o.nat, Nodes: o.storm, Slow: o.slow, Layer: int64(o.layer)}}
 }
 
 // interval returns the time between the requests of a probe whose normal rate is perSecond.
@@ -70,6 +70,7 @@ var stormRows = []struct {
 	isCount bool
 	of      func(*stormResult) float64
 }{
+	{"the median node is done after, s", false, func(r *stormResult) float64 { return r.pulls.MedianNode.Seconds() }},
 	{"all nodes are done after, s", false, func(r *stormResult) float64 { return r.pulls.Took.Seconds() }},
 	{"slowest TLS handshake of a node, s", false, func(r *stormResult) float64 { return r.pulls.SlowestHandshake.Seconds() }},
 	{"manifest read, median, ms", false, func(r *stormResult) float64 { return r.read.percentile(50) }},

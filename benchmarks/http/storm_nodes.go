@@ -8,10 +8,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"os/exec"
 	"runtime/debug"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/benchmarks/http/load"
@@ -33,6 +35,7 @@ const (
 type fleet struct {
 	URL, CertificateFile string
 	Login                bool
+	NAT                  bool // all nodes connect from the same address
 	Nodes, Slow          int
 	Layer                int64 // the size of each layer, in bytes
 }
@@ -40,6 +43,7 @@ type fleet struct {
 // fleetResult is the outcome of the pulls of a storm.
 type fleetResult struct {
 	Took             time.Duration
+	MedianNode       time.Duration // until half of the nodes are done
 	SlowestHandshake time.Duration
 	failures
 }
@@ -164,12 +168,19 @@ func (f fleet) pull(out io.Writer) error {
 		return err
 	}
 	began := time.Now()
-	for range f.Nodes {
+	var done atomic.Int64
+	for i := range f.Nodes {
 		nodes.Go(func() {
 			c := f.client(f.URL, cert)
 			defer c.Close()
+			if !f.NAT {
+				c.ConnectFrom(net.IPv4(127, 1, byte(i>>8), byte(i)))
+			}
 			c.OnHandshake(recordHandshake)
 			record(c.PullParallel(ctx, stormRepository, tagOf(image), image))
+			if done.Add(1) == int64(f.Nodes/2+1) {
+				result.MedianNode = time.Since(began)
+			}
 		})
 	}
 	nodes.Wait()

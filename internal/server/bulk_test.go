@@ -20,7 +20,7 @@ func TestOnlyBulkWorkTakesTurns(t *testing.T) {
 	r := run(t, configFile{http: "tls: {certificate: " + certFile + ", key: " + keyFile + "}", elliptics: "embedded: " + t.TempDir()}.load(t))
 	scheduler := r.Scheduler()
 	for range runtime.GOMAXPROCS(0) {
-		_, end := bulk.Begin(scheduler.Attach(t.Context()), bulk.Download)
+		_, end := bulk.Begin(scheduler.Attach(t.Context(), ""), bulk.Download)
 		defer end()
 	}
 

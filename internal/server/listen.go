@@ -113,7 +113,7 @@ func (s *Server) listen(onBadCertificate func()) error {
 	}
 	s.http = &http.Server{
 		Handler:           s.starting.Handler(func() http.Handler { return s.handler }),
-		ConnContext:       func(ctx context.Context, _ net.Conn) context.Context { return s.scheduler.Attach(ctx) },
+		ConnContext:       s.attachScheduler,
 		Protocols:         protocols(s.config),
 		ReadHeaderTimeout: headerTimeout,
 		MaxHeaderBytes:    api.MaxHeaderBytes,
@@ -139,4 +139,12 @@ func (s *Server) listeningMessage() string {
 		message += ", tls"
 	}
 	return message
+}
+
+func (s *Server) attachScheduler(ctx context.Context, conn net.Conn) context.Context {
+	var client string // A Unix socket has no address.
+	if tcp, ok := conn.RemoteAddr().(*net.TCPAddr); ok {
+		client = tcp.IP.String()
+	}
+	return s.scheduler.Attach(ctx, client)
 }

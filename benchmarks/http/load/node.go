@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptrace"
 	"sync/atomic"
@@ -19,6 +20,13 @@ func NewNode(base string, conf *tls.Config) *Client {
 	const connections = 1000 // Idle connections stay open, so that a stall causes its handshakes only once.
 	transport := &http.Transport{TLSClientConfig: conf, MaxConnsPerHost: connections, MaxIdleConnsPerHost: connections, DisableCompression: true}
 	return &Client{base: base, http: &http.Client{Transport: transport}, bufferSize: tlsRecord}
+}
+
+// ConnectFrom sets the local address of a client from NewNode. It must be called before the first
+// request.
+func (c *Client) ConnectFrom(ip net.IP) {
+	dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: ip}}
+	c.http.Transport.(*http.Transport).DialContext = dialer.DialContext
 }
 
 // OnHandshake makes the client report the duration of each TLS handshake. It must be called before

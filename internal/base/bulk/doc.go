@@ -7,7 +7,10 @@
 // Bulk work is therefore scheduled cooperatively. After running for one quantum, called a turn, a
 // transfer parks in the queue of its lane. A dispatcher starts the next turn when the runtime polls
 // the network, which means that a processor is idle and that earlier messages have been noticed.
-// The lanes are served by weighted round-robin, and each lane is first in, first out.
+// The lanes are served by weighted round-robin, and each lane is normally first in, first out.
+//
+// In a storm, when many downloads wait, equal turns would make all clients finish last. The
+// downloads of senior clients, which have begun earlier, then go first.
 //
 // A turn is not a lock or a slot. A transfer that blocks on its client, on the disk, or on another
 // server leaves its processor idle, and that starts the next turn. The same mechanism accounts for

@@ -28,7 +28,7 @@ func greedy(t *testing.T, s *Scheduler, n int, work func(transfer int)) {
 	var transfers sync.WaitGroup
 	t.Cleanup(transfers.Wait)
 	for i := range n {
-		ctx, end := Begin(s.Attach(t.Context()), Download)
+		ctx, end := Begin(s.Attach(t.Context(), ""), Download)
 		transfers.Go(func() {
 			defer end()
 			for Yield(ctx); ctx.Err() == nil; Yield(ctx) {
@@ -114,6 +114,6 @@ func TestTransfersAdvanceAfterClose(t *testing.T) {
 	awaitTurns(t, s, 10)
 	s.Close()
 	awaitTurns(t, s, 10)
-	AwaitHandshake(s.Attach(context.Background()), "registry.test")
+	AwaitHandshake(s.Attach(context.Background(), ""), "registry.test")
 	require.EqualValues(t, 1, s.Turns(Handshake))
 }

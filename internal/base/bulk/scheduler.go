@@ -1,12 +1,13 @@
 package bulk
 
 import (
-	"container/list"
 	"context"
 	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/expiring"
 )
 
 // Lane is a kind of bulk work with its own queue.
@@ -44,17 +45,20 @@ const (
 	processorsPerTurn = 4
 	// maxBurst limits how many turns start at once for each processor.
 	maxBurst = 4
+	// rankLifetime is how long a client stays senior to those that have come after it.
+	rankLifetime = time.Minute
 )
 
 // Scheduler hands out turns. It is safe for concurrent use.
 type Scheduler struct {
 	idle      idleWaiter
-	transfers atomic.Int64 // the number of transfers that have begun and not ended
+	transfers atomic.Int64         // the number of transfers that have begun and not ended
+	sequence  atomic.Uint64        // numbers the connections and the clients
+	ranks     expiring.Map[uint64] // by the address of the client
 
 	mu          sync.Mutex
-	queues      [lanes]list.List // of chan struct{}, which is closed to start the turn
-	position    int              // the index in rotation of the lane to try next
-	turns       [lanes]uint64
+	queues      [lanes]queue
+	position    int // the index in rotation of the lane to try next
 	dispatching bool
 }
 
@@ -83,7 +87,7 @@ func (s *Scheduler) Close() { s.idle.close() }
 func (s *Scheduler) Turns(lane Lane) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.turns[lane]
+	return s.queues[lane].turns
 }
 
 // isContended reports whether the transfers could occupy all processors. A single transfer never
@@ -93,21 +97,30 @@ func (s *Scheduler) isContended() bool {
 	return n > 1 && n >= int64(runtime.GOMAXPROCS(0))
 }
 
+// rankOf returns a number that is lower for clients that have begun to wait earlier.
+func (s *Scheduler) rankOf(client string) uint64 {
+	rank, ok := s.ranks.Get(client)
+	if !ok {
+		rank = s.sequence.Add(1)
+		s.ranks.Put(client, rank, rankLifetime)
+	}
+	return rank
+}
+
 // await waits for a turn, or until ctx ends.
-func (s *Scheduler) await(ctx context.Context, lane Lane) {
-	turn := make(chan struct{})
+func (s *Scheduler) await(ctx context.Context, lane Lane, order seniority) {
 	s.mu.Lock()
-	waiter := s.queues[lane].PushBack(turn)
+	waiter := s.queues[lane].push(order)
 	if !s.dispatching {
 		s.dispatching = true
 		go s.dispatch()
 	}
 	s.mu.Unlock()
 	select {
-	case <-turn:
+	case <-waiter.turn:
 	case <-ctx.Done():
 		s.mu.Lock()
-		s.queues[lane].Remove(waiter) // This does nothing if the turn has just started.
+		s.queues[lane].remove(waiter) // This does nothing if the turn has just started.
 		s.mu.Unlock()
 	}
 }
@@ -137,9 +150,8 @@ func (s *Scheduler) start(n int) (more bool) {
 		lane := rotation[s.position]
 		queue := &s.queues[lane]
 		s.position = (s.position + 1) % len(rotation)
-		if first := queue.Front(); first != nil {
-			close(queue.Remove(first).(chan struct{}))
-			s.turns[lane]++
+		if queue.len() > 0 {
+			close(queue.pop().turn)
 			n--
 		}
 	}
@@ -150,7 +162,7 @@ func (s *Scheduler) start(n int) (more bool) {
 // waiting returns the total length of the queues. The caller must hold s.mu.
 func (s *Scheduler) waiting() (n int) {
 	for i := range s.queues {
-		n += s.queues[i].Len()
+		n += s.queues[i].len()
 	}
 	return n
 }

@@ -68,7 +68,7 @@ func checkModel(t *testing.T, random *rand.Rand) {
 			queues[lane] = append(queues[lane], w)
 			go func() {
 				defer close(w.returned)
-				s.await(ctx, lane)
+				s.await(ctx, lane, seniority{})
 			}()
 		case action == 5 && len(queues[lane]) > 0:
 			i := random.IntN(len(queues[lane]))
@@ -95,7 +95,7 @@ func checkModel(t *testing.T, random *rand.Rand) {
 			}
 			require.Less(t, passedOver[lane], len(rotation), "lane %d starves", lane)
 			require.False(t, slices.ContainsFunc(queues[lane], (*waiter).hasReturned), "a turn was out of order")
-			require.Equal(t, len(queues[lane]), s.queues[lane].Len(), "a waiter has leaked")
+			require.Equal(t, len(queues[lane]), s.queues[lane].len(), "a waiter has leaked")
 		}
 		require.Equal(t, wantTurns, turns)
 	}
@@ -114,7 +114,7 @@ func TestWhenTransfersWait(t *testing.T) {
 			var end func()
 			for range firstToWait {
 				require.Zero(t, s.Turns(Upload))
-				ctx, end = Begin(s.Attach(t.Context()), Upload)
+				ctx, end = Begin(s.Attach(t.Context(), ""), Upload)
 				Yield(ctx)
 			}
 			require.EqualValues(t, 1, s.Turns(Upload))

@@ -6,14 +6,21 @@ import (
 )
 
 type (
-	schedulerKey struct{}
-	transferKey  struct{}
+	connectionKey struct{}
+	transferKey   struct{}
 )
 
-// Attach returns a context in which s schedules the bulk work. In a context without a scheduler,
-// the functions of this package do nothing.
-func (s *Scheduler) Attach(ctx context.Context) context.Context {
-	return context.WithValue(ctx, schedulerKey{}, s)
+// connection is the origin of bulk work.
+type connection struct {
+	scheduler *Scheduler
+	client    string
+	number    uint64
+}
+
+// Attach returns a context in which s schedules the bulk work of a new connection. client is the
+// remote address without the port. In any other context, the functions of this package do nothing.
+func (s *Scheduler) Attach(ctx context.Context, client string) context.Context {
+	return context.WithValue(ctx, connectionKey{}, &connection{scheduler: s, client: client, number: s.sequence.Add(1)})
 }
 
 // AwaitHandshake waits for a turn to compute a TLS handshake, or until ctx ends. serverName is the
@@ -23,14 +30,14 @@ func AwaitHandshake(ctx context.Context, serverName string) {
 	if serverName == "" {
 		lane = Nameless
 	}
-	if s, ok := ctx.Value(schedulerKey{}).(*Scheduler); ok {
-		s.await(ctx, lane)
+	if c, ok := ctx.Value(connectionKey{}).(*connection); ok {
+		c.scheduler.await(ctx, lane, seniority{})
 	}
 }
 
 // transfer is the state of one download or upload.
 type transfer struct {
-	scheduler *Scheduler
+	*connection
 	lane      Lane
 	turnBegan time.Time // zero before the first turn
 }
@@ -38,12 +45,13 @@ type transfer struct {
 // Begin starts a transfer, and returns the context for its calls of Yield. The caller must call end
 // exactly once.
 func Begin(ctx context.Context, lane Lane) (_ context.Context, end func()) {
-	s, ok := ctx.Value(schedulerKey{}).(*Scheduler)
+	c, ok := ctx.Value(connectionKey{}).(*connection)
 	if !ok {
 		return ctx, func() {}
 	}
+	s := c.scheduler
 	s.transfers.Add(1)
-	return context.WithValue(ctx, transferKey{}, &transfer{scheduler: s, lane: lane}), func() { s.transfers.Add(-1) }
+	return context.WithValue(ctx, transferKey{}, &transfer{connection: c, lane: lane}), func() { s.transfers.Add(-1) }
 }
 
 // Yield waits for the next turn if the transfer in ctx has used up its current one. It returns
@@ -57,7 +65,15 @@ func Yield(ctx context.Context) {
 		return
 	}
 	if t.scheduler.isContended() {
-		t.scheduler.await(ctx, t.lane)
+		t.scheduler.await(ctx, t.lane, t.seniority())
 	}
 	t.turnBegan = time.Now()
+}
+
+// seniority is the same for all uploads, because a waiting upload holds buffers.
+func (t *transfer) seniority() seniority {
+	if t.lane != Download {
+		return seniority{}
+	}
+	return seniority{client: t.scheduler.rankOf(t.client), connection: t.number}
 }

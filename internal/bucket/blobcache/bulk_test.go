@@ -17,7 +17,7 @@ func TestReaderYields(t *testing.T) {
 		scheduler, err := bulk.New()
 		require.NoError(t, err)
 		defer scheduler.Close()
-		ctx := scheduler.Attach(t.Context())
+		ctx := scheduler.Attach(t.Context(), "")
 		for range runtime.GOMAXPROCS(0) + 1 {
 			var end func()
 			ctx, end = bulk.Begin(ctx, bulk.Download)
