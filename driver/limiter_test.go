@@ -13,6 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 // silence blocks all reads from the only node of a cluster until stop is called.
@@ -24,6 +25,7 @@ func silence(c *ellipticstest.Cluster) (f *ellipticstest.Failure, stop func()) {
 // An operation that waits because of maxthreads fails when its context ends. The method Name, which
 // Distribution calls all the time, never waits.
 func TestMaxThreadsWaitHonorsContext(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := ellipticstest.Start(t)
 	d := open(t, c, map[string]any{"maxthreads": 1, "waittimeout": "1h"})

@@ -92,6 +92,7 @@ func TestWalkAfterHint(t *testing.T) {
 
 // A hint also works for walks over repositories, whose entries are sorted differently.
 func TestWalkOfRepositoriesAfterHint(t *testing.T) {
+	longtest.Skip(t)
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
@@ -175,6 +176,7 @@ func TestWalkStops(t *testing.T) {
 }
 
 func TestWalkDuringDeletions(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	d := open(t, ellipticstest.Start(t), nil)
 	put(t, d, "/r/a/1", "/r/b/1", "/r/b/2", "/r/c/1", "/r/d")

@@ -255,6 +255,7 @@ func TestDrillAndImportFromBucket(t *testing.T) {
 }
 
 func TestBucketOutage(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	fake := s3test.NewServer(t)
 	site := newBucketSite(t, fake)
@@ -370,6 +371,7 @@ func TestImportDistributionFromBucket(t *testing.T) {
 // A store that "restore" or "import" creates has the cursors that record how far garbage collection
 // has got. Without them, "du" on a store with one image takes several seconds of CPU time.
 func TestStoresThatCommandsCreateHaveCursors(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	fake := s3test.NewServer(t)
 	original := newBucketSite(t, fake)

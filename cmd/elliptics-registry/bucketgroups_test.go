@@ -88,6 +88,7 @@ func TestUnreachableGroupsAreCheckedLater(t *testing.T) {
 }
 
 func TestGroupsDoNotServeAnUnfinishedRestore(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	fake := s3test.NewServer(t)
 	original := newBucketSite(t, fake)

@@ -18,6 +18,7 @@ import (
 )
 
 func TestStatusWithClientCertificates(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	dir, address := t.TempDir(), unusedAddresses(t, 1)[0]
 	certPEM, keyPEM, err := certs.SelfSigned("127.0.0.1")

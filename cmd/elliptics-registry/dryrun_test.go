@@ -9,11 +9,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
 // A dry run has the same report and exit status as the real run that follows it.
 func TestDryRunPredictsTheRealRun(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	dir, _ := stopped(t, func(p *pusher) {
 		for _, tag := range []string{"1", "2", "3"} {

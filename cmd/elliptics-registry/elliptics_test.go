@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
@@ -187,6 +188,7 @@ func TestEllipticsRecords(t *testing.T) {
 
 // Files of any size survive a write and read unchanged.
 func TestEllipticsFile(t *testing.T) {
+	longtest.Skip(t)
 	c := startTool(t, 1)
 	data := bytes.Repeat([]byte("0123456789abcdef"), 9<<16)
 	file := filepath.Join(t.TempDir(), "file")

@@ -20,6 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
@@ -87,6 +88,7 @@ func (s *evictedSite) objectKey(layer int) string {
 }
 
 func TestToolsWithoutTheirBucketKeepEvictedBlobs(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	s := newEvictedSite(t)
 	s.run(0, "rm shop/app@"+string(s.manifests[0].Digest))
@@ -136,6 +138,7 @@ func TestToolsWithoutTheirBucketKeepEvictedBlobs(t *testing.T) {
 
 // "fsck" quarantines no evicted blob if the bucket lists the blobs but their downloads fail.
 func TestFsckQuarantinesNothingIfDownloadsFail(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	s := newEvictedSite(t)
 	s.fake.Intercept(func(w http.ResponseWriter, r *http.Request) bool {
@@ -151,6 +154,7 @@ func TestFsckQuarantinesNothingIfDownloadsFail(t *testing.T) {
 }
 
 func TestToolsFindLostObjects(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	s := newEvictedSite(t)
 	client, ctx := s.fake.Client(t), t.Context()
@@ -187,6 +191,7 @@ func TestToolsFindLostObjects(t *testing.T) {
 }
 
 func TestInterruptedFsckCountsEachEvictedBlobOnce(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	s := newEvictedSite(t)
 	settings, err := config.Load(filepath.Join(s.dir, "registry.yml"))
@@ -213,6 +218,7 @@ func TestInterruptedFsckCountsEachEvictedBlobOnce(t *testing.T) {
 }
 
 func TestToolsSayWhatIsEvicted(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	s := newEvictedSite(t)
 	require.Regexp(t, `left 4 blobs, 4.0 MiB, only in the bucket; "fsck --download".*\n.*and bucket.local`, s.restored)
@@ -245,6 +251,7 @@ func TestToolsSayWhatIsEvicted(t *testing.T) {
 }
 
 func TestRemovedBlobsNoLongerCountAsEvicted(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	s := newEvictedSite(t)
 	requireEvicted := func(blobs int) {
@@ -261,6 +268,7 @@ func TestRemovedBlobsNoLongerCountAsEvicted(t *testing.T) {
 }
 
 func TestStatusShowsNoCountsWithoutAListing(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	s := newEvictedSite(t)
 	s.serve()
@@ -273,6 +281,7 @@ func TestStatusShowsNoCountsWithoutAListing(t *testing.T) {
 }
 
 func TestExportWaitsForTheEndOfAnOutage(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	s := newEvictedSite(t)
 	s.configure(strings.Replace(s.config, "level: error", "level: warn", 1))

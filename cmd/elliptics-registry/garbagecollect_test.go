@@ -6,12 +6,15 @@ import (
 
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 // A dry run with --now reports what --now would remove. It does not list those objects as kept, and
 // does not suggest adding --now. "du" reports which repository holds the space, and when the space
 // will be freed.
 func TestDryRunOfCollectionNow(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	var gone v1.Descriptor
 	dir := serving(t, func(p *pusher) {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
 )
@@ -51,6 +52,7 @@ func privateRegistry(t *testing.T) *httptest.Server {
 }
 
 func TestImportFromRunningRegistry(t *testing.T) {
+	longtest.Skip(t)
 	source, dir := privateRegistry(t), t.TempDir()
 	t.Setenv("DOCKER_CONFIG", dir)
 	write := func(name string, content []byte) {

@@ -144,6 +144,7 @@ func TestLongCommands(t *testing.T) {
 // then the text is truncated. The rate is so low that the import is still running when the test has
 // seen the line.
 func TestProgressLineFitsTerminal(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	dir := oldRegistry(t)
 	for cols, want := range map[int]string{

@@ -154,6 +154,7 @@ func TestCommandsOnStoppedMember(t *testing.T) {
 // changed. A member that has peers must then refuse to start. However, the only member of a cluster
 // starts anyway, as a standalone registry does.
 func TestOnlyMemberStartsAfterDamagedFrame(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	members, image := startTestCluster(t, 1)
 	m := members[0]

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
@@ -39,6 +40,7 @@ func upstream(t *testing.T, push func(p *pusher)) (address string) {
 // Upstream images can be prefetched and blocked from the command line while the registry is
 // running.
 func TestMirror(t *testing.T) {
+	longtest.Skip(t)
 	waits := 0
 	before := awaitBlocks
 	t.Cleanup(func() { awaitBlocks = before })

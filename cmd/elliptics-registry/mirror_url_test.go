@@ -14,6 +14,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
@@ -43,6 +44,7 @@ func (s *runningSite) requireSameByURL(status int, args string) {
 
 // The test follows docs/runbooks/hijacked-image.md.
 func TestHijackedImageManual(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	var hub *pusher
 	s := newRunningSite(t, upstream(t, func(p *pusher) { hub = p }))

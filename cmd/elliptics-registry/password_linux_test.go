@@ -13,10 +13,12 @@ import (
 	"golang.org/x/crypto/bcrypt"
 	"golang.org/x/sys/unix"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 )
 
 func TestPasswordIsHiddenOnATerminal(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "htpasswd")
 	cmd := program(t, nil, "user", "add", "bob", "--password-stdin", "--file", file)

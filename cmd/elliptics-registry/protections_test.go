@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
@@ -42,6 +43,7 @@ func editFile(t *testing.T, file, old, replacement string) {
 
 // With only --data, no command deletes an immutable tag, exceeds a quota, or runs retention.
 func TestEveryCommandObeysTheRegistrysProtections(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	var release v1.Descriptor
 	dir, settings := stopped(t, func(p *pusher) {

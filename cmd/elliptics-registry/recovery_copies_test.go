@@ -86,6 +86,7 @@ func (s *bucketSite) loginStatus(token string) int {
 }
 
 func TestOlderDiskLosesNoDecision(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	fake := s3test.NewServer(t)
 	live, older, next := newBucketSite(t, fake), newBucketSite(t, fake), newRecoveringSite(t, fake)
@@ -178,6 +179,7 @@ func TestStagingCopyDoesNotTakeOver(t *testing.T) {
 }
 
 func TestGroupsWithoutBucketHonorARestore(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	fake := s3test.NewServer(t)
 	original := newBucketSite(t, fake)

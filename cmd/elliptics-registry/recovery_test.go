@@ -197,6 +197,7 @@ func TestRecoveryReportsWhatIsMissing(t *testing.T) {
 // If the original registry writes a newer snapshot during a recovery, the recovery erases what it
 // has loaded and starts again. A tag that was deleted in the meantime therefore does not come back.
 func TestRecoveryLoadsAgain(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	fake := s3test.NewServer(t)
 	old := newBucketSite(t, fake)
@@ -237,6 +238,7 @@ func TestRecoveryLoadsAgain(t *testing.T) {
 }
 
 func TestRecoveryLeavesLostBlobsToTheOperator(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	fake := s3test.NewServer(t)
 	old := newBucketSite(t, fake)

@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
@@ -102,6 +103,7 @@ func TestToolsNeedAStore(t *testing.T) {
 }
 
 func TestToolsOnAnEmptyRegistry(t *testing.T) {
+	longtest.Skip(t)
 	dir := filepath.Join(t.TempDir(), "data")
 	// The store is new, so the commands need not look as far back as for the archived stores.
 	defer func(epoch time.Time) { timescale.Epoch = epoch }(timescale.Epoch)
@@ -198,6 +200,7 @@ func TestMergeLeaveStatus(t *testing.T) {
 // While nodes are down, every command fails quickly with one line that names the nodes and the
 // remedy.
 func TestToolsNameNodesThatAreDown(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)
 	file := filepath.Join(t.TempDir(), "config.yml")

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/crypto/bcrypt"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
@@ -91,6 +92,7 @@ func (s *runningSite) push(tag string) digest.Digest {
 }
 
 func TestRunningImages(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	s := newRunningSite(t, "http://"+porttest.Address(t))
 	status := problemtest.Registry{URL: s.base, User: "root", Password: worldPassword}

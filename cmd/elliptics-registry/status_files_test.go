@@ -11,12 +11,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 )
 
 // The remedy saves the images, and until then the registry acknowledges no further push.
 func TestDeletedDataFilesAreAProblem(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	dir, address := t.TempDir(), porttest.Address(t)
 	m := &testMember{t: t, data: filepath.Join(dir, "data"), config: filepath.Join(dir, "config.yml"), base: "http://" + address}

@@ -188,6 +188,7 @@ func TestStatusOfOtherServers(t *testing.T) {
 }
 
 func TestProblemsOfAFollower(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	source := startSite(t, "embedded", "")[0]
 	source.pushTag("v1", http.StatusCreated)
@@ -298,6 +299,7 @@ func TestOverdueScrubIsAProblem(t *testing.T) {
 }
 
 func TestVanishedObjectsAreAProblem(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	fake := s3test.NewServer(t)
 	site := newBucketSite(t, fake)

@@ -437,6 +437,7 @@ func requireFollowing(t *testing.T, dir, follower, source string, want storeCont
 // An old store keeps its images when it is opened years later, after all grace periods have
 // expired.
 func TestStoreOfEarlierVersionAfterYears(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	dir, want := storeOf(t, "ee2d9e7")
 	file := filepath.Join(dir, "registry.yml")
@@ -502,6 +503,7 @@ func TestStoreOfDistribution(t *testing.T) {
 
 // The "import" command also converts the store, after warning that the conversion is irreversible.
 func TestImportConverts(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	dir, want := storeOf(t, "af6ed6b")
 	var plan, done upgrade.Report

@@ -9,10 +9,13 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 // "check-access" warns about a push exactly if the server refuses it.
 func TestCheckAccessAgreesWithServer(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	source := startSite(t, "embedded", "")[0]
 	source.pushTag("v1", http.StatusCreated)

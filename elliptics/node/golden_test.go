@@ -15,6 +15,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/internal/vectors"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
@@ -81,6 +82,7 @@ var scenes = []struct {
 // TestGolden sends the captured requests to nodes configured like the captured servers, and
 // compares the replies with the captured ones.
 func TestGolden(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	done := make(map[string]bool)
 	for _, s := range scenes {

@@ -6,11 +6,14 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 // If a data directory contains data, or once did, the node refuses to start empty on it unless
 // AcceptLoss is set.
 func TestGroupsOfADataDirectory(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	start := func(dir string, acceptLoss bool, groups ...uint32) error {
 		n, err := OpenDir(dir, groups, Config{AcceptLoss: acceptLoss, MinFree: 1, engineOptions: unsynced})

@@ -223,6 +223,7 @@ func manyRecords(t *testing.T, c *client) int {
 }
 
 func TestPauseAndContinue(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	both(t, func(t *testing.T, transport func(*Config)) {
 		n := startNode(t, transport)

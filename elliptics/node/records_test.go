@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
@@ -132,6 +133,7 @@ func TestWriteRecordOnHangingDisk(t *testing.T) {
 // A power loss may drop the most recent writes, but never an earlier write without all later
 // writes, and never an acknowledged write.
 func TestPowerFailureKeepsOrder(t *testing.T) {
+	longtest.Skip(t)
 	for seed := range uint64(12) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 3))

@@ -12,6 +12,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/restore"
@@ -52,6 +53,7 @@ func (c scenario) pushAll() {
 
 // Snapshots share their parts, so one damaged part can affect the whole history.
 func TestRestoreWithAnyObjectDamaged(t *testing.T) {
+	longtest.Skip(t)
 	c := newScenario(t)
 	c.pushAll()
 	for range 2 {

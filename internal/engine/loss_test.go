@@ -146,6 +146,7 @@ func TestSegmentIsMissing(t *testing.T) {
 // If the end of the log is missing, it is unknown what was lost, so the store starts only with
 // AcceptLoss.
 func TestEndOfTheLogIsMissing(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")

@@ -15,6 +15,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 // readFS records which bytes of the segments are read.
@@ -147,6 +149,7 @@ func TestRebuildResumes(t *testing.T) {
 
 // After a kill or power loss at any point of a rebuild, the next start completes the rebuild.
 func TestRebuildIsKilled(t *testing.T) {
+	longtest.Skip(t)
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}

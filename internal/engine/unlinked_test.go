@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 func openOnDisk(t *testing.T, opt Options) *DB {
@@ -46,6 +48,7 @@ func TestUnlinkedSegments(t *testing.T) {
 }
 
 func TestCompactedSegmentsAreNotUnlinked(t *testing.T) {
+	longtest.Skip(t)
 	s := openOnDisk(t, Options{SegmentSize: 64 << 10, Sync: SyncNone})
 	done := make(chan struct{})
 	var watcher sync.WaitGroup

@@ -9,6 +9,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
@@ -16,6 +17,7 @@ import (
 )
 
 func TestRemoveRepository(t *testing.T) {
+	longtest.Skip(t)
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
@@ -114,6 +116,7 @@ func TestRemovalOfARepositoryWithAnImmutableTag(t *testing.T) {
 // A second removal completes an interrupted removal, and an undelete restores what both have
 // deleted.
 func TestRemovalOfARepositoryIsFinished(t *testing.T) {
+	longtest.Skip(t)
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -23,6 +24,7 @@ import (
 // A receiver that only sees the reported changes knows every tag and manifest, whichever operation
 // has changed them.
 func TestChangesReproduceTheRepository(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	const repository = "app"
 	actors := make(map[string]bool)

@@ -118,6 +118,7 @@ func TestServeEmptyBlob(t *testing.T) {
 // If a blob cannot be read completely, the connection is closed, so that no client mistakes the
 // partial body for the blob.
 func TestContentThatCannotBeRead(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := ellipticstest.Start(t)
 	content := random(64 * testChunk)

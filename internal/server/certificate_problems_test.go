@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/atomicfile"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
 )
@@ -44,6 +45,7 @@ func statusOverTLS(r *running) problemtest.Registry {
 }
 
 func TestProblemsOfCertificateFiles(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "tls.pem")
 	renew := func(problem.Problem) { writeKeyPair(t, file, 90) }

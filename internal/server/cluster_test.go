@@ -76,6 +76,7 @@ func TestHealthOfACluster(t *testing.T) {
 // A machine that is leaving a cluster keeps serving its current clients, and tells load balancers
 // not to send it new clients.
 func TestLeavingACluster(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	machines, names, dirs := startTwo(t, "")
 	require.NoError(t, cluster.Control{Dir: dirs[0]}.Remove(t.Context(), names[1]))

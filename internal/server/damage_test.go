@@ -18,6 +18,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 // flip flips a bit in a record, and writes the record back through the client, so that the servers'
@@ -72,6 +73,7 @@ func randomLayer(size int) []byte {
 // A layer that is damaged or missing in every group is never served. The pull that detects it is
 // aborted, and later requests get 404, so a client pushes the layer again, which repairs it.
 func TestLostEverywhere(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	for name, lose := range map[string]func(context.Context, *elliptics.Session, elliptics.Entry) error{"damaged": flip, "missing": remove} {
 		for _, list := range [][]uint32{{1}, {1, 2}} {

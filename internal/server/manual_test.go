@@ -12,12 +12,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
 )
 
 // The commands in docs/reference/api.md work exactly as they are written, and print the output that
 // the page shows.
 func TestAPIManualExample(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	for _, program := range []string{"sh", "curl", "jq"} {
 		if _, err := exec.LookPath(program); err != nil {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -154,6 +155,7 @@ func TestVanishedPlatformIsAProblem(t *testing.T) {
 
 // The members of a cluster agree on a delayed tag, whichever member sees its move or releases it.
 func TestDelayedTagOnACluster(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	u := newDelayedUpstream(t)
 	machines, _, _ := startTwo(t, "", u.config("3d"))

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
@@ -248,6 +249,7 @@ func TestTokensOnThePage(t *testing.T) {
 // A limited token can open the administration pages only if the token was created with that
 // permission. It is not enough that its owner is an administrator.
 func TestLimitedTokensManageNothing(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	for name, rules := range map[string]string{
 		"without rules": "",

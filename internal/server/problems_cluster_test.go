@@ -99,6 +99,7 @@ func TestReplacedClusterSecretIsAProblem(t *testing.T) {
 
 // The configuration files are equal throughout this test. Only the loaded keys differ.
 func TestMachineWithAnOldKeyIsAProblem(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	key := signaturetest.NewSigner(t).KeyFile
 	c := startTrio(t, "signatures: [{file: "+key+"}]")

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/atomicfile"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
@@ -82,6 +83,7 @@ func TestExpiredClientCAIsAProblem(t *testing.T) {
 
 // The status reports a renewal if and only if a client that trusts the root refuses it.
 func TestStatusAgreesWithTLSClients(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	root := issueLink(t, nil, "root.test")
 	intermediate, expired := issueLink(t, root, "intermediate.test"), issueChanged(t, root, "expired.test", expire)

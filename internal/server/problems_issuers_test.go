@@ -14,6 +14,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
@@ -34,6 +35,7 @@ func writeKeySet(t *testing.T, file string, key *ecdsa.PrivateKey) {
 }
 
 func TestUnreachableIssuerIsAProblem(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	issuer := oidctest.Start(t, "")
 	ca := filepath.Join(t.TempDir(), "ca.pem")

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
@@ -22,6 +23,7 @@ import (
 
 // Clients get the cached tag during each of these outages, so no request fails.
 func TestOutdatedCacheIsAProblem(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	source := run(t, configFile{elliptics: "embedded: " + t.TempDir()}.load(t))
 	pushImage(t, source.url, "", "private-name", "1")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
@@ -148,6 +149,7 @@ func TestRuleWithoutRepositoriesIsReported(t *testing.T) {
 }
 
 func TestDifferentUploadSecretIsAProblem(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := startTrio(t, "")
 	restart := func(machine int, secret string) {

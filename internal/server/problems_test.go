@@ -98,6 +98,7 @@ func TestProblemsOfGroups(t *testing.T) {
 }
 
 func TestBackfillIsAProblem(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)
 	settings := configFile{elliptics: onCluster(c, 1, 2, 3)}.load(t)

@@ -12,6 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
@@ -39,6 +40,7 @@ func requireReason(t *testing.T, r *running, reason string) {
 
 // The state "backfilling" implies progress, so /readyz must name whatever prevents it.
 func TestReadyNamesWhatHoldsUpABackfill(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	for reason, prepare := range map[string]func(*testing.T, *ellipticstest.Cluster, *config.Settings){
 		"this registry is read-only and does not backfill": func(t *testing.T, c *ellipticstest.Cluster, s *config.Settings) {

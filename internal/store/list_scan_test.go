@@ -8,12 +8,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // ScanList finds the names that List finds, also in a log that it must read in several parts.
 func TestScanList(t *testing.T) {
+	longtest.Skip(t)
 	for _, groups := range [][]uint32{{1}, {1, 2, 3}} {
 		s := newTestStore(t, kvtest.NewMem(groups...), Options{})
 		entries, now := make([]format.ListEntry, 2*listWindow/200), s.Now()

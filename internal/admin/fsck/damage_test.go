@@ -213,6 +213,7 @@ func TestOneDamagedRecordOfOneGroup(t *testing.T) {
 
 // A single scrub repairs a group that has lost everything except its index.
 func TestScrubAfterAGroupLostItsFiles(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")

@@ -10,12 +10,14 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // Group 3 is down. Groups 1 and 2 repair each other, but what they both lack is not lost.
 func TestUnreachableGroup(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	ctx := t.Context()
 	servers := ellipticstest.Start(t, 1, 2, 3)

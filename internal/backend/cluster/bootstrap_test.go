@@ -11,12 +11,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/local"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 )
 
 // Only one machine fills its directory before the cluster forms, even if another machine is
 // meanwhile replaced by one with a lower ID.
 func TestOneMachinePreparesTheCluster(t *testing.T) {
+	longtest.Skip(t)
 	simulate(t, 3, func(t *testing.T, s *site) {
 		var calls atomic.Int64
 		s.beforeForming = func(ctx context.Context, _ string, disk *local.KV) error {

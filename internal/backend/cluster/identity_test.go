@@ -176,6 +176,7 @@ func TestCloneOfTheOnlyVoterIsRefused(t *testing.T) {
 // A member that is restored from a disk snapshot rejoins under a new ID. It does not fetch the
 // chunks that it already has.
 func TestRolledBackMemberRejoinsWithItsChunks(t *testing.T) {
+	longtest.Skip(t)
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.form(s.names...)
 		leader, restored := s.withRole(RoleLeader)[0], s.withRole(RoleVoter)[0]
@@ -211,6 +212,7 @@ func TestRolledBackMemberRejoinsWithItsChunks(t *testing.T) {
 // leader then changes, and the member's disk is rolled back. The rollback is detected, because the
 // previous leader still knows what the member had acknowledged.
 func TestPreviousLeaderWitnessesRollback(t *testing.T) {
+	longtest.Skip(t)
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.form(s.names...)
 		leader, restored, other := s.withRole(RoleLeader)[0], s.withRole(RoleVoter)[0], s.withRole(RoleVoter)[1]
@@ -236,6 +238,7 @@ func TestPreviousLeaderWitnessesRollback(t *testing.T) {
 // nobody for a quorum, so only the learner's state shows that the learner does not know the new
 // address.
 func TestLearnerFindsMovedVoter(t *testing.T) {
+	longtest.Skip(t)
 	simulate(t, 2, func(t *testing.T, s *site) {
 		s.form(s.names...)
 		voter, learner := s.withRole(RoleLeader)[0], s.withRole(RoleLearner)[0]
@@ -283,6 +286,7 @@ func TestDamagedMembershipIsRepaired(t *testing.T) {
 // intact copy of the record from those members, and it must do so before it serves its first
 // request.
 func TestRecordIsRepairedDuringReplay(t *testing.T) {
+	longtest.Skip(t)
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.form(s.names...)
 		s.write(s.names[0], 0)
@@ -318,6 +322,7 @@ func TestOnlyMemberRebuildsMembershipDuringReplay(t *testing.T) {
 // must not keep the majority from restarting. A member still refuses to start if the other cluster
 // has taken the majority's place.
 func TestMachineOfAnotherClusterDoesNotBlockTheStart(t *testing.T) {
+	longtest.Skip(t)
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.form(s.names...)
 		s.write(s.names[0], 0)
@@ -426,6 +431,7 @@ func TestRollbackIsRememberedAcrossRestarts(t *testing.T) {
 // The store of a standalone registry is copied into a member's data directory. Its images are
 // erased only at the operator's request.
 func TestImagesWithoutALogAreKept(t *testing.T) {
+	longtest.Skip(t)
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.form(s.names...)
 		name := s.names[0]

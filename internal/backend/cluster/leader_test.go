@@ -109,6 +109,7 @@ func TestShrinkingWaitsForAStoppedLearner(t *testing.T) {
 // The disk check of a cancelled removal says nothing about the disk at the time of the next
 // removal.
 func TestEachRemovalChecksTheLastDisk(t *testing.T) {
+	longtest.Skip(t)
 	simulate(t, 2, func(t *testing.T, s *site) {
 		s.form(s.names...)
 		voter, learner := s.withRole(RoleLeader)[0], s.withRole(RoleLearner)[0]
@@ -263,6 +264,7 @@ func TestMembershipOfNewerVersionIsKept(t *testing.T) {
 // While a new machine receives a slow snapshot, no status blames the network or reports a lost
 // quorum, and the machine accepts the commands of a migration.
 func TestJoiningMachineIsCatchingUp(t *testing.T) {
+	longtest.Skip(t)
 	simulate(t, 2, func(t *testing.T, s *site) {
 		old, joining := s.names[0], s.names[1]
 		s.form(old)

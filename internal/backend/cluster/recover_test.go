@@ -64,6 +64,7 @@ func TestRecover(t *testing.T) {
 // A data directory is moved to another machine and recovered on that machine. The member takes the
 // new machine's name, so that the original machine can join under its own name.
 func TestRecoveredElsewhere(t *testing.T) {
+	longtest.Skip(t)
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.startAll(s.names...)
 		for i := range 3 {
@@ -118,6 +119,7 @@ func TestRecoverBesideAHiddenMajority(t *testing.T) {
 // The operator runs "cluster recover" on two survivors, and starts them while they cannot reach
 // each other.
 func TestTwoRecoveredClustersReportTheSplit(t *testing.T) {
+	longtest.Skip(t)
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.form(s.names...)
 		for _, name := range s.names {

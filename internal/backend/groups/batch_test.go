@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -13,6 +14,7 @@ import (
 // A batch has the same effect as its parts sent one by one, even while the records are spread over
 // several nodes.
 func TestBatch(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	for name, nodes := range map[string][2]int{"one node": {1, 1}, "several": {3, 3}, "one has joined": {2, 1}} {
 		t.Run(name, func(t *testing.T) {

@@ -119,6 +119,7 @@ func TestStoppedTooEarly(t *testing.T) {
 
 // Several nodes can leave at the same time.
 func TestSeveralLeave(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	f := start(t, 4, 4)
 	f.populate()

@@ -50,6 +50,7 @@ func TestKeysOfReplacedDiskAreNotMissing(t *testing.T) {
 // A node runs without its disk for a while. When the disk returns, it may lack acknowledged writes,
 // so the group must wait for a backfill, but not for the substitute disk.
 func TestOwnDiskIsMountedAgain(t *testing.T) {
+	longtest.Skip(t)
 	for _, backfilled := range []bool{false, true} {
 		t.Run(fmt.Sprint("substitute was backfilled: ", backfilled), func(t *testing.T) {
 			t.Parallel()

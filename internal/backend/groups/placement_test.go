@@ -17,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -258,6 +259,7 @@ const never = 20 * time.Second
 // Registries learn at different times that a node has joined. In the meantime, each registry must
 // see the writes of all other registries.
 func TestJoinUnknownToOthers(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	f := startWith(t, 2, 1, never)
 	f.populate()
@@ -434,6 +436,7 @@ func (f *fixture) left(i int) {
 
 // A node that leaves permanently transfers all its records, and is not missing afterwards.
 func TestLeave(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	f := start(t, 3, 3)
 	f.populate()

@@ -18,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -25,6 +26,7 @@ import (
 // Several registries write while the disk is replaced. No registry is allowed to copy the old
 // topology to the new disk, because the old node would then be missing forever.
 func TestDiskIsReplacedDuringWrites(t *testing.T) {
+	longtest.Skip(t)
 	dir, address := filepath.Join(t.TempDir(), "data"), porttest.Address(t)
 	var server *node.Node
 	open := func() {

@@ -240,6 +240,7 @@ func TestUnreadableNodeIsNotInSync(t *testing.T) {
 }
 
 func TestRestartedOrJoinedNodeStaysInSync(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	f := startInSync(t, 3, 2)
 	before := f.state()

@@ -1,4 +1,4 @@
-// Package longtest keeps "go test ./..." quick. A long test takes more than about a third of a
+// Package longtest keeps "go test ./..." quick. A long test takes more than about a quarter of a
 // second of CPU time, and runs in full only if the flag -run selects it. "make test-long" runs
 // these tests, and "go test -run ." runs all tests.
 //

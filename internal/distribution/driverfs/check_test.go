@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -83,6 +84,7 @@ func unrepaired(findings []check.Finding) []check.Finding {
 // A process crashes between any two writes of any operation. Existing files stay intact, fsck finds
 // and repairs the leftovers, and unreferenced content is eventually removed.
 func TestFsckRepairsCrashes(t *testing.T) {
+	longtest.Skip(t)
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}

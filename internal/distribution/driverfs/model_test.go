@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -411,6 +412,7 @@ var (
 )
 
 func TestModel(t *testing.T) {
+	longtest.Skip(t)
 	kvtest.UseOneThread(t)
 	runs, steps := *modelRuns, 0
 	if testing.Short() {
@@ -433,6 +435,7 @@ func TestModel(t *testing.T) {
 // The same seed must produce the same run, because a failing seed is useful only if it is
 // reproducible.
 func TestModelIsDeterministic(t *testing.T) {
+	longtest.Skip(t)
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}

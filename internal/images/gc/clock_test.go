@@ -75,6 +75,7 @@ func runOnce(t *testing.T, s *images.Store) {
 // A registry ran garbage collection while its clock was a year ahead. After the clock is corrected,
 // garbage is still collected on time, not a year later.
 func TestCollectionAfterClockWasAhead(t *testing.T) {
+	longtest.Skip(t)
 	eachMem(t, func(t *testing.T, groups *kvtest.Mem) {
 		w := &wall{now: time.Now()}
 		s, _ := w.begin(t, groups)

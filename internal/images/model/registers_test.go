@@ -16,6 +16,7 @@ var walks = flag.Int("registers.walks", 20_000, "walks through made-up scenarios
 
 // Small scenarios are explored exhaustively.
 func TestAllWorlds(t *testing.T) {
+	longtest.Skip(t)
 	skipIfShort(t)
 	for _, ops := range [][]op{
 		{{0, "put", 1, 2}, {1, "put", 1, 1}},

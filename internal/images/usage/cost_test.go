@@ -10,6 +10,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
@@ -22,6 +23,7 @@ import (
 // amount of data that is proportional to the registry's size, even if all repositories share a
 // layer.
 func TestReportsAreLinear(t *testing.T) {
+	longtest.Skip(t)
 	const layers = 10
 	measure := func(repositories int) map[string]*readCounter {
 		a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
@@ -73,6 +75,7 @@ func TestReportsAreLinear(t *testing.T) {
 // An interrupted migration leaves many blobs without a manifest. A report must look at each of
 // them, but shares its round trips to the storage among many blobs and repositories.
 func TestReportsReadInBatches(t *testing.T) {
+	longtest.Skip(t)
 	const repositories, blobs = 200, 2000
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	measure := func(s *images.Store) (usage.Space, gc.Garbage) {
@@ -108,6 +111,7 @@ func TestReportsReadInBatches(t *testing.T) {
 
 // An estimate reads about the same number of blobs in a store of any size, and says that it is one.
 func TestManyUnreferencedBlobsAreEstimated(t *testing.T) {
+	longtest.Skip(t)
 	const sample, size = 300, 10
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	imagestest.PutImage(t, a.Store, "app", 1, "1")

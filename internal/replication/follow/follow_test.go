@@ -437,6 +437,7 @@ func TestSitesFollowEachOtherWithoutLoop(t *testing.T) {
 // The source adds a tag to its tag list before it writes the tag's record. The tag can therefore
 // appear later without a change of the repository's fingerprint.
 func TestLateWriteArrivesAndIdlePassIsCheap(t *testing.T) {
+	longtest.Skip(t)
 	source, local := twoSites(t)
 	for i := range 30 {
 		source.push(fmt.Sprint("app", i), "v1")

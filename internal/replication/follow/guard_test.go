@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
@@ -96,6 +97,7 @@ func TestFailbackHoldsPushThatSourceHasReplaced(t *testing.T) {
 }
 
 func TestNewTagsDoNotRaiseLimit(t *testing.T) {
+	longtest.Skip(t)
 	eachSource(t, func(t *testing.T, source, local *site) {
 		source.pushMany("a", 28)
 		f := local.follow(source)

@@ -248,6 +248,7 @@ func TestManyClientsOneDownload(t *testing.T) {
 // A HEAD downloads nothing. A range far into a blob is answered without waiting for the whole
 // download. A blob cached for another repository is served locally.
 func TestNoMoreThanNeeded(t *testing.T) {
+	longtest.Skip(t)
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}

@@ -146,6 +146,7 @@ func TestUpstreamRestartDuringDownload(t *testing.T) {
 
 // Repeated failing pulls do not fill the disk with partial downloads.
 func TestFailuresDoNotPileUp(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")

@@ -16,6 +16,8 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/semaphore"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 func TestManifests(t *testing.T) {
@@ -282,6 +284,7 @@ func TestManifestMustBeComplete(t *testing.T) {
 }
 
 func TestLargeManifests(t *testing.T) {
+	longtest.Skip(t)
 	g := newRegistry(t, func(o *Options) { o.MaxManifest = 1 << 20 })
 	of := func(size int) []byte {
 		base := g.image("a", func(m *v1.Manifest) { m.Annotations = map[string]string{"k": ""} })

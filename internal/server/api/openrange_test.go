@@ -91,6 +91,7 @@ func TestOpenRangesThatAreClosed(t *testing.T) {
 }
 
 func TestOpenRangesThatAreReadToTheirEnd(t *testing.T) {
+	longtest.Skip(t)
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}

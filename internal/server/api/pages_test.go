@@ -12,6 +12,8 @@ import (
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 // next returns the target of a page's Link header, or "".
@@ -138,6 +140,7 @@ func TestExtraSlash(t *testing.T) {
 }
 
 func TestPagesOfTheCatalog(t *testing.T) {
+	longtest.Skip(t)
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 )
 
@@ -73,6 +74,7 @@ var pagesWithEnvironments = []string{
 }
 
 func TestHTMLShowsFewEnvironmentsAndJSONShowsAll(t *testing.T) {
+	longtest.Skip(t)
 	s := newGuardedSite(t)
 	for i := range 200 {
 		s.run(fmt.Sprintf("host-%03d", i), "prod/refused:2")

@@ -14,6 +14,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 // badValues violate each kind of constraint that the OpenAPI file has.
@@ -61,6 +63,7 @@ func (c *apiClient) status(method, target string, body any) int {
 
 // Every body that the file forbids is refused. The examples have all fields that the file lists.
 func TestAPIRefusesWhatOpenAPIForbids(t *testing.T) {
+	longtest.Skip(t)
 	examples := map[string][]string{
 		"/ui/scans/{reference}": {`{"failure": "no memory"}`, `{"report": {"scanner": "s", "database": "2026-01-01T00:00:00Z", "vex": "f00d", "suppressed": 2,
 			"packages": [{"name": "zlib", "version": "1", "type": "deb"}],

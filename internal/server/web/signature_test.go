@@ -18,6 +18,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -27,6 +28,7 @@ import (
 // Only attachments in a signature format are labeled as signatures, and none is labeled as
 // verified.
 func TestSignatures(t *testing.T) {
+	longtest.Skip(t)
 	const jws = `{"payload":"e30","protected":"e30","header":{},"signature":"MEUC"}`
 	payload := `{"critical":{"identity":{"docker-reference":"app"},"image":{"docker-manifest-digest":"sha256:` + strings.Repeat("a", 64) + `"},"type":"cosign container image signature"},"optional":null}`
 	signed := map[string]string{"dev.cosignproject.cosign/signature": "MEUCIQ=="}

@@ -13,6 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/goleak"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 func TestMain(m *testing.M) {
@@ -198,6 +200,7 @@ func testReadBarrierAsOf(t *testing.T) {
 // Leaders, followers, and learners all notice when they are partitioned, and when the partition
 // heals.
 func TestLeaderless(t *testing.T) {
+	longtest.Skip(t)
 	for cut := range uint64(4) {
 		synctest.Test(t, func(t *testing.T) {
 			n := &network{runners: map[uint64]*Runner{}}

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 // member is a simulated cluster member in a model of how chunks are stored, backfilled, and
@@ -156,6 +158,7 @@ func (w *world) missing() int {
 
 // An acknowledged chunk survives missed writes, lost disks, and the discarding of abandoned chunks.
 func TestNothingAcknowledgedIsAbandoned(t *testing.T) {
+	longtest.Skip(t)
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/raft/v3/raftpb"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -38,6 +39,7 @@ func readNumber(ctx context.Context, s kv.Store, key string) (int, error) {
 // reads the records of all members. Of any two concurrent operations, at least one must see the
 // other's write. Each operation must also see all writes that ended before it began.
 func TestAnnounceThenRead(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	ms := newMachines(t, 3)
 	for round := 1; round <= 200; round++ {

@@ -3,10 +3,12 @@ package replicated_test
 import (
 	"testing"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 func TestContract(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	t.Run("in the process", func(t *testing.T) { kvtest.Contract(t, newMachines(t, 3).store(2)) })
 	t.Run("through the node", func(t *testing.T) { kvtest.Contract(t, newMachines(t, 3).awaitLeader().all[2].outside) })

@@ -190,6 +190,7 @@ func (r *removalSwitch) get(context.Context) replicated.Removal {
 // a member that may have the only intact copy is merely slow, but it must not wait forever for a
 // member that is gone.
 func TestLastMemberWaitsForTheOnlyIntactCopy(t *testing.T) {
+	longtest.Skip(t)
 	synctest.Test(t, func(t *testing.T) {
 		var removal removalSwitch
 		ms := newMachines(t, 3)

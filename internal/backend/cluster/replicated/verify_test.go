@@ -8,9 +8,11 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/idspace"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
 func TestSlicesCoverAllIDs(t *testing.T) {
+	longtest.Skip(t)
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
