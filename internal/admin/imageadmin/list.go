@@ -36,7 +36,8 @@ type ListPage struct {
 	Next string `json:"next,omitempty"` // the value of "after" for the next page; "" on the last one
 }
 
-const (
+// Tests lower these limits.
+var (
 	tagsPerPage         = 1000
 	repositoriesPerPage = 10_000
 )

@@ -28,6 +28,8 @@ type SpaceReport struct {
 	// Unfinished lists the uploads that clients can still continue, oldest first. It is absent if
 	// "du" is limited to some repositories.
 	Unfinished []gc.UnfinishedUpload `json:"unfinished_uploads,omitempty"`
+	// MoreUnfinished is the number of further uploads that Unfinished omits.
+	MoreUnfinished int `json:"more_unfinished_uploads,omitempty"`
 	// Mirrored describes the images that are cached from other registries. It is absent if there
 	// are no such images, or if "du" is limited to some repositories.
 	Mirrored *MirroredSpace `json:"mirrored,omitempty"`
@@ -117,6 +119,7 @@ func (o Operator) measureRegistry(ctx context.Context, reporter *usage.Reporter,
 		return err
 	}
 	r.Unfinished = uploads[:min(len(uploads), maxUnfinished)]
+	r.MoreUnfinished = len(uploads) - len(r.Unfinished)
 	mirrored, err := mirrorcache.New(o.Store, mirrorcache.Options{}).Mirrored(ctx)
 	if mirrored > 0 {
 		r.Mirrored = &MirroredSpace{mirrored, o.MirrorSpace}

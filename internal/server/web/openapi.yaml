@@ -1278,6 +1278,7 @@ components:
         estimated: {type: boolean}
         garbage: {$ref: "#/components/schemas/Garbage"}
         free_by: {type: string, format: date-time}
+        more_unfinished_uploads: {type: integer, description: The number of uploads that the list omits.}
         unfinished_uploads: {type: array, items: {$ref: "#/components/schemas/UnfinishedUpload"}}
         mirrored: {$ref: "#/components/schemas/MirroredSpace"}
         evicted: {$ref: "#/components/schemas/EvictedSpace"}
