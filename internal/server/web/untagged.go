@@ -22,6 +22,14 @@ type UntaggedPage struct {
 // Spared returns the number of images that a cleanup keeps.
 func (v *UntaggedPage) Spared() int { return v.Total.Images - v.Deletable.Images }
 
+// omitPreview removes what a cleanup would do, which reveals the running images.
+func (v *UntaggedPage) omitPreview() {
+	v.Deletable = untagged.Amount{}
+	for i := range v.Images {
+		v.Images[i].Spared = ""
+	}
+}
+
 // CleanupResult is the response to one step of a cleanup, or of its undo.
 type CleanupResult struct {
 	untagged.Result
@@ -72,6 +80,9 @@ func (h *Handler) readUntagged(r *request, repository string) (*UntaggedPage, er
 	v := &UntaggedPage{Listing: *l, Paging: pages(r.URL.Query(), from, len(l.Images), rows)}
 	v.Images = l.Images[min(from, len(l.Images)):min(from+rows, len(l.Images))]
 	v.MayDelete = r.viewer.mayDelete(repository) && l.Refused == ""
+	if r.viewer.isVisitor() && !v.MayDelete {
+		v.omitPreview()
+	}
 	if r.wantsJSON() || !r.viewer.May(Push, repository) {
 		return v, nil
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 )
 
 // overwrite pushes n+1 images with the tag latest, and returns the n that have lost it.
@@ -88,6 +89,23 @@ func TestUntaggedRoutesCheckPermissions(t *testing.T) {
 	require.NoError(t, c.images.SetOwner(t.Context(), "app", images.Owner{Source: "main"}))
 	require.Contains(t, c.call(200, "/ui/untagged/app", ""), `"may_delete": false`)
 	c.call(409, "/ui/untagged/delete", `{"repository": "app"}`)
+}
+
+func TestVisitorsDoNotLearnWhichUntaggedImagesRun(t *testing.T) {
+	c := newAPIClient(t)
+	old := c.overwrite("app", 2)
+	list := func(user string, actions ...string) (v UntaggedPage) {
+		c.people.viewer = Viewer{Name: user, Users: true, May: func(action, _ string) bool { return slices.Contains(actions, action) }}
+		c.view("/ui/untagged/app", &v)
+		v.Cleanup = ""
+		return v
+	}
+	before := list("", Pull)
+	report := running.Report{Environment: "production", Images: []running.Image{{Repository: "app", Reference: string(old[0])}}}
+	require.NoError(t, running.Replace(t.Context(), c.images, report))
+	require.Equal(t, before, list("", Pull))
+	require.Equal(t, 1, list("bob", Pull).Deletable.Images)
+	require.Equal(t, 1, list("", Pull, Delete).Deletable.Images, "the preview of a cleanup is complete")
 }
 
 func TestRepositoryWithoutTagsShowsItsImages(t *testing.T) {
