@@ -24,6 +24,7 @@ type statement struct {
 	Subcomponents []product     `json:"subcomponents,omitempty"` // only in OpenVEX 0.0.1
 	Status        string        `json:"status"`
 	Timestamp     time.Time     `json:"timestamp"`
+	LastUpdated   time.Time     `json:"last_updated,omitzero"`
 }
 
 type vulnerability struct {
@@ -67,6 +68,10 @@ func parseOpenVEX(content []byte) ([]statement, error) {
 		if s.Timestamp.IsZero() {
 			s.Timestamp = document.Timestamp
 		}
+		// An edit may have changed only the wording, so it never renews a suppression.
+		if !suppresses(s.Status) && s.LastUpdated.After(s.Timestamp) {
+			s.Timestamp = s.LastUpdated
+		}
 		for j, p := range s.Products {
 			if len(p.Subcomponents) == 0 {
 				s.Products[j].Subcomponents = s.Subcomponents
@@ -88,6 +93,7 @@ func (h history) encode() ([]byte, error) {
 	document := openVEX{Context: "https://openvex.dev/ns/v0.2.0", Statements: slices.Clone(h)}
 	for i := range document.Statements {
 		document.Statements[i].Timestamp = time.Unix(int64(i), 0).UTC()
+		document.Statements[i].LastUpdated = time.Time{}
 	}
 	return json.Marshal(document)
 }

@@ -33,6 +33,9 @@ func TestNewestStatementsDecide(t *testing.T) {
 	const curl = "pkg:rpm/amzn/curl"
 	first, second := says(2, "CVE-1", curl, "fixed"), says(2, "CVE-2", curl+"@7%2B1?arch=x86_64", "not_affected")
 	const legacy = `{"vulnerability": "CVE-2", "products": ["pkg:rpm/amzn/curl"], "status": "fixed"`
+	edited := func(status string) string {
+		return strings.Replace(says(1, "CVE-2", curl, status), "{", `{"last_updated": "2026-06-01T00:00:00Z", `, 1)
+	}
 	for name, c := range map[string]struct {
 		statements []string
 		suppressed bool
@@ -43,6 +46,8 @@ func TestNewestStatementsDecide(t *testing.T) {
 		"the advisory as alias": {[]string{strings.Replace(first, `"name"`, `"aliases": ["ALAS-1"], "name"`, 1)}, false},
 		"retracted":             {[]string{says(6, "CVE-2", curl, "affected"), first, second}, false},
 		"advisory retracted":    {[]string{first, second, says(6, "ALAS-1", curl, "affected")}, false},
+		"retracted by an edit":  {[]string{edited("affected"), first, second}, false},
+		"edited but retracted":  {[]string{edited("fixed"), first, says(2, "CVE-2", curl, "affected")}, false},
 		"retracted at once":     {[]string{first, second, says(2, "CVE-2", curl, "affected")}, false},
 		"retracted elsewhere":   {[]string{first, second, says(6, "CVE-2", curl+"@8", "affected")}, true},
 		"investigated before":   {[]string{first, second, says(1, "CVE-2", curl, "under_investigation")}, true},
