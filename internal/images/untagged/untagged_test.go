@@ -104,6 +104,25 @@ func TestCleanupSparesWhatIsNeeded(t *testing.T) {
 	}
 }
 
+func TestEveryPushByDigestIsSparedForItsIndex(t *testing.T) {
+	for _, tags := range [][]string{nil, {"latest"}} {
+		for _, pause := range []time.Duration{30 * time.Minute, 71 * time.Minute, 3 * time.Hour} {
+			r := newRegistry(t, 1)
+			platform := r.push(tags...)
+			r.push("latest")
+			for push := range 2 {
+				r.Advance(pause)
+				r.Put(app, platform.Content)
+				require.Empty(t, r.clean(untagged.Request{}).Digests, "tags %v, push %d after %v", tags, push, pause)
+			}
+			r.Advance(69 * time.Minute)
+			require.Empty(t, r.clean(untagged.Request{}).Digests, "tags %v, pushes every %v", tags, pause)
+			r.Advance(2 * time.Minute)
+			require.Len(t, r.clean(untagged.Request{}).Digests, 1)
+		}
+	}
+}
+
 func TestCleanupDeletesOnlyWhatWasPreviewed(t *testing.T) {
 	r := newRegistry(t, 1)
 	first := r.push("latest")
