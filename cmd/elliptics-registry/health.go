@@ -44,6 +44,8 @@ Exit status: 0 healthy, 1 not healthy or not running, 2 wrong usage.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if listen == "" {
 				flags.findInstalled()
+			} else {
+				flags.lookupFor = nil // "serve --listen" does not look for a file either.
 			}
 			settings, err := flags.load()
 			if err != nil {

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -70,4 +72,14 @@ func TestCommandsFindTheFileOfInit(t *testing.T) {
 		require.Equal(t, result{out: "REPOSITORY\napp\n"}, run(0, "ls"))
 		editLocalConfig(t, ignored, old)
 	}
+}
+
+// "serve --listen" ignores the file of init, and so has no TLS.
+func TestHealthWithListenIgnoresTheFileOfInit(t *testing.T) {
+	longtest.Skip(t)
+	settings, _ := initialize(t, "127.0.0.1:5443", "--tls", "self-signed", "--admin", "alice")
+	t.Chdir(filepath.Dir(settings.File))
+	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer server.Close()
+	require.Zero(t, runCommand(t, "health", "--listen", server.Listener.Addr().String()))
 }
