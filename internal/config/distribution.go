@@ -50,6 +50,7 @@ func parseDistribution(path string, text []byte, environ []string) (*Settings, e
 	if err != nil {
 		return nil, inFile(path, err)
 	}
+	d.refuseClasses(root)
 	if len(d.wrong) > 0 {
 		return nil, inFile(path, d.wrong)
 	}
@@ -78,11 +79,14 @@ func (d *decoder) overrideLikeDistribution(root *yaml.Node, environ []string) {
 		case yamldoc.Unquote(strings.TrimSpace(value)) == "":
 			general = append(general, name+"=null")
 		default:
-			general = append(general, variable)
+			general = append(general, name+"="+dedent(value))
 		}
 	}
 	d.override(root, general)
-	d.wrong = slices.DeleteFunc(d.wrong, d.forgive)
+	d.wrong = slices.DeleteFunc(d.wrong, func(m mistake) bool {
+		// A section that cannot be parsed may hold any key, whatever the variable's name.
+		return !strings.Contains(m.text, "bad value") && d.forgive(m)
+	})
 
 	for _, variable := range slices.Sorted(slices.Values(ofDrivers)) {
 		name, value, _ := strings.Cut(variable, "=")
@@ -95,6 +99,15 @@ func (d *decoder) overrideLikeDistribution(root *yaml.Node, environ []string) {
 		section, _ := yamldoc.Parse([]byte(value)) // Distribution does not start with invalid YAML.
 		yamldoc.Put(storage, driver, cmp.Or(section, yamldoc.ToNode(nil)))
 	}
+}
+
+// dedent removes the first line's indentation from all lines of a YAML text. Trimming only the
+// first line would change the nesting.
+func dedent(text string) string {
+	content := strings.TrimLeft(text, " \r\n")
+	blank := strings.TrimSuffix(text, content)
+	indentation := blank[strings.LastIndex(blank, "\n")+1:]
+	return strings.ReplaceAll(content, "\n"+indentation, "\n")
 }
 
 // replaceDriver replaces the filesystem driver with an embedded node, and returns the driver's root
@@ -124,6 +137,14 @@ func replaceDriver(storage *yaml.Node, driver string) (rootDirectory string, err
 		yamldoc.Put(own, "embedded", yamldoc.ToNode(filepath.Join(rootDirectory, StoreBelowRoot)))
 	}
 	return rootDirectory, err
+}
+
+// refuseClasses refuses a restriction that Distribution enforces, and that Load ignores.
+func (d *decoder) refuseClasses(root *yaml.Node) {
+	repository := yamldoc.Get(yamldoc.Get(root, "policy"), "repository")
+	if classes := yamldoc.Get(repository, "classes"); classes != nil && len(classes.Content) > 0 {
+		d.refuse("policy.repository.classes", "this registry cannot restrict pushes to images or plugins; remove the key to allow both")
+	}
 }
 
 // timingKey matches the durations that many files give without a unit, which Distribution reads as

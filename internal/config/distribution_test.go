@@ -47,6 +47,17 @@ func TestDistributionSettings(t *testing.T) {
 	}
 }
 
+func TestIndentedVariablesOfDistribution(t *testing.T) {
+	s, err := parseDistribution("config.yml", []byte(distributionFile), []string{
+		"REGISTRY_STORAGE=\n  filesystem:\n    rootdirectory: /data\n\n  delete:\n    enabled: false\n",
+		"REGISTRY_STORAGE_MAINTENANCE= uploadpurging:\n   enabled: false\n readonly:\n   enabled: true",
+	})
+	require.NoError(t, err)
+	require.Empty(t, s.Warnings)
+	require.Equal(t, "/data", s.DistributionRoot)
+	require.True(t, s.Config.Storage.Maintenance.ReadOnly.Enabled)
+}
+
 func TestDistributionSettingsAreRefused(t *testing.T) {
 	for _, c := range []struct{ file, environ, want string }{
 		{environ: "REGISTRY_STORAGE=s3 REGISTRY_STORAGE_S3_BUCKET=images REGISTRY_STORAGE_S3_SECRETKEY=s3cr3t", want: "registry import s3://images"},
@@ -56,6 +67,8 @@ func TestDistributionSettingsAreRefused(t *testing.T) {
 		{environ: "REGISTRY_AUHT_HTPASSWD_PATH=/users", want: "REGISTRY_AUTH_HTPASSWD_PATH"},
 		{environ: "REGISTRY_HTTP_TLS_CERT=/tls.crt", want: "REGISTRY_HTTP_TLS_CERT"},
 		{environ: "REGISTRY_STORAGE_MAINTENANCE_READONLY_ENABLE=true", want: "READONLY_ENABLED"},
+		{environ: "REGISTRY_STORAGE_MAINTENANCE={readonly:", want: "storage.maintenance: bad value"},
+		{file: "policy: {repository: {classes: [image]}}", want: "policy.repository.classes"},
 		{file: "auth: {silly: {realm: a, service: b}}", want: "auth.silly"},
 		{file: "auht: {htpasswd: {}}", want: "did you mean auth?"},
 		{file: "tls: {certificate: /tls.crt}", want: "http.tls"},
