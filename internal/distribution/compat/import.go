@@ -14,7 +14,6 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
-	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distfs"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
@@ -93,7 +92,7 @@ func (v *Volume) importPending(ctx context.Context, t Target) error {
 }
 
 func (v *Volume) copyPending(ctx context.Context, t Target) (refused map[images.ImageRef]error, err error) {
-	files, err := distfs.Open(v.Root)
+	files, err := v.open()
 	if err != nil || files == nil {
 		return nil, err
 	}

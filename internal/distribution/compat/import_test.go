@@ -26,6 +26,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
 )
@@ -242,4 +243,52 @@ func TestUnusedVolumeIsReportedUntilItIsImported(t *testing.T) {
 	require.False(t, isReported())
 	require.NoError(t, w.Images.DeleteManifest(t.Context(), app, d, ""))
 	require.False(t, isReported())
+}
+
+// Copying an image back to Distribution writes links that stay pending until the next start.
+func TestDeletionWinsOverAnEarlierPendingPush(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.restart()
+		copiedBack := w.pushNew("copied", 1)
+		w.pushOld("copied", 1)
+		retagged := w.pushNew("first", 2)
+		w.pushOld("unseen", 2)
+		time.Sleep(time.Second)
+		require.NoError(t, w.Images.DeleteManifest(t.Context(), app, copiedBack, ""))
+		require.NoError(t, w.Images.DeleteManifest(t.Context(), app, retagged, ""))
+
+		w.restart()
+		w.requireProblem(removable)
+		_, err := w.Images.Manifest(t.Context(), app, copiedBack)
+		require.ErrorIs(t, err, images.ErrManifestUnknown)
+		require.Equal(t, []string{"unseen"}, imagestest.TagsOf(t, w.Images, app), "nobody has deleted this tag")
+	})
+}
+
+func TestRootIsNotTakenForASubdirectory(t *testing.T) {
+	w := newWorld(t)
+	w.pushOld("outer", 1)
+	w.Root = filepath.Join(w.Root, "docker", "registry")
+	w.pushOld("inner", 2)
+	w.restart()
+	require.Equal(t, []string{"inner"}, imagestest.TagsOf(t, w.Images, app))
+}
+
+func TestCorrectedImageMayShareBlobsWithAPurgedOne(t *testing.T) {
+	w := newWorld(t)
+	config, _ := w.image(1)
+	secret := []byte("secret")
+	imagestest.PutBlob(t, w.Images, app, config)
+	imagestest.PutBlob(t, w.Images, app, secret)
+	content := imagestest.Image(t, imagestest.Describe(config, v1.MediaTypeImageConfig),
+		nil, imagestest.Describe(secret, v1.MediaTypeImageLayer))
+	leaked, err := w.Images.PutManifest(t.Context(), app, images.PutManifest{Content: content, Tags: []string{"leaked"}})
+	require.NoError(t, err)
+	_, err = gc.New(w.Images, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: app, Digest: leaked.Digest})
+	require.NoError(t, err)
+
+	w.pushOld("corrected", 1)
+	w.restart()
+	require.Equal(t, []string{"corrected"}, imagestest.TagsOf(t, w.Images, app))
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distfs"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -34,6 +35,7 @@ type pass struct {
 
 func newPass(source transfer.Source, target *images.Store, opt transfer.Options) *pass {
 	opt.By = images.ByDistribution
+	opt.Purged = transfer.SkipPurgedManifests
 	return &pass{
 		target: target, copier: transfer.NewCopier(source, target, opt), dryRun: opt.DryRun,
 		refused: make(map[images.ImageRef]error),
@@ -90,6 +92,9 @@ func (p *pass) copyLink(ctx context.Context, to *transfer.Repository, repository
 	if err := images.CheckRepository(repository); err != nil {
 		return err
 	}
+	if deleted, err := p.wasDeletedLater(ctx, repository, l); err != nil || deleted {
+		return err
+	}
 	if err := to.Copy(ctx, l.Digest, ""); err != nil || l.Tag == "" || p.dryRun {
 		return err
 	}
@@ -102,6 +107,23 @@ func (p *pass) copyLink(ctx context.Context, to *transfer.Repository, repository
 		return nil
 	}
 	return err
+}
+
+// wasDeletedLater reports whether a link's image was deleted here after the link was written. A tag
+// that this registry has not seen yet still restores the image, because its push would be lost.
+func (p *pass) wasDeletedLater(ctx context.Context, repository string, l distfs.Link) (bool, error) {
+	if err := images.CheckDigest(l.Digest); err != nil {
+		return false, err
+	}
+	rec, err := p.target.Records().Read(ctx, db.ManifestKey(repository, l.Digest))
+	if err != nil || rec == nil || db.Visible(rec) || !rec.Mtime.Time().After(l.Pushed) {
+		return false, err
+	}
+	if l.Tag == "" {
+		return true, nil
+	}
+	_, isLater, err := p.ownTag(ctx, repository, l)
+	return isLater, err
 }
 
 // ownTag returns the digest that a link's tag has in this registry, or "". isLater is true if a

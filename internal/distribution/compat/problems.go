@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
-	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distfs"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
@@ -22,7 +21,7 @@ var (
 
 // Problems compares the volume with the receipts, and reports what is missing, or that nothing is.
 func (v *Volume) Problems(ctx context.Context) (problems []problem.Problem, err error) {
-	files, err := distfs.Open(v.Root)
+	files, err := v.open()
 	if err != nil || files == nil {
 		return nil, err
 	}
@@ -55,7 +54,7 @@ func (v *Volume) Problems(ctx context.Context) (problems []problem.Problem, err 
 		return problems, nil
 	}
 	return []problem.Problem{removable.New("All images in "+filepath.Join(v.oldFiles(), "v2")+" have been imported",
-		"If Distribution is stopped and you do not want to go back to it, you can remove that directory.")}, nil
+		`If you do not want to go back, stop Distribution, check that "status" still says this, and remove that directory.`)}, nil
 }
 
 func (v *Volume) pendingProblem(names []string, failure error) problem.Problem {
@@ -90,7 +89,7 @@ func (v *Volume) UnusedProblems(ctx context.Context, store *images.Store) ([]pro
 
 // hasAllTags returns false if it cannot tell, as when the files belong to another user.
 func (v *Volume) hasAllTags(ctx context.Context, store *images.Store) bool {
-	files, err := distfs.Open(v.Root)
+	files, err := v.open()
 	if err != nil || files == nil {
 		return false
 	}

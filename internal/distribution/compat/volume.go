@@ -12,6 +12,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/atomicfile"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distfs"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
 )
 
@@ -83,6 +84,12 @@ func (v *Volume) explainFull(err error) error {
 
 // oldFiles returns the directory that holds all of Distribution's files.
 func (v *Volume) oldFiles() string { return filepath.Join(v.Root, "docker", "registry") }
+
+// open returns nil if the volume has no images. It passes the full path, because distfs.Open could
+// take a root such as /srv/docker/registry for a subdirectory of the root /srv.
+func (v *Volume) open() (*distfs.Reader, error) {
+	return distfs.Open(filepath.Join(v.oldFiles(), "v2"))
+}
 
 func isWithin(path, dir string) bool {
 	relative, err := filepath.Rel(dir, path)
