@@ -285,7 +285,7 @@ func TestCorrectedImageMayShareBlobsWithAPurgedOne(t *testing.T) {
 		nil, imagestest.Describe(secret, v1.MediaTypeImageLayer))
 	leaked, err := w.Images.PutManifest(t.Context(), app, images.PutManifest{Content: content, Tags: []string{"leaked"}})
 	require.NoError(t, err)
-	_, err = gc.New(w.Images, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: app, Digest: leaked.Digest})
+	_, err = gc.New(w.Images, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: app, Digest: leaked.Digest, By: images.ByPurge})
 	require.NoError(t, err)
 
 	w.pushOld("corrected", 1)
