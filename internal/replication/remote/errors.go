@@ -181,7 +181,11 @@ func (u *Endpoint) Failed(err error) *Error {
 		for i := range response.Errors {
 			response.Errors[i].Code = u.redact(response.Errors[i].Code, nil)
 		}
-		e.Status, e.Err = response.StatusCode, fmt.Errorf("its token server responds with %s: %w", http.StatusText(response.StatusCode), response.Errors)
+		e.Status = response.StatusCode
+		e.Err = fmt.Errorf("its token server responds with %s", http.StatusText(e.Status))
+		if len(response.Errors) > 0 {
+			e.Err = fmt.Errorf("%w: %w", e.Err, response.Errors)
+		}
 		e.badLogin = u.credentials != nil && e.Status == http.StatusUnauthorized
 	case errors.Is(err, auth.ErrBasicCredentialNotFound):
 		e.badLogin = u.credentials != nil
