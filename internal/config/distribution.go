@@ -78,6 +78,9 @@ func (d *decoder) overrideLikeDistribution(root *yaml.Node, environ []string) {
 			ofDrivers = append(ofDrivers, strings.ToLower(rest)+"="+value)
 		case yamldoc.Unquote(strings.TrimSpace(value)) == "":
 			general = append(general, name+"=null")
+		case name == "REGISTRY_POLICY_REPOSITORY_CLASSES": // override would drop it before refuseClasses.
+			classes, _ := yamldoc.Parse([]byte(value))
+			yamldoc.Put(subsection(subsection(root, "policy"), "repository"), "classes", cmp.Or(classes, yamldoc.ToNode(nil)))
 		default:
 			general = append(general, name+"="+dedent(value))
 		}

@@ -69,6 +69,7 @@ func TestDistributionSettingsAreRefused(t *testing.T) {
 		{environ: "REGISTRY_STORAGE_MAINTENANCE_READONLY_ENABLE=true", want: "READONLY_ENABLED"},
 		{environ: "REGISTRY_STORAGE_MAINTENANCE={readonly:", want: "storage.maintenance: bad value"},
 		{file: "policy: {repository: {classes: [image]}}", want: "policy.repository.classes"},
+		{environ: "REGISTRY_POLICY_REPOSITORY_CLASSES=[image]", want: "policy.repository.classes"},
 		{file: "auth: {silly: {realm: a, service: b}}", want: "auth.silly"},
 		{file: "auht: {htpasswd: {}}", want: "did you mean auth?"},
 		{file: "tls: {certificate: /tls.crt}", want: "http.tls"},
