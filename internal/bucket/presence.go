@@ -180,7 +180,7 @@ func (p *publisher) answerRollCalls(ctx context.Context) {
 		p.opt.Logger.Warn("cannot tell another registry that this one still uses the bucket", "error", err)
 		return
 	}
-	p.opt.Logger.Warn("a copy of this registry has asked whether the bucket is in use; give copies their own prefix")
+	p.opt.Logger.Warn("an interrupted recovery or a copy of this registry has asked whether the bucket is in use; give copies their own prefix")
 }
 
 // clusterContinues reports whether this process stops as the only member of a larger cluster, as in

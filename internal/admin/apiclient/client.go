@@ -156,14 +156,30 @@ func (c *Client) send(ctx context.Context, target *url.URL, body []byte, refused
 	}
 	decoder := json.NewDecoder(io.LimitReader(response.Body, maxResponse))
 	if response.StatusCode != http.StatusOK && response.StatusCode != http.StatusCreated {
-		refusal := &Error{Status: response.StatusCode, sentLogin: password != ""}
-		if decoder.Decode(refusal) != nil || refusal.Message == "" {
-			refusal.Message = notTheAPI
-		}
+		refusal := decodeError(response.StatusCode, decoder)
+		refusal.sentLogin = password != ""
 		return refusal
 	}
 	if err := decoder.Decode(result); err != nil {
 		return fmt.Errorf("the response of %s is not valid JSON; check the URL: %w", target.Path, err)
 	}
 	return nil
+}
+
+// decodeError reads the body of an error response. A registry that is still starting responds in
+// the format of the OCI API, even on the routes of the JSON API.
+func decodeError(status int, decoder *json.Decoder) *Error {
+	var body struct {
+		Error
+		Errors []struct{ Message string }
+	}
+	err := decoder.Decode(&body)
+	body.Status = status
+	if status == http.StatusServiceUnavailable && len(body.Errors) > 0 {
+		body.Message = body.Errors[0].Message
+	}
+	if err != nil || body.Message == "" {
+		body.Message = notTheAPI
+	}
+	return &body.Error
 }

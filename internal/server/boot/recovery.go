@@ -261,7 +261,7 @@ func (l *Loader) reportRecovery(ctx context.Context, r *restore.Restore) (stop f
 func recoveryStatus(r *restore.Restore) string {
 	const prefix = "the registry is recovering from its bucket: "
 	if r.IsAsking() {
-		return prefix + "asking whether the previous registry still runs"
+		return fmt.Sprintf(prefix+"asking for up to %v whether the previous registry still runs", bucket.RollCallTimeout)
 	}
 	p, _ := r.Progress()
 	if p.Repositories == 0 {
