@@ -33,6 +33,9 @@ func (r *rmRun) confirmFree() error {
 	for _, name := range r.names {
 		r.cmd.PrintErrf("warning: all deletions in %s become permanent, including earlier ones and those of other users\n", cli.Printable(name.Repository))
 	}
+	if r.untagged {
+		r.cmd.PrintErrln("warning: deployments that pin a removed image by its digest can no longer pull it; --dry-run lists the images")
+	}
 	if r.yes || !cli.IsTerminal(os.Stdin) || !cli.IsTerminal(r.cmd.ErrOrStderr()) {
 		return nil
 	}

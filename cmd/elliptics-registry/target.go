@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -63,8 +64,24 @@ func (t *registryTarget) attach(cmd *cobra.Command) {
 		if err := checkTarget(cmd, t.url != ""); err != nil {
 			return err
 		}
-		return run(cmd, args)
+		err := run(cmd, args)
+		if t.url == "" && len(args) > 0 {
+			return suggestScheme(err, args[0])
+		}
+		return err
 	}
+}
+
+// bareAddress matches a registry's address as "docker login" takes it.
+var bareAddress = regexp.MustCompile(`^(localhost|[\w-]+(\.[\w-]+)+)(:[0-9]+)?$`)
+
+// suggestScheme adds a hint to a usage error if the first argument looks like a URL without its
+// scheme. Such an argument is also a valid image name, so it cannot be refused in advance.
+func suggestScheme(err error, first string) error {
+	if !errors.As(err, new(cli.UsageError)) || !bareAddress.MatchString(first) {
+		return err
+	}
+	return cli.Usagef("%w; if %s is the registry, put https:// or http:// before it", err, first)
 }
 
 func cutURL(args []string) (address string, rest []string) {

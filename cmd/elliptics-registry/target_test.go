@@ -195,6 +195,7 @@ var dailySteps = []struct {
 	{"rm URL public/base:1 --free", 1, "has no quota"},
 	{"rm URL shop/app --untagged --free --json", 0, "become permanent"},
 	{"undelete URL shop/app --untagged --json", 1, "nothing to restore"},
+	{"rm URL shop --untagged --free", 0, "no repository named shop has images"},
 	{"rm URL shop/app --free", 0, `quota "shop"`},
 	{"token create URL --for robot:ci --name ci --actions pull,scan --repositories shop/** --expires 12h --json", 0, "expires_soon"},
 	{"token create URL --for root --expires 5000d", 0, "it expires at"},

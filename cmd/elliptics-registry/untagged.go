@@ -65,7 +65,11 @@ func (r *rmRun) removeUntagged(repository string) error {
 	progress := showStage(show, "untagged images", "images")
 	l, err := r.operator.Untagged(r.cmd.Context(), repository, !r.dry)
 	if r.free && errors.Is(err, images.ErrNameUnknown) {
-		return nil // An earlier run may have emptied the repository without freeing its quota.
+		// This is no error, because an earlier run may have emptied the repository without freeing
+		// its quota.
+		show.End()
+		r.cmd.PrintErrf("warning: no repository named %s has images; \"du\" shows which ones have untagged images\n", cli.Printable(repository))
+		return nil
 	}
 	if err != nil {
 		return err
@@ -144,7 +148,7 @@ func printUntaggedSpace(w io.Writer, r *imageadmin.SpaceReport) {
 	if r.Total.UntaggedImages == 0 {
 		return
 	}
-	fmt.Fprintf(w, "untagged images: %d, %s; to list them: ls REPOSITORY --untagged\n", r.Total.UntaggedImages, cli.Size(r.Total.Untagged))
+	fmt.Fprintf(w, "untagged images: %d, %s; to list them: ls [URL] REPOSITORY --untagged\n", r.Total.UntaggedImages, cli.Size(r.Total.Untagged))
 	list := slices.DeleteFunc(slices.Clone(r.Repositories), func(s usage.Space) bool { return s.UntaggedImages == 0 })
 	slices.SortStableFunc(list, func(a, b usage.Space) int { return cmp.Compare(b.Untagged, a.Untagged) })
 	for i, s := range list {
