@@ -54,6 +54,21 @@ func TestTeamFreesItsQuota(t *testing.T) {
 	require.NoError(t, err)
 }
 
+func TestPagesExplainWhyAViewerCannotMakeRoom(t *testing.T) {
+	s := newSite(t)
+	for _, layer := range []string{"old", "new"} {
+		s.image("team/app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte(layer)}, "latest")
+	}
+	for path, hint := range map[string]string{"/ui/space": "your own repositories", "/ui/untagged/team/app": "You may not delete"} {
+		s.people.viewer = Viewer{Users: true, May: func(action, _ string) bool { return action == Pull }}
+		_, body := s.get(path)
+		require.Contains(t, body, hint)
+		s.people.viewer = Viewer{Users: true, Name: "alice", May: func(string, string) bool { return true }}
+		_, body = s.get(path)
+		require.NotContains(t, body, hint)
+	}
+}
+
 // Deleting a tag through the registry API does not delete the tag's image, so permanently removing
 // the deleted images does not affect that image.
 func TestFreePlanOmitsDeletedTags(t *testing.T) {
