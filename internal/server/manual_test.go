@@ -53,7 +53,7 @@ policy:
 	sh.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + sh.Dir, "PASSWORD=" + secrettest.Password("alice")}
 	got, err := sh.CombinedOutput()
 	require.NoError(t, err, "%s", got)
-	variable := regexp.MustCompile(`"(id|secret|expires|until)": "[^"]+"|\s+`)
+	variable := regexp.MustCompile(`"(id|secret|created|expires|until)": "[^"]+"|\s+`)
 	require.Equal(t, variable.ReplaceAllString(want.String(), "$1"), variable.ReplaceAllString(string(got), "$1"))
 
 	resp, _ := as(t, "alice", "GET", r.url+"/ui/image/shop/checkout:1.4.2", nil)
