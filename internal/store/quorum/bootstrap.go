@@ -2,6 +2,7 @@ package quorum
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 
@@ -34,7 +35,13 @@ func (gs *Groups) ensureBootstrapped(ctx context.Context) error {
 	if gs.bootstrapped.Load() {
 		return nil
 	}
+	// Processes that start together each record that a group is empty, which outdates the state
+	// that the others have read.
+	const retries = 3
 	err := gs.bootstrap(ctx)
+	for i := 0; i < retries && errors.Is(err, kv.ErrStale); i++ {
+		err = gs.bootstrap(ctx)
+	}
 	gs.bootstrapped.Store(err == nil)
 	return err
 }
