@@ -224,7 +224,7 @@ func TestToolsSayWhatIsEvicted(t *testing.T) {
 	require.Regexp(t, `left 4 blobs, 4.0 MiB, only in the bucket; "fsck --download".*\n.*and bucket.local`, s.restored)
 	var space imageadmin.SpaceReport
 	s.json(0, "du", &space)
-	require.Equal(t, &imageadmin.EvictedSpace{evictedLayers, evictedBytes}, space.Evicted)
+	require.Equal(t, &imageadmin.EvictedSpace{Blobs: evictedLayers, Bytes: evictedBytes}, space.Evicted)
 	require.Greater(t, space.Total.Bytes, int64(evictedBytes))
 	require.Regexp(t, `about 1\.\d KiB is on the disk, and 4\.0 MiB is only in the bucket`, s.run(0, "du"))
 	require.Contains(t, s.run(0, "du shop"), "the whole registry has about 4.0 MiB")
@@ -258,7 +258,7 @@ func TestRemovedBlobsNoLongerCountAsEvicted(t *testing.T) {
 		t.Helper()
 		var space imageadmin.SpaceReport
 		s.json(0, "du", &space)
-		require.Equal(t, &imageadmin.EvictedSpace{blobs, int64(blobs) * evictedLayerSize}, space.Evicted)
+		require.Equal(t, &imageadmin.EvictedSpace{Blobs: blobs, Bytes: int64(blobs) * evictedLayerSize}, space.Evicted)
 	}
 	s.run(0, "purge --yes shop/app@"+string(s.manifests[0].Digest))
 	requireEvicted(evictedLayers - 1)
