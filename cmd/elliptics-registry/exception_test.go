@@ -87,7 +87,7 @@ func TestExceptionCommands(t *testing.T) {
 	}
 	reload := func(old, replacement string) {
 		s.configure(old, replacement)
-		require.NoError(t, s.server.Reload())
+		reloadServer(t, s.server)
 	}
 	const terms = " --rule production --expires 7d --reason <unreachable>"
 	const inApp, everywhere = "prod/app --vulnerability CVE-2026-1234" + terms, "** --vulnerability CVE-2026-1234" + terms

@@ -21,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/memory"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
@@ -114,6 +115,15 @@ func runCommand(t *testing.T, args ...string) result {
 	status := execute(ctx, root, args)
 	logrus.SetOutput(os.Stderr)
 	return result{status, out.String(), errOut.String()}.withoutSecrets(t)
+}
+
+// reloadServer reloads a server in the test process. That sets the level of the global logger,
+// which would silence the warnings of another test's command.
+func reloadServer(t *testing.T, s *server.Server) {
+	t.Helper()
+	logging.Lock()
+	defer logging.Unlock()
+	require.NoError(t, s.Reload())
 }
 
 // withoutSecrets fails the test if the command has printed a secret, and returns r.

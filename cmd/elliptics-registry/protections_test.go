@@ -121,7 +121,7 @@ func TestProtectionsFollowTheConfiguration(t *testing.T) {
 	serveOnce(t, file, func(registry *server.Server) {
 		require.Equal(t, cli.StatusProblems, remove().status)
 		editFile(t, file, transcriptRules, "")
-		require.NoError(t, registry.Reload())
+		reloadServer(t, registry)
 		require.Zero(t, remove().status)
 	})
 

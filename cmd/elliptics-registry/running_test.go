@@ -158,13 +158,13 @@ warning: ignored local image IDs, which name no repository: 0123456789ab
 
 	const rule = `  pull: [{name: signed, repositories: ["prod/**"], signers: [release], mode: enforce, exempt: [ci], exceptions: [%s]}]`
 	s.write("registry.yml", s.config+fmt.Sprintf(rule, ""))
-	require.NoError(t, s.server.Reload())
+	reloadServer(t, s.server)
 	status.Rehearse(t, "running-image-refused", func(p problem.Problem) {
 		require.Contains(t, p.Cause, `prod/app:1 (rule "signed")`)
 		require.Contains(t, p.Remedy, `--config FILE" on the server`)
 		exception := fmt.Sprintf("{id: %q, until: %s, reason: test}", s.push("1"), time.Now().AddDate(0, 2, 0).Format(time.DateOnly))
 		s.write("registry.yml", s.config+fmt.Sprintf(rule, exception))
-		require.NoError(t, s.server.Reload())
+		reloadServer(t, s.server)
 	})
 
 	audit, err := os.ReadFile(filepath.Join(s.dir, "audit.log"))

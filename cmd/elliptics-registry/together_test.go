@@ -299,7 +299,7 @@ func (w *world) changePolicy() {
 	w.t.Logf("   %+v", w.policy)
 	for _, s := range []*worldSite{w.hq, w.follower} {
 		w.configure(s)
-		require.NoError(w.t, s.server.Reload())
+		reloadServer(w.t, s.server)
 	}
 }
 
