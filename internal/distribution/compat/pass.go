@@ -22,6 +22,9 @@ import (
 // Concurrent writes share an fsync.
 const atOnce = 6
 
+// blobsAtOnce limits the memory of an import, because each blob can buffer 20 MiB.
+const blobsAtOnce = 2
+
 // pass copies pending links once or, in a dry run, measures them.
 type pass struct {
 	target *images.Store
@@ -34,6 +37,7 @@ type pass struct {
 }
 
 func newPass(source transfer.Source, target *images.Store, opt transfer.Options) *pass {
+	opt.Jobs = blobsAtOnce
 	opt.By = images.ByDistribution
 	opt.Purged = transfer.SkipPurgedManifests
 	return &pass{
