@@ -22,8 +22,11 @@ import (
 // auditQuota reconciles a ledger with the records, as a refused push does, and returns the usage.
 var auditQuota = &kind{name: "audit quota"}
 
+// quotaAudit holds the sum of a ledger's entries, and its running total.
+type quotaAudit struct{ counted, running db.Tally }
+
 func init() {
-	auditQuota.do = func(ctx context.Context, m *model, s *images.Store, _ *store.Records, c *call) (any, error) {
+	auditQuota.do = func(ctx context.Context, _ *model, s *images.Store, _ *store.Records, c *call) (any, error) {
 		scope := &s.DB().Rules().Scopes(c.repo)[0]
 		if err := s.DB().OpenLedger(ctx, scope); err != nil {
 			return nil, err
@@ -37,10 +40,7 @@ func init() {
 		}
 		counted := imagestest.CountLedger(list, func(_, _ string) bool { return true })
 		running, err := s.DB().QuotaUsed(ctx, scope)
-		if err == nil && running != counted {
-			m.fail("the running total of %s is %+v, and its ledger adds up to %+v", c.repo, running, counted)
-		}
-		return counted, err
+		return quotaAudit{counted: counted, running: running}, err
 	}
 	auditQuota.enter = func(*model, *call) {}
 }
@@ -103,14 +103,16 @@ func (m *model) judgeRules() {
 			return
 		}
 		m.only(request{kind: auditQuota, repo: repo, must: true})
-		counted, ok := m.calls[len(m.calls)-1].result.(db.Tally)
+		audit, ok := m.calls[len(m.calls)-1].result.(quotaAudit)
 		now := m.held(repo)
 		switch quota := m.rules.Quotas[0]; {
 		case !ok:
 		case quota.Tags > 0 && now.Tags > quota.Tags, quota.Bytes > 0 && now.Bytes > quota.Bytes:
 			m.fail("%s has %+v, and its quota is %+v", repo, now, quota)
-		case counted != now:
-			m.fail("the ledger of %s counts %+v, and there is %+v", repo, counted, now)
+		case audit.counted != now:
+			m.fail("the ledger of %s counts %+v, and there is %+v", repo, audit.counted, now)
+		case audit.running != now:
+			m.fail("the running total of %s is %+v, and there is %+v", repo, audit.running, now)
 		}
 	}
 }
