@@ -145,7 +145,7 @@ func (s *site) put(repository string, manifest any, by string, tags ...string) v
 // image pushes an image with the given layers.
 func (s *site) image(repository, by string, platform v1.Platform, commands []string, layers [][]byte, tags ...string) v1.Descriptor {
 	s.t.Helper()
-	created := time.Now().Add(-time.Hour)
+	created := testsBegan.Add(-time.Hour)
 	config := v1.Image{Created: &created, Platform: platform, Config: v1.ImageConfig{
 		Entrypoint: []string{"/usr/bin/app"}, Cmd: []string{"--listen", ":8080"}, Env: []string{"PATH=/usr/local/bin:/usr/bin:/bin", "LANG=C.UTF-8"},
 		ExposedPorts: map[string]struct{}{"8080/tcp": {}}, User: "65532", Labels: map[string]string{v1.AnnotationSource: "https://git.example.com/" + repository},
@@ -287,3 +287,6 @@ func (s *site) fill(repositories, baseSize int) {
 	}
 	s.ago.Store(0)
 }
+
+// testsBegan gives all images the same build time, even if the minute changes during a test.
+var testsBegan = time.Now()
