@@ -32,10 +32,13 @@ func TestFullDisksOfARaftCluster(t *testing.T) {
 	first := f.fill()
 	f.layer = 30_000 // these layers use up the space that is too small for the large ones
 	f.fillUp()
+	// Background work can free some space, and the status then no longer reports a full disk.
+	deadline := time.Now().Add(time.Minute)
+	for !strings.Contains(f.tool("cluster", "status"), "delete images and run garbage-collect --now") {
+		require.True(t, time.Now().Before(deadline), "the status does not advise freeing space")
+		f.fillUp()
+	}
 	f.layer = 0
-	require.Eventually(t, func() bool {
-		return strings.Contains(f.tool("cluster", "status"), "delete images and run garbage-collect --now")
-	}, time.Minute, 500*time.Millisecond)
 	f.delete()
 	f.tool("garbage-collect", "--now")
 	f.refill(first)
