@@ -23,7 +23,7 @@
 //
 // A node does not join other servers, forward requests, run application code (EXEC), remove ranges
 // (DEL_RANGE), or keep a memory cache. Clients cannot stop it or change its log level. It refuses
-// IOCompareAndSwap on a record that is larger than [Config.MaxRequest].
+// a connected client's IOCompareAndSwap on a record that is larger than [Config.MaxRequest].
 //
 // If a write begins past the end of a record, the gap reads as zeros, whereas dnet_ioserv returns
 // stale bytes. The node refuses a commit beyond the reserved size, whereas dnet_ioserv accepts it

@@ -81,6 +81,23 @@ func TestFailedWrites(t *testing.T) {
 	require.ErrorIs(t, write(n, 1, wire.IOAttr{}, "x"), ErrNeedsRequest, "faults are for requests")
 }
 
+// Compaction must be able to replace a list that appends have made longer than any request.
+func TestCompareAndSwapOfALongRecord(t *testing.T) {
+	n := startNode(t, func(cfg *Config) { cfg.MaxRequest = minMaxRequest })
+	write := func(io wire.IOAttr, data []byte) error {
+		io.ID = key("list")
+		_, err := n.WriteRecord(t.Context(), 1, io, [][]byte{data}, func() {})
+		return err
+	}
+	long := make([]byte, minMaxRequest+1)
+	require.NoError(t, write(wire.IOAttr{Flags: wire.IOAppend}, long[1:]))
+	require.NoError(t, write(wire.IOAttr{Flags: wire.IOAppend}, long[:1]))
+	swap := wire.IOAttr{Flags: wire.IOCompareAndSwap, Parent: sum512(long)}
+	require.Equal(t, wire.ErrInvalid, dial(t, n).write("list", swap, "short").Status)
+	require.ErrorIs(t, write(wire.IOAttr{Flags: wire.IOCompareAndSwap}, []byte("short")), wire.ErrConflict)
+	require.NoError(t, write(swap, []byte("short")))
+}
+
 // hangingFS is a disk whose writes block while the mutex in the field stuck is locked.
 type hangingFS struct {
 	vfs.FS

@@ -62,7 +62,7 @@ func (r *request) change(data [][]byte) (w writePlan, commit *engine.Commit, err
 	}
 	var known checksummed
 	update := func(old *engine.Snapshot) (*engine.Change, error) {
-		if err := n.checkConditions(io, old, &known); err != nil {
+		if err := r.checkConditions(old, &known); err != nil {
 			return nil, err
 		}
 		info := infoOf(old)
@@ -102,7 +102,8 @@ func (r *request) change(data [][]byte) (w writePlan, commit *engine.Commit, err
 
 // checkConditions checks the compare-and-swap and timestamp conditions of a write. The conditions
 // are always met for a missing or uncommitted record.
-func (n *Node) checkConditions(io *wire.IOAttr, old *engine.Snapshot, known *checksummed) error {
+func (r *request) checkConditions(old *engine.Snapshot, known *checksummed) error {
+	n, io := r.conn.node, &r.io
 	if io.Flags&(wire.IOCompareAndSwap|wire.IOCASTimestamp) == 0 || old == nil {
 		return nil
 	}
@@ -116,7 +117,7 @@ func (n *Node) checkConditions(io *wire.IOAttr, old *engine.Snapshot, known *che
 	if io.Flags&wire.IOCompareAndSwap != 0 {
 		sum := known.sum
 		switch {
-		case info.Size > uint64(n.cfg.MaxRequest):
+		case info.Size > uint64(n.cfg.MaxRequest) && r.conn != n.own:
 			return wire.ErrInvalid
 		case info.Size == 0:
 			sum = [64]byte{}
@@ -126,6 +127,8 @@ func (n *Node) checkConditions(io *wire.IOAttr, old *engine.Snapshot, known *che
 				return err
 			}
 			sum = sha512.Sum512(b)
+		case known.version != 0 && known.sum != io.Parent:
+			// Refuse without hashing again, which would never end while appends keep arriving.
 		case known.version != old.Version():
 			return errChanged
 		}
