@@ -23,8 +23,8 @@ type tokenPage struct {
 	rules     func() *policy.Rules // the current rules
 }
 
-func (p *tokenPage) List(ctx context.Context) ([]web.Token, error) {
-	stored, err := p.store.List(ctx)
+func (p *tokenPage) List(ctx context.Context, selected func(owner string) bool) ([]web.Token, error) {
+	stored, err := p.store.ListOf(ctx, selected)
 	if err != nil && len(stored) == 0 {
 		return nil, err
 	}

@@ -148,8 +148,9 @@ type Event struct {
 
 // Tokens manages tokens and reads the audit log.
 type Tokens interface {
-	// List returns all tokens. If only some cannot be read, it returns the rest with the error.
-	List(ctx context.Context) ([]Token, error)
+	// List returns at least the tokens of the selected owners. If only some cannot be read, it
+	// returns the rest with the error.
+	List(ctx context.Context, selected func(owner string) bool) ([]Token, error)
 	// Create applies the rules in policy.robots to a new token, stores the token, and writes an
 	// audit record.
 	Create(r *http.Request, t Token, creator *Viewer) (NewToken, error)
@@ -198,7 +199,7 @@ func (h *Handler) accessPage(r *request, v *Access) (*page, error) {
 	if h.opt.Tokens == nil || r.viewer.Name == "" {
 		return nil, &Problem{http.StatusForbidden, "Sign in to see your tokens."}
 	}
-	list, err := h.opt.Tokens.List(r.Context())
+	list, err := h.opt.Tokens.List(r.Context(), r.viewer.mayManage)
 	if err != nil && len(list) == 0 {
 		return nil, err
 	}

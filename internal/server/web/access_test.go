@@ -12,7 +12,7 @@ import (
 // clerk is a fake implementation of Tokens, with two tokens and an audit log.
 type clerk struct{ revoked []string }
 
-func (*clerk) List(context.Context) ([]Token, error) {
+func (*clerk) List(context.Context, func(string) bool) ([]Token, error) {
 	return []Token{{ID: "one", For: "alice"}, {ID: "two", For: "robot:ci"}}, nil
 }
 func (*clerk) Create(*http.Request, Token, *Viewer) (NewToken, error) {

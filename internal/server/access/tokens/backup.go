@@ -17,11 +17,15 @@ func (s *Store) Save(ctx context.Context, f func(stored []byte) error) error {
 	if err != nil {
 		return err
 	}
+	names := make([]string, 0, list.Len())
 	for e := range list.All() {
-		rec, err := s.records.Read(ctx, tokenPrefix+e.Name)
-		if err != nil {
-			return err
-		}
+		names = append(names, tokenPrefix+e.Name)
+	}
+	records, err := s.saved.Read(ctx, s.records, names) // The backup calls Save every second.
+	if err != nil {
+		return err
+	}
+	for _, rec := range records {
 		if !committed(rec) {
 			continue
 		}

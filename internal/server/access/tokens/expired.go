@@ -44,7 +44,7 @@ func (s *Store) ExpiredInUse(ctx context.Context) (needed []Token, err error) {
 	if len(expired) == 0 {
 		return nil, nil
 	}
-	all, err := s.listAll(ctx)
+	all, err := s.listAll(ctx, anyOwner)
 	for _, t := range all {
 		if expired[t.ID] && s.isNeeded(t, all) {
 			needed = append(needed, t)

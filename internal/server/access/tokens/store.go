@@ -104,6 +104,7 @@ type Store struct {
 	opt     Options
 	records *store.Records
 	cache   cache
+	saved   store.RecordSet
 	reading singleflight.Group // merges concurrent reads of the same token ID
 	cleanup cleanup
 	// presented holds the IDs of the tokens that clients have sent after their expiry.
@@ -225,13 +226,20 @@ const maxConcurrentReads = 16
 // ago, unless ExpiredInUse returns them. If some tokens cannot be read, it returns the remaining
 // tokens and an error.
 func (s *Store) List(ctx context.Context) ([]Token, error) {
-	all, err := s.listAll(ctx)
+	return s.ListOf(ctx, anyOwner)
+}
+
+func anyOwner(string) bool { return true }
+
+// ListOf is like List, but reads only the tokens of the selected owners.
+func (s *Store) ListOf(ctx context.Context, selected func(owner string) bool) ([]Token, error) {
+	all, err := s.listAll(ctx, selected)
 	isForgotten := func(t Token) bool { return t.pastRetention(s.opt.Now()) && !s.isNeeded(t, all) }
 	return slices.DeleteFunc(slices.Clone(all), isForgotten), err
 }
 
-// listAll is like List, but omits no token.
-func (s *Store) listAll(ctx context.Context) ([]Token, error) {
+// listAll is like ListOf, but includes the tokens that expired long ago.
+func (s *Store) listAll(ctx context.Context, selected func(owner string) bool) ([]Token, error) {
 	list, err := s.records.List(ctx, tokensList)
 	if err != nil {
 		return nil, err
@@ -242,7 +250,9 @@ func (s *Store) listAll(ctx context.Context) ([]Token, error) {
 	}
 	var ids []string
 	for e := range list.All() {
-		ids = append(ids, e.Name)
+		if selected(string(e.Value)) {
+			ids = append(ids, e.Name)
+		}
 	}
 	found, unreadable := make([]*known, len(ids)), make([]error, len(ids))
 	g, gctx := errgroup.WithContext(ctx)

@@ -81,6 +81,20 @@ func TestNames(t *testing.T) {
 	}
 }
 
+func TestListOfReadsNoOtherTokens(t *testing.T) {
+	groups := kvtest.NewMem(1)
+	list, _ := registries(t, groups, 1, Options{ReadOnly: true})
+	for i := range 50 {
+		_, _, err := list[0].Create(t.Context(), Token{For: robot(fmt.Sprint(i))})
+		require.NoError(t, err)
+	}
+	before := groups.Calls
+	own, err := list[0].ListOf(t.Context(), func(owner string) bool { return owner == "robot:7" })
+	require.NoError(t, err)
+	require.Len(t, own, 1)
+	require.Less(t, groups.Calls-before, 10)
+}
+
 // Tokens stored in format version 1 stay readable.
 func TestStoredForm(t *testing.T) {
 	groups := kvtest.NewMem(1)
