@@ -17,7 +17,7 @@ type recentRecord struct {
 
 // maxRecentExtents is the maximum number of extents that a cached record may have. Each extent
 // takes 48 bytes of memory.
-const maxRecentExtents = 64
+const maxRecentExtents = 256
 
 func (r *recentRecords) slot(key *Key) *atomic.Pointer[recentRecord] {
 	// Mix bytes from several parts of the key, because keys that are derived from each other may

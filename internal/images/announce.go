@@ -227,7 +227,7 @@ func (p *put) findBlob(ctx context.Context, r db.Reference, link, blob *format.R
 	s := p.store
 	there := func(rec *format.Record) bool { return db.Visible(rec) || !announced && db.Revivable(rec) }
 	if announced && db.Revivable(link) {
-		if link, err = s.db.Link(ctx, p.repository, r.Digest, link, ""); err != nil {
+		if link, err = p.reviveLink(ctx, r.Digest, link, blob); err != nil {
 			return false, err
 		}
 		if blob, err = s.records.Read(ctx, db.BlobKey(r.Digest)); err != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
@@ -62,6 +63,23 @@ func TestQuotaCostDoesNotGrow(t *testing.T) {
 		return bytes
 	}
 	require.Less(t, bytesRead(300), bytesRead(30)*3/2)
+}
+
+// A manifest adds nothing to a ledger for the layers that already count.
+func TestLayersAreClaimedOnce(t *testing.T) {
+	s := imagestest.NewStore(t, imagestest.NewMemStore(1), db.Options{Rules: imagestest.Quota(policy.Quota{Name: "q", Prefix: "team", Tags: 9})})
+	m := imagestest.PutImage(t, s, "team/a", 1, "v1")
+	_, err := s.PutManifest(t.Context(), "team/a", images.PutManifest{Content: m.Content, Tags: []string{"latest"}})
+	require.NoError(t, err)
+	claims := 0
+	_, _, err = s.DB().Records().EachEntry(t.Context(), "ledger:team/", func(e format.ListEntry) {
+		if item, id, _ := db.ParseItem(e.Name); item.Kind == db.ItemBlob && id != "" && !e.Dropped() {
+			claims++
+		}
+	})
+	require.NoError(t, err)
+	require.LessOrEqual(t, claims, 3, "the two uploads, and the last one again if its entry was not read yet")
+	require.Positive(t, claims)
 }
 
 func quotaUsed(t *testing.T, s *images.Store) db.Tally {

@@ -169,12 +169,11 @@ type putQuota struct {
 	// timestamps maps each blob, manifest, and tag that the push counts towards the quota to the
 	// timestamp of its record. The keys come from db.QuotaItem.Entry.
 	timestamps map[string]format.Timestamp
-	blobs      []db.QuotaItem // blobs that the manifest refers to
+	blobs      []db.QuotaItem // the blobs of the manifest that need a claim
 }
 
-// claimQuota reserves quota for the manifest, its tags, and its blobs. The blobs usually need no
-// additional quota, because they were counted when they were pushed. They are included in case they
-// were pushed before the quota existed.
+// claimQuota reserves quota for the manifest, its tags, and those of its blobs that may not count
+// yet, for example because they were pushed before the quota existed.
 func (p *put) claimQuota(ctx context.Context) (err error) {
 	q := &p.quota
 	if q.claimed || len(p.store.db.Rules().Scopes(p.repository)) == 0 {
@@ -189,6 +188,28 @@ func (p *put) claimQuota(ctx context.Context) (err error) {
 	q.claim, err = p.store.db.Claim(ctx, p.repository, items...)
 	q.claimed = err == nil
 	return err
+}
+
+func (p *put) blobItem(d digest.Digest, blob *format.Record) db.QuotaItem {
+	item := db.QuotaItem{Kind: db.ItemBlob, Repository: p.repository, Digest: d}
+	if blob != nil {
+		item.Size = blob.Size()
+	}
+	return item
+}
+
+// reviveLink clears the mark for deletion of a blob's link. It needs a claim of its own, because
+// the deletion may have begun after claimQuota, and may remove the blob from the ledgers.
+func (p *put) reviveLink(ctx context.Context, d digest.Digest, link, blob *format.Record) (*format.Record, error) {
+	claim, err := p.store.db.Claim(ctx, p.repository, p.blobItem(d, blob))
+	if err != nil {
+		return nil, err
+	}
+	link, err = p.store.db.Link(ctx, p.repository, d, link, "")
+	if err != nil {
+		return nil, err
+	}
+	return link, claim.Confirm(ctx, func(*db.QuotaItem) format.Timestamp { return link.Timestamp })
 }
 
 func (p *put) tagItem(name string) db.QuotaItem {
@@ -228,14 +249,14 @@ func (q *putQuota) record(t *db.QuotaItem, since format.Timestamp) (known bool) 
 }
 
 // countBlob notes one of the manifest's blobs, so that the request later reserves quota for the
-// blob. It does nothing if the repository has no quota.
+// blob. It does nothing if the blob already counts.
 func (p *put) countBlob(d digest.Digest, link, blob *format.Record) {
-	if len(p.store.db.Rules().Scopes(p.repository)) == 0 {
+	t := p.blobItem(d, blob)
+	if p.store.db.Counts(t, link.Timestamp) {
 		return
 	}
 	p.quota.mu.Lock()
 	defer p.quota.mu.Unlock()
-	t := db.QuotaItem{Kind: db.ItemBlob, Repository: p.repository, Digest: d, Size: blob.Size()}
 	if !p.quota.record(&t, link.Timestamp) {
 		p.quota.blobs = append(p.quota.blobs, t)
 	}

@@ -3,6 +3,7 @@ package store
 import (
 	"container/list"
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -40,8 +41,9 @@ type State[S any] interface {
 // Journals caches the most recently used logs of one kind, up to a memory limit.
 type Journals[S Summary] struct {
 	store   *Records
-	compact compactFunc
+	compact compactFunc[S]
 	empty   func(key string) S
+	window  int // how many bytes of a replica Journal.reload holds in memory at a time
 
 	mu    sync.Mutex
 	byKey map[string]*list.Element
@@ -69,21 +71,15 @@ const (
 // NewJournals returns an empty cache for logs of one kind. "flags" are the Elliptics user flags
 // that identify that kind, such as format.FlagsList.
 func NewJournals[S State[S]](s *Records, flags uint64, emptyState func(key string) S) *Journals[S] {
-	return newJournals(s, emptyState, logKind[S]{s.groups, flags, emptyState}.compact, s.opt.ListMemory)
+	kind := logKind[S]{s.groups, flags, emptyState}
+	compact := func(ctx context.Context, j *Journal[S], isWorthwhile func(before, after int) bool) (uint64, error) {
+		return kind.compact(ctx, j.key, isWorthwhile)
+	}
+	return newJournals(s, emptyState, compact, s.opt.ListMemory)
 }
 
-// summaryMemoryFactor is the memory limit of NewListSummaries, as a multiple of Options.ListMemory.
-// It is generous, because a request that needs an evicted summary rereads the entire list.
-const summaryMemoryFactor = 4
-
-// NewListSummaries returns an empty cache that keeps a summary of each list, such as a total,
-// instead of its entries. Reading other lists never evicts a summary.
-func NewListSummaries[S Summary](s *Records, empty func(key string) S) *Journals[S] {
-	return newJournals(s, empty, s.lists.compact, summaryMemoryFactor*s.opt.ListMemory)
-}
-
-func newJournals[S Summary](s *Records, empty func(key string) S, compact compactFunc, memory int64) *Journals[S] {
-	js := &Journals[S]{store: s, compact: compact, empty: empty, byKey: make(map[string]*list.Element)}
+func newJournals[S Summary](s *Records, empty func(key string) S, compact compactFunc[S], memory int64) *Journals[S] {
+	js := &Journals[S]{store: s, compact: compact, empty: empty, window: quorum.Unlimited, byKey: make(map[string]*list.Element)}
 	js.short.limit = memory / shortLogsDivisor
 	js.long.limit = memory - js.short.limit
 	return js
@@ -227,23 +223,82 @@ func (j *Journal[S]) Refresh(ctx context.Context) error {
 // fetch reads the new entries of the log from the given number of groups, and applies them to the
 // cached state. Only one goroutine at a time calls fetch for a given log.
 func (j *Journal[S]) fetch(ctx context.Context, want int) error {
-	gs := j.all.store.groups
 	begun := j.all.store.opt.Now().Round(0) // use the wall clock, because the monotonic clock stops during suspend
-	known := j.marks(begun)
-	tails, err := gs.ReadTails(ctx, j.key, known, want)
-	if err == nil && isRewritten(known, tails) {
-		// Compaction may have removed entries that are in the cached state, so read all replicas
-		// from the beginning.
-		known = make([]quorum.Mark, len(known))
-		tails, err = gs.ReadTails(ctx, j.key, known, want)
+	err := j.catchUp(ctx, want, begun)
+	for errors.Is(err, errReload) {
+		err = j.reload(ctx, want, begun)
 	}
 	if err != nil {
 		return err
 	}
-	j.apply(known, tails, begun)
 	j.all.account(j)
 	j.compactLater()
 	return nil
+}
+
+// errReload means that all replicas must be read from the beginning, for example because compaction
+// may have removed entries that are in the cached state.
+var errReload = errors.New("the log must be read from the beginning")
+
+// catchUp applies the entries that were appended since the last read, or fails with errReload.
+func (j *Journal[S]) catchUp(ctx context.Context, want int, begun time.Time) error {
+	known := j.marks(begun)
+	if !slices.ContainsFunc(known, func(m quorum.Mark) bool { return m.Used > 0 }) {
+		return errReload
+	}
+	tails, err := j.readTails(ctx, known, want, quorum.Unlimited)
+	if err == nil {
+		j.apply(tails, begun)
+	}
+	return err
+}
+
+// reload reads the log from the beginning. It replaces the cached state only at the end, so that no
+// reader sees a part of the log. It fails with errReload if the log is rewritten meanwhile.
+func (j *Journal[S]) reload(ctx context.Context, want int, begun time.Time) error {
+	next := j.all.uncached(j.key)
+	for limit := j.all.window; ; {
+		before := next.length()
+		tails, err := j.readTails(ctx, next.marks(begun), want, limit)
+		if err != nil {
+			return err
+		}
+		next.apply(tails, begun)
+		if !slices.ContainsFunc(tails, func(t quorum.Answer[quorum.Tail]) bool { return t.Value.Partial }) {
+			break
+		}
+		if next.length() == before { // damage fills an entire window
+			limit = quorum.Unlimited
+		}
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.state = next.state
+	copy(j.copies, next.copies)
+	j.read, j.damaged, j.torn = next.read, next.damaged, next.torn
+	return nil
+}
+
+// readTails reads the replicas from the known positions. It fails with errReload if any of them was
+// rewritten.
+func (j *Journal[S]) readTails(ctx context.Context, known []quorum.Mark, want, limit int) ([]quorum.Answer[quorum.Tail], error) {
+	tails, err := j.all.store.groups.ReadTails(ctx, j.key, known, want, limit)
+	for _, t := range tails {
+		if t.Value.Rewritten && known[t.Index].Used > 0 {
+			return nil, errReload
+		}
+	}
+	return tails, err
+}
+
+// length returns the number of bytes that were read from all replicas.
+func (j *Journal[S]) length() (bytes uint64) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	for _, c := range j.copies {
+		bytes += c.Used
+	}
+	return bytes
 }
 
 // maxUnread is how long a replicated log may go unread and still be updated incrementally. After
@@ -275,20 +330,10 @@ func (j *Journal[S]) marks(now time.Time) []quorum.Mark {
 	return known
 }
 
-// isRewritten reports whether any replica was rewritten since it was last read.
-func isRewritten(known []quorum.Mark, tails []quorum.Answer[quorum.Tail]) bool {
-	return slices.ContainsFunc(tails, func(t quorum.Answer[quorum.Tail]) bool { return t.Value.Rewritten && known[t.Index].Used > 0 })
-}
-
-// apply updates the cached state with the new entries in tails. If all replicas were read from the
-// beginning, apply replaces the cached state.
-func (j *Journal[S]) apply(readFrom []quorum.Mark, tails []quorum.Answer[quorum.Tail], begun time.Time) {
+// apply updates the cached state with the new entries in tails.
+func (j *Journal[S]) apply(tails []quorum.Answer[quorum.Tail], begun time.Time) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if !slices.ContainsFunc(readFrom, func(m quorum.Mark) bool { return m.Used > 0 }) {
-		clear(j.copies)
-		j.state, j.damaged = j.all.empty(j.key), false
-	}
 	j.read, j.torn = begun, false
 	for i := range j.copies {
 		j.copies[i].fresh = false

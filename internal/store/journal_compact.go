@@ -55,11 +55,14 @@ func (j *Journal[S]) compactLater() {
 		done(0)
 		return
 	}
-	const delay = time.Second // wait briefly, so that one job covers several changes
-	s.groups.Tasks.Start(delay+s.opt.Timeout, func(ctx context.Context) {
+	patience := compactDelay
+	if longest >= bytesPerPause {
+		patience = maxCompactDelay
+	}
+	s.groups.Tasks.Start(patience+s.opt.Timeout, func(ctx context.Context) {
 		length := uint64(0)
 		defer func() { done(length) }()
-		if sleep.For(ctx, delay) != nil {
+		if j.awaitLull(ctx, patience) != nil {
 			return
 		}
 		var err error
@@ -67,6 +70,24 @@ func (j *Journal[S]) compactLater() {
 			s.groups.Warn("tidy "+j.key, "cannot repair or compact a list; will retry", "list", j.key, "error", err)
 		}
 	})
+}
+
+// A compaction waits briefly, so that it covers several changes. That of a long log also waits for
+// the end of a burst of appends, because its next attempt would be much later.
+const (
+	compactDelay    = time.Second
+	maxCompactDelay = time.Minute
+)
+
+// awaitLull waits until no reader has found new entries for compactDelay, or for the given time.
+func (j *Journal[S]) awaitLull(ctx context.Context, patience time.Duration) error {
+	for range patience / compactDelay {
+		before := j.length()
+		if err := sleep.For(ctx, compactDelay); err != nil || j.length() == before {
+			return err
+		}
+	}
+	return nil
 }
 
 func worthCompacting(before, after int) bool {
@@ -85,11 +106,11 @@ func worthCompacting(before, after int) bool {
 // in that case nothing before the offset has changed. Otherwise, the Journal reads the log again
 // from the beginning.
 func (j *Journal[S]) Compact(ctx context.Context, isWorthwhile func(before, after int) bool) (length uint64, err error) {
-	return j.all.compact(ctx, j.key, isWorthwhile)
+	return j.all.compact(ctx, j, isWorthwhile)
 }
 
 // compactFunc implements Journal.Compact for one kind of log.
-type compactFunc func(ctx context.Context, key string, isWorthwhile func(before, after int) bool) (length uint64, err error)
+type compactFunc[S Summary] func(ctx context.Context, j *Journal[S], isWorthwhile func(before, after int) bool) (length uint64, err error)
 
 // logKind describes how the logs of one kind are stored and decoded.
 type logKind[S State[S]] struct {

@@ -158,6 +158,15 @@ func (l *List) All() iter.Seq[format.ListEntry] {
 	}
 }
 
+// WithTombstones is like All, but includes the tombstones of removed names.
+func (l *List) WithTombstones() iter.Seq[format.ListEntry] {
+	return func(yield func(format.ListEntry) bool) {
+		if l != nil {
+			l.names.Scan(func(_ string, e format.ListEntry) bool { return yield(e) })
+		}
+	}
+}
+
 // Names is like Page without a filter, but returns only the names.
 func (l *List) Names(after string, n int) (page []string, more bool) {
 	if l == nil {

@@ -6,9 +6,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// ScanList calls f for each name in a list, and stops at f's first error. It must be used only for
-// lists from which names are never removed. The order is unspecified, and a name that was added
-// several times may be passed to f several times.
+// ScanList calls f for each name in a list, and stops at f's first error. The order is unspecified.
+// It may also pass superseded additions, including those of names that were removed later.
 //
 // With one group, ScanList streams the log, which is several times as fast as List and takes
 // constant memory. With several groups, the replicas must be merged first, so ScanList calls

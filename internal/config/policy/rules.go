@@ -149,7 +149,8 @@ func (s *Scope) String() string {
 
 // Has reports whether a repository belongs to the scope.
 func (s *Scope) Has(repository string) bool {
-	return repository == s.Name || s.Prefix && strings.HasPrefix(repository, s.Name+"/")
+	rest, ok := strings.CutPrefix(repository, s.Name)
+	return ok && (rest == "" || s.Prefix && rest[0] == '/')
 }
 
 // Scopes returns the quotas that apply to a repository, grouped by scope. A scope is the set of

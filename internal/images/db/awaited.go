@@ -78,7 +78,7 @@ func (db *DB) awaitedIn(ctx context.Context, scope *policy.Scope) (awaited Await
 	now := db.opt.Now()
 	_, err = db.ledgers.read(ctx, LedgerList(scope), func(t *totals) {
 		for _, e := range t.recentBlobs {
-			if !t.isCurrent(&e) || !db.pendingUntil(e.Timestamp).After(now) {
+			if !t.IsCurrent(&e) || !db.pendingUntil(e.Timestamp).After(now) {
 				continue
 			}
 			if item, _, ok := ParseItem(e.Name); ok {

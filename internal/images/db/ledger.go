@@ -182,6 +182,17 @@ func (db *DB) Claim(ctx context.Context, repository string, items ...QuotaItem) 
 	return nil, db.quotaError(ctx, refused)
 }
 
+// Counts reports, without I/O, whether all ledgers of an item are known to count the version of its
+// record that has the timestamp ts. That version needs no Claim.
+func (db *DB) Counts(item QuotaItem, ts format.Timestamp) bool {
+	e := item.permanentEntry(ts)
+	counts := true
+	for _, scope := range db.Rules().Scopes(item.Repository) {
+		db.ledgers.cache.Get(LedgerList(&scope)).View(func(t *totals) { counts = counts && t.IsCurrent(&e) })
+	}
+	return counts
+}
+
 // reserve appends the claim to the ledger of each quota scope, and then checks that scope's quotas.
 // It returns a *refusal if a quota is exceeded. try is the number of earlier attempts.
 func (c *Claim) reserve(ctx context.Context, try int) error {

@@ -3,7 +3,6 @@ package db
 import (
 	"context"
 	"errors"
-	"iter"
 	"maps"
 	"slices"
 	"sync"
@@ -58,15 +57,15 @@ func (db *DB) Reconcile(ctx context.Context, scope *policy.Scope) error {
 	var claims []format.ListEntry
 	_, err := db.ledgers.read(ctx, list, func(t *totals) {
 		entries = t.names
-		for _, name := range slices.Sorted(maps.Keys(t.claims)) {
-			claims = append(claims, t.claims[name])
+		for _, name := range slices.Sorted(maps.Keys(t.claims.open)) {
+			claims = append(claims, t.claims.open[name])
 		}
 	})
 	switch {
 	case err != nil:
 		return err
 	case !db.reconciled.begin(list, entries, db.verificationNow()):
-		return db.correctEntries(ctx, list, slices.Values(claims))
+		return db.correctEntries(ctx, list, claims)
 	case entries <= smallLedger:
 		return db.correctLedger(ctx, list)
 	}
@@ -82,18 +81,30 @@ func (db *DB) Reconcile(ctx context.Context, scope *policy.Scope) error {
 	}
 }
 
+// correctionBatch is how many entries correctLedger checks at a time.
+const correctionBatch = 128
+
 func (db *DB) correctLedger(ctx context.Context, list string) error {
-	ledger, err := db.records.List(ctx, list)
+	var batch []format.ListEntry
+	err := db.ledgers.eachCurrent(ctx, list, func(e format.ListEntry) error {
+		batch = append(batch, e)
+		if len(batch) < correctionBatch {
+			return nil
+		}
+		full := batch
+		batch = nil
+		return db.correctEntries(ctx, list, full)
+	})
 	if err != nil {
 		return err
 	}
-	return db.correctEntries(ctx, list, ledger.All())
+	return db.correctEntries(ctx, list, batch)
 }
 
-func (db *DB) correctEntries(ctx context.Context, list string, entries iter.Seq[format.ListEntry]) error {
+func (db *DB) correctEntries(ctx context.Context, list string, entries []format.ListEntry) error {
 	var g errgroup.Group
 	g.SetLimit(32)
-	for e := range entries {
+	for _, e := range entries {
 		if ctx.Err() != nil {
 			break
 		}

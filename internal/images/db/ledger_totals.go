@@ -49,6 +49,24 @@ func (l *Ledgers) read(ctx context.Context, list string, f func(*totals)) (*stor
 	return ledger, nil
 }
 
+// eachCurrent calls f with each entry that is present in a ledger, until f fails.
+func (l *Ledgers) eachCurrent(ctx context.Context, list string, f func(format.ListEntry) error) error {
+	ledger, err := l.read(ctx, list, func(*totals) {})
+	if err != nil {
+		return err
+	}
+	seen := make(map[nameHash]struct{})
+	return l.records.ScanList(ctx, list, func(e format.ListEntry) error {
+		var isCurrent bool
+		ledger.View(func(t *totals) { isCurrent = t.IsCurrent(&e) })
+		if _, isDuplicate := seen[hashName(e.Name)]; isDuplicate || !isCurrent {
+			return nil
+		}
+		seen[hashName(e.Name)] = struct{}{}
+		return f(e)
+	})
+}
+
 // nameHash stands for a name in memory. The seed is random, so clients cannot craft collisions.
 // Among a million names, the chance of any collision is 1 in 37 million.
 type nameHash uint64
@@ -80,18 +98,21 @@ func (v entryVersion) wins(old entryVersion) bool {
 // maxRecentBlobs limits totals.recentBlobs.
 const maxRecentBlobs = 1024
 
-// totals is the store.Summary of a ledger.
+// totals is the store.ListSummary of a ledger. Its large maps hold no pointers, so that Go's garbage
+// collector need not scan them.
 type totals struct {
 	selected func(repository string) bool
 
 	used     Tally                     // without claims
-	versions map[nameHash]entryVersion // by the name of the entry
-	// sizes holds the sorted sizes of the permanent entries with one CountKey. The largest counts.
-	sizes       map[nameHash][]int64
-	claims      map[string]format.ListEntry // the open claims, by name
-	recentBlobs []format.ListEntry          // the latest entries of blobs, which may be superseded
+	versions map[nameHash]entryVersion // by the name of the entry, without claims
+	// Of the permanent entries with one CountKey, only the largest counts. largest holds its size,
+	// and others holds the sorted sizes of the remaining entries, if there are any.
+	largest     map[nameHash]int64
+	others      map[nameHash][]int64
+	claims      claimSet
+	recentBlobs []format.ListEntry // the latest entries of blobs, which may be superseded
 
-	names, nameBytes int // the number and length of the names that are present
+	names, nameBytes int // the number and length of the permanent entries that count
 	newest           format.Timestamp
 	hasFence         bool
 	verified         verification
@@ -101,8 +122,9 @@ func newTotals(selected func(repository string) bool) *totals {
 	return &totals{
 		selected: selected,
 		versions: make(map[nameHash]entryVersion),
-		sizes:    make(map[nameHash][]int64),
-		claims:   make(map[string]format.ListEntry),
+		largest:  make(map[nameHash]int64),
+		others:   make(map[nameHash][]int64),
+		claims:   newClaimSet(),
 	}
 }
 
@@ -124,16 +146,26 @@ func (t *totals) apply(e *format.ListEntry) {
 		return
 	}
 	t.newest = max(t.newest, e.Timestamp)
-	t.hasFence = t.hasFence || e.Type == format.ListFence
-	if !t.isRelevant(e.Name) {
-		return
+	switch {
+	case e.Type == format.ListFence:
+		t.hasFence = true
+	case isClaim(e.Name):
+		t.claims.apply(e)
+	default:
+		t.applyPermanent(e)
 	}
+}
+
+func (t *totals) applyPermanent(e *format.ListEntry) {
 	name := hashName(e.Name)
 	old, known := t.versions[name]
 	if known && !versionOf(e).wins(old) {
 		return
 	}
 	t.versions[name] = versionOf(e)
+	if !t.isRelevant(e.Name) {
+		return
+	}
 	if known && old.size != droppedSize {
 		t.remove(e.Name, int64(old.size))
 	}
@@ -156,10 +188,6 @@ func (t *totals) isRelevant(name string) bool {
 func (t *totals) insert(e *format.ListEntry) {
 	t.names++
 	t.nameBytes += len(e.Name)
-	if ClaimID(e.Name) != "" {
-		t.claims[e.Name] = *e
-		return
-	}
 	t.changeSizes(CountKey(e.Name), func(sizes []int64) []int64 {
 		i, _ := slices.BinarySearch(sizes, int64(e.Size))
 		return slices.Insert(sizes, i, int64(e.Size))
@@ -173,10 +201,6 @@ func (t *totals) insert(e *format.ListEntry) {
 func (t *totals) remove(name string, size int64) {
 	t.names--
 	t.nameBytes -= len(name)
-	if ClaimID(name) != "" {
-		delete(t.claims, name)
-		return
-	}
 	t.changeSizes(CountKey(name), func(sizes []int64) []int64 {
 		if i, found := slices.BinarySearch(sizes, size); found {
 			return slices.Delete(sizes, i, i+1)
@@ -188,24 +212,37 @@ func (t *totals) remove(name string, size int64) {
 // changeSizes changes the sizes of a CountKey, and updates the total.
 func (t *totals) changeSizes(key string, change func([]int64) []int64) {
 	hash := hashName(key)
-	before := usageOf(key, t.sizes[hash]...)
-	sizes := change(t.sizes[hash])
-	if len(sizes) == 0 {
-		delete(t.sizes, hash)
-	} else {
-		t.sizes[hash] = sizes
+	before := t.counted(key)
+	sizes := t.others[hash]
+	if size, ok := t.largest[hash]; ok {
+		sizes = append(sizes, size)
 	}
-	after := usageOf(key, sizes...)
+	sizes = change(sizes)
+	delete(t.largest, hash)
+	delete(t.others, hash)
+	last := len(sizes) - 1
+	if last >= 0 {
+		t.largest[hash] = sizes[last]
+	}
+	if last > 0 {
+		t.others[hash] = sizes[:last]
+	}
+	after := t.counted(key)
 	t.used.Bytes += after.Bytes - before.Bytes
 	t.used.Tags += after.Tags - before.Tags
 }
 
-// usageOf returns how much the entries of one CountKey count, given their sorted sizes.
-func usageOf(key string, sizes ...int64) (usage Tally) {
-	if len(sizes) == 0 {
-		return usage
+// counted returns how much the permanent entries with a CountKey count.
+func (t *totals) counted(key string) Tally {
+	if size, ok := t.largest[hashName(key)]; ok {
+		return usageOf(key, size)
 	}
-	usage.Bytes = sizes[len(sizes)-1]
+	return Tally{}
+}
+
+// usageOf returns how much an item counts, given its CountKey.
+func usageOf(key string, size int64) Tally {
+	usage := Tally{Bytes: size}
 	if itemKind(key[0]) == ItemTag {
 		usage.Tags = 1
 	}
@@ -216,7 +253,7 @@ func usageOf(key string, sizes ...int64) (usage Tally) {
 func (t *totals) with(items map[string]int64) Tally {
 	sum := t.used
 	for key, size := range items {
-		counted := usageOf(key, t.sizes[hashName(key)]...)
+		counted := t.counted(key)
 		wanted := usageOf(key, size)
 		sum.Bytes += max(wanted.Bytes-counted.Bytes, 0)
 		sum.Tags += wanted.Tags - counted.Tags
@@ -226,9 +263,9 @@ func (t *totals) with(items map[string]int64) Tally {
 
 // withClaims returns the total, including the open claims whose entry names are selected.
 func (t *totals) withClaims(selected func(name string) bool) Tally {
-	claimed := make(map[string]int64, len(t.claims))
-	for name, e := range t.claims {
-		if selected(name) {
+	claimed := make(map[string]int64, len(t.claims.open))
+	for name, e := range t.claims.open {
+		if selected(name) && t.isRelevant(name) {
 			key := CountKey(name)
 			claimed[key] = max(claimed[key], int64(e.Size))
 		}
@@ -242,7 +279,10 @@ func (t *totals) has(item *QuotaItem) bool {
 	return known && version.size != droppedSize
 }
 
-// isCurrent reports whether no other entry has superseded e.
-func (t *totals) isCurrent(e *format.ListEntry) bool {
+// IsCurrent implements store.ListSummary.
+func (t *totals) IsCurrent(e *format.ListEntry) bool {
+	if isClaim(e.Name) {
+		return t.claims.isCurrent(e)
+	}
 	return t.versions[hashName(e.Name)] == versionOf(e)
 }

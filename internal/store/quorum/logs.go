@@ -3,6 +3,7 @@ package quorum
 import (
 	"bytes"
 	"context"
+	"math"
 	"slices"
 	"time"
 
@@ -61,7 +62,7 @@ func (gs *Groups) ReadLog(ctx context.Context, key string, wantAnswers int) ([]A
 // SalvageLog reads a damaged log from one group, so that the caller can salvage the entries whose
 // checksums are valid.
 func (gs *Groups) SalvageLog(ctx context.Context, group uint32, key string) ([]byte, error) {
-	t, err := readTail(ctx, gs.Store.Salvage, group, key, Mark{})
+	t, err := readTail(ctx, gs.Store.Salvage, group, key, Mark{}, Unlimited)
 	return t.Data, err
 }
 
@@ -72,19 +73,24 @@ type Tail struct {
 	// Rewritten is set if the log was rewritten, so that the caller must discard its cached state.
 	// Data is then the entire log, and From is the zero Mark.
 	Rewritten bool
+	Partial   bool // the read has reached its limit before the end of the log
 }
+
+// Unlimited is the limit that makes ReadTails read to the end of a log.
+const Unlimited = math.MaxInt
 
 // ReadTails performs a quorum read (see AskN) of the new entries of a log. readUpTo[i] is the
 // position up to which the caller has already read the replica in group Groups.IDs[i]. Even with a
-// quorum, ReadTails fails with ErrGroupUnavailable if it has fewer than wantAnswers answers.
+// quorum, ReadTails fails with ErrGroupUnavailable if it has fewer than wantAnswers answers. It
+// stops reading a replica once it has at least limit bytes.
 //
 // If the read misses its quorum only because replicas are damaged, ReadTails repeats it with
 // kv.Store.Salvage. This is safe because each entry has its own checksum.
-func (gs *Groups) ReadTails(ctx context.Context, key string, readUpTo []Mark, wantAnswers int) ([]Answer[Tail], error) {
+func (gs *Groups) ReadTails(ctx context.Context, key string, readUpTo []Mark, wantAnswers, limit int) ([]Answer[Tail], error) {
 	ask := func(read readFunc) ([]Answer[Tail], error) {
 		var unreadable unreadableCopy
 		tails, err := AskN(ctx, gs, wantAnswers, func(ctx context.Context, g uint32) (Tail, error) {
-			tail, err := readTail(ctx, read, g, key, readUpTo[slices.Index(gs.IDs, g)])
+			tail, err := readTail(ctx, read, g, key, readUpTo[slices.Index(gs.IDs, g)], limit)
 			unreadable.note(g, err)
 			return tail, err
 		}, sameTails)
@@ -118,10 +124,10 @@ func sameTails(logs []Answer[Tail]) bool {
 // ReadTail reads one group's replica of a log, from the given position to the end. A missing log is
 // treated as empty.
 func (gs *Groups) ReadTail(ctx context.Context, group uint32, key string, known Mark) (Tail, error) {
-	return readTail(ctx, gs.Store.Read, group, key, known)
+	return readTail(ctx, gs.Store.Read, group, key, known, Unlimited)
 }
 
-func readTail(ctx context.Context, read readFunc, group uint32, key string, known Mark) (Tail, error) {
+func readTail(ctx context.Context, read readFunc, group uint32, key string, known Mark, limit int) (Tail, error) {
 	t := Tail{From: known}
 	for {
 		from := t.From.Used - uint64(len(t.From.Last)) + uint64(len(t.Data))
@@ -148,7 +154,8 @@ func readTail(ctx context.Context, read readFunc, group uint32, key string, know
 			t = Tail{Rewritten: true}
 			continue
 		}
-		if end >= size {
+		if end >= size || len(t.Data) >= limit {
+			t.Partial = end < size
 			return t, nil
 		}
 	}

@@ -1,0 +1,112 @@
+package store
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha512"
+	"hash/maphash"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// ListSummary is the Summary of a list that may be too long to hold in memory.
+type ListSummary interface {
+	Summary
+	// IsCurrent reports whether no other entry has superseded e, which is an addition or a
+	// tombstone that the summary has applied.
+	IsCurrent(e *format.ListEntry) bool
+}
+
+// summaryMemoryFactor is the memory limit of NewListSummaries, as a multiple of Options.ListMemory.
+// It is generous, because a request that needs an evicted summary rereads the entire list.
+const summaryMemoryFactor = 4
+
+// maxCompacted is the longest compacted list, in bytes, that fits into one request to a node.
+const maxCompacted = 63 << 20
+
+// NewListSummaries returns an empty cache that keeps a summary of each list, such as a total,
+// instead of its entries. Reading other lists never evicts a summary.
+func NewListSummaries[S ListSummary](s *Records, empty func(key string) S) *Journals[S] {
+	js := newJournals(s, empty, compactSummarized[S], summaryMemoryFactor*s.opt.ListMemory)
+	js.window = listWindow
+	return js
+}
+
+// compactSummarized implements Journal.Compact without loading the list, unless it has to compare
+// replicas or remove damage.
+func compactSummarized[S ListSummary](ctx context.Context, j *Journal[S], isWorthwhile func(before, after int) bool) (length uint64, err error) {
+	s := j.all.store
+	if err := j.Refresh(ctx); err != nil {
+		return 0, err
+	}
+	j.mu.Lock()
+	summarized, isDamaged := j.copies[0].Mark, j.damaged || j.torn
+	j.mu.Unlock()
+	if len(s.groups.IDs) > 1 || isDamaged {
+		return s.lists.uncached(j.key).Compact(ctx, isWorthwhile)
+	}
+
+	filter := entryFilter{forgetBefore: s.groups.ForgetBefore(), seed: maphash.MakeSeed(), seen: make(map[uint64]struct{})}
+	sum := sha512.New()
+	var frame []byte
+	_, _, err = s.EachEntry(ctx, j.key, func(e format.ListEntry) {
+		frame = e.Append(frame[:0])
+		sum.Write(frame)
+		length += uint64(len(frame))
+		j.View(func(summary S) { filter.add(summary, &e, frame) })
+	})
+	// The summary cannot judge entries that were appended or rewritten since it was refreshed.
+	if err != nil || length != summarized.Used || !bytes.Equal(frame, summarized.Last) {
+		return 0, err
+	}
+	if filter.size > maxCompacted || !isWorthwhile(int(length), filter.size) {
+		return length, nil
+	}
+	w := kv.Write{Data: filter.kept, Timestamp: s.groups.Clock.Next(), Flags: format.FlagsList, IfSum: (*[sha512.Size]byte)(sum.Sum(nil))}
+	if err := s.groups.Store.Write(ctx, s.groups.IDs[0], j.key, w); err != nil && !kv.IsConflict(err) {
+		return 0, err
+	}
+	return uint64(filter.size), nil
+}
+
+// entryFilter collects the entries that remain in a compacted list.
+type entryFilter struct {
+	forgetBefore format.Timestamp
+	seed         maphash.Seed
+	seen         map[uint64]struct{} // the hashes of the kept entries
+	isNamed      bool
+
+	kept [][]byte // in pieces, because growing one slice would need twice the memory
+	size int
+}
+
+func (f *entryFilter) add(summary ListSummary, e *format.ListEntry, frame []byte) {
+	if f.size > maxCompacted || !f.needs(summary, e) {
+		return
+	}
+	hash := maphash.Bytes(f.seed, frame)
+	if _, isDuplicate := f.seen[hash]; isDuplicate {
+		return
+	}
+	f.seen[hash] = struct{}{}
+	f.isNamed = f.isNamed || e.Type == format.ListName
+	if f.size >= len(f.kept)*listWindow {
+		f.kept = append(f.kept, nil)
+	}
+	last := len(f.kept) - 1
+	f.kept[last] = append(f.kept[last], frame...)
+	f.size += len(frame)
+}
+
+func (f *entryFilter) needs(summary ListSummary, e *format.ListEntry) bool {
+	switch e.Type {
+	case format.ListName:
+		return !f.isNamed && e.Name != ""
+	case format.ListFence:
+		return true
+	case format.ListDrop:
+		return e.Timestamp > f.forgetBefore && summary.IsCurrent(e)
+	}
+	return summary.IsCurrent(e)
+}
