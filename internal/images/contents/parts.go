@@ -1,7 +1,6 @@
 package contents
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -62,8 +61,7 @@ func (c *Table) Kinds() []string { return kinds.Names() }
 // As in content-defined chunking, the cut points depend on the entries rather than on their
 // positions. Deleting an entry therefore rarely changes more than one part.
 func (c *Table) divideByAge() (parts []Part) {
-	entries := slices.Collect(c.entries())
-	slices.SortFunc(entries, func(a, b entry) int { return cmp.Or(cmp.Compare(a.changed, b.changed), cmp.Compare(a.place, b.place)) })
+	entries := c.byAge.update(c.entries())
 	// Each part first takes PartSize/2 entries. After that, each entry ends the part with a
 	// probability of 2/PartSize, decided by its hash. That adds another PartSize/2 entries on
 	// average. A long entry counts as several entries.

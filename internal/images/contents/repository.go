@@ -34,6 +34,20 @@ func find(items []*item, name string) *item {
 	return nil
 }
 
+// cursor finds items in a slice that is ordered by name, if the names are requested in that order.
+type cursor []*item
+
+func (c *cursor) seek(name string) *item {
+	for len(*c) > 0 && (*c)[0].name <= name {
+		it := (*c)[0]
+		*c = (*c)[1:]
+		if it.name == name {
+			return it
+		}
+	}
+	return nil
+}
+
 var stampSeed = maphash.MakeSeed()
 
 // stamp returns the value for item.stamp, which is a hash of the list entry e. The next scan skips
@@ -56,7 +70,8 @@ func hashEntry(e *format.ListEntry) uint64 {
 // repositoryScan is the state of scanning one repository.
 type repositoryScan struct {
 	*Table
-	old, next *repository
+	oldTags, oldManifests cursor
+	next                  *repository
 	// unlisted holds, by name, the manifests that a tag or an index points to, but that were
 	// deleted during the scan. They can still be backed up, because the content of a deleted
 	// manifest stays readable during the restore period.
@@ -67,14 +82,17 @@ type repositoryScan struct {
 // scanRepository updates r. It reads the tags before the list of manifests. A push writes the
 // manifest before the tag, so the scan sees the manifest of every tag that it has read.
 func (c *Table) scanRepository(ctx context.Context, r *repository) error {
-	s := repositoryScan{Table: c, old: r, next: &repository{name: r.name}, unlisted: make(map[string]*item), firstProblem: len(c.problems)}
+	s := repositoryScan{
+		Table: c, oldTags: r.tags, oldManifests: r.manifests, next: &repository{name: r.name},
+		unlisted: make(map[string]*item), firstProblem: len(c.problems),
+	}
 	records := c.store.DB().Records()
 	tags, err := records.List(ctx, db.TagsList(r.name))
 	if err != nil {
 		return err
 	}
 	// Include deleted tags, because an immutability rule may still pin them to a digest.
-	for e := range tags.ByAge() {
+	for e := range tags.WithTombstones() {
 		if err := s.addTag(ctx, &e); err != nil {
 			return err
 		}
@@ -110,7 +128,7 @@ func (s *repositoryScan) report(p images.Problem) {
 }
 
 func (s *repositoryScan) addTag(ctx context.Context, e *format.ListEntry) (err error) {
-	it := find(s.old.tags, e.Name)
+	it := s.oldTags.seek(e.Name)
 	if it == nil || it.stamp != hashEntry(e) {
 		if it, err = s.readTag(ctx, e); images.IsLost(err) || errors.Is(err, ErrLost) {
 			s.report(images.Problem{Tag: e.Name, Reason: "the tag is damaged; run fsck, and push the tag again"})
@@ -141,7 +159,7 @@ func (s *repositoryScan) readTag(ctx context.Context, e *format.ListEntry) (*ite
 		line.Deleted, err = s.historyOfDeleted(ctx, states)
 	case !e.Dropped():
 		line.States = states
-		it.needs = []digest.Digest{tag.Digest}
+		it.needs = []string{db.PackDigest(tag.Digest)}
 	}
 	if err == nil && (line.States != nil || line.Deleted != nil) {
 		line.TagTimes, err = s.store.TagTimes(ctx, s.next.name, tag, *e)
@@ -175,7 +193,7 @@ func (s *repositoryScan) historyOfDeleted(ctx context.Context, states []images.T
 }
 
 func (s *repositoryScan) addManifest(ctx context.Context, e *format.ListEntry) error {
-	if it := find(s.old.manifests, e.Name); it != nil && it.stamp == hashEntry(e) {
+	if it := s.oldManifests.seek(e.Name); it != nil && it.stamp == hashEntry(e) {
 		s.next.manifests = append(s.next.manifests, it)
 		return nil
 	}
@@ -205,6 +223,7 @@ func (s *repositoryScan) readManifest(ctx context.Context, d digest.Digest, e *f
 	}
 	it.mirrored = isMirrored(d, rec)
 	if e != nil {
+		it.name = e.Name // Share the memory of the cached list.
 		it.stamp = stamp(e, rec)
 	}
 	if line == nil || err != nil {
@@ -226,7 +245,10 @@ func (s *repositoryScan) readManifest(ctx context.Context, d digest.Digest, e *f
 	times := line.ManifestTimes
 	it.times = &times
 	it.changed = times.Pushed.Unix()
-	it.line, it.needs = nil, line.Children
+	it.line = nil
+	for _, child := range line.Children {
+		it.needs = append(it.needs, db.PackDigest(child))
+	}
 	return it, err
 }
 
@@ -235,15 +257,14 @@ func (s *repositoryScan) readManifest(ctx context.Context, d digest.Digest, e *f
 func (s *repositoryScan) addUnlisted(ctx context.Context) error {
 	queue := slices.Concat(s.next.tags, s.next.manifests)
 	for i := 0; i < len(queue); i++ {
-		for _, d := range queue[i].needs {
-			name := db.PackDigest(d)
+		for _, name := range queue[i].needs {
 			it := find(s.next.manifests, name)
 			if it == nil || it.size == 0 && !it.mirrored {
 				it, queue[i].stamp = s.unlisted[name], 0
 			}
 			if it == nil {
 				var err error
-				if it, err = s.readUnlisted(ctx, d); err != nil {
+				if it, err = s.readUnlisted(ctx, name); err != nil {
 					return err
 				}
 				s.unlisted[name], queue = it, append(queue, it)
@@ -253,16 +274,22 @@ func (s *repositoryScan) addUnlisted(ctx context.Context) error {
 			}
 		}
 	}
+	if len(s.unlisted) == 0 {
+		return nil
+	}
 	s.next.manifests = slices.DeleteFunc(s.next.manifests, func(it *item) bool { return s.unlisted[it.name] != nil })
 	for _, it := range s.unlisted {
 		s.next.manifests = append(s.next.manifests, it)
 	}
 	slices.SortFunc(s.next.manifests, byName)
-	slices.SortFunc(s.next.tags, byName)
 	return nil
 }
 
-func (s *repositoryScan) readUnlisted(ctx context.Context, d digest.Digest) (*item, error) {
+func (s *repositoryScan) readUnlisted(ctx context.Context, name string) (*item, error) {
+	d, err := db.UnpackDigest(name)
+	if err != nil {
+		return nil, err
+	}
 	it, err := s.readManifest(ctx, d, nil)
 	reported := slices.ContainsFunc(s.problems[s.firstProblem:], func(p images.Problem) bool { return p.Digest == d })
 	if err == nil && it.size == 0 && !it.mirrored && !reported {

@@ -56,6 +56,7 @@ type Table struct {
 	opt   Options
 
 	repositories []*repository // ordered by name
+	byAge        ageOrder
 	facts        map[*kinds.Kind][]Part
 	hourlyDue    bool             // the next Scan also reads pull times and vulnerability findings
 	scanned      format.Timestamp // the result of scans.Store.LastChange when the findings were last read
@@ -86,8 +87,9 @@ type item struct {
 	// mirrored is set for a manifest that was fetched from an upstream registry, and for the tags
 	// of such a manifest. These items are not backed up.
 	mirrored bool
-	sum      [16]byte        // a hash of the encoded line
-	needs    []digest.Digest // the manifests that a tag or an index points to
+	ordering uint32   // the number of the last ageOrder.update that included the item
+	sum      [16]byte // a hash of the encoded line
+	needs    []string // the names of the manifests that a tag or an index points to
 	// times holds a manifest's timestamps as of the scan, and is nil for other items. When a part
 	// is written, each manifest's line is rebuilt, and must be the same as during the scan. The
 	// rebuild uses these saved timestamps, because those in the record may have changed since.
