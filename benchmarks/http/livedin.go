@@ -24,10 +24,12 @@ const (
 	roomyQuota = "500GiB"
 	fullQuota  = "4KiB"
 	// buildsPerRound is the number of images that one round pushes and deletes, with -counts 1.
-	buildsPerRound = 200
+	buildsPerRound = 400
 	// cheapFactor makes cheap operations more frequent, because /proc counts CPU time in ticks.
 	cheapFactor = 10
 	jobs        = 8
+	// maxPeerImages is the size beyond which the other registries, which would take hours, stop.
+	maxPeerImages = 10_000
 )
 
 // parseSizes parses "1000,10000".
@@ -39,7 +41,7 @@ func parseSizes(text string) (sizes []int, err error) {
 			return nil, fmt.Errorf("%q is not a number of at least %d", part, least)
 		}
 		sizes = append(sizes, n)
-		least = n
+		least = n + 1
 	}
 	return sizes, nil
 }
@@ -78,6 +80,7 @@ func runLivedIn(ctx context.Context, o options, c comparison, out io.Writer) (er
 		samples := make(map[string][][]float64)
 		for i, r := range registries {
 			r.record = func(row string, value float64) {
+				c.say("  %s: %s", row, number(value))
 				if samples[row] == nil {
 					rows = append(rows, row)
 					samples[row] = make([][]float64, len(registries))
@@ -117,13 +120,17 @@ func measureLivedIn(ctx context.Context, c comparison, registries []*livedIn, si
 	}{
 		{"filling", 1, false, func(r *livedIn, ctx context.Context) error { return r.fill(ctx, size) }},
 		{"requests", c.rounds, false, (*livedIn).measureRequests},
-		{"memory", 1, false, (*livedIn).measureMemory},
+		{"memory", 1, false, func(r *livedIn, _ context.Context) error { return r.measureMemory("peak RSS, MiB") }},
 		{"garbage collection", 1, true, func(r *livedIn, ctx context.Context) error { return r.measureCollection(ctx, c.rounds*r.batch) }},
-		{"refusals", c.rounds, true, (*livedIn).measureRefusals},
+		{"first refusal", 1, true, (*livedIn).measureFirstRefusal},
+		{"refusals", c.rounds, true, func(r *livedIn, ctx context.Context) error { return r.measureRefusals(ctx, "refused push", r.batch) }},
+		{"memory", 1, true, func(r *livedIn, _ context.Context) error {
+			return r.measureMemory("peak RSS after a restart and a recount, MiB")
+		}},
 	} {
 		for round, i := range interleave(0, stage.rounds, len(registries)) {
 			r := registries[i]
-			if stage.needsRules && !r.hasRules() {
+			if r.server != nil && !r.hasRules() && (stage.needsRules || size > maxPeerImages) {
 				continue
 			}
 			c.say("%d images, %s, round %d, %s", size, stage.name, round+1, r.name)
@@ -170,6 +177,9 @@ func (r *livedIn) restart(ctx context.Context, quota string) error {
 	}
 	r.robot.UseToken(r.token)
 	r.user.LogIn()
+	if err == nil {
+		_, err = r.awaitIdle(ctx)
+	}
 	return err
 }
 
@@ -196,7 +206,7 @@ func (r *livedIn) fill(ctx context.Context, size int) error {
 	first := r.built
 	r.built += size - r.stored
 	r.stored = size
-	return inJobs(ctx, r.built-first, func(i int) error {
+	return r.measure(ctx, "push, mean since the previous size", r.built-first, func(i int) error {
 		b := r.build(first + i)
 		if err := r.robot.PushBuild(ctx, b); err != nil || first+i >= load.BuildRepositories {
 			return err
@@ -217,12 +227,13 @@ func inJobs(ctx context.Context, n int, f func(i int) error) error {
 
 // measure records the server's CPU time for each of n operations.
 func (r *livedIn) measure(ctx context.Context, name string, n int, operation func(i int) error) error {
-	seconds, err := r.cpuDuring(func() error { return inJobs(ctx, n, operation) })
+	seconds, err := r.cpuDuring(ctx, func() error { return inJobs(ctx, n, operation) })
 	r.record(name+", CPU ms", 1000*seconds/float64(n))
 	return err
 }
 
-func (r *livedIn) cpuDuring(f func() error) (seconds float64, err error) {
+// cpuDuring returns the server's CPU time for f, and for the background work that follows it.
+func (r *livedIn) cpuDuring(ctx context.Context, f func() error) (seconds float64, err error) {
 	before, err := r.server.counters()
 	if err != nil {
 		return 0, err
@@ -230,20 +241,47 @@ func (r *livedIn) cpuDuring(f func() error) (seconds float64, err error) {
 	if err := f(); err != nil {
 		return 0, err
 	}
-	after, err := r.server.counters()
-	return after.cpu - before.cpu, err
+	after, err := r.awaitIdle(ctx)
+	return after - before.cpu, err
+}
+
+// awaitIdle waits until the server's background work has ended, and returns its total CPU time.
+func (r *livedIn) awaitIdle(ctx context.Context) (seconds float64, err error) {
+	const (
+		window   = 1500 * time.Millisecond // longer than the backup takes to notice a change
+		idleCost = 0.045                   // the CPU seconds that an idle server may use in a window
+	)
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
+	defer cancel()
+	for last := -1.0; ; {
+		now, err := r.server.counters()
+		if err != nil || !r.hasRules() || now.cpu-last < idleCost {
+			return now.cpu, err
+		}
+		last = now.cpu
+		select {
+		case <-time.After(window):
+		case <-ctx.Done():
+			return 0, fmt.Errorf("the server does not become idle: %w", context.Cause(ctx))
+		}
+	}
 }
 
 // measureRequests deletes the images that it pushes, so that each round finds the same number.
 func (r *livedIn) measureRequests(ctx context.Context) error {
 	first := r.built
 	r.built += r.batch
-	began := time.Now()
-	if err := r.measure(ctx, "push", r.batch, func(i int) error { return r.robot.PushBuild(ctx, r.build(first+i)) }); err != nil {
+	seconds, err := r.cpuDuring(ctx, func() error {
+		began := time.Now()
+		err := inJobs(ctx, r.batch, func(i int) error { return r.robot.PushBuild(ctx, r.build(first+i)) })
+		r.record("pushes per second", float64(r.batch)/time.Since(began).Seconds())
+		return err
+	})
+	if err != nil {
 		return err
 	}
-	r.record("pushes per second", float64(r.batch)/time.Since(began).Seconds())
-	err := errors.Join(
+	r.record("push, CPU ms", 1000*seconds/float64(r.batch))
+	err = errors.Join(
 		r.measure(ctx, "pull", r.batch, func(i int) error {
 			b := r.build(i % load.BuildRepositories)
 			return r.user.PullImage(ctx, b.Repository, "v1", b.Image)
@@ -264,9 +302,9 @@ func (r *livedIn) measureRequests(ctx context.Context) error {
 	return r.measure(ctx, "login", cheapFactor*r.batch, func(int) error { return r.robot.FetchToken(ctx, repository) })
 }
 
-func (r *livedIn) measureMemory(context.Context) error {
+func (r *livedIn) measureMemory(row string) error {
 	c, err := r.server.counters()
-	r.record("peak RSS, MiB", float64(c.peak>>20))
+	r.record(row, float64(c.peak>>20))
 	return err
 }
 
@@ -276,7 +314,7 @@ func (r *livedIn) measureCollection(ctx context.Context, deleted int) error {
 	var millis [2]float64
 	for run := range millis {
 		var command time.Duration
-		seconds, err := r.cpuDuring(func() (err error) {
+		seconds, err := r.cpuDuring(ctx, func() (err error) {
 			_, command, err = r.command(ctx, "garbage-collect", "--now", "--quiet")
 			return err
 		})
@@ -290,16 +328,20 @@ func (r *livedIn) measureCollection(ctx context.Context, deleted int) error {
 	return nil
 }
 
-func (r *livedIn) measureRefusals(ctx context.Context) error {
+// measureFirstRefusal lowers the quota. The next push makes the registry recount it.
+func (r *livedIn) measureFirstRefusal(ctx context.Context) error {
 	if err := r.restart(ctx, fullQuota); err != nil {
 		return err
 	}
-	push := func(i int) error {
+	return r.measureRefusals(ctx, "first refused push, with the recount", 1)
+}
+
+func (r *livedIn) measureRefusals(ctx context.Context, name string, n int) error {
+	return r.measure(ctx, name, n, func(i int) error {
 		err := r.robot.PushBuild(ctx, r.build(r.built+i))
 		if refusal, ok := errors.AsType[*load.StatusError](err); ok && strings.Contains(refusal.Body, "quota exceeded") {
 			return nil
 		}
 		return errors.Join(errors.New("the full quota did not refuse a push"), err)
-	}
-	return errors.Join(r.measure(ctx, "first refused push after a start", 1, push), r.measure(ctx, "refused push", max(1, r.batch/4), push))
+	})
 }

@@ -20,5 +20,5 @@ func TestLivedIn(t *testing.T) {
 	require.NotContains(t, out.String(), "refused", "this registry has no rules")
 
 	_, err = parseSizes("30,20")
-	require.ErrorContains(t, err, "at least 30")
+	require.ErrorContains(t, err, "at least 31")
 }
