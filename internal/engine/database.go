@@ -30,6 +30,7 @@ type writes interface {
 type writeBatch interface {
 	writes
 	Commit(o *pebble.WriteOptions) error
+	Close() error
 }
 
 // iterator is the part of pebble.Iterator that the engine uses.

@@ -352,7 +352,10 @@ func (b *batch) commit(p position) error {
 	for _, c := range b.changed {
 		b.index.recent.changed(c, err)
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return b.b.Close() // lets pebble reuse the buffer
 }
 
 // pebbleLogger forwards pebble's errors to the log, and drops its other messages.

@@ -29,8 +29,12 @@ type record struct {
 	base []uint64
 }
 
-// truncate cuts off the parts of the extents that lie beyond the given record size.
+// truncate cuts off the parts of the extents that lie beyond the given record size. The result
+// may share the argument's memory.
 func truncate(extents []extent, size uint64) []extent {
+	if last := len(extents) - 1; last >= 0 && extents[last].at+extents[last].n <= size {
+		return slices.Clip(extents)
+	}
 	out := make([]extent, 0, len(extents)+1)
 	for _, e := range extents {
 		if e.at >= size {
