@@ -65,6 +65,22 @@ func Expire(rules []*Retention, tags []Tag, now time.Time) (expired []Expired) {
 	return expired
 }
 
+// IsTooYoung reports whether Expire returns the same with and without a tag of at most the given
+// age, because a rule keeps it, and no rule ranks it among other tags.
+func IsTooYoung(rules []*Retention, tag string, age time.Duration) bool {
+	isKept := false
+	for _, r := range rules {
+		if !r.AppliesTo(tag) {
+			continue
+		}
+		if r.Newest > 0 || r.NewestImages > 0 {
+			return false
+		}
+		isKept = isKept || age < max(r.Pushed, r.Pulled)
+	}
+	return isKept
+}
+
 // reason explains why the rule does not keep a tag. tagRank is the tag's position among the tags
 // that the rule applies to, where 1 is the newest. imageRank is the position of the tag's image,
 // counted in the same way.

@@ -187,6 +187,9 @@ func (r *retainer) readCandidates(ctx context.Context) error {
 		if !applies || images.AttachedTo(e.Name) != "" || r.db.CheckDeletable(r.repository, e.Name) != nil {
 			continue
 		}
+		if policy.IsTooYoung(r.rules, e.Name, r.now.Sub(db.TagSet(e))) {
+			continue
+		}
 		c := new(candidate)
 		r.tags[e.Name] = c
 		g.Go(func() error {

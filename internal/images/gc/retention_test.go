@@ -116,6 +116,19 @@ func TestRetentionNeedsEveryGroup(t *testing.T) {
 	require.Equal(t, []string{"old"}, a.Retain())
 }
 
+func TestRetentionByAgeReadsNoYoungTags(t *testing.T) {
+	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+	a.DB().SetRules(&policy.Rules{Retention: []policy.Retention{{Name: "week", Repositories: policy.Patterns{"**"}, Tags: policy.Patterns{"*"}, Pulled: 7 * imagestest.Day}}})
+	imagestest.PutImage(t, a.Store, "r", 1, "old")
+	a.Advance(8 * imagestest.Day)
+	imagestest.PutImage(t, a.Store, "r", 2, "young")
+	var keys []string
+	a.Groups.Count = func(_, key string) { keys = append(keys, key) }
+	require.Equal(t, []string{"old"}, a.Retain())
+	require.Contains(t, keys, format.RecordKey(db.TagKey("r", "old")))
+	require.NotContains(t, keys, format.RecordKey(db.TagKey("r", "young")))
+}
+
 func TestRetentionOfUntaggedManifests(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	a.DB().SetRules(&policy.Rules{Retention: []policy.Retention{{Name: "sweep", Repositories: policy.Patterns{"**"}, Untagged: 7 * imagestest.Day}}})
