@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -55,6 +57,7 @@ type livedIn struct {
 	token       string
 	robot, user *load.Client
 
+	maxImages     int // the size at which the registry stops growing
 	batch         int // the number of images in a round
 	stored, built int // the numbers of images that the registry holds, and that were ever pushed
 	record        func(row string, value float64)
@@ -69,12 +72,18 @@ func runLivedIn(ctx context.Context, o options, c comparison, out io.Writer) (er
 	if err != nil {
 		return err
 	}
+	// A machine's speed drifts while a registry is filled. The first registry therefore has a twin
+	// that stays small, and takes turns with it.
+	twin := c.kinds[0]
+	twin.name += "-small"
+	c.kinds = slices.Insert(c.kinds, 0, twin)
 	var registries []*livedIn
 	for _, k := range c.kinds {
-		r := &livedIn{kind: k, company: company, batch: max(1, int(buildsPerRound*o.counts))}
+		r := &livedIn{kind: k, company: company, maxImages: math.MaxInt, batch: max(1, int(buildsPerRound*o.counts))}
 		defer func() { err = errors.Join(err, r.stop()) }()
 		registries = append(registries, r)
 	}
+	registries[0].maxImages = o.livedIn[0]
 	for _, size := range o.livedIn {
 		var rows []string
 		samples := make(map[string][][]float64)
@@ -118,7 +127,7 @@ func measureLivedIn(ctx context.Context, c comparison, registries []*livedIn, si
 		needsRules bool
 		run        func(*livedIn, context.Context) error
 	}{
-		{"filling", 1, false, func(r *livedIn, ctx context.Context) error { return r.fill(ctx, size) }},
+		{"filling", 1, false, func(r *livedIn, ctx context.Context) error { return r.fill(ctx, min(size, r.maxImages)) }},
 		{"requests", c.rounds, false, (*livedIn).measureRequests},
 		{"memory", 1, false, func(r *livedIn, _ context.Context) error { return r.measureMemory("peak RSS, MiB") }},
 		{"garbage collection", 1, true, func(r *livedIn, ctx context.Context) error { return r.measureCollection(ctx, c.rounds*r.batch) }},
@@ -130,7 +139,8 @@ func measureLivedIn(ctx context.Context, c comparison, registries []*livedIn, si
 	} {
 		for round, i := range interleave(0, stage.rounds, len(registries)) {
 			r := registries[i]
-			if r.server != nil && !r.hasRules() && (stage.needsRules || size > maxPeerImages) {
+			isPeer := r.server != nil && !r.hasRules()
+			if isPeer && (stage.needsRules || size > maxPeerImages) || size == r.maxImages {
 				continue
 			}
 			c.say("%d images, %s, round %d, %s", size, stage.name, round+1, r.name)
@@ -202,6 +212,9 @@ func (r *livedIn) fill(ctx context.Context, size int) error {
 		if err := r.restart(ctx, roomyQuota); err != nil {
 			return err
 		}
+	}
+	if size == r.stored {
+		return nil
 	}
 	first := r.built
 	r.built += size - r.stored
@@ -323,8 +336,8 @@ func (r *livedIn) measureCollection(ctx context.Context, deleted int) error {
 		}
 		millis[run] = 1000 * (seconds + command.Seconds())
 	}
-	r.record("garbage-collect --now without garbage, CPU ms", millis[1])
-	r.record("its further cost for each removed image, CPU ms", (millis[0]-millis[1])/float64(deleted))
+	r.record("garbage-collect --now, CPU ms for each removed image", millis[0]/float64(deleted))
+	r.record("a second run without garbage, CPU seconds", millis[1]/1000)
 	return nil
 }
 
