@@ -2,13 +2,14 @@ package bucket
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"slices"
 	"time"
 
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 )
 
@@ -24,8 +25,21 @@ type inventory struct {
 	parts map[string]int64
 
 	// The uploader's mutex guards the remaining fields.
-	blobs map[string]blobObject // each blob's newest object, keyed by db.PackDigest(digest)
-	bytes int64                 // the total size of the objects in blobs
+	blobs map[blobKey]blobObject // each blob's newest object
+	bytes int64                  // the total size of the objects in blobs
+}
+
+// blobKey stands for a digest. Unlike a string, it refers to no further memory.
+type blobKey struct {
+	sum      [sha256.Size]byte // truncated for the other algorithms
+	isSHA256 bool
+}
+
+func keyOf(d digest.Digest) blobKey {
+	key := blobKey{isSHA256: d.Algorithm() == digest.SHA256}
+	sum, _ := hex.DecodeString(d.Encoded()) // The digests of blobs are valid.
+	copy(key.sum[:], sum)
+	return key
 }
 
 type blobObject struct {
@@ -38,7 +52,7 @@ type blobObject struct {
 // removed after its object was deleted. If the objects were listed first, one of them could be
 // deleted and unmarked before the marks are read, and would then appear to be usable.
 func listInventory(ctx context.Context, b *layout.Bucket) (_ *inventory, err error) {
-	inv := &inventory{parts: make(map[string]int64), blobs: make(map[string]blobObject)}
+	inv := &inventory{parts: make(map[string]int64), blobs: make(map[blobKey]blobObject)}
 	if inv.sweeps, inv.condemned, err = b.Condemned(ctx); err != nil {
 		return nil, err
 	}
@@ -56,20 +70,20 @@ func listInventory(ctx context.Context, b *layout.Bucket) (_ *inventory, err err
 // addListed adds an object from a listing, unless it is marked for deletion. If a blob has several
 // objects, the inventory keeps the newest, because a restore tries the newest object first.
 func (inv *inventory) addListed(d digest.Digest, o s3.Object) {
-	if !inv.condemned[o.Key] && o.Modified.UnixMilli() >= inv.blobs[db.PackDigest(d)].uploaded {
+	if !inv.condemned[o.Key] && o.Modified.UnixMilli() >= inv.blobs[keyOf(d)].uploaded {
 		inv.set(d, o.Size, o.Modified)
 	}
 }
 
 func (inv *inventory) set(d digest.Digest, size int64, uploaded time.Time) {
-	name := db.PackDigest(d)
-	inv.bytes += size - inv.blobs[name].size
-	inv.blobs[name] = blobObject{size, uploaded.UnixMilli()}
+	key := keyOf(d)
+	inv.bytes += size - inv.blobs[key].size
+	inv.blobs[key] = blobObject{size, uploaded.UnixMilli()}
 }
 
 // has reports whether the bucket has a blob with the given size in bytes.
 func (inv *inventory) has(d digest.Digest, size int64) bool {
-	o, ok := inv.blobs[db.PackDigest(d)]
+	o, ok := inv.blobs[keyOf(d)]
 	return ok && o.size == size
 }
 

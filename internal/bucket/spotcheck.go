@@ -2,6 +2,7 @@ package bucket
 
 import (
 	"context"
+	"encoding/hex"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -11,7 +12,6 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 )
 
@@ -81,11 +81,10 @@ func (c *SpotCheck) sample(u *uploader) map[digest.Digest]bool {
 			c.prefix += fmt.Sprintf("%x", rand.IntN(16))
 		}
 	}
-	prefix := "sha256:" + c.prefix
 	expected := make(map[digest.Digest]bool)
-	for name := range c.listed.blobs {
-		if d, err := db.UnpackDigest(name); err == nil && strings.HasPrefix(string(d), prefix) {
-			expected[d] = true
+	for key := range c.listed.blobs {
+		if encoded := hex.EncodeToString(key.sum[:]); key.isSHA256 && strings.HasPrefix(encoded, c.prefix) {
+			expected[digest.NewDigestFromEncoded(digest.SHA256, encoded)] = true
 		}
 	}
 	return expected

@@ -1,6 +1,8 @@
 package store
 
 import (
+	"bytes"
+
 	"github.com/tidwall/btree"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -11,18 +13,68 @@ import (
 // B-tree again in every package that imports this package.
 type entryMap interface {
 	Get(name string) (format.ListEntry, bool)
-	Set(name string, e format.ListEntry) (old format.ListEntry, replaced bool)
+	Set(e format.ListEntry)
 	Len() int
-	Ascend(from string, f func(string, format.ListEntry) bool)
-	Scan(f func(string, format.ListEntry) bool)
-	Values() []format.ListEntry
+	Ascend(from string, f func(format.ListEntry) bool)
 	snapshot() entryMap // returns a copy-on-write clone
 }
 
 type entryTree struct {
-	*btree.Map[string, format.ListEntry]
+	entries *btree.Map[string, packedEntry]
+	last    *entryDetails // of the last entry with a value
 }
 
-func newEntryMap() entryMap { return entryTree{new(btree.Map[string, format.ListEntry])} }
+// packedEntry is an addition or a tombstone without its name, in a third of the memory.
+type packedEntry struct {
+	timestamp format.Timestamp
+	size      uint64
+	*entryDetails
+}
 
-func (t entryTree) snapshot() entryMap { return entryTree{t.Copy()} }
+// entryDetails holds the fields that most entries of a list share. It is immutable.
+type entryDetails struct {
+	kind  format.ListType
+	value []byte
+}
+
+var (
+	plainAddition = &entryDetails{kind: format.ListAdd}
+	tombstone     = &entryDetails{kind: format.ListDrop}
+)
+
+func (p packedEntry) unpack(name string) format.ListEntry {
+	return format.ListEntry{Type: p.kind, Timestamp: p.timestamp, Name: name, Size: p.size, Value: p.value}
+}
+
+func newEntryMap() entryMap { return &entryTree{new(btree.Map[string, packedEntry]), plainAddition} }
+
+func (t *entryTree) Get(name string) (format.ListEntry, bool) {
+	if p, ok := t.entries.Get(name); ok {
+		return p.unpack(name), true
+	}
+	return format.ListEntry{}, false
+}
+
+func (t *entryTree) Set(e format.ListEntry) {
+	t.entries.Set(e.Name, packedEntry{e.Timestamp, e.Size, t.detailsOf(&e)})
+}
+
+func (t *entryTree) detailsOf(e *format.ListEntry) *entryDetails {
+	switch {
+	case e.Dropped():
+		return tombstone
+	case len(e.Value) == 0:
+		return plainAddition
+	case !bytes.Equal(e.Value, t.last.value):
+		t.last = &entryDetails{format.ListAdd, e.Value}
+	}
+	return t.last
+}
+
+func (t *entryTree) Len() int { return t.entries.Len() }
+
+func (t *entryTree) Ascend(from string, f func(format.ListEntry) bool) {
+	t.entries.Ascend(from, func(name string, p packedEntry) bool { return f(p.unpack(name)) })
+}
+
+func (t *entryTree) snapshot() entryMap { return &entryTree{t.entries.Copy(), t.last} }

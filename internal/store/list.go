@@ -55,7 +55,7 @@ func (l *List) apply(e format.ListEntry) {
 			l.present--
 		}
 	}
-	l.names.Set(e.Name, e)
+	l.names.Set(e)
 	l.bytes += len(e.Name) + len(e.Value)
 	if !e.Dropped() {
 		l.present++
@@ -76,12 +76,11 @@ func (l *List) Lacks(other *List) (b []byte) {
 	if l.fence < other.fence {
 		b = (&format.ListEntry{Type: format.ListFence, Timestamp: other.fence}).Append(b)
 	}
-	other.names.Scan(func(name string, want format.ListEntry) bool {
-		if have, ok := l.names.Get(name); !ok && !want.Dropped() || ok && want.Wins(&have) {
+	for want := range other.WithTombstones() {
+		if have, ok := l.names.Get(want.Name); !ok && !want.Dropped() || ok && want.Wins(&have) {
 			b = want.Append(b)
 		}
-		return true
-	})
+	}
 	return b
 }
 
@@ -135,8 +134,8 @@ func (l *List) Page(after string, n int, keep func(format.ListEntry) bool) (page
 	if l == nil {
 		return nil, false
 	}
-	l.names.Ascend(after, func(name string, e format.ListEntry) bool {
-		if name == after || e.Dropped() || keep != nil && !keep(e) {
+	l.names.Ascend(after, func(e format.ListEntry) bool {
+		if e.Name == after || e.Dropped() || keep != nil && !keep(e) {
 			return true
 		}
 		more = len(page) >= n
@@ -154,7 +153,7 @@ func (l *List) All() iter.Seq[format.ListEntry] {
 		if l == nil {
 			return
 		}
-		l.names.Scan(func(_ string, e format.ListEntry) bool { return e.Dropped() || yield(e) })
+		l.names.Ascend("", func(e format.ListEntry) bool { return e.Dropped() || yield(e) })
 	}
 }
 
@@ -162,7 +161,7 @@ func (l *List) All() iter.Seq[format.ListEntry] {
 func (l *List) WithTombstones() iter.Seq[format.ListEntry] {
 	return func(yield func(format.ListEntry) bool) {
 		if l != nil {
-			l.names.Scan(func(_ string, e format.ListEntry) bool { return yield(e) })
+			l.names.Ascend("", yield)
 		}
 	}
 }
@@ -173,13 +172,13 @@ func (l *List) Names(after string, n int) (page []string, more bool) {
 		return nil, false
 	}
 	page = make([]string, 0, min(n, l.present))
-	l.names.Ascend(after, func(name string, e format.ListEntry) bool {
-		if name == after || e.Dropped() {
+	l.names.Ascend(after, func(e format.ListEntry) bool {
+		if e.Name == after || e.Dropped() {
 			return true
 		}
 		more = len(page) >= n
 		if !more {
-			page = append(page, name)
+			page = append(page, e.Name)
 		}
 		return !more
 	})
@@ -192,7 +191,7 @@ func (l *List) ByAge() iter.Seq[format.ListEntry] {
 		if l == nil {
 			return
 		}
-		entries := l.names.Values()
+		entries := slices.AppendSeq(make([]format.ListEntry, 0, l.names.Len()), l.WithTombstones())
 		slices.SortFunc(entries, func(a, b format.ListEntry) int {
 			switch {
 			case a.Timestamp > b.Timestamp:

@@ -140,7 +140,7 @@ const (
 // memory therefore keeps the collector's share of the CPU time constant. The live heap would be a
 // poor measure, because most of a large heap is buffers and cached blocks, which have no pointers.
 func (h heap) garbagePercent() int {
-	garbage := max(usualGarbage, h.scanned)
+	garbage := max(usualGarbage, h.scanned/2)
 	percent := 100 * garbage / max(h.live+h.stacks, 1) // The runtime applies GOGC to this sum.
 	return int(min(max(percent, minPercent), maxPercent))
 }

@@ -27,8 +27,8 @@ func TestGarbageFollowsTheCostOfACycle(t *testing.T) {
 	require.EqualValues(t, 6<<20, garbage(heap{live: 2 << 20, scanned: 1 << 20}), "a tiny heap")
 	require.EqualValues(t, usualGarbage, garbage(heap{live: 48 << 20, scanned: 8 << 20}), "a full cache")
 	require.EqualValues(t, 100<<20, garbage(heap{live: 400 << 20, scanned: 8 << 20}), "many buffers")
-	require.EqualValues(t, 400<<20, garbage(heap{live: 400 << 20, scanned: 400 << 20}), "many pointers")
-	require.EqualValues(t, 50<<20, garbage(heap{live: 70 << 20, stacks: 30 << 20, scanned: 50 << 20}), "many connections")
+	require.EqualValues(t, 200<<20, garbage(heap{live: 400 << 20, scanned: 400 << 20}), "many pointers")
+	require.EqualValues(t, 25<<20, garbage(heap{live: 70 << 20, stacks: 30 << 20, scanned: 50 << 20}), "many connections")
 }
 
 // inOwnProcess runs the current test again in a new process, because the collector's settings are

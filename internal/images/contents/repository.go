@@ -257,7 +257,7 @@ func (s *repositoryScan) readManifest(ctx context.Context, d digest.Digest, e *f
 func (s *repositoryScan) addUnlisted(ctx context.Context) error {
 	queue := slices.Concat(s.next.tags, s.next.manifests)
 	for i := 0; i < len(queue); i++ {
-		for _, name := range queue[i].needs {
+		for n, name := range queue[i].needs {
 			it := find(s.next.manifests, name)
 			if it == nil || it.size == 0 && !it.mirrored {
 				it, queue[i].stamp = s.unlisted[name], 0
@@ -269,6 +269,7 @@ func (s *repositoryScan) addUnlisted(ctx context.Context) error {
 				}
 				s.unlisted[name], queue = it, append(queue, it)
 			}
+			queue[i].needs[n] = it.name // The name is equal, and its memory is now shared.
 			if isTag := i < len(s.next.tags); isTag {
 				queue[i].mirrored = it.mirrored
 			}
