@@ -82,6 +82,40 @@ func TestLayersAreClaimedOnce(t *testing.T) {
 	require.Positive(t, claims)
 }
 
+// interruptedClaim calls interrupt once, before the next write to a ledger.
+type interruptedClaim struct {
+	kv.Store
+	interrupt func()
+}
+
+func (s *interruptedClaim) Write(ctx context.Context, group uint32, key string, w kv.Write) error {
+	if key == "ledger:team/" && s.interrupt != nil {
+		s.interrupt()
+		s.interrupt = nil
+	}
+	return s.Store.Write(ctx, group, key, w)
+}
+
+// A layer counts even if it is deleted, and pushed without the quota, just after the push of a
+// manifest has found that it needs no claim.
+func TestRelinkedLayerCounts(t *testing.T) {
+	groups := imagestest.NewMemStore(1)
+	interrupted := &interruptedClaim{Store: groups}
+	limited := db.Options{Rules: imagestest.Quota(policy.Quota{Name: "q", Prefix: "team", Tags: 9})}
+	s := imagestest.NewStore(t, interrupted, limited)
+	layer := imagestest.PutBlob(t, s, "team/a", imagestest.Random(5000, 1))
+	config := imagestest.PutBlob(t, s, "team/a", imagestest.Random(100, 2))
+	interrupted.interrupt = func() {
+		require.NoError(t, imagestest.NewStore(t, groups, limited).DeleteBlob(t.Context(), "team/a", layer.Digest))
+		imagestest.PutBlob(t, imagestest.NewStore(t, groups, db.Options{}), "team/a", imagestest.Random(5000, 1))
+	}
+	manifest := imagestest.Image(t, config, nil, layer)
+	_, err := s.PutManifest(t.Context(), "team/a", images.PutManifest{Content: manifest})
+	require.NoError(t, err)
+	require.Nil(t, interrupted.interrupt)
+	require.EqualValues(t, 5100+len(manifest), quotaUsed(t, s).Bytes)
+}
+
 func quotaUsed(t *testing.T, s *images.Store) db.Tally {
 	t.Helper()
 	used, err := s.DB().QuotaUsed(t.Context(), &s.DB().Rules().Scopes("team")[0])

@@ -188,6 +188,9 @@ func (p *put) attempt(ctx context.Context, ts format.Timestamp) (*format.Record,
 	if err != nil {
 		return nil, err
 	}
+	if err := p.countRelinked(ctx); err != nil {
+		return nil, err
+	}
 	rec, err := p.nextVersion(ctx, ts, old)
 	if err != nil {
 		return nil, err

@@ -169,7 +169,7 @@ type putQuota struct {
 	// timestamps maps each blob, manifest, and tag that the push counts towards the quota to the
 	// timestamp of its record. The keys come from db.QuotaItem.Entry.
 	timestamps map[string]format.Timestamp
-	blobs      []db.QuotaItem // the blobs of the manifest that need a claim
+	blobs      []db.QuotaItem // the blobs of the manifest that still need a claim
 }
 
 // claimQuota reserves quota for the manifest, its tags, and those of its blobs that may not count
@@ -186,9 +186,32 @@ func (p *put) claimQuota(ctx context.Context) (err error) {
 		items = append(items, p.tagItem(name))
 	}
 	q.claim, err = p.store.db.Claim(ctx, p.repository, items...)
-	q.claimed = err == nil
-	return err
+	if err != nil {
+		return err
+	}
+	q.claimed = true
+	q.blobs = nil
+	return nil
 }
+
+// countRelinked counts the blobs for which claimQuota needed no claim, but that were linked to the
+// repository again since. The registry that linked them may lack the quota.
+func (p *put) countRelinked(ctx context.Context) error {
+	q := &p.quota
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.blobs) == 0 {
+		return nil
+	}
+	claim, err := p.store.db.Claim(ctx, p.repository, q.blobs...)
+	if err != nil {
+		return err
+	}
+	q.blobs = nil
+	return claim.Confirm(ctx, q.timestampOf)
+}
+
+func (q *putQuota) timestampOf(t *db.QuotaItem) format.Timestamp { return q.timestamps[t.Entry()] }
 
 func (p *put) blobItem(d digest.Digest, blob *format.Record) db.QuotaItem {
 	item := db.QuotaItem{Kind: db.ItemBlob, Repository: p.repository, Digest: d}
@@ -269,5 +292,5 @@ func (p *put) confirmQuota(ctx context.Context, rec *format.Record) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.record(&db.QuotaItem{Kind: db.ItemManifest, Repository: p.repository, Digest: p.Digest}, rec.Timestamp)
-	return q.claim.Confirm(ctx, func(t *db.QuotaItem) format.Timestamp { return q.timestamps[t.Entry()] })
+	return q.claim.Confirm(ctx, q.timestampOf)
 }

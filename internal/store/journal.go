@@ -4,6 +4,7 @@ import (
 	"container/list"
 	"context"
 	"errors"
+	"hash/crc32"
 	"slices"
 	"sync"
 	"time"
@@ -107,7 +108,8 @@ type Journal[S Summary] struct {
 // logCopy is the read position in one group's replica.
 type logCopy struct {
 	quorum.Mark
-	fresh bool // the group answered the most recent read
+	sum   uint32 // the CRC-32 of the bytes that were read
+	fresh bool   // the group answered the most recent read
 }
 
 // The approximate memory overhead of a cached log, and of each name in it, in bytes.
@@ -347,6 +349,7 @@ func (j *Journal[S]) apply(tails []quorum.Answer[quorum.Tail], begun time.Time) 
 		j.torn = j.torn || used < len(part)
 		if used > 0 {
 			c.Used += uint64(used)
+			c.sum = crc32.Update(c.sum, crc32.IEEETable, part[:used])
 			c.Last = slices.Clone(last)
 		}
 	}

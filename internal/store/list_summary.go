@@ -1,9 +1,10 @@
 package store
 
 import (
-	"bytes"
 	"context"
 	"crypto/sha512"
+	"errors"
+	"hash/crc32"
 	"hash/maphash"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -13,8 +14,8 @@ import (
 // ListSummary is the Summary of a list that may be too long to hold in memory.
 type ListSummary interface {
 	Summary
-	// IsCurrent reports whether no other entry has superseded e, which is an addition or a
-	// tombstone that the summary has applied.
+	// IsCurrent reports whether no other entry has superseded e, which the summary has applied.
+	// It may be false for a tombstone that is no longer needed.
 	IsCurrent(e *format.ListEntry) bool
 }
 
@@ -41,34 +42,53 @@ func compactSummarized[S ListSummary](ctx context.Context, j *Journal[S], isWort
 		return 0, err
 	}
 	j.mu.Lock()
-	summarized, isDamaged := j.copies[0].Mark, j.damaged || j.torn
+	summarized, isDamaged := j.copies[0], j.damaged || j.torn
 	j.mu.Unlock()
 	if len(s.groups.IDs) > 1 || isDamaged {
 		return s.lists.uncached(j.key).Compact(ctx, isWorthwhile)
 	}
 
 	filter := entryFilter{forgetBefore: s.groups.ForgetBefore(), seed: maphash.MakeSeed(), seen: make(map[uint64]struct{})}
-	sum := sha512.New()
+	sum, crc := sha512.New(), crc32.NewIEEE()
 	var frame []byte
 	_, _, err = s.EachEntry(ctx, j.key, func(e format.ListEntry) {
 		frame = e.Append(frame[:0])
 		sum.Write(frame)
+		crc.Write(frame)
 		length += uint64(len(frame))
 		j.View(func(summary S) { filter.add(summary, &e, frame) })
 	})
-	// The summary cannot judge entries that were appended or rewritten since it was refreshed.
-	if err != nil || length != summarized.Used || !bytes.Equal(frame, summarized.Last) {
+	// The summary can judge only the very log that it has read.
+	if err != nil || length != summarized.Used || crc.Sum32() != summarized.sum {
 		return 0, err
 	}
 	if filter.size > maxCompacted || !isWorthwhile(int(length), filter.size) {
 		return length, nil
 	}
 	w := kv.Write{Data: filter.kept, Timestamp: s.groups.Clock.Next(), Flags: format.FlagsList, IfSum: (*[sha512.Size]byte)(sum.Sum(nil))}
-	if err := s.groups.Store.Write(ctx, s.groups.IDs[0], j.key, w); err != nil && !kv.IsConflict(err) {
+	if err := s.writeUncopied(ctx, j.key, w); err != nil && !kv.IsConflict(err) {
 		return 0, err
 	}
 	return uint64(filter.size), nil
 }
+
+// writeUncopied writes to the only group. The caller must never change the data afterwards.
+func (s *Records) writeUncopied(ctx context.Context, key string, w kv.Write) error {
+	local, ok := s.groups.Store.(kv.LocalWriter)
+	if !ok {
+		return s.groups.Store.Write(ctx, s.groups.IDs[0], key, w)
+	}
+	wait, err := local.WriteLocal(ctx, s.groups.IDs[0], key, w, func() {})
+	switch {
+	case errors.Is(err, kv.ErrNotLocal):
+		return s.groups.Store.Write(ctx, s.groups.IDs[0], key, w)
+	case err != nil || wait == nil:
+		return err
+	}
+	return wait(ctx)
+}
+
+const keptPiece = 120 << 10
 
 // entryFilter collects the entries that remain in a compacted list.
 type entryFilter struct {
@@ -91,8 +111,8 @@ func (f *entryFilter) add(summary ListSummary, e *format.ListEntry, frame []byte
 	}
 	f.seen[hash] = struct{}{}
 	f.isNamed = f.isNamed || e.Type == format.ListName
-	if f.size >= len(f.kept)*listWindow {
-		f.kept = append(f.kept, nil)
+	if f.size >= len(f.kept)*keptPiece {
+		f.kept = append(f.kept, make([]byte, 0, keptPiece+format.MaxListFrame))
 	}
 	last := len(f.kept) - 1
 	f.kept[last] = append(f.kept[last], frame...)
@@ -103,8 +123,6 @@ func (f *entryFilter) needs(summary ListSummary, e *format.ListEntry) bool {
 	switch e.Type {
 	case format.ListName:
 		return !f.isNamed && e.Name != ""
-	case format.ListFence:
-		return true
 	case format.ListDrop:
 		return e.Timestamp > f.forgetBefore && summary.IsCurrent(e)
 	}

@@ -121,7 +121,7 @@ func (db *DB) QuotaUsed(ctx context.Context, scope *policy.Scope) (used Tally, e
 // eachUncounted calls f with the entries that a scope's ledger lacks. It may pass a blob
 // repeatedly, or one that the ledger has.
 func (db *DB) eachUncounted(ctx context.Context, scope *policy.Scope, f func(format.ListEntry) error) (hasFence bool, err error) {
-	ledger, err := db.ledgers.read(ctx, LedgerList(scope), func(t *totals) { hasFence = t.hasFence })
+	ledger, err := db.ledgers.read(ctx, LedgerList(scope), func(t *totals) { hasFence = t.fence > 0 })
 	if err != nil {
 		return false, err
 	}

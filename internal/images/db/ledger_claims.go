@@ -24,7 +24,7 @@ func isClaim(name string) bool {
 
 func (s *claimSet) apply(e *format.ListEntry) {
 	name := hashName(e.Name)
-	if e.Timestamp <= max(s.finished[name], s.finishedEarlier[name]) {
+	if e.Timestamp <= s.finishedAt(name) {
 		return
 	}
 	if old, isOpen := s.open[e.Name]; isOpen && !e.Wins(&old) {
@@ -46,5 +46,10 @@ func (s *claimSet) isCurrent(e *format.ListEntry) bool {
 	if current, isOpen := s.open[e.Name]; isOpen {
 		return versionOf(&current) == versionOf(e)
 	}
-	return e.Dropped()
+	return e.Dropped() && e.Timestamp == s.finishedAt(hashName(e.Name))
+}
+
+// finishedAt returns the timestamp of a claim's tombstone, or 0 if none is remembered.
+func (s *claimSet) finishedAt(name nameHash) format.Timestamp {
+	return max(s.finished[name], s.finishedEarlier[name])
 }

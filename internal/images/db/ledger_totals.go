@@ -114,7 +114,7 @@ type totals struct {
 
 	names, nameBytes int // the number and length of the permanent entries that count
 	newest           format.Timestamp
-	hasFence         bool
+	fence            format.Timestamp // of the newest fence, or 0
 	verified         verification
 }
 
@@ -148,7 +148,7 @@ func (t *totals) apply(e *format.ListEntry) {
 	t.newest = max(t.newest, e.Timestamp)
 	switch {
 	case e.Type == format.ListFence:
-		t.hasFence = true
+		t.fence = max(t.fence, e.Timestamp)
 	case isClaim(e.Name):
 		t.claims.apply(e)
 	default:
@@ -281,7 +281,10 @@ func (t *totals) has(item *QuotaItem) bool {
 
 // IsCurrent implements store.ListSummary.
 func (t *totals) IsCurrent(e *format.ListEntry) bool {
-	if isClaim(e.Name) {
+	switch {
+	case e.Type == format.ListFence:
+		return e.Timestamp == t.fence
+	case isClaim(e.Name):
 		return t.claims.isCurrent(e)
 	}
 	return t.versions[hashName(e.Name)] == versionOf(e)

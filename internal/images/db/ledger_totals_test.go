@@ -71,6 +71,7 @@ func TestCompactionByTotalsMatchesTheList(t *testing.T) {
 				require.NoError(t, records.Append(t.Context(), key, e))
 			}
 			add(format.ListEntry{Type: format.ListFence, Timestamp: earliest})
+			add(format.ListEntry{Type: format.ListFence, Timestamp: earliest + 1})
 			for range 200 {
 				add(randomEntry(r, earliest))
 			}
@@ -93,6 +94,22 @@ func TestCompactionByTotalsMatchesTheList(t *testing.T) {
 			require.Equal(t, key, format.ListOwner(log))
 			require.Equal(t, format.CompactedList(log, func(string, format.Timestamp) bool { return false }), log)
 		})
+	}
+}
+
+// A reader can miss that a log was rewritten, if the same entry happens to end at the same offset.
+// Its totals must then not decide what the log keeps.
+func TestCompactionAfterAMissedRewrite(t *testing.T) {
+	const key = "ledger:"
+	mem := kvtest.NewMem(1)
+	records := newRecords(t, mem)
+	ledger := NewLedgers(records, nil).cache.Get(key)
+	for _, tag := range []string{"tr:old", "tr:new"} {
+		log := new(format.Add("tr:last", 1)).Append(new(format.Add(tag, 1)).Append(nil))
+		require.NoError(t, mem.Write(t.Context(), 1, key, kv.Write{Data: [][]byte{log}}))
+		_, err := ledger.Compact(t.Context(), func(before, after int) bool { return after < before })
+		require.NoError(t, err)
+		require.Equal(t, log, mem.Values[1][key].Data)
 	}
 }
 
