@@ -98,7 +98,7 @@ func (v entryVersion) wins(old entryVersion) bool {
 // maxRecentBlobs limits totals.recentBlobs.
 const maxRecentBlobs = 1024
 
-// totals is the store.ListSummary of a ledger. Its large maps hold no pointers, so that Go's garbage
+// totals is the store.ListSummary of a ledger. Its large maps hold no pointers, so that the garbage
 // collector need not scan them.
 type totals struct {
 	selected func(repository string) bool
