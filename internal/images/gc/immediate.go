@@ -36,6 +36,7 @@ func (r *collection) collectNow(ctx context.Context) error {
 	// child orphans its attachments.
 	for before := -1; before != r.Manifests+r.Erased; {
 		before = r.Manifests + r.Erased
+		r.usedBlobs = make(usedBlobs) // Only the last pass deletes none of the manifests that it finds.
 		if err := r.eachReview(ctx, db.ReviewManifest, func(review db.Review) error { return r.review(ctx, review) }); err != nil {
 			return err
 		}
@@ -97,7 +98,7 @@ func (r *collection) eachBatch(ctx context.Context, kind db.ReviewKind, f func([
 	err := r.eachPendingReview(ctx, []db.ReviewKind{kind}, func(review db.Review) error {
 		review.Content = format.ContentID{}
 		key := review.Encode()
-		if r.seen[key] || r.only != nil && !r.only[review.Repository] {
+		if r.seen[key] || r.usedBlobs.has(review) || r.only != nil && !r.only[review.Repository] {
 			return nil
 		}
 		r.markSeen(key)

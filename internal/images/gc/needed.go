@@ -102,11 +102,15 @@ func (r *collection) areNeeded(ctx context.Context, reviews []db.Review) []bool 
 		if rec := found.Records[s.record]; rec != nil && rec.State == format.StateLive {
 			s.findBackrefs(found.Lists[s.list])
 			records = append(records, s.backrefs...)
+			if s.kind == db.ReviewManifest {
+				r.noteBlobs(ctx, s, rec)
+			}
 		}
 	}
 	if found, err = r.records.ReadSame(ctx, records, nil); err != nil {
 		return needed
 	}
+	targets := make(map[string]digest.Digest) // by the key of a tag, because many manifests had "latest"
 	for i, s := range subjects {
 		if s == nil {
 			continue
@@ -115,9 +119,14 @@ func (r *collection) areNeeded(ctx context.Context, reviews []db.Review) []bool 
 			rec := found.Records[user]
 			if s.tags[n] == "" {
 				needed[i] = needed[i] || db.Visible(rec)
-			} else if t, err := db.ParseTag(s.repository, s.tags[n], rec); err == nil {
-				needed[i] = needed[i] || t.Digest == s.digest
+				continue
 			}
+			if _, isParsed := targets[user]; !isParsed {
+				if t, err := db.ParseTag(s.repository, s.tags[n], rec); err == nil {
+					targets[user] = t.Digest
+				}
+			}
+			needed[i] = needed[i] || targets[user] == s.digest
 		}
 	}
 	return needed

@@ -5,11 +5,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
 // areNeeded may skip a review only if the review would change nothing. The test checks this for
@@ -50,4 +52,18 @@ func TestProgressOfARun(t *testing.T) {
 	require.NoError(t, err)
 	require.Greater(t, total, 30)
 	require.Equal(t, total, last)
+}
+
+func TestImmediateRunReadsNoLayerOfAnExistingImage(t *testing.T) {
+	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+	imagestest.PutImage(t, a.Store, "kept", 1, "v1")
+	deleted := imagestest.PutImage(t, a.Store, "deleted", 2, "v1")
+	require.NoError(t, a.DeleteManifest(t.Context(), "deleted", deleted.Digest, ""))
+	var keys []string
+	a.Groups.Count = func(_, key string) { keys = append(keys, key) }
+	result, err := gc.New(a.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{Now: true})
+	require.NoError(t, err)
+	require.Equal(t, 2, result.Blobs)
+	require.Contains(t, keys, format.RecordKey(db.LinkKey("deleted", digest.FromBytes(imagestest.Random(100, 2)))))
+	require.NotContains(t, keys, format.RecordKey(db.LinkKey("kept", digest.FromBytes(imagestest.Random(100, 1)))))
 }

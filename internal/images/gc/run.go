@@ -100,6 +100,7 @@ type collection struct {
 	// that none is reported twice. It is used only if ignoresGrace is set.
 	removedManifests map[string]bool
 	running          running.Guard
+	usedBlobs        usedBlobs // nil until collectNow runs
 
 	// skips lets the run continue past unreadable records, and remembers the first such error. If
 	// skips is nil, an unreadable record ends the run.
