@@ -2,6 +2,7 @@ package backend
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
@@ -25,7 +26,10 @@ type classifier struct{}
 
 // bookkeepingKinds lists the kinds of records that are often overwritten, and whose value is
 // bookkeeping. A kind that is missing here only causes needless compactions.
-var bookkeepingKinds = []string{"tag", "ballot", "review", "lastrun", "disk", "space", "clock", "cluster", "bucket", "follower"}
+var bookkeepingKinds = []string{"tag", "ballot", "review", "lastrun", "disk", "space", "clock", "cluster", "bucket", "follower", "issuer"}
+
+// toolStatePrefix precedes the kind in the names of some records, such as those of the backup.
+const toolStatePrefix = "memory:"
 
 func (classifier) IsBookkeeping(flags uint64) bool {
 	return format.IsLog(flags) || flags == format.FlagsCursor || flags == format.FlagsBallot || flags == format.FlagsRoutes
@@ -55,7 +59,7 @@ func recordContent(flags uint64, data []byte) [][]byte {
 	if err != nil {
 		return [][]byte{data}
 	}
-	switch kind := format.KeyKind(rec.Name); {
+	switch kind := format.KeyKind(strings.TrimPrefix(rec.Name, toolStatePrefix)); {
 	case kind == "manifest" && !rec.Content.Empty():
 		return [][]byte{data} // its attributes repeat annotations from its chunks
 	case len(rec.Inline) == 0 || slices.Contains(bookkeepingKinds, kind):

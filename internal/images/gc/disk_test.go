@@ -54,6 +54,9 @@ func TestImmediateCollectionErasesFromTheDisk(t *testing.T) {
 		manifest := push(layer)
 		push(imagestest.Random(4<<20, uint64(10+round)))
 		push(imagestest.Random(5000, uint64(20+round)))
+		for _, state := range []string{"uploading", "synced"} { // as the backup does every few seconds
+			require.NoError(t, s.SaveToolState(ctx, "bucket:report", []byte(state)))
+		}
 		before, _ := readSegments(t, dir)
 		after, content := collect()
 		require.Subset(t, after, before, "nothing is deleted")
