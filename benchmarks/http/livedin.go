@@ -128,7 +128,8 @@ func measureLivedIn(ctx context.Context, c comparison, registries []*livedIn, si
 		run        func(*livedIn, context.Context) error
 	}{
 		{"filling", 1, false, func(r *livedIn, ctx context.Context) error { return r.fill(ctx, min(size, r.maxImages)) }},
-		{"requests", c.rounds, false, (*livedIn).measureRequests},
+		{"reads", c.rounds, false, (*livedIn).measureReads},
+		{"writes", c.rounds, false, (*livedIn).measureWrites},
 		{"memory", 1, false, func(r *livedIn, _ context.Context) error { return r.measureMemory("peak RSS, MiB") }},
 		{"garbage collection", 1, true, func(r *livedIn, ctx context.Context) error { return r.measureCollection(ctx, c.rounds*r.batch) }},
 		{"first refusal", 1, true, (*livedIn).measureFirstRefusal},
@@ -280,8 +281,8 @@ func (r *livedIn) awaitIdle(ctx context.Context) (seconds float64, err error) {
 	}
 }
 
-// measureRequests deletes the images that it pushes, so that each round finds the same number.
-func (r *livedIn) measureRequests(ctx context.Context) error {
+// measureWrites deletes the images that it pushes, so that each round finds the same number.
+func (r *livedIn) measureWrites(ctx context.Context) error {
 	first := r.built
 	r.built += r.batch
 	seconds, err := r.cpuDuring(ctx, func() error {
@@ -294,7 +295,15 @@ func (r *livedIn) measureRequests(ctx context.Context) error {
 		return err
 	}
 	r.record("push, CPU ms", 1000*seconds/float64(r.batch))
-	err = errors.Join(
+	return r.measure(ctx, "deletion", r.batch, func(i int) error {
+		b := r.build(first + i)
+		return r.robot.DeleteManifest(ctx, b.Repository, b.Image)
+	})
+}
+
+// measureReads has rounds of its own, because the backup of a write can begin 20 seconds later.
+func (r *livedIn) measureReads(ctx context.Context) error {
+	err := errors.Join(
 		r.measure(ctx, "pull", r.batch, func(i int) error {
 			b := r.build(i % load.BuildRepositories)
 			return r.user.PullImage(ctx, b.Repository, "v1", b.Image)
@@ -302,10 +311,6 @@ func (r *livedIn) measureRequests(ctx context.Context) error {
 		r.measure(ctx, "HEAD", cheapFactor*r.batch, func(i int) error {
 			b := r.build(i % load.BuildRepositories)
 			return r.user.HeadManifest(ctx, b.Repository, "v1", b.Image)
-		}),
-		r.measure(ctx, "deletion", r.batch, func(i int) error {
-			b := r.build(first + i)
-			return r.robot.DeleteManifest(ctx, b.Repository, b.Image)
 		}),
 	)
 	if err != nil || !r.hasRules() {
