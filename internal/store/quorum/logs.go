@@ -46,7 +46,7 @@ type Mark struct {
 
 // ReadGroupLog reads an entire log from one group. A missing log is empty.
 func (gs *Groups) ReadGroupLog(ctx context.Context, group uint32, key string) ([]byte, error) {
-	t, err := gs.ReadTail(ctx, group, key, Mark{})
+	t, err := readTail(ctx, gs.Store.Read, group, key, Mark{}, Unlimited)
 	return t.Data, err
 }
 
@@ -71,7 +71,7 @@ type Tail struct {
 	From Mark   // the position from which the tail was read
 	Data []byte // the entry that was read last (From.Last), followed by the rest of the log
 	// Rewritten is set if the log was rewritten, so that the caller must discard its cached state.
-	// Data is then the entire log, and From is the zero Mark.
+	// The other fields are then empty.
 	Rewritten bool
 	Partial   bool // the read has reached its limit before the end of the log
 }
@@ -114,19 +114,14 @@ func sameTails(logs []Answer[Tail]) bool {
 	a := logs[0].Value
 	for _, l := range logs {
 		b := l.Value
-		if b.Rewritten && len(b.Data) == 0 || b.From.Used != a.From.Used || !bytes.Equal(a.From.Last, b.From.Last) || !bytes.Equal(a.Data, b.Data) {
+		if b.Rewritten || b.From.Used != a.From.Used || !bytes.Equal(a.From.Last, b.From.Last) || !bytes.Equal(a.Data, b.Data) {
 			return false
 		}
 	}
 	return true
 }
 
-// ReadTail reads one group's replica of a log, from the given position to the end. A missing log is
-// treated as empty.
-func (gs *Groups) ReadTail(ctx context.Context, group uint32, key string, known Mark) (Tail, error) {
-	return readTail(ctx, gs.Store.Read, group, key, known, Unlimited)
-}
-
+// readTail reads one group's replica of a log from the given position. A missing log is empty.
 func readTail(ctx context.Context, read readFunc, group uint32, key string, known Mark, limit int) (Tail, error) {
 	t := Tail{From: known}
 	for {
@@ -136,8 +131,7 @@ func readTail(ctx context.Context, read readFunc, group uint32, key string, know
 		case kv.IsNotFound(err):
 			return Tail{Rewritten: true}, nil
 		case kv.IsPastEnd(err) && len(t.Data) == 0 && t.From.Used > 0:
-			t = Tail{Rewritten: true} // the log is shorter than before, so it was rewritten
-			continue
+			return Tail{Rewritten: true}, nil // the log is shorter than before
 		case kv.IsPastEnd(err):
 			return t, nil
 		case err != nil:
@@ -148,11 +142,7 @@ func readTail(ctx context.Context, read readFunc, group uint32, key string, know
 		size := v.Size
 		v.Release()
 		if !bytes.HasPrefix(t.Data, t.From.Last) {
-			if t.From.Used == 0 {
-				return t, nil // cannot happen: at offset 0, t.From.Last is empty, and so is a prefix of any data
-			}
-			t = Tail{Rewritten: true}
-			continue
+			return Tail{Rewritten: true}, nil
 		}
 		if end >= size || len(t.Data) >= limit {
 			t.Partial = end < size
