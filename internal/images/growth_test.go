@@ -116,6 +116,31 @@ func TestRelinkedLayerCounts(t *testing.T) {
 	require.EqualValues(t, 5100+len(manifest), quotaUsed(t, s).Bytes)
 }
 
+// unreadableKey fails all reads of one key.
+type unreadableKey struct {
+	kv.Store
+	key string
+}
+
+func (s unreadableKey) Read(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error) {
+	if key == s.key {
+		return kv.Value{}, imagestest.ErrDown
+	}
+	return s.Store.Read(ctx, group, key, offset, size)
+}
+
+func TestRecountContinuesAfterAnUnreadableRecord(t *testing.T) {
+	groups := unreadableKey{imagestest.NewMemStore(1), format.RecordKey(db.TagKey("team/a", "v0"))}
+	s := imagestest.NewStore(t, groups, db.Options{Rules: imagestest.Quota(policy.Quota{Name: "q", Prefix: "team", Tags: 9})})
+	scope := &s.DB().Rules().Scopes("team")[0]
+	for i := range 300 {
+		deleted := db.QuotaItem{Kind: db.ItemTag, Repository: "team/a", Tag: fmt.Sprint("v", i)}
+		require.NoError(t, s.DB().Records().Append(t.Context(), db.LedgerList(scope), format.Add(deleted.Entry(), 1)))
+	}
+	require.Error(t, s.DB().Reconcile(t.Context(), scope))
+	require.EqualValues(t, 1, quotaUsed(t, s).Tags)
+}
+
 func quotaUsed(t *testing.T, s *images.Store) db.Tally {
 	t.Helper()
 	used, err := s.DB().QuotaUsed(t.Context(), &s.DB().Rules().Scopes("team")[0])

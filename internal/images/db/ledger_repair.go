@@ -1,6 +1,7 @@
 package db
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -84,21 +85,19 @@ func (db *DB) Reconcile(ctx context.Context, scope *policy.Scope) error {
 // correctionBatch is how many entries correctLedger checks at a time.
 const correctionBatch = 128
 
+// correctLedger continues after an error, so that one unreadable record does not keep a quota full.
 func (db *DB) correctLedger(ctx context.Context, list string) error {
 	var batch []format.ListEntry
+	var failure error
 	err := db.ledgers.eachCurrent(ctx, list, func(e format.ListEntry) error {
 		batch = append(batch, e)
-		if len(batch) < correctionBatch {
-			return nil
+		if len(batch) == correctionBatch {
+			failure = cmp.Or(failure, db.correctEntries(ctx, list, batch))
+			batch = nil
 		}
-		full := batch
-		batch = nil
-		return db.correctEntries(ctx, list, full)
+		return context.Cause(ctx)
 	})
-	if err != nil {
-		return err
-	}
-	return db.correctEntries(ctx, list, batch)
+	return cmp.Or(err, failure, db.correctEntries(ctx, list, batch))
 }
 
 func (db *DB) correctEntries(ctx context.Context, list string, entries []format.ListEntry) error {
