@@ -55,14 +55,14 @@ func (j *Journal[S]) compactLater() {
 		done(0)
 		return
 	}
-	patience := compactDelay
+	maxWait := compactDelay
 	if longest >= bytesPerPause {
-		patience = maxCompactDelay
+		maxWait = maxCompactDelay
 	}
-	s.groups.Tasks.Start(patience+s.opt.Timeout, func(ctx context.Context) {
+	s.groups.Tasks.Start(maxWait+s.opt.Timeout, func(ctx context.Context) {
 		length := uint64(0)
 		defer func() { done(length) }()
-		if j.awaitLull(ctx, patience) != nil {
+		if j.awaitIdle(ctx, maxWait) != nil {
 			return
 		}
 		var err error
@@ -79,9 +79,9 @@ const (
 	maxCompactDelay = time.Minute
 )
 
-// awaitLull waits until no reader has found new entries for compactDelay, or for the given time.
-func (j *Journal[S]) awaitLull(ctx context.Context, patience time.Duration) error {
-	for range patience / compactDelay {
+// awaitIdle waits until no reader has found new entries for compactDelay, or for the given time.
+func (j *Journal[S]) awaitIdle(ctx context.Context, maxWait time.Duration) error {
+	for range maxWait / compactDelay {
 		before := j.length()
 		if err := sleep.For(ctx, compactDelay); err != nil || j.length() == before {
 			return err

@@ -58,7 +58,7 @@ func compactSummarized[S ListSummary](ctx context.Context, j *Journal[S], isWort
 		length += uint64(len(frame))
 		j.View(func(summary S) { filter.add(summary, &e, frame) })
 	})
-	// The summary can judge only the very log that it has read.
+	// Give up if the log differs from the one that the summary was built from.
 	if err != nil || length != summarized.Used || crc.Sum32() != summarized.sum {
 		return 0, err
 	}
@@ -88,7 +88,7 @@ func (s *Records) writeUncopied(ctx context.Context, key string, w kv.Write) err
 	return wait(ctx)
 }
 
-const keptPiece = 120 << 10
+const pieceSize = 120 << 10
 
 // entryFilter collects the entries that remain in a compacted list.
 type entryFilter struct {
@@ -111,8 +111,8 @@ func (f *entryFilter) add(summary ListSummary, e *format.ListEntry, frame []byte
 	}
 	f.seen[hash] = struct{}{}
 	f.isNamed = f.isNamed || e.Type == format.ListName
-	if f.size >= len(f.kept)*keptPiece {
-		f.kept = append(f.kept, make([]byte, 0, keptPiece+format.MaxListFrame))
+	if f.size >= len(f.kept)*pieceSize {
+		f.kept = append(f.kept, make([]byte, 0, pieceSize+format.MaxListFrame))
 	}
 	last := len(f.kept) - 1
 	f.kept[last] = append(f.kept[last], frame...)

@@ -185,9 +185,9 @@ func (db *DB) Claim(ctx context.Context, repository string, items ...QuotaItem) 
 // Counts reports, without I/O, whether all ledgers of an item are known to count the version of its
 // record that has the timestamp ts. That version needs no Claim.
 func (db *DB) Counts(item QuotaItem, ts format.Timestamp) bool {
-	e := item.permanentEntry(ts)
 	counts := true
 	for _, scope := range db.Rules().Scopes(item.Repository) {
+		e := item.permanentEntry(ts)
 		db.ledgers.cache.Get(LedgerList(&scope)).View(func(t *totals) { counts = counts && t.IsCurrent(&e) })
 	}
 	return counts

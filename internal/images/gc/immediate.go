@@ -36,7 +36,7 @@ func (r *collection) collectNow(ctx context.Context) error {
 	// child orphans its attachments.
 	for before := -1; before != r.Manifests+r.Erased; {
 		before = r.Manifests + r.Erased
-		r.usedBlobs = make(usedBlobs) // Only the last pass deletes none of the manifests that it finds.
+		r.usedBlobs = make(usedBlobs) // The previous pass may have deleted manifests.
 		if err := r.eachReview(ctx, db.ReviewManifest, func(review db.Review) error { return r.review(ctx, review) }); err != nil {
 			return err
 		}
