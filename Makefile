@@ -9,6 +9,9 @@ export CGO_ENABLED ?= 0
 
 .PHONY: help build generate test test-long test-short test-elliptics test-kubernetes race clocks e2e-clocks lint e2e fuzz chaos whole soak soak-race soak-models soak-faults nightly bench bench-compare cover dist clean
 
+# These targets include the long tests; see internal/base/longtest.
+generate test-short race clocks soak-race soak-models cover: export ELLIPTICS_TEST_LONG = 1
+
 help: ## list the targets
 	@sed -nE 's/^([a-z0-9-]+):.* ## (.*)/  make \1	\2/p' Makefile
 
@@ -27,9 +30,8 @@ test: ## run the quick tests, which take a few minutes and need only Go
 test-long: ## run the long tests and the additional seeds, which "make test" omits
 	GO="$(GO)" tools/test-long.sh
 
-# Here and below, "-run ." includes the long tests; see internal/base/longtest.
 test-short: ## run the quick and the long tests with -short, which omits sequential tests and most seeds
-	$(GO) test -short -run . ./...
+	$(GO) test -short ./...
 
 test-elliptics: ## test the client and the driver on three local groups, or on ELLIPTICS_TEST_REMOTES
 	GO="$(GO)" tools/test-elliptics.sh
@@ -47,7 +49,7 @@ RACE = GORACE=atexit_sleep_ms=50 CGO_ENABLED=1 $(GO) test -race $(ARITHMETIC:%=-
 # Commands are mostly sequential, and their packages have their own tests, so
 # only the concurrent command tests run here. make soak-race runs them all.
 race: ## run the tests with the race detector
-	$(RACE) -short -run . ./driver/... ./elliptics/... ./internal/... ./v1/...
+	$(RACE) -short ./driver/... ./elliptics/... ./internal/... ./v1/...
 	$(RACE) -short -run 'Progress|Interrupted|WhileClientsPush' ./cmd/...
 
 # These packages depend on the date, or on grace periods of days. The offset
@@ -58,7 +60,7 @@ clocks: ## run the date-dependent tests with the clock set ahead: DAYS="2 400"
 	export GOFLAGS="$$GOFLAGS -overlay=$$($(GO) -C tools/clock run . "$$dir")" && \
 	for days in $(DAYS); do \
 		echo "$$days days ahead" && \
-		CLOCK_OFFSET=$$((days * 24))h $(GO) test -short -run . -count 1 ./internal/server/access/... ./internal/images/gc ./internal/store || exit 1; \
+		CLOCK_OFFSET=$$((days * 24))h $(GO) test -short -count 1 ./internal/server/access/... ./internal/images/gc ./internal/store || exit 1; \
 	done
 
 # Clients that the tests build get the same clock offset; those installed on
@@ -102,7 +104,7 @@ soak: soak-race soak-models soak-faults ## run the next three targets, which tak
 # Some packages run a dozen tests at once. With the race detector on two cores, requests would then
 # wait for the CPU until they time out.
 soak-race: ## run all tests with the race detector, and the Elliptics client under load for SOAK
-	$(RACE) -timeout 2h -parallel 4 -run . ./...
+	$(RACE) -timeout 2h -parallel 4 ./...
 	$(RACE) -timeout 0 ./elliptics -run TestSoak -soak $(SOAK)
 
 soak-models: ## run the models and the simulations with many seeds, and with their planted bugs
@@ -131,7 +133,7 @@ bench-compare: ## check for performance regressions against an older binary, in 
 	$(GO) -C benchmarks/http run . -old "$(abspath $(OLD))" -size 128MiB -counts 0.1
 
 cover: ## write a coverage report to cover.html
-	$(GO) test -run . -coverpkg=./... -coverprofile=cover.out ./...
+	$(GO) test -coverpkg=./... -coverprofile=cover.out ./...
 	$(GO) tool cover -html=cover.out -o cover.html
 
 dist: ## build the release artifacts in dist/, for all platforms or for TARGETS=linux/amd64

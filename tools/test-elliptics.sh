@@ -46,4 +46,4 @@ elif [ -z "${ELLIPTICS_TEST_GROUPS:-}" ]; then
 fi
 
 echo "testing groups $ELLIPTICS_TEST_GROUPS on $ELLIPTICS_TEST_REMOTES"
-"$go" test -count 1 -run . "$@" ./elliptics ./driver ./v1
+ELLIPTICS_TEST_LONG=1 "$go" test -count 1 "$@" ./elliptics ./driver ./v1

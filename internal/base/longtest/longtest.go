@@ -1,28 +1,27 @@
 // Package longtest keeps "go test ./..." quick. A long test takes more than about a quarter of a
-// second of CPU time, and runs in full only if the flag -run selects it. "make test-long" runs
-// these tests, and "go test -run ." runs all tests.
+// second of CPU time, and runs in full only if the environment has ELLIPTICS_TEST_LONG=1.
 //
 // Use this package directly in a test function, because tools/test-long.sh searches for it there.
 package longtest
 
 import (
-	"flag"
+	"os"
 	"testing"
 )
 
-func selected() bool { return flag.Lookup("test.run").Value.String() != "" }
+func enabled() bool { return os.Getenv("ELLIPTICS_TEST_LONG") == "1" }
 
-// Skip skips a long test unless -run has selected it.
+// Skip skips a test unless long tests are enabled.
 func Skip(t *testing.T) {
 	t.Helper()
-	if !selected() {
-		t.Skip(`this test is long; select it with -run, or run "make test-long"`)
+	if !enabled() {
+		t.Skip("this test is long; set ELLIPTICS_TEST_LONG=1 to run it")
 	}
 }
 
-// Seeds returns how many seeds a simulation should play: n if -run has selected it, or else one.
+// Seeds returns how many seeds a simulation should play: n if long tests are enabled, or else one.
 func Seeds(n int) int {
-	if selected() {
+	if enabled() {
 		return n
 	}
 	return 1
