@@ -98,6 +98,7 @@ func TestBucketOfEarlierVersion(t *testing.T) {
 		{"d4bd9191", ".", false}, {"d4bd9191-cluster", "reg1", true},
 		{"eddac052", ".", true}, {"eddac052-cluster", "reg1", false},
 		{"4b952b8a", ".", false}, {"4b952b8a-cluster", "reg1", true},
+		{"01183edb", ".", true}, {"01183edb-cluster", "reg1", false},
 	} {
 		t.Run(c.archive, func(t *testing.T) {
 			t.Parallel()

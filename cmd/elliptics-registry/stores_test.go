@@ -49,6 +49,10 @@ type storeContents struct {
 	// BackedUpPages are pages that a restored registry shows too.
 	BackedUpPages []storePage `json:"backed_up_pages"`
 	Decisions     *storeDecisions
+	Cleanup       *struct {
+		Repository, Cleanup string
+		Deleted             []storeAnswer
+	}
 }
 
 // followCounts holds the numbers that "follow status" reports for a source.
@@ -74,9 +78,13 @@ func storeOf(t *testing.T, commit string) (dir string, contents storeContents) {
 	z, err := gzip.NewReader(file)
 	require.NoError(t, err)
 	dir = t.TempDir()
+	times := make(map[string]time.Time)
 	for archive := tar.NewReader(z); ; {
 		h, err := archive.Next()
 		if errors.Is(err, io.EOF) {
+			for name, modified := range times {
+				require.NoError(t, os.Chtimes(name, modified, modified))
+			}
 			if contents.Backup != nil {
 				contents.Backup.serve(t, dir)
 			}
@@ -84,6 +92,9 @@ func storeOf(t *testing.T, commit string) (dir string, contents storeContents) {
 		}
 		require.NoError(t, err)
 		name := filepath.Join(dir, filepath.FromSlash(h.Name))
+		if strings.HasPrefix(h.Name, "volume/") { // The import compares the times of these files.
+			times[name] = h.ModTime
+		}
 		if h.Typeflag == tar.TypeDir {
 			require.NoError(t, os.Mkdir(name, 0o700))
 			continue
@@ -117,6 +128,12 @@ func serveStore(t *testing.T, dir string) (address string, stop func()) {
 	t.Helper()
 	exe, err := os.Executable()
 	require.NoError(t, err)
+	return serveStoreWith(t, exe, dir)
+}
+
+// serveStoreWith is like serveStore, but runs the test binary by the given path.
+func serveStoreWith(t *testing.T, exe, dir string) (address string, stop func()) {
+	t.Helper()
 	ctx, kill := context.WithCancel(t.Context())
 	t.Cleanup(kill)
 	cmd := exec.CommandContext(ctx, exe, "serve", "--config", "registry.yml")
@@ -215,7 +232,7 @@ func requireUpload(t *testing.T, address string, want storeContents) {
 // testdata/stores/README.md lists.
 func TestStoreOfEarlierVersion(t *testing.T) {
 	t.Parallel()
-	commits := []string{"ee2d9e7", "d687163", "fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a"}
+	commits := []string{"ee2d9e7", "d687163", "fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a", "01183edb"}
 	for _, commit := range commits {
 		t.Run(commit, func(t *testing.T) {
 			if commit != commits[len(commits)-1] {
@@ -228,9 +245,29 @@ func TestStoreOfEarlierVersion(t *testing.T) {
 	}
 }
 
+// A volume that an earlier compat image has imported keeps the changes that followed the import.
+func TestVolumeOfEarlierVersion(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	dir, want := storeOf(t, "01183edb-volume")
+	exe, err := os.Executable()
+	require.NoError(t, err)
+	link := filepath.Join(dir, "registry")
+	require.NoError(t, os.Symlink(exe, link))
+	address, stop := serveStoreWith(t, link, dir)
+	defer stop()
+	require.Eventually(t, func() bool {
+		resp, _ := askStore(t, http.MethodGet, address+"/readyz", "")
+		return resp.StatusCode == http.StatusOK
+	}, storeTimeout, 50*time.Millisecond)
+	requirePages(t, address, want.Pages)
+	requireAnswers(t, address, want.Answers)
+	requireMissing(t, address, want.Deleted)
+}
+
 // forEachArchivedCluster runs a test on the unpacked directory of each archived cluster.
 func forEachArchivedCluster(t *testing.T, test func(t *testing.T, dir string, want storeContents)) {
-	for _, commit := range []string{"fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a"} {
+	for _, commit := range []string{"fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a", "01183edb"} {
 		t.Run(commit, func(t *testing.T) {
 			t.Parallel()
 			dir, want := storeOf(t, commit+"-cluster")
@@ -337,6 +374,12 @@ func testEarlierStore(t *testing.T, dir, sourceDir string, want storeContents) {
 
 	run("undelete", want.Undelete) // works at any age, because garbage collection has not run on this store
 	requireAnswers(t, address, want.Deleted)
+	if c := want.Cleanup; c != nil {
+		request := fmt.Sprintf(`{"repository": %q, "cleanup": %q}`, c.Repository, c.Cleanup)
+		resp, body := askStore(t, http.MethodPost, address+"/ui/untagged/restore", request, "Content-Type", "application/json")
+		require.Equal(t, http.StatusOK, resp.StatusCode, "%s", body)
+		requireAnswers(t, address, c.Deleted)
+	}
 
 	requireUpload(t, address, want)
 

@@ -118,8 +118,7 @@ func (w *writer) purge(program, dir string, b *bucketServer) {
 	second := w.image("library/leak", "second", "the second leak")
 	w.answer("/v2/library/leak/manifests/second", true)
 	w.found.Backup = &Backup{Earlier: syncBucket(program, dir).Snapshot}
-	w.found.Backup.Purged = append(w.found.Backup.Purged, w.found.Answers[kept:]...)
-	w.found.Answers = w.found.Answers[:kept]
+	w.found.Backup.Purged = w.takeAnswers(kept)
 	output(program, dir, "purge", "--config", "registry.yml", "--yes", "library/leak@"+second.Digest)
 	w.must(http.StatusNotFound, http.MethodGet, "/v2/library/leak/manifests/second", "", nil)
 }

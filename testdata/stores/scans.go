@@ -45,8 +45,8 @@ func (w *writer) scan(scanner *writer) {
 	})
 }
 
-// recordPages records the scan results, the package lists, and the times of pushes and pulls. The
-// registry must have been restarted, because it stores the latest pulls when it stops.
+// recordPages records the scan results, the package lists, the quota, and the times of pushes and
+// pulls. The registry must have been restarted, because it stores the latest pulls when it stops.
 func (w *writer) recordPages() {
 	w.page("/ui/findings/library/scanned:vulnerable", "findings", "scan")
 	w.page("/ui/findings/library/scanned:failed", "scan")
@@ -55,6 +55,7 @@ func (w *writer) recordPages() {
 		w.page("/ui/search?q="+text, "hits")
 	}
 	w.page("/ui/image/library/hello:1.0", "pushed", "by", "pulled")
+	w.page("/ui/space", "quotas")
 }
 
 // page waits until a page has the given fields, and records them.

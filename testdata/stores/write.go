@@ -21,6 +21,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -49,6 +50,7 @@ type Contents struct {
 	// BackedUpPages are pages that a registry also shows after it was restored from the bucket.
 	BackedUpPages []Page     `json:"backed_up_pages,omitempty"`
 	Decisions     *Decisions `json:"decisions,omitempty"`
+	Cleanup       *Cleanup   `json:"cleanup,omitempty"`
 }
 
 // Answer is a recorded response to a GET.
@@ -104,8 +106,8 @@ func main() {
 	if len(os.Args) == 4 {
 		mode = os.Args[3]
 	}
-	if len(os.Args) != 3 && mode != "first" && mode != "cluster" {
-		log.Fatal("usage: go run ./testdata/stores PROGRAM NAME [first|cluster]")
+	if len(os.Args) != 3 && !slices.Contains([]string{"first", "cluster", "volume"}, mode) {
+		log.Fatal("usage: go run ./testdata/stores PROGRAM NAME [first|cluster|volume]")
 	}
 	program, err := filepath.Abs(os.Args[1])
 	check(err)
@@ -119,6 +121,8 @@ func main() {
 		contents = writeFirst(program, dir)
 	case "cluster":
 		contents = writeCluster(program, dir)
+	case "volume":
+		contents = writeVolume(program, dir)
 	default:
 		contents = writeStandalone(program, dir)
 	}
@@ -196,6 +200,7 @@ func (w *writer) fill(program, dir string, upstream *writer, s *source, b *bucke
 	w.reportRunning()
 	w.recordRunning()
 	w.delayTag(upstream)
+	w.cleanUp()
 	w.push()
 	for _, tag := range []string{"library/hello:latest", "library/hello:moved", "team/app:v1"} {
 		w.found.Histories[tag] = output(program, dir, "history", "--json", "--config", "registry.yml", tag)
@@ -316,8 +321,7 @@ func (w *writer) push() {
 		Config: w.config("library/deleted"), Layers: []descriptor{w.blob("library/deleted", "a signature of what is deleted", "application/octet-stream")},
 	})
 	w.answer("/v2/library/deleted/tags/list", true)
-	w.found.Deleted = append(w.found.Deleted, w.found.Answers[before:]...)
-	w.found.Answers = w.found.Answers[:before]
+	w.found.Deleted = w.takeAnswers(before)
 	w.must(http.StatusAccepted, http.MethodDelete, "/v2/library/deleted/manifests/"+gone.Digest, "", nil)
 	w.found.Undelete = "library/deleted@" + gone.Digest
 
@@ -439,6 +443,13 @@ func (w *writer) answer(path string, withBody bool) {
 	w.found.Answers = append(w.found.Answers, a)
 }
 
+// takeAnswers removes all recorded responses except the first kept ones, and returns them.
+func (w *writer) takeAnswers(kept int) []Answer {
+	taken := slices.Clone(w.found.Answers[kept:])
+	w.found.Answers = w.found.Answers[:kept]
+	return taken
+}
+
 // must sends a request, and exits if the response has a different status.
 func (w *writer) must(status int, method, target, contentType string, body []byte) ([]byte, http.Header) {
 	if strings.HasPrefix(target, "/") {
@@ -485,6 +496,7 @@ func pack(dir, name string) error {
 			return err
 		}
 		h := &tar.Header{Name: filepath.ToSlash(inside), Mode: int64(info.Mode().Perm()), ModTime: info.ModTime(), Typeflag: tar.TypeDir}
+		h.Format = tar.FormatPAX // keeps fractions of seconds
 		if !info.IsDir() {
 			h.Typeflag, h.Size = tar.TypeReg, info.Size()
 		}
