@@ -24,6 +24,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // app is Distribution's registry with this driver, and an HTTP client for it.
@@ -69,18 +70,11 @@ func serve(t *testing.T, c *ellipticstest.Cluster, parameters map[string]any) *a
 // do sends a request and reads the whole response.
 func (a *app) do(method, path string, body io.Reader) *http.Response {
 	a.t.Helper()
-	if strings.HasPrefix(path, "/") {
-		path = a.URL + path
-	}
-	r, err := http.NewRequest(method, path, body)
+	// Closing any test server can abort the requests of the default client.
+	r, err := registrytest.New(a.t, a.URL).Via(a.Client()).Try(method, path, body)
 	require.NoError(a.t, err)
-	resp, err := a.Client().Do(r) // closing any test server can abort requests of the default client
-	require.NoError(a.t, err)
-	defer resp.Body.Close()
-	b, err := io.ReadAll(resp.Body)
-	require.NoError(a.t, err)
-	resp.Body = io.NopCloser(bytes.NewReader(b))
-	return resp
+	r.Body = io.NopCloser(bytes.NewReader(r.Content))
+	return r.Response
 }
 
 // begin starts an upload and returns its location.

@@ -3,11 +3,9 @@
 package e2e
 
 import (
-	"bytes"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -356,18 +354,8 @@ func loginFile(t *testing.T, addr, user, password string) string {
 // asRoot sends a request as the user root, with Basic authentication.
 func asRoot(t *testing.T, p *process, method, path string, body []byte, header ...string) (int, []byte, http.Header) {
 	t.Helper()
-	r, err := http.NewRequest(method, p.url(path), bytes.NewReader(body))
-	require.NoError(t, err)
-	r.SetBasicAuth("root", secrettest.Password("root"))
-	for i := 0; i < len(header); i += 2 {
-		r.Header.Set(header[i], header[i+1])
-	}
-	resp, err := http.DefaultClient.Do(r)
-	require.NoError(t, err)
-	defer drain(resp.Body)
-	b, err := io.ReadAll(resp.Body)
-	require.NoError(t, err)
-	return resp.StatusCode, b, resp.Header
+	r := p.api(t).As("root", secrettest.Password("root")).Do(method, path, body, header...)
+	return r.StatusCode, r.Content, r.Header
 }
 
 func manifestPath(image string) string {

@@ -5,7 +5,6 @@ package e2e
 import (
 	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -18,6 +17,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // watched is a registry on three nodes, with metrics.
@@ -108,13 +108,8 @@ func (w *watched) learn(t *testing.T) {
 	w.process = serve(w.t, "--config", w.config)
 	for _, known := range []string{"review_last_success_timestamp_seconds", `check_last_run_problems{command="scrub",state="left"}`} {
 		require.Eventually(t, func() bool {
-			resp, err := http.Get("http://" + w.metrics + "/metrics")
-			if err != nil {
-				return false
-			}
-			defer drain(resp.Body)
-			b, err := io.ReadAll(resp.Body)
-			return err == nil && strings.Contains(string(b), "\nelliptics_registry_"+known+" ")
+			r, err := registrytest.New(t, "http://"+w.metrics).Try(http.MethodGet, "/metrics", nil)
+			return err == nil && strings.Contains(r.Text(), "\nelliptics_registry_"+known+" ")
 		}, startTimeout, 50*time.Millisecond, known)
 	}
 }

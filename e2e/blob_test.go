@@ -14,6 +14,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // content returns size incompressible bytes that depend only on the seed.
@@ -29,16 +31,11 @@ type upload struct {
 }
 
 func beginUpload(p *process, repo string) (*upload, error) {
-	resp, err := http.Post(p.url("/v2/"+repo+"/blobs/uploads/"), "", nil)
+	r, err := p.api(nil).TryExpect(http.StatusAccepted, http.MethodPost, "/v2/"+repo+"/blobs/uploads/", nil)
 	if err != nil {
 		return nil, err
 	}
-	text, _ := io.ReadAll(io.LimitReader(resp.Body, 4096))
-	drain(resp.Body)
-	if resp.StatusCode != http.StatusAccepted {
-		return nil, fmt.Errorf("POST: %s: %s", resp.Status, text)
-	}
-	return &upload{p, repo, resp.Header.Get("Location")}, nil
+	return &upload{p, repo, r.Header.Get("Location")}, nil
 }
 
 // path returns the path for querying the upload's status.
@@ -67,20 +64,11 @@ func (u *upload) put(digest string) error {
 }
 
 func (u *upload) send(method, location string, body io.Reader, want int) error {
-	req, err := http.NewRequest(method, location, body)
+	r, err := registrytest.New(nil, "").TryExpect(want, method, location, body)
 	if err != nil {
 		return err
 	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return err
-	}
-	text, _ := io.ReadAll(io.LimitReader(resp.Body, 4096))
-	drain(resp.Body)
-	if resp.StatusCode != want {
-		return fmt.Errorf("%s: %s: %s", method, resp.Status, text)
-	}
-	u.location = resp.Header.Get("Location")
+	u.location = r.Header.Get("Location")
 	return nil
 }
 
@@ -124,10 +112,6 @@ func requireBlob(t *testing.T, p *process, repo, digest string, size int64) {
 // get sends a GET request whose response is small.
 func get(t *testing.T, p *process, path string) (status int, body string, h http.Header) {
 	t.Helper()
-	resp, err := http.Get(p.url(path))
-	require.NoError(t, err)
-	defer drain(resp.Body)
-	b, err := io.ReadAll(io.LimitReader(resp.Body, 1<<20))
-	require.NoError(t, err)
-	return resp.StatusCode, strings.TrimSpace(string(b)), resp.Header
+	r := p.api(t).Do(http.MethodGet, path, nil)
+	return r.StatusCode, strings.TrimSpace(r.Text()), r.Header
 }

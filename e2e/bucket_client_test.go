@@ -3,10 +3,8 @@
 package e2e
 
 import (
-	"bytes"
 	"context"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net/http"
 	"path/filepath"
@@ -19,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // multipartSize is the size in bytes of a layer that the backup uploads in three parts.
@@ -51,34 +50,14 @@ func (i taggedImage) push(addr string) error {
 			return err
 		}
 	}
-	request, err := http.NewRequest(http.MethodPut, i.manifestURL(addr), bytes.NewReader(i.manifest))
-	if err != nil {
-		return err
-	}
-	request.Header.Set("Content-Type", manifestType)
-	response, err := http.DefaultClient.Do(request)
-	if err != nil {
-		return err
-	}
-	defer drain(response.Body)
-	if response.StatusCode != http.StatusCreated {
-		return fmt.Errorf("PUT %s: %s", request.URL, response.Status)
-	}
-	return nil
+	return registrytest.New(nil, "http://"+addr).TryPutManifest(i.repository, i.tag, registrytest.NewBlob(manifestType, i.manifest))
 }
 
 // requireImages pulls each image by its tag, and verifies all its content.
 func requireImages(t *testing.T, p *process, images ...taggedImage) {
 	t.Helper()
 	for _, i := range images {
-		request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, i.manifestURL(p.addr), nil)
-		require.NoError(t, err)
-		request.Header.Set("Accept", manifestType)
-		response, err := http.DefaultClient.Do(request)
-		require.NoError(t, err)
-		manifest, err := io.ReadAll(response.Body)
-		drain(response.Body)
-		require.NoError(t, err)
+		manifest := p.api(t).Do(http.MethodGet, i.manifestURL(p.addr), nil, "Accept", manifestType).Content
 		require.Equal(t, string(i.manifest), string(manifest), "%s:%s", i.repository, i.tag)
 		for _, b := range i.blobs {
 			requireBlob(t, p, i.repository, b.digest, b.size)

@@ -8,7 +8,6 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"os"
@@ -17,6 +16,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // step is a recorded BuildKit request with its response.
@@ -70,19 +71,9 @@ func (r *replay) address(s step) string {
 func (r *replay) do(s step) {
 	r.t.Helper()
 	body := s.body(r.t)
-	req, err := http.NewRequest(s.Method, r.address(s), bytes.NewReader(body))
+	resp, err := registrytest.New(r.t, "").TryExpect(s.Status, s.Method, r.address(s), bytes.NewReader(body), "Accept", s.Accept, "Content-Type", s.Type)
 	require.NoError(r.t, err)
-	for name, value := range map[string]string{"Accept": s.Accept, "Content-Type": s.Type} {
-		if value != "" {
-			req.Header.Set(name, value)
-		}
-	}
-	resp, err := http.DefaultClient.Do(req)
-	require.NoError(r.t, err)
-	defer drain(resp.Body)
-	got, err := io.ReadAll(io.LimitReader(resp.Body, 1<<20))
-	require.NoError(r.t, err)
-	require.Equal(r.t, s.Status, resp.StatusCode, "%s %s: %s", s.Method, s.Path, got)
+	got := resp.Content
 	switch {
 	case s.Answer != "":
 		r.uploads[s.Answer], err = resp.Location()

@@ -17,6 +17,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // chaosClient sequentially pushes, pulls, tags, and deletes images in its own repository, and
@@ -146,30 +148,20 @@ func (c *chaosClient) do(method, path string, body io.Reader, contentType string
 		}
 		path = l.RequestURI()
 	}
-	var resp *http.Response
+	var resp registrytest.Response
 	var err error
 	// If a registry refuses the connection, the request had no effect. Try the next registry, as a
 	// load balancer would.
 	for _, i := range c.random.Perm(len(c.registries)) {
-		var req *http.Request
-		if req, err = http.NewRequest(method, "http://"+c.registries[i]+path, body); err != nil {
-			return answer{}, err
-		}
-		req.Header.Set("Content-Type", contentType)
-		req.Header.Set("Accept", manifestType)
-		if resp, err = c.http.Do(req); !errors.Is(err, syscall.ECONNREFUSED) {
+		resp, err = registrytest.New(nil, "http://"+c.registries[i]).Via(c.http).Try(method, path, body, "Content-Type", contentType, "Accept", manifestType)
+		if !errors.Is(err, syscall.ECONNREFUSED) {
 			break
 		}
 	}
 	if err != nil {
 		return answer{}, fmt.Errorf("%w: %w", errUnanswered, err)
 	}
-	defer resp.Body.Close()
-	b, err := io.ReadAll(resp.Body)
-	if err != nil {
-		return answer{}, fmt.Errorf("%w: %w", errUnanswered, err)
-	}
-	return answer{resp.StatusCode, resp.Header, b}, nil
+	return answer{resp.StatusCode, resp.Header, resp.Content}, nil
 }
 
 func (c *chaosClient) path(kind, name string) string {

@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"encoding/hex"
-	"encoding/json"
 	"fmt"
 	"io"
 	"math"
@@ -18,7 +17,10 @@ import (
 	"time"
 
 	"github.com/anishathalye/porcupine"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // races records clients that concurrently set, delete, and read the same tags through any registry.
@@ -151,15 +153,9 @@ var raceConfig = func() blobSource {
 
 // raceManifest returns a manifest that is unique for each serial number.
 func raceManifest(serial int) []byte {
-	m := map[string]any{
-		"schemaVersion": 2, "mediaType": manifestType, "layers": []any{}, "annotations": map[string]string{"serial": fmt.Sprint(serial)},
-		"config": map[string]any{"mediaType": "application/vnd.oci.image.config.v1+json", "digest": raceConfig.digest, "size": raceConfig.size},
-	}
-	b, err := json.Marshal(m)
-	if err != nil {
-		panic(err)
-	}
-	return b
+	m := registrytest.ManifestOf(raceConfig.descriptor(v1.MediaTypeImageConfig))
+	m.Annotations = map[string]string{"serial": fmt.Sprint(serial)}
+	return registrytest.JSON(manifestType, m).Content
 }
 
 // judge checks all histories for linearizability. It returns the numbers of tags and operations,

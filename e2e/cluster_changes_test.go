@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // runbook executes the commands of docs/recipes/cluster-changes.md. Each host is a directory and a
@@ -154,35 +156,13 @@ func (r *runbook) awaitAction(host, action string, machines int) {
 // push pushes an image whose layer is large enough to be stored in a chunk. It is safe for
 // concurrent use.
 func (r *runbook) push(host, tag string) error {
-	client := &process{addr: r.hosts[host].listen}
-	config := fmt.Sprintf(`{"author":%q}`, tag)
-	layer := strings.Repeat(tag+"\n", 100_000/len(tag))
-	configDigest, err := pushBlob(client, "app", strings.NewReader(config))
-	if err != nil {
-		return err
-	}
-	layerDigest, err := pushBlob(client, "app", strings.NewReader(layer))
-	if err != nil {
-		return err
-	}
-	manifest := fmt.Sprintf(`{"schemaVersion":2,"mediaType":%q,"config":{"mediaType":"application/vnd.oci.image.config.v1+json","digest":%q,"size":%d},`+
-		`"layers":[{"mediaType":"application/vnd.oci.image.layer.v1.tar","digest":%q,"size":%d}]}`, manifestType, configDigest, len(config), layerDigest, len(layer))
-	request, err := http.NewRequestWithContext(r.t.Context(), http.MethodPut, "http://"+client.addr+"/v2/app/manifests/"+tag, strings.NewReader(manifest))
-	if err != nil {
-		return err
-	}
-	request.Header.Set("Content-Type", manifestType)
-	resp, err := http.DefaultClient.Do(request)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusCreated {
-		return fmt.Errorf("pushing %s through %s: %s", tag, host, resp.Status)
+	layer := registrytest.Layer(strings.Repeat(tag+"\n", 100_000/len(tag)))
+	if err := registrytest.New(r.t, "http://"+r.hosts[host].listen).TryPush("app", registrytest.ImageFor("amd64", layer), tag); err != nil {
+		return fmt.Errorf("pushing %s through %s: %w", tag, host, err)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.images[tag] = layerDigest
+	r.images[tag] = layer.Digest.String()
 	return nil
 }
 

@@ -18,6 +18,8 @@ import (
 
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 var listeningLine = regexp.MustCompile(`listening on (127\.0\.0\.1:\d+)`)
@@ -35,22 +37,13 @@ func (c swapClient) do(method, path string, body io.Reader) (status int, h http.
 	if c.tls != nil {
 		address = "https://" + c.addr + path
 	}
-	request, err := http.NewRequestWithContext(c.t.Context(), method, address, body)
-	require.NoError(c.t, err)
-	request.Header.Set("Accept", manifestType)
-	request.Header.Set("Content-Type", manifestType)
-	if c.password != "" {
-		request.SetBasicAuth("ann", c.password)
-	}
-	client := http.Client{Timeout: commandTimeout, Transport: &http.Transport{TLSClientConfig: c.tls, DisableKeepAlives: true}}
-	response, err := client.Do(request)
+	client := &http.Client{Timeout: commandTimeout, Transport: &http.Transport{TLSClientConfig: c.tls, DisableKeepAlives: true}}
+	ann := registrytest.New(c.t, "").Via(client).As("ann", c.password)
+	response, err := ann.Try(method, address, body, "Accept", manifestType, "Content-Type", manifestType)
 	if err != nil {
 		return 0, nil, []byte(err.Error())
 	}
-	defer response.Body.Close()
-	text, err = io.ReadAll(response.Body)
-	require.NoError(c.t, err)
-	return response.StatusCode, response.Header, text
+	return response.StatusCode, response.Header, response.Content
 }
 
 func (c swapClient) status(method, path string) int {

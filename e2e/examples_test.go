@@ -4,15 +4,10 @@ package e2e
 
 import (
 	"bytes"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
-	"encoding/pem"
 	"fmt"
-	"math/big"
 	"net"
 	"net/http"
 	"os"
@@ -25,6 +20,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/crypto/bcrypt"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/certtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // example is a directory under examples/, with its paths and ports replaced by those of the test.
@@ -38,29 +36,18 @@ type example struct {
 // 127.0.0.1, and the user alice.
 func newExample(t *testing.T, replace ...string) *example {
 	dir := t.TempDir()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	require.NoError(t, err)
-	template := &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "registry.example.com"},
+	pair := certtest.Issue(t, nil, x509.Certificate{
+		Subject: pkix.Name{CommonName: "registry.example.com"}, IsCA: true,
 		DNSNames: []string{"registry.example.com"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour), IsCA: true, BasicConstraintsValid: true,
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
-	require.NoError(t, err)
-	pkcs8, err := x509.MarshalPKCS8PrivateKey(key)
-	require.NoError(t, err)
-	certificate := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
+		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
+	})
+	pair.Write(t, dir)
 	password, err := bcrypt.GenerateFromPassword([]byte("s3cr3t"), bcrypt.MinCost)
 	require.NoError(t, err)
-	for name, content := range map[string][]byte{
-		"cert.pem": certificate, "auth.pem": certificate,
-		"key.pem":  pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: pkcs8}),
-		"htpasswd": fmt.Appendf(nil, "alice:%s\n", password),
-	} {
-		require.NoError(t, os.WriteFile(filepath.Join(dir, name), content, 0o600))
-	}
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "htpasswd"), fmt.Appendf(nil, "alice:%s\n", password), 0o600))
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "auth.pem"), pair.CertPEM, 0o600))
 	pool := x509.NewCertPool()
-	pool.AppendCertsFromPEM(certificate)
+	pool.AddCert(pair.Cert)
 	replace = append(replace, "/etc/elliptics-registry/", dir+"/", "/var/lib/elliptics", filepath.Join(dir, "data"), "./registry-data", filepath.Join(dir, "data"))
 	return &example{dir: dir, replace: strings.NewReplacer(replace...), pool: pool}
 }
@@ -173,13 +160,7 @@ func background(t *testing.T, port, name string, args ...string) {
 func (e *example) takesLongPasswords(t *testing.T, address string) {
 	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: e.pool}}, Timeout: commandTimeout}
 	defer client.CloseIdleConnections()
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://"+address+"/v2/", http.NoBody)
-	require.NoError(t, err)
-	req.SetBasicAuth("ci", strings.Repeat("a", 60<<10))
-	resp, err := client.Do(req)
-	require.NoError(t, err)
-	defer resp.Body.Close()
-	require.Equal(t, http.StatusUnauthorized, resp.StatusCode)
+	registrytest.New(t, "https://"+address).Via(client).As("ci", strings.Repeat("a", 60<<10)).Expect(http.StatusUnauthorized, http.MethodGet, "/v2/", nil)
 }
 
 // nginx runs nginx with the example's files, and waits until it listens on port.

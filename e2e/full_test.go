@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // While the embedded node's disk is full, pushes fail with a clear message, pulls still work, and
@@ -69,28 +71,13 @@ func (f *filler) push() error {
 	}
 	layer, config := source(1, cmp.Or(f.layer, fillerLayer)), source(2, 300)
 	for _, b := range []blobSource{config, layer} {
-		resp, err := http.Post(f.p.url("/v2/"+fillerRepo+"/blobs/uploads/?digest="+b.digest), "application/octet-stream", b.content())
-		if err != nil {
+		if _, err := f.p.api(f.t).TryExpect(http.StatusCreated, http.MethodPost, "/v2/"+fillerRepo+"/blobs/uploads/?digest="+b.digest, b.content()); err != nil {
 			return err
-		}
-		drain(resp.Body)
-		if resp.StatusCode != http.StatusCreated {
-			return fmt.Errorf("POST of a blob: %s", resp.Status)
 		}
 	}
 	i := newImage([]blobSource{config, layer}, nil)
-	req, err := http.NewRequest(http.MethodPut, f.p.url(fmt.Sprintf("/v2/%s/manifests/v%d", fillerRepo, f.seed)), strings.NewReader(string(i.manifest)))
-	if err != nil {
+	if err := f.p.api(f.t).TryPutManifest(fillerRepo, fmt.Sprint("v", f.seed), registrytest.NewBlob(manifestType, i.manifest)); err != nil {
 		return err
-	}
-	req.Header.Set("Content-Type", manifestType)
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return err
-	}
-	drain(resp.Body)
-	if resp.StatusCode != http.StatusCreated {
-		return fmt.Errorf("PUT of a manifest: %s", resp.Status)
 	}
 	f.pushed = append(f.pushed, i.digest)
 	return nil
@@ -118,12 +105,7 @@ func (f *filler) fillUp() int {
 func (f *filler) delete() {
 	f.t.Helper()
 	for _, d := range f.pushed {
-		req, err := http.NewRequest(http.MethodDelete, f.p.url("/v2/"+fillerRepo+"/manifests/"+d), nil)
-		require.NoError(f.t, err)
-		resp, err := http.DefaultClient.Do(req)
-		require.NoError(f.t, err)
-		drain(resp.Body)
-		require.Equal(f.t, http.StatusAccepted, resp.StatusCode)
+		f.p.api(f.t).Expect(http.StatusAccepted, http.MethodDelete, "/v2/"+fillerRepo+"/manifests/"+d, nil)
 	}
 }
 

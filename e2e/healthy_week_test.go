@@ -24,6 +24,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/probe"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // companyPolicy takes the file of a public key. The commented rules arrive during the week.
@@ -140,15 +141,7 @@ func (e employee) does(action, image string, works bool) {
 func (e employee) sends(method, target string, want int) {
 	t := e.company.t
 	t.Helper()
-	r, err := http.NewRequestWithContext(t.Context(), method, "https://"+target, nil)
-	require.NoError(t, err)
-	if e.password != "" {
-		r.SetBasicAuth(e.user, e.password)
-	}
-	response, err := (&http.Client{Transport: e, Timeout: commandTimeout}).Do(r)
-	require.NoError(t, err)
-	drain(response.Body)
-	require.Equal(t, want, response.StatusCode, target)
+	registrytest.New(t, "").Via(&http.Client{Transport: e}).As(e.user, e.password).Expect(want, method, "https://"+target, nil)
 }
 
 // liveThroughAWeek makes routine changes, and lets the affected clients retry for longer than any

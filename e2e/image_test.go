@@ -5,9 +5,13 @@ package e2e
 import (
 	"crypto/sha256"
 	"encoding/hex"
-	"encoding/json"
 	"io"
 	"math/rand/v2"
+
+	"github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 type image struct {
@@ -97,31 +101,17 @@ func (c *chaosClient) newBlobs() []blobSource {
 
 // newImage builds an image from blobs. Only a referrer has a subject.
 func newImage(blobs []blobSource, subject *image) *image {
-	i := &image{blobs: blobs}
-	type descriptor struct {
-		MediaType string `json:"mediaType"`
-		Digest    string `json:"digest"`
-		Size      int64  `json:"size"`
+	m := registrytest.ManifestOf(blobs[0].descriptor(v1.MediaTypeImageConfig))
+	for _, layer := range blobs[1:] {
+		m.Layers = append(m.Layers, layer.descriptor(v1.MediaTypeImageLayer))
 	}
-	m := struct {
-		SchemaVersion int          `json:"schemaVersion"`
-		MediaType     string       `json:"mediaType"`
-		Config        descriptor   `json:"config"`
-		Layers        []descriptor `json:"layers"`
-		Subject       *descriptor  `json:"subject,omitempty"`
-	}{SchemaVersion: 2, MediaType: manifestType}
 	if subject != nil {
-		m.Subject = &descriptor{manifestType, subject.digest, int64(len(subject.manifest))}
+		m.Subject = new(registrytest.NewBlob(manifestType, subject.manifest).Descriptor)
 	}
-	for n, b := range i.blobs {
-		if n == 0 {
-			m.Config = descriptor{"application/vnd.oci.image.config.v1+json", b.digest, b.size}
-		} else {
-			m.Layers = append(m.Layers, descriptor{"application/vnd.oci.image.layer.v1.tar", b.digest, b.size})
-		}
-	}
-	i.manifest, _ = json.Marshal(m)
-	sum := sha256.Sum256(i.manifest)
-	i.digest = "sha256:" + hex.EncodeToString(sum[:])
-	return i
+	manifest := registrytest.JSON(manifestType, m)
+	return &image{blobs: blobs, manifest: manifest.Content, digest: manifest.Digest.String()}
+}
+
+func (b blobSource) descriptor(mediaType string) v1.Descriptor {
+	return v1.Descriptor{MediaType: mediaType, Digest: digest.Digest(b.digest), Size: b.size}
 }

@@ -23,10 +23,11 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
-	"github.com/opencontainers/image-spec/specs-go"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // slowRegistry is an upstream with one image, which sends each blob at up to 50 MiB/s.
@@ -48,12 +49,7 @@ func newSlowRegistry(t *testing.T, layers int, size int64) *slowRegistry {
 		require.NoError(t, err)
 		s.layers = append(s.layers, v1.Descriptor{MediaType: v1.MediaTypeImageLayer, Digest: digest.NewDigest(digest.SHA256, h), Size: size})
 	}
-	var err error
-	s.manifest, err = json.Marshal(v1.Manifest{
-		Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest,
-		Config: v1.Descriptor{MediaType: v1.MediaTypeImageConfig, Digest: digest.FromString("{}"), Size: 2}, Layers: s.layers,
-	})
-	require.NoError(t, err)
+	s.manifest = registrytest.JSON(manifestType, registrytest.ManifestOf(registrytest.Config("{}").Descriptor, s.layers...)).Content
 	s.Server = httptest.NewServer(s)
 	t.Cleanup(s.Close)
 	return s

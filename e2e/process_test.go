@@ -23,6 +23,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // process is a running elliptics-registry.
@@ -226,6 +227,9 @@ func peakMemory(pid int) int64 {
 }
 
 func (p *process) url(path string) string { return "http://" + p.addr + path }
+
+// api returns an anonymous client of the process. See [registrytest.New] for a nil t.
+func (p *process) api(t testing.TB) registrytest.Client { return registrytest.New(t, p.url("")) }
 
 // lastPort is the last port that freePort has tried.
 var lastPort atomic.Int64

@@ -3,11 +3,8 @@
 package e2e
 
 import (
-	"archive/tar"
-	"bytes"
 	"encoding/base64"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -27,6 +24,7 @@ import (
 	"oras.land/oras-go/v2/registry/remote/auth"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // guarded is a registry with a signature rule for prod/**. Each user's password is the user's name.
@@ -75,47 +73,28 @@ func (g *guarded) login(t *testing.T, user string) string {
 
 // upload pushes a blob, or a manifest if tag is not "", as the user ci.
 func (g *guarded) upload(t *testing.T, repository, tag, mediaType string, content []byte) v1.Descriptor {
-	d := v1.Descriptor{MediaType: mediaType, Digest: digest.FromBytes(content), Size: int64(len(content))}
-	method, path := http.MethodPost, "/blobs/uploads/?digest="+string(d.Digest)
-	if tag != "" {
-		method, path = http.MethodPut, "/manifests/"+tag
+	ci := registrytest.New(t, g.url("")).As("ci", "ci")
+	b := registrytest.NewBlob(mediaType, content)
+	if tag == "" {
+		return ci.PushBlob(repository, b)
 	}
-	request, err := http.NewRequestWithContext(t.Context(), method, g.url("/v2/"+repository+path), bytes.NewReader(content))
-	require.NoError(t, err)
-	request.SetBasicAuth("ci", "ci")
-	request.Header.Set("Content-Type", mediaType)
-	response, err := http.DefaultClient.Do(request)
-	require.NoError(t, err)
-	defer drain(response.Body)
-	require.Equal(t, http.StatusCreated, response.StatusCode)
-	return d
+	require.NoError(t, ci.TryPutManifest(repository, tag, b))
+	return b.Descriptor
 }
 
 // layer pushes an uncompressed layer that contains one file with the given text.
 func (g *guarded) layer(t *testing.T, repository, text string) v1.Descriptor {
-	var b bytes.Buffer
-	w := tar.NewWriter(&b)
-	require.NoError(t, w.WriteHeader(&tar.Header{Name: "text", Mode: 0o644, Size: int64(len(text))}))
-	_, err := w.Write([]byte(text))
-	require.NoError(t, err)
-	require.NoError(t, w.Close())
-	return g.upload(t, repository, "", v1.MediaTypeImageLayer, b.Bytes())
+	return g.upload(t, repository, "", v1.MediaTypeImageLayer, registrytest.Tar("text", text))
 }
 
 // multiPlatform pushes an image for two platforms with the tag 1, and returns its index.
 func (g *guarded) multiPlatform(t *testing.T, repository string) v1.Descriptor {
-	index := v1.Index{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageIndex}
+	var images []registrytest.Manifest
 	for _, architecture := range []string{runtime.GOARCH, "s390x"} {
-		platform, layer := v1.Platform{OS: "linux", Architecture: architecture}, g.layer(t, repository, repository+architecture)
-		config := mustJSON(t, v1.Image{Platform: platform, RootFS: v1.RootFS{Type: "layers", DiffIDs: []digest.Digest{layer.Digest}}, History: []v1.History{{}}})
-		image := g.upload(t, repository, "1", v1.MediaTypeImageManifest, mustJSON(t, v1.Manifest{
-			Versioned: index.Versioned, MediaType: v1.MediaTypeImageManifest,
-			Config: g.upload(t, repository, "", v1.MediaTypeImageConfig, config), Layers: []v1.Descriptor{layer},
-		}))
-		image.Platform = &platform
-		index.Manifests = append(index.Manifests, image)
+		layer := registrytest.Layer(registrytest.Tar("text", repository+architecture))
+		images = append(images, registrytest.ImageFor(architecture, layer))
 	}
-	return g.upload(t, repository, "1", index.MediaType, mustJSON(t, index))
+	return registrytest.New(t, g.url("")).As("ci", "ci").Push(repository, registrytest.Index(images...), "1").Descriptor
 }
 
 // cosign runs a cosign command for an image, as a user, in the bundle format or the legacy format.
@@ -133,14 +112,8 @@ func (g *guarded) cosign(t *testing.T, user string, bundles bool, image string, 
 // getAnonymously sends a request as a client without credentials does: it answers a challenge with
 // an anonymous token.
 func getAnonymously(t *testing.T, p *process, path string) (status int, body string) {
-	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, p.url(path), nil)
-	require.NoError(t, err)
-	response, err := new(auth.Client).Do(request)
-	require.NoError(t, err)
-	defer response.Body.Close()
-	content, err := io.ReadAll(response.Body)
-	require.NoError(t, err)
-	return response.StatusCode, string(content)
+	r := p.api(t).Via(new(auth.Client)).Do(http.MethodGet, path, nil)
+	return r.StatusCode, r.Text()
 }
 
 // Under an enforced signature rule, runtimes get only signed images, and all other clients still

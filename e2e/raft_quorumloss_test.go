@@ -3,8 +3,6 @@
 package e2e
 
 import (
-	"archive/tar"
-	"bytes"
 	"fmt"
 	"net/http"
 	"os"
@@ -13,34 +11,16 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // pushRunnable pushes an image that containerd can unpack, and returns its digest.
 func pushRunnable(t *testing.T, p *process, repository, tag string) string {
 	t.Helper()
-	var layer bytes.Buffer
-	archive := tar.NewWriter(&layer)
 	const size = 6 << 20 // more than one chunk
-	require.NoError(t, archive.WriteHeader(&tar.Header{Name: "data", Mode: 0o644, Size: size}))
-	_, err := archive.Write(bytes.Repeat([]byte(tag[:1]), size))
-	require.NoError(t, err)
-	require.NoError(t, archive.Close())
-	config := fmt.Appendf(nil, `{"architecture":%q,"os":"linux","rootfs":{"type":"layers","diff_ids":[%q]}}`, runtime.GOARCH, digestOf(layer.Bytes()))
-	for _, blob := range [][]byte{config, layer.Bytes()} {
-		_, err := pushBlob(p, repository, bytes.NewReader(blob))
-		require.NoError(t, err)
-	}
-	const oci = "application/vnd.oci.image."
-	manifest := fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":%q,"config":{"mediaType":%q,"digest":%q,"size":%d},"layers":[{"mediaType":%q,"digest":%q,"size":%d}]}`,
-		oci+"manifest.v1+json", oci+"config.v1+json", digestOf(config), len(config), oci+"layer.v1.tar", digestOf(layer.Bytes()), layer.Len())
-	r, err := http.NewRequest(http.MethodPut, p.url("/v2/"+repository+"/manifests/"+tag), bytes.NewReader(manifest))
-	require.NoError(t, err)
-	r.Header.Set("Content-Type", oci+"manifest.v1+json")
-	resp, err := http.DefaultClient.Do(r)
-	require.NoError(t, err)
-	drain(resp.Body)
-	require.Equal(t, http.StatusCreated, resp.StatusCode)
-	return digestOf(manifest)
+	layer := registrytest.Layer(registrytest.Tar("data", strings.Repeat(tag[:1], size)))
+	return p.api(t).Push(repository, registrytest.ImageFor(runtime.GOARCH, layer), tag).Digest.String()
 }
 
 // While two of three machines are down, containerd can pull by digest from the third machine. It

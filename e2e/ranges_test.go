@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"archive/tar"
 	"bytes"
 	"fmt"
 	"io"
@@ -19,6 +18,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // rangeLog is a proxy that records which ranges the registry has served.
@@ -78,16 +79,12 @@ func (l *rangeLog) take() []string {
 
 // writeRoot writes a root file system with the given files, and returns the archive's path.
 func writeRoot(t *testing.T, files [][]byte) string {
-	var archive bytes.Buffer
-	w := tar.NewWriter(&archive)
+	var entries []string
 	for i, b := range files {
-		require.NoError(t, w.WriteHeader(&tar.Header{Name: fmt.Sprint("file-", i), Mode: 0o644, Size: int64(len(b))}))
-		_, err := w.Write(b)
-		require.NoError(t, err)
+		entries = append(entries, fmt.Sprint("file-", i), string(b))
 	}
-	require.NoError(t, w.Close())
 	path := filepath.Join(t.TempDir(), "root.tar")
-	require.NoError(t, os.WriteFile(path, archive.Bytes(), 0o600))
+	require.NoError(t, os.WriteFile(path, registrytest.Tar(entries...), 0o600))
 	return path
 }
 

@@ -3,11 +3,9 @@
 package e2e
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -68,16 +66,8 @@ func TestReferrersByEightAtOnce(t *testing.T) {
 // putManifest pushes a manifest by digest, and returns the digest and the response headers.
 func putManifest(t *testing.T, p *process, repo, mediaType string, manifest []byte) (digest string, h http.Header) {
 	t.Helper()
-	digest = fmt.Sprintf("sha256:%x", sha256.Sum256(manifest))
-	req, err := http.NewRequest(http.MethodPut, p.url("/v2/"+repo+"/manifests/"+digest), bytes.NewReader(manifest))
-	require.NoError(t, err)
-	req.Header.Set("Content-Type", mediaType)
-	resp, err := http.DefaultClient.Do(req)
-	require.NoError(t, err)
-	defer drain(resp.Body)
-	text, _ := io.ReadAll(io.LimitReader(resp.Body, 4096))
-	require.Equal(t, http.StatusCreated, resp.StatusCode, "%s", text)
-	return digest, resp.Header
+	digest = digestOf(manifest)
+	return digest, p.api(t).Expect(http.StatusCreated, http.MethodPut, "/v2/"+repo+"/manifests/"+digest, manifest, "Content-Type", mediaType).Header
 }
 
 const (

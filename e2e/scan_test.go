@@ -3,16 +3,13 @@
 package e2e
 
 import (
-	"archive/tar"
 	"bytes"
 	"compress/gzip"
 	"encoding/json"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
@@ -21,6 +18,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 )
 
@@ -89,17 +87,9 @@ func (s *scanSite) send(method, path, contentType string, body []byte) []byte {
 	s.t.Helper()
 	token, err := os.ReadFile(s.tokenFiles["ci"])
 	require.NoError(s.t, err)
-	request, err := http.NewRequestWithContext(s.t.Context(), method, s.url(path), bytes.NewReader(body))
-	require.NoError(s.t, err)
-	request.SetBasicAuth("robot", string(token))
-	request.Header.Set("Content-Type", contentType)
-	response, err := http.DefaultClient.Do(request)
-	require.NoError(s.t, err)
-	defer response.Body.Close()
-	content, err := io.ReadAll(response.Body)
-	require.NoError(s.t, err)
-	require.Less(s.t, response.StatusCode, 300, "%s", content)
-	return content
+	r := registrytest.New(s.t, s.url("")).As("robot", string(token)).Do(method, path, body, "Content-Type", contentType)
+	require.Less(s.t, r.StatusCode, 300, r.Text())
+	return r.Content
 }
 
 func (s *scanSite) pushBlob(repository, mediaType string, content []byte) v1.Descriptor {
@@ -110,29 +100,19 @@ func (s *scanSite) pushBlob(repository, mediaType string, content []byte) v1.Des
 
 // push pushes an image with one uncompressed layer, and returns the image's digest.
 func (s *scanSite) push(repository, tag string, layer []byte) digest.Digest {
-	config := fmt.Appendf(nil, `{"os":"linux","architecture":"arm64","rootfs":{"type":"layers","diff_ids":[%q]}}`, digest.FromBytes(layer))
-	manifest, err := json.Marshal(v1.Manifest{
-		Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest,
-		Config: s.pushBlob(repository, v1.MediaTypeImageConfig, config), Layers: []v1.Descriptor{s.pushBlob(repository, v1.MediaTypeImageLayer, layer)},
-	})
-	require.NoError(s.t, err)
-	s.send("PUT", "/v2/"+repository+"/manifests/"+tag, v1.MediaTypeImageManifest, manifest)
-	return digest.FromBytes(manifest)
+	image := registrytest.ImageFor("arm64", registrytest.Layer(layer))
+	for _, b := range image.Blobs {
+		s.pushBlob(repository, b.MediaType, b.Content)
+	}
+	s.send("PUT", "/v2/"+repository+"/manifests/"+tag, image.MediaType, image.Content)
+	return image.Digest
 }
 
 // npmLayer returns a layer with one installed npm package. The further arguments are the names and
 // contents of other files.
 func npmLayer(t *testing.T, name, version string, files ...string) []byte {
-	var layer bytes.Buffer
-	w := tar.NewWriter(&layer)
 	files = append(files, "app/node_modules/"+name+"/package.json", fmt.Sprintf(`{"name":%q,"version":%q}`, name, version))
-	for file := range slices.Chunk(files, 2) {
-		require.NoError(t, w.WriteHeader(&tar.Header{Name: file[0], Mode: 0o644, Size: int64(len(file[1]))}))
-		_, err := io.WriteString(w, file[1])
-		require.NoError(t, err)
-	}
-	require.NoError(t, w.Close())
-	return layer.Bytes()
+	return registrytest.Tar(files...)
 }
 
 // The real scanners find a planted package without a network, and search finds it by package and by

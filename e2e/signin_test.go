@@ -9,7 +9,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -19,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.yaml.in/yaml/v3"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidctest"
 )
 
@@ -49,17 +49,9 @@ func TestExampleKeycloak(t *testing.T) {
 
 // jobToken gets the token of a service account.
 func jobToken(t *testing.T, issuer string) string {
-	r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, issuer+"oauth/token",
-		strings.NewReader(url.Values{"grant_type": {"client_credentials"}, "scope": {"openid"}}.Encode()))
-	require.NoError(t, err)
-	r.SetBasicAuth("ci", "builds-secret")
-	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-	resp, err := http.DefaultClient.Do(r)
-	require.NoError(t, err)
-	defer resp.Body.Close()
-	body, err := io.ReadAll(resp.Body)
-	require.NoError(t, err)
-	require.Equal(t, http.StatusOK, resp.StatusCode, "%s", body)
+	form := []byte("grant_type=client_credentials&scope=openid")
+	ci := registrytest.New(t, "").As("ci", "builds-secret")
+	body := ci.Expect(http.StatusOK, http.MethodPost, issuer+"oauth/token", form, "Content-Type", "application/x-www-form-urlencoded").Content
 	var answer struct {
 		Token string `json:"access_token"`
 	}

@@ -153,7 +153,7 @@ func TestPageReadsCosignOutput(t *testing.T) {
 		verified, problem := pageVerdict(t, p, name, digest.Digest(d))
 		require.True(t, verified, problem)
 		var page struct{ Packages []struct{ Name string } }
-		readPage(t, p, "/ui/packages/"+name+"@"+d, &page)
+		p.api(t).GetJSON("/ui/packages/"+name+"@"+d, &page)
 		require.Equal(t, []struct{ Name string }{{"openssl"}}, page.Packages, name)
 	}
 }
@@ -164,24 +164,12 @@ func mustJSON(t *testing.T, v any) []byte {
 	return text
 }
 
-// readPage decodes the JSON document of a web page.
-func readPage(t *testing.T, p *process, path string, page any) {
-	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, p.url(path), nil)
-	require.NoError(t, err)
-	request.Header.Set("Accept", "application/json")
-	response, err := http.DefaultClient.Do(request)
-	require.NoError(t, err)
-	defer response.Body.Close()
-	require.Equal(t, http.StatusOK, response.StatusCode)
-	require.NoError(t, json.NewDecoder(response.Body).Decode(page))
-}
-
 // pageVerdict returns the verdict of the web page on an image with at most one signature.
 func pageVerdict(t *testing.T, p *process, repository string, d digest.Digest) (verified bool, problem string) {
 	var page struct {
 		Signatures []struct{ Verified, Problem string }
 	}
-	readPage(t, p, "/ui/image/"+repository+"@"+string(d), &page)
+	p.api(t).GetJSON("/ui/image/"+repository+"@"+string(d), &page)
 	if len(page.Signatures) == 0 {
 		return false, "not signed"
 	}

@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"net/http"
-	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -27,6 +26,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
@@ -119,31 +119,11 @@ type client struct {
 }
 
 func (c *client) do(method, path, mediaType, body string, status int) http.Header {
-	if strings.HasPrefix(path, "/") {
-		path = c.base + path
-	}
-	r, err := http.NewRequestWithContext(c.t.Context(), method, path, strings.NewReader(body))
-	require.NoError(c.t, err)
-	r.Header.Set("Content-Type", mediaType)
-	resp, err := http.DefaultClient.Do(r)
-	require.NoError(c.t, err)
-	require.NoError(c.t, resp.Body.Close())
-	require.Equal(c.t, status, resp.StatusCode, "%s %s", method, path)
-	return resp.Header
+	return registrytest.New(c.t, c.base).Expect(status, method, path, []byte(body), "Content-Type", mediaType).Header
 }
 
 func (c *client) blob(repository, content string) v1.Descriptor {
-	begun := c.do("POST", "/v2/"+repository+"/blobs/uploads/", "", "", http.StatusAccepted)
-	at, err := url.Parse(begun.Get("Location"))
-	require.NoError(c.t, err)
-	x := v1.Descriptor{MediaType: v1.MediaTypeImageLayer, Digest: digest.FromString(content), Size: int64(len(content))}
-	query := at.Query()
-	query.Set("digest", string(x.Digest))
-	at.RawQuery = query.Encode()
-	base, err := url.Parse(c.base)
-	require.NoError(c.t, err)
-	c.do("PUT", base.ResolveReference(at).String(), "application/octet-stream", content, http.StatusCreated)
-	return x
+	return registrytest.New(c.t, c.base).PushBlob(repository, registrytest.Layer(content))
 }
 
 // change performs one random operation.

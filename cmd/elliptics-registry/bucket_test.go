@@ -30,6 +30,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
@@ -96,15 +97,8 @@ func (s *bucketSite) json(status int, args string, into any) {
 }
 
 func (s *bucketSite) request(method, path string) (int, string) {
-	r, err := http.NewRequestWithContext(s.t.Context(), method, s.base+path, nil)
-	require.NoError(s.t, err)
-	r.Header.Set("Accept", v1.MediaTypeImageManifest)
-	resp, err := http.DefaultClient.Do(r)
-	require.NoError(s.t, err)
-	defer resp.Body.Close()
-	body, err := io.ReadAll(resp.Body)
-	require.NoError(s.t, err)
-	return resp.StatusCode, string(body)
+	r := registrytest.New(s.t, s.base).Do(method, path, nil, "Accept", v1.MediaTypeImageManifest)
+	return r.StatusCode, r.Text()
 }
 
 func (s *bucketSite) requireImage(reference string, want v1.Descriptor, layer string) {

@@ -1,26 +1,21 @@
 package main
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
 	"fmt"
 	"io"
 	"log"
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"os"
-	"path/filepath"
 	"regexp"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/certtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
@@ -42,19 +37,13 @@ func TestDismiss(t *testing.T) {
 // startTLSProxy returns the URL of a server that reports no problems, and a file with its
 // certificate. The certificate is for the address ip, and has daysLeft of its 90 days left.
 func startTLSProxy(t *testing.T, ip string, daysLeft int) (url, ca string) {
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	require.NoError(t, err)
-	expiry := time.Now().AddDate(0, 0, daysLeft)
-	template := &x509.Certificate{IPAddresses: []net.IP{net.ParseIP(ip)}, NotBefore: expiry.AddDate(0, 0, -90), NotAfter: expiry}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
-	require.NoError(t, err)
-	ca = filepath.Join(t.TempDir(), "ca.pem")
-	require.NoError(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), 0o600))
+	pair := certtest.Issue(t, nil, x509.Certificate{IPAddresses: []net.IP{net.ParseIP(ip)}, NotAfter: time.Now().AddDate(0, 0, daysLeft)})
+	ca, _ = pair.Write(t, t.TempDir())
 	proxy := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprint(w, `{"verdict": "ok", "problems": [], "machines": [{}]}`)
 	}))
 	proxy.Config.ErrorLog = log.New(io.Discard, "", 0)
-	proxy.TLS = &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}}
+	proxy.TLS = &tls.Config{Certificates: []tls.Certificate{pair.TLS()}}
 	proxy.StartTLS()
 	t.Cleanup(proxy.Close)
 	return proxy.URL, ca

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"net/netip"
@@ -22,13 +21,13 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
 )
 
 // robotClient pushes and pulls with a token. It caches bearer tokens, as container clients do, and
 // always uses the same host name, which leads to the site that is active.
 type robotClient struct {
-	ctx  context.Context //nolint:containedctx // It is the test's context.
 	auth *auth.Client
 }
 
@@ -39,28 +38,16 @@ func newRobotClient(t *testing.T, token string, active *atomic.Pointer[testMembe
 		return new(net.Dialer).DialContext(ctx, network, strings.TrimPrefix(active.Load().base, "http://"))
 	}}
 	t.Cleanup(transport.CloseIdleConnections)
-	return &robotClient{t.Context(), &auth.Client{
+	return &robotClient{&auth.Client{
 		Client: &http.Client{Transport: transport, Timeout: storeTimeout}, Cache: auth.NewCache(), BlockedRealmPrefixes: []netip.Prefix{},
 		Credential: auth.StaticCredential(sharedHost, auth.Credential{Username: "robot", Password: token}),
 	}}
 }
 
 func (c *robotClient) do(method, path, body string) error {
-	r, err := http.NewRequestWithContext(c.ctx, method, "http://"+sharedHost+path, strings.NewReader(body))
-	if err != nil {
-		return err
-	}
-	if method == http.MethodPut {
-		r.Header.Set("Content-Type", ociIndex)
-	}
-	resp, err := c.auth.Do(r)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	text, err := io.ReadAll(resp.Body)
-	if resp.StatusCode >= http.StatusMultipleChoices {
-		return fmt.Errorf("%s %s: status %d: %s", method, path, resp.StatusCode, text)
+	r, err := registrytest.New(nil, "http://"+sharedHost).Via(c.auth).Try(method, path, strings.NewReader(body), "Content-Type", ociIndex)
+	if err == nil && r.StatusCode >= http.StatusMultipleChoices {
+		return fmt.Errorf("%s %s: status %d: %s", method, path, r.StatusCode, r.Content)
 	}
 	return err
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"bytes"
 	"context"
-	"io"
 	"log/slog"
 	"net/http"
 	"path/filepath"
@@ -18,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
@@ -74,15 +74,8 @@ func serveOn(t *testing.T, dir string, f func(url string)) {
 
 func put(t *testing.T, url string, body []byte) (int, string) {
 	t.Helper()
-	q, err := http.NewRequest(http.MethodPut, url, bytes.NewReader(body))
-	require.NoError(t, err)
-	q.Header.Set("Content-Type", "application/vnd.oci.image.manifest.v1+json")
-	resp, err := http.DefaultClient.Do(q)
-	require.NoError(t, err)
-	defer resp.Body.Close()
-	b, err := io.ReadAll(resp.Body)
-	require.NoError(t, err)
-	return resp.StatusCode, string(b)
+	r := registrytest.New(t, "").Do(http.MethodPut, url, body, "Content-Type", ociImage)
+	return r.StatusCode, r.Text()
 }
 
 // A registry wrote data while its clock was a year ahead. After the clock is corrected, the data is

@@ -18,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
@@ -75,13 +76,7 @@ func (l live) get(t *testing.T, path, user, password string) int {
 // send returns the status of a request without a body.
 func (l live) send(t *testing.T, method, path, user, password string) int {
 	t.Helper()
-	request, err := http.NewRequest(method, l.url+path, nil)
-	require.NoError(t, err)
-	request.SetBasicAuth(user, password)
-	response, err := l.client.Do(request)
-	require.NoError(t, err)
-	require.NoError(t, response.Body.Close())
-	return response.StatusCode
+	return registrytest.New(t, l.url).Via(l.client).As(user, password).Do(method, path, nil).StatusCode
 }
 
 func TestInitGrantsAdminOnlyToTheAdministrator(t *testing.T) {

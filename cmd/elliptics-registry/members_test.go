@@ -3,7 +3,6 @@ package main
 import (
 	"crypto/sha256"
 	"fmt"
-	"io"
 	"io/fs"
 	"net/http"
 	"os"
@@ -19,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // testMember is one process of a cluster on loopback addresses.
@@ -52,16 +52,13 @@ func startTestCluster(t *testing.T, n int) (members []*testMember, image digest.
 // pushTestImage pushes the image app:latest, and waits until every member serves it.
 func pushTestImage(t *testing.T, members []*testMember) digest.Digest {
 	t.Helper()
-	c := &client{t: t, base: members[0].base}
-	config, layer := c.blob("app", "{}"), c.blob("app", strings.Repeat("layer", 50_000))
-	manifest := fmt.Sprintf(`{"schemaVersion":2,"mediaType":%q,"config":{"mediaType":"application/vnd.oci.image.config.v1+json","digest":%q,"size":%d},"layers":[{"mediaType":%q,"digest":%q,"size":%d}]}`,
-		ociImage, config.Digest, config.Size, layer.MediaType, layer.Digest, layer.Size)
-	c.do("PUT", "/v2/app/manifests/latest", ociImage, manifest, http.StatusCreated)
+	layer := registrytest.Layer(strings.Repeat("layer", 50_000))
+	image := registrytest.New(t, members[0].base).Push("app", registrytest.NewManifest(registrytest.Config("{}"), layer), "latest")
 	for _, m := range members {
 		m.await("/v2/app/manifests/latest")
 		m.await("/v2/app/blobs/" + layer.Digest.String())
 	}
-	return digest.FromString(manifest)
+	return image.Digest
 }
 
 func (m *testMember) start() {
@@ -82,10 +79,7 @@ func (m *testMember) kill() {
 func (m *testMember) await(path string) {
 	m.t.Helper()
 	require.Eventually(m.t, func() bool {
-		r, _ := http.NewRequestWithContext(m.t.Context(), http.MethodGet, m.base+path, nil)
-		r.Header.Set("Accept", ociImage)
-		resp, err := http.DefaultClient.Do(r)
-		return err == nil && resp.Body.Close() == nil && resp.StatusCode == http.StatusOK
+		return registrytest.New(m.t, m.base).Status(http.MethodGet, path, "Accept", ociImage) == http.StatusOK
 	}, storeTimeout, 50*time.Millisecond, path)
 }
 
@@ -183,18 +177,8 @@ func TestOnlyMemberStartsAfterDamagedFrame(t *testing.T) {
 // get sends a GET request. It authenticates with the password, unless the password is empty.
 func (m *testMember) get(path, password string) (status int, body, warning string) {
 	m.t.Helper()
-	r, err := http.NewRequestWithContext(m.t.Context(), http.MethodGet, m.base+path, nil)
-	require.NoError(m.t, err)
-	r.Header.Set("Accept", ociImage)
-	if password != "" {
-		r.SetBasicAuth("anna", password)
-	}
-	resp, err := http.DefaultClient.Do(r)
-	require.NoError(m.t, err)
-	defer resp.Body.Close()
-	content, err := io.ReadAll(resp.Body)
-	require.NoError(m.t, err)
-	return resp.StatusCode, string(content), resp.Header.Get("Warning")
+	r := registrytest.New(m.t, m.base).As("anna", password).Do(http.MethodGet, path, nil, "Accept", ociImage)
+	return r.StatusCode, r.Text(), r.Header.Get("Warning")
 }
 
 // restart kills the member, edits its configuration, and starts it again.

@@ -20,6 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
 )
 
@@ -76,13 +77,7 @@ func TestOlderDiskIsNotReady(t *testing.T) {
 
 // loginStatus returns the HTTP status of a request with a token.
 func (s *bucketSite) loginStatus(token string) int {
-	r, err := http.NewRequestWithContext(s.t.Context(), http.MethodGet, s.base+"/v2/", nil)
-	require.NoError(s.t, err)
-	r.SetBasicAuth("robot", token)
-	resp, err := http.DefaultClient.Do(r)
-	require.NoError(s.t, err)
-	require.NoError(s.t, resp.Body.Close())
-	return resp.StatusCode
+	return registrytest.New(s.t, s.base).As("robot", token).Do(http.MethodGet, "/v2/", nil).StatusCode
 }
 
 func TestOlderDiskLosesNoDecision(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // removalTrial is a running image that a removalPath tries to remove.
@@ -32,13 +33,8 @@ func (r *removalTrial) pullStatus() int {
 
 // deleteManifest sends a DELETE request, and returns the warning of the response.
 func (r *removalTrial) deleteManifest(reference string) string {
-	request, err := http.NewRequestWithContext(r.t.Context(), http.MethodDelete, r.base+"/v2/"+r.repository+"/manifests/"+reference, nil)
-	require.NoError(r.t, err)
-	request.SetBasicAuth("ci", worldPassword)
-	response, err := r.client.Do(request)
-	require.NoError(r.t, err)
-	require.NoError(r.t, response.Body.Close())
-	return response.Header.Get("Warning")
+	ci := registrytest.New(r.t, r.base).Via(r.client).As("ci", worldPassword)
+	return ci.Do(http.MethodDelete, "/v2/"+r.repository+"/manifests/"+reference, nil).Header.Get("Warning")
 }
 
 // removalPath is one way in which an image leaves the registry.

@@ -1,10 +1,8 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net/http"
 	"os"
@@ -21,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
@@ -142,21 +141,12 @@ func (s *worldSite) shutDown() {
 // do sends a request as a user, or with a token if the user is the token's secret.
 func (s *worldSite) do(user, method, path, mediaType string, body []byte) (int, []byte) {
 	s.t.Helper()
-	r, err := http.NewRequestWithContext(s.t.Context(), method, s.base+path, bytes.NewReader(body))
-	require.NoError(s.t, err)
-	r.SetBasicAuth(user, worldPassword)
+	c := registrytest.New(s.t, s.base).Via(s.client).As(user, worldPassword)
 	if strings.HasPrefix(user, access.SecretPrefix) {
-		r.SetBasicAuth("robot", user)
+		c = c.As("robot", user)
 	}
-	if mediaType != "" {
-		r.Header.Set("Content-Type", mediaType)
-	}
-	resp, err := s.client.Do(r)
-	require.NoError(s.t, err)
-	defer resp.Body.Close()
-	content, err := io.ReadAll(resp.Body)
-	require.NoError(s.t, err)
-	return resp.StatusCode, content
+	r := c.Do(method, path, body, "Content-Type", mediaType)
+	return r.StatusCode, r.Content
 }
 
 // must is like do, but requires a status.

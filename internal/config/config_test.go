@@ -1,12 +1,7 @@
 package config_test
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/x509"
-	"encoding/pem"
-	"math/big"
 	"regexp"
 	"strings"
 	"testing"
@@ -14,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/certtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
@@ -27,17 +23,7 @@ func inStorage(sections string) string {
 
 // keyPair returns the files of a certificate and of its key.
 func keyPair(t *testing.T) (certificate, key string) {
-	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	require.NoError(t, err)
-	template := &x509.Certificate{SerialNumber: big.NewInt(1)}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, private.Public(), private)
-	require.NoError(t, err)
-	pkcs8, err := x509.MarshalPKCS8PrivateKey(private)
-	require.NoError(t, err)
-	block := func(kind string, b []byte) string {
-		return file(t, string(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: b})))
-	}
-	return block("CERTIFICATE", der), block("PRIVATE KEY", pkcs8)
+	return certtest.Issue(t, nil, x509.Certificate{}).Write(t, t.TempDir())
 }
 
 // Every mistake is rejected before startup, with the key's name and what was expected.

@@ -73,8 +73,8 @@ type Response struct {
 func (r Response) Text() string { return string(r.Content) }
 
 // Try sends a request to a path or to a URL. The headers are pairs of a name and a value, and may
-// include Host. A later value replaces an earlier one. If the body of the response breaks off, Try
-// returns the received part together with the error.
+// include Host. Empty values are ignored, and a later value replaces an earlier one. If the body of
+// the response breaks off, Try returns the received part together with the error.
 func (c Client) Try(method, target string, body io.Reader, header ...string) (Response, error) {
 	if strings.HasPrefix(target, "/") {
 		target = c.url + target
@@ -86,7 +86,9 @@ func (c Client) Try(method, target string, body io.Reader, header ...string) (Re
 		return Response{}, err
 	}
 	for pair := range slices.Chunk(slices.Concat(c.header, header), 2) {
-		request.Header.Set(pair[0], pair[1])
+		if pair[1] != "" {
+			request.Header.Set(pair[0], pair[1])
+		}
 	}
 	if host := request.Header.Get("Host"); host != "" {
 		request.Host = host

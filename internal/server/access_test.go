@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // accessRules are typical rules for a team. %s is the path of the password file.
@@ -46,6 +47,15 @@ func basic(user string) string {
 	return "Basic " + base64.StdEncoding.EncodeToString([]byte(user+":"+secrettest.Password(user)))
 }
 
+// clientAs returns a client with the password of the given user, or without credentials.
+func clientAs(t testing.TB, url, user string) registrytest.Client {
+	c := registrytest.New(t, url)
+	if user == "" {
+		return c
+	}
+	return c.As(user, secrettest.Password(user))
+}
+
 // as sends a request with the password of the given user, or without credentials.
 func as(t testing.TB, user, method, url string, body []byte, header ...string) (*http.Response, []byte) {
 	t.Helper()
@@ -59,15 +69,8 @@ func as(t testing.TB, user, method, url string, body []byte, header ...string) (
 // image's digest.
 func pushImage(t testing.TB, url, user, repository, tag string) string {
 	t.Helper()
-	for _, blob := range []string{"{}", repository} {
-		resp, b := as(t, user, "POST", url+"/v2/"+repository+"/blobs/uploads/?digest="+digestOf([]byte(blob)), []byte(blob))
-		require.Equal(t, http.StatusCreated, resp.StatusCode, "%s", b)
-	}
-	manifest := fmt.Sprintf(`{"schemaVersion":2,"mediaType":"application/vnd.oci.image.manifest.v1+json","config":{"mediaType":"application/vnd.oci.image.config.v1+json","digest":"%s","size":2},"layers":[{"mediaType":"application/vnd.oci.image.layer.v1.tar","digest":"%s","size":%d}]}`,
-		digestOf([]byte("{}")), digestOf([]byte(repository)), len(repository))
-	resp, b := as(t, user, "PUT", url+"/v2/"+repository+"/manifests/"+tag, []byte(manifest), "Content-Type", "application/vnd.oci.image.manifest.v1+json")
-	require.Equal(t, http.StatusCreated, resp.StatusCode, "%s", b)
-	return digestOf([]byte(manifest))
+	image := registrytest.NewManifest(registrytest.Config("{}"), registrytest.Layer(repository))
+	return clientAs(t, url, user).Push(repository, image, tag).Digest.String()
 }
 
 // Users cannot find out the names of images that they may not pull, or whether such an image

@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/http/httputil"
 	"net/url"
@@ -244,22 +243,8 @@ func newClient(s *site) *client {
 // expect sends a request as alice, unless the header says otherwise. It fails unless the response
 // has the wanted status.
 func (c *client) expect(want int, method, path string, body []byte, header ...string) ([]byte, error) {
-	r, err := http.NewRequestWithContext(c.t.Context(), method, c.url+path, bytes.NewReader(body))
-	require.NoError(c.t, err)
-	r.Header.Set("Authorization", basic("alice"))
-	for i := 0; i < len(header); i += 2 {
-		r.Header.Set(header[i], header[i+1])
-	}
-	resp, err := c.http.Do(r)
-	if err != nil {
-		return nil, err
-	}
-	defer resp.Body.Close()
-	content, err := io.ReadAll(resp.Body)
-	if err == nil && resp.StatusCode != want {
-		err = fmt.Errorf("%s %s: status %d instead of %d: %.200s", method, path, resp.StatusCode, want, content)
-	}
-	return content, err
+	r, err := clientAs(c.t, c.url, "alice").Via(c.http).TryExpect(want, method, path, bytes.NewReader(body), header...)
+	return r.Content, err
 }
 
 func (c *client) putManifest(want int, repository, tag string) ([]byte, error) {

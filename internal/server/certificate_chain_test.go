@@ -1,14 +1,9 @@
 package server_test
 
 import (
-	"cmp"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
-	"encoding/pem"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -18,47 +13,33 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/atomicfile"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/certtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 )
 
-// chainLink is a certificate with its key.
-type chainLink struct {
-	cert *x509.Certificate
-	key  *ecdsa.PrivateKey
-}
-
 // issueLink returns a certificate that parent has signed, or a root if parent is nil.
-func issueLink(t *testing.T, parent *chainLink, name string, issuerURLs ...string) *chainLink {
+func issueLink(t *testing.T, parent *certtest.Pair, name string, issuerURLs ...string) *certtest.Pair {
 	t.Helper()
 	return issueChanged(t, parent, name, func(c *x509.Certificate) { c.IssuingCertificateURL = issuerURLs })
 }
 
 // issueChanged is like issueLink, but calls change before the certificate is signed.
-func issueChanged(t *testing.T, parent *chainLink, name string, change func(*x509.Certificate)) *chainLink {
+func issueChanged(t *testing.T, parent *certtest.Pair, name string, change func(*x509.Certificate)) *certtest.Pair {
 	t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	require.NoError(t, err)
-	link := &chainLink{key: key, cert: &x509.Certificate{
+	template := x509.Certificate{
 		Subject: pkix.Name{CommonName: name}, DNSNames: []string{name}, IsCA: name != siteName, BasicConstraintsValid: true,
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().AddDate(0, 0, 90),
-	}}
-	change(link.cert)
-	parent = cmp.Or(parent, link)
-	der, err := x509.CreateCertificate(rand.Reader, link.cert, parent.cert, key.Public(), parent.key)
-	require.NoError(t, err)
-	link.cert, err = x509.ParseCertificate(der)
-	require.NoError(t, err)
-	return link
+	}
+	change(&template)
+	return certtest.Issue(t, parent, template)
 }
 
 // writeChain writes one file with a chain and the key of its leaf.
-func writeChain(t *testing.T, file string, chain ...*chainLink) {
+func writeChain(t *testing.T, file string, chain ...*certtest.Pair) {
 	t.Helper()
-	der, err := x509.MarshalPKCS8PrivateKey(chain[0].key)
-	require.NoError(t, err)
-	text := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})
+	text := slices.Clone(chain[0].KeyPEM)
 	for _, link := range chain {
-		text = append(text, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: link.cert.Raw})...)
+		text = append(text, link.CertPEM...)
 	}
 	require.NoError(t, atomicfile.Write(file, text, 0o600))
 }
@@ -76,7 +57,7 @@ func TestMissingIntermediateIsAProblem(t *testing.T) {
 	status := statusOverTLS(r)
 
 	// serve loads a chain, and returns how the status reports it.
-	serve := func(chain ...*chainLink) problem.Severity {
+	serve := func(chain ...*certtest.Pair) problem.Severity {
 		writeChain(t, file, chain...)
 		require.NoError(t, r.Reload())
 		now := status.Status(t)
@@ -88,7 +69,7 @@ func TestMissingIntermediateIsAProblem(t *testing.T) {
 		return ""
 	}
 	roots := x509.NewCertPool()
-	roots.AddCert(root.cert)
+	roots.AddCert(root.Cert)
 	connect := func() error {
 		conn, err := tls.Dial("tcp", r.Addr().String(), &tls.Config{RootCAs: roots, ServerName: siteName})
 		if err == nil {

@@ -1,12 +1,8 @@
 package server_test
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -17,7 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/atomicfile"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/certtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
@@ -27,16 +23,7 @@ import (
 // given number are left.
 func writeKeyPair(t *testing.T, file string, daysLeft int) {
 	t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	require.NoError(t, err)
-	expiry := time.Now().AddDate(0, 0, daysLeft)
-	template := &x509.Certificate{DNSNames: []string{"registry.example.test"}, NotBefore: expiry.AddDate(0, 0, -90), NotAfter: expiry}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
-	require.NoError(t, err)
-	keyDER, err := x509.MarshalPKCS8PrivateKey(key)
-	require.NoError(t, err)
-	text := append(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})...)
-	require.NoError(t, atomicfile.Write(file, text, 0o600))
+	writeChain(t, file, certtest.Issue(t, nil, x509.Certificate{DNSNames: []string{"registry.example.test"}, NotAfter: time.Now().AddDate(0, 0, daysLeft)}))
 }
 
 func statusOverTLS(r *running) problemtest.Registry {

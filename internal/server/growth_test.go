@@ -22,6 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups/ioservtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // image is what a client has pushed.
@@ -89,9 +90,7 @@ const manifestType = "application/vnd.oci.image.manifest.v1+json"
 
 func (l *load) push(tag string) {
 	i := image{tag: tag, config: newBlob([]byte(`{"tag": "` + tag + `"}`)), layer: newBlob(random(70_000 + rand.IntN(70_000)))}
-	i.bytes = fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":%q,"config":{"mediaType":"application/vnd.oci.image.config.v1+json","digest":%q,"size":%d},`+
-		`"layers":[{"mediaType":"application/vnd.oci.image.layer.v1.tar","digest":%q,"size":%d}]}`,
-		manifestType, i.config.digest, len(i.config.content), i.layer.digest, len(i.layer.content))
+	i.bytes = registrytest.NewManifest(registrytest.Config(i.config.content), registrytest.Layer(i.layer.content)).Content
 	if !l.pushBlob(i.config) || !l.pushBlob(i.layer) {
 		return
 	}

@@ -1,7 +1,6 @@
 package server_test
 
 import (
-	"bytes"
 	"context"
 	"log/slog"
 	"net"
@@ -15,25 +14,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
 // ask sends a request with the given Host header, as a browser does in a DNS rebinding attack.
 func ask(t *testing.T, r *running, method, path, host string, header ...string) (int, string) {
 	t.Helper()
-	q, err := http.NewRequest(method, r.url+path, http.NoBody)
-	require.NoError(t, err)
-	q.Host = host
-	for i := 0; i < len(header); i += 2 {
-		q.Header.Set(header[i], header[i+1])
-	}
-	resp, err := http.DefaultClient.Do(q)
-	require.NoError(t, err)
-	defer resp.Body.Close()
-	var b bytes.Buffer
-	_, err = b.ReadFrom(resp.Body)
-	require.NoError(t, err)
-	return resp.StatusCode, b.String()
+	resp := registrytest.New(t, r.url).With("Host", host).Do(method, path, nil, header...)
+	return resp.StatusCode, resp.Text()
 }
 
 // A registry on loopback without authentication serves local programs, but refuses requests that

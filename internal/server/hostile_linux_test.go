@@ -3,11 +3,9 @@ package server_test
 import (
 	"bytes"
 	"context"
-	"crypto/rand"
 	"fmt"
 	"io"
 	"net"
-	"net/http"
 	"path"
 	"sync"
 	"testing"
@@ -21,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // hostile describes how one connection misbehaves towards a registry or its node, until either side
@@ -187,38 +186,12 @@ func (s *siege) under(h hostile, connections int) (stop func()) {
 
 // round pushes an image and pulls it.
 func (s *siege) round(n int) error {
-	config, layer := []byte(fmt.Sprint("{\"n\":", n, "}")), make([]byte, 1<<20)
-	_, _ = rand.Read(layer)
-	configDigest, layerDigest := digestOf(config), digestOf(layer)
-	for d, blob := range map[string][]byte{configDigest: config, layerDigest: layer} {
-		resp, b, err := try("POST", s.url+"/v2/images/blobs/uploads/?digest="+d, blob)
-		if err != nil {
-			return err
-		}
-		if resp.StatusCode != http.StatusCreated {
-			return fmt.Errorf("push of a blob: %s: %s", resp.Status, b)
-		}
-	}
-	manifest := fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":"application/vnd.oci.image.manifest.v1+json",`+
-		`"config":{"mediaType":"application/vnd.oci.image.config.v1+json","digest":"%s","size":%d},`+
-		`"layers":[{"mediaType":"application/vnd.oci.image.layer.v1.tar","digest":"%s","size":%d}]}`, configDigest, len(config), layerDigest, len(layer))
-	resp, b, err := try("PUT", s.url+"/v2/images/manifests/latest", manifest, "Content-Type", "application/vnd.oci.image.manifest.v1+json")
-	if err == nil && resp.StatusCode != http.StatusCreated {
-		err = fmt.Errorf("push of a manifest: %s: %s", resp.Status, b)
-	}
-	if err != nil {
+	image := registrytest.NewManifest(registrytest.Config(fmt.Sprintf(`{"n":%d}`, n)), registrytest.Layer(random(1<<20)))
+	c := registrytest.New(nil, s.url)
+	if err := c.TryPush("images", image, "latest"); err != nil {
 		return err
 	}
-	for name, want := range map[string][]byte{"manifests/latest": manifest, "blobs/" + layerDigest: layer, "blobs/" + configDigest: config} {
-		_, b, err := try("GET", s.url+"/v2/images/"+name, nil)
-		if err == nil && !bytes.Equal(want, b) {
-			err = fmt.Errorf("%s came back as other bytes", name)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+	return c.TryPull("images", "latest", image)
 }
 
 // All of a client's pushes and pulls succeed while 64 connections of each hostile kind are open.

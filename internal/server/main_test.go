@@ -30,6 +30,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
@@ -196,21 +197,8 @@ func checkForSecrets(t testing.TB, resp *http.Response, body []byte) {
 
 // try is like request, but returns any error from sending or from reading the body.
 func try(method, url string, body []byte, header ...string) (*http.Response, []byte, error) {
-	r, err := http.NewRequest(method, url, bytes.NewReader(body))
-	if err != nil {
-		return nil, nil, err
-	}
-	for i := 0; i < len(header); i += 2 {
-		r.Header.Set(header[i], header[i+1])
-	}
-	resp, err := http.DefaultClient.Do(r)
-	if err != nil {
-		return nil, nil, err
-	}
-	defer resp.Body.Close()
-	b := bytes.NewBuffer(make([]byte, 0, max(resp.ContentLength, 0)+bytes.MinRead)) // allocated once, also for large blobs
-	_, err = b.ReadFrom(resp.Body)
-	return resp, b.Bytes(), err
+	r, err := registrytest.New(nil, "").Try(method, url, bytes.NewReader(body), header...)
+	return r.Response, r.Content, err
 }
 
 // pushBlob stores a blob in the repository hello and returns its address.

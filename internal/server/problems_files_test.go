@@ -14,15 +14,16 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/atomicfile"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/certtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
-func writeAuthority(t *testing.T, file string, ca *chainLink) {
+func writeAuthority(t *testing.T, file string, ca *certtest.Pair) {
 	t.Helper()
-	require.NoError(t, atomicfile.Write(file, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: ca.cert.Raw}), 0o600))
+	require.NoError(t, atomicfile.Write(file, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: ca.Cert.Raw}), 0o600))
 }
 
 func expire(c *x509.Certificate) {
@@ -87,14 +88,14 @@ func TestStatusAgreesWithTLSClients(t *testing.T) {
 	t.Parallel()
 	root := issueLink(t, nil, "root.test")
 	intermediate, expired := issueLink(t, root, "intermediate.test"), issueChanged(t, root, "expired.test", expire)
-	good := []*chainLink{issueLink(t, intermediate, siteName), intermediate}
+	good := []*certtest.Pair{issueLink(t, intermediate, siteName), intermediate}
 	file := filepath.Join(t.TempDir(), "tls.pem")
 	writeChain(t, file, good...)
 	r := run(t, configFile{http: fmt.Sprintf("tls: {certificate: %q, key: %[1]q}", file), elliptics: "embedded: " + t.TempDir()}.load(t))
 	status := statusOverTLS(r)
 	roots := x509.NewCertPool()
-	roots.AddCert(root.cert)
-	serve := func(chain ...*chainLink) error {
+	roots.AddCert(root.Cert)
+	serve := func(chain ...*certtest.Pair) error {
 		writeChain(t, file, chain...)
 		require.NoError(t, r.Reload())
 		conn, err := tls.Dial("tcp", r.Addr().String(), &tls.Config{RootCAs: roots, ServerName: siteName})
@@ -103,10 +104,10 @@ func TestStatusAgreesWithTLSClients(t *testing.T) {
 		}
 		return err
 	}
-	changed := func(change func(*x509.Certificate)) *chainLink {
+	changed := func(change func(*x509.Certificate)) *certtest.Pair {
 		return issueChanged(t, intermediate, siteName, change)
 	}
-	for name, chain := range map[string][]*chainLink{
+	for name, chain := range map[string][]*certtest.Pair{
 		"with the root":             {good[0], intermediate, root},
 		"with an unused expired CA": {good[0], expired, intermediate},
 		"from the root":             {issueLink(t, root, siteName)},

@@ -23,6 +23,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // pullRules returns a configuration that requires a signature in the repositories that match
@@ -42,9 +43,7 @@ policy:
 // putBlobs pushes blobs of one media type to shop/app, and returns their descriptors.
 func putBlobs(t testing.TB, url, mediaType string, contents ...[]byte) (list []v1.Descriptor) {
 	for _, c := range contents {
-		resp, b := as(t, "alice", "POST", url+"/v2/shop/app/blobs/uploads/?digest="+digestOf(c), c)
-		require.Equal(t, http.StatusCreated, resp.StatusCode, "%s", b)
-		list = append(list, v1.Descriptor{MediaType: mediaType, Digest: digest.FromBytes(c), Size: int64(len(c))})
+		list = append(list, clientAs(t, url, "alice").PushBlob("shop/app", registrytest.NewBlob(mediaType, c)))
 	}
 	return list
 }

@@ -1,27 +1,18 @@
 package server
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/x509"
-	"encoding/pem"
-	"math/big"
 	"net"
-	"os"
-	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/certtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
 // The address that a registry prints matches its certificate.
 func TestPushAddress(t *testing.T) {
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	require.NoError(t, err)
 	loopback, public := net.IPv4(127, 0, 0, 1), net.IPv4(192, 0, 2, 1)
 	for _, c := range []struct {
 		names  []string // the certificate's names, or none for plain HTTP
@@ -43,11 +34,7 @@ func TestPushAddress(t *testing.T) {
 	} {
 		settings := &config.HTTP{Host: c.host}
 		if len(c.names) > 0 {
-			template := &x509.Certificate{SerialNumber: big.NewInt(1), DNSNames: c.names, IPAddresses: c.ips, NotAfter: time.Now().Add(time.Hour)}
-			der, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
-			require.NoError(t, err)
-			settings.TLS.Certificate = filepath.Join(t.TempDir(), "cert.pem")
-			require.NoError(t, os.WriteFile(settings.TLS.Certificate, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), 0o600))
+			settings.TLS.Certificate, _ = certtest.Issue(t, nil, x509.Certificate{DNSNames: c.names, IPAddresses: c.ips}).Write(t, t.TempDir())
 		}
 		require.Equal(t, c.want, pushAddress(settings, &c.listen), "%+v", c)
 	}

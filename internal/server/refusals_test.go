@@ -22,6 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidctest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
@@ -212,12 +213,9 @@ func TestLostEventsAreAProblem(t *testing.T) {
 // pushLayer pushes an image with a new blob, and returns the digest of that blob.
 func pushLayer(t *testing.T, url, user, repository, tag string) string {
 	t.Helper()
-	blob := fmt.Appendf(nil, `{"tag": %q}`, tag)
-	resp, b := as(t, user, "POST", url+"/v2/"+repository+"/blobs/uploads/?digest="+digestOf(blob), blob)
-	require.Equal(t, http.StatusCreated, resp.StatusCode, "%s", b)
-	resp, b = as(t, user, "PUT", url+"/v2/"+repository+"/manifests/"+tag, smallManifest(blob, 0), "Content-Type", "application/vnd.oci.image.manifest.v1+json")
-	require.Equal(t, http.StatusCreated, resp.StatusCode, "%s", b)
-	return digestOf(blob)
+	blob := registrytest.Config(fmt.Sprintf(`{"tag": %q}`, tag))
+	clientAs(t, url, user).Push(repository, registrytest.NewManifest(blob), tag)
+	return blob.Digest.String()
 }
 
 // withoutBlobs serves a registry whose blob store responds with the given status.

@@ -2,7 +2,6 @@ package server_test
 
 import (
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -21,6 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/driverfs"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidctest"
 )
@@ -49,18 +49,9 @@ func answer(t *testing.T, r *running, prefix, host, line string) string {
 	method, rest, _ := strings.Cut(line, " ")
 	path, header, _ := strings.Cut(rest, " ")
 	path = strings.Replace(path, "PREFIX", prefix, 1)
-	q, err := http.NewRequest(method, r.url+path, http.NoBody)
-	require.NoError(t, err)
-	if key, value, ok := strings.Cut(header, ": "); ok {
-		q.Header.Set(key, value)
-	}
-	q.Host = host // "" keeps the host of the URL
+	key, value, _ := strings.Cut(header, ": ")
 	client := &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
-	resp, err := client.Do(q)
-	require.NoError(t, err, line)
-	defer resp.Body.Close()
-	body, err := io.ReadAll(resp.Body)
-	require.NoError(t, err, line)
+	resp := registrytest.New(t, r.url).Via(client).Do(method, path, nil, key, value, "Host", host)
 	require.NotEmpty(t, resp.Header.Get("X-Request-Id"), line)
 	var b strings.Builder
 	fmt.Fprint(&b, resp.StatusCode)
@@ -71,7 +62,7 @@ func answer(t *testing.T, r *running, prefix, host, line string) string {
 			fmt.Fprintf(&b, " %s=%q", key, strings.Join(values, "|"))
 		}
 	}
-	if text := string(body); strings.HasPrefix(text, `{"errors"`) || strings.HasPrefix(text, `{"status"`) {
+	if text := resp.Text(); strings.HasPrefix(text, `{"errors"`) || strings.HasPrefix(text, `{"status"`) {
 		b.WriteString(" " + strings.TrimSpace(text))
 	}
 	address := strings.TrimPrefix(r.url, "http://")

@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 const scanRules = `
@@ -71,14 +72,8 @@ func TestScannerHeaderWorksWithoutRules(t *testing.T) {
 // pushPlatformImage pushes an image with the tag "1", and returns its digest.
 func pushPlatformImage(t *testing.T, url, user, repository string) string {
 	t.Helper()
-	config := fmt.Appendf(nil, `{"os":"linux","author":%q}`, repository)
-	resp, b := as(t, user, "POST", url+"/v2/"+repository+"/blobs/uploads/?digest="+digestOf(config), config)
-	require.Equal(t, http.StatusCreated, resp.StatusCode, "%s", b)
-	manifest := fmt.Appendf(nil, `{"schemaVersion":2,"config":{"mediaType":"application/vnd.oci.image.config.v1+json","digest":%q,"size":%d},"layers":[]}`,
-		digestOf(config), len(config))
-	resp, b = as(t, user, "PUT", url+"/v2/"+repository+"/manifests/1", manifest, "Content-Type", "application/vnd.oci.image.manifest.v1+json")
-	require.Equal(t, http.StatusCreated, resp.StatusCode, "%s", b)
-	return digestOf(manifest)
+	config := registrytest.Config(fmt.Sprintf(`{"os":"linux","author":%q}`, repository))
+	return clientAs(t, url, user).Push(repository, registrytest.NewManifest(config), "1").Digest.String()
 }
 
 // storeScan uploads a report with Log4Shell and with a package that is named after the repository.

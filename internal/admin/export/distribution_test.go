@@ -8,10 +8,8 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"net/url"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/distribution/distribution/v3/configuration"
@@ -22,6 +20,7 @@ import (
 	"github.com/sirupsen/logrus"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
 )
 
@@ -57,32 +56,14 @@ func startDistribution(t testing.TB) *distribution {
 
 func (d *distribution) do(method, path, mediaType, body string, status int) http.Header {
 	d.t.Helper()
-	if strings.HasPrefix(path, "/") {
-		path = d.URL + path
-	}
-	r, err := http.NewRequestWithContext(d.t.Context(), method, path, strings.NewReader(body))
-	require.NoError(d.t, err)
-	r.Header.Set("Content-Type", mediaType)
-	resp, err := http.DefaultClient.Do(r)
-	require.NoError(d.t, err)
-	defer resp.Body.Close()
-	answer, err := io.ReadAll(resp.Body)
-	require.NoError(d.t, err)
-	require.Equal(d.t, status, resp.StatusCode, string(answer))
-	return resp.Header
+	return registrytest.New(d.t, d.URL).Expect(status, method, path, []byte(body), "Content-Type", mediaType).Header
 }
 
 func (d *distribution) blob(repository, content string, algorithm digest.Algorithm) v1.Descriptor {
 	d.t.Helper()
-	begun := d.do("POST", "/v2/"+repository+"/blobs/uploads/", "", "", http.StatusAccepted)
-	at, err := url.Parse(begun.Get("Location"))
-	require.NoError(d.t, err)
-	x := v1.Descriptor{MediaType: v1.MediaTypeImageLayer, Digest: algorithm.FromString(content), Size: int64(len(content))}
-	query := at.Query()
-	query.Set("digest", string(x.Digest))
-	at.RawQuery = query.Encode()
-	d.do("PUT", at.String(), "application/octet-stream", content, http.StatusCreated)
-	return x
+	layer := registrytest.Layer(content)
+	layer.Digest = algorithm.FromString(content)
+	return registrytest.New(d.t, d.URL).PushBlob(repository, layer)
 }
 
 // manifest pushes a manifest under a tag. If the tag is empty, it pushes the manifest by digest.
@@ -109,10 +90,10 @@ func TestImportDistribution(t *testing.T) {
 	docker.Layers[0].MediaType = "application/vnd.docker.image.rootfs.diff.tar.gzip"
 	first := d.manifest("team/app", "1.0", dockerManifest, docker)
 	second := d.manifest("team/app", "", v1.MediaTypeImageManifest, image(config, layer, long))
-	list := indexOf(first)
+	list := registrytest.IndexOf(first)
 	list.MediaType = dockerList
 	old := d.manifest("team/app", "list", dockerList, list)
-	index := d.manifest("team/app", "latest", v1.MediaTypeImageIndex, indexOf(first, second))
+	index := d.manifest("team/app", "latest", v1.MediaTypeImageIndex, registrytest.IndexOf(first, second))
 	signature := image(config, d.blob("team/app", "a signature", digest.SHA256))
 	signature.Subject = &index
 	signed := d.manifest("team/app", "", v1.MediaTypeImageManifest, signature)

@@ -24,6 +24,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
@@ -45,7 +46,7 @@ func fill(t testing.TB, s *images.Store, size int) (untagged []v1.Descriptor) {
 	t.Helper()
 	app := pusher{t, s, "team/app"}
 	amd, arm := app.image("for amd64", nil, "1.0", "latest"), app.image("for arm64", nil)
-	index := app.put(indexOf(amd, arm), "multi")
+	index := app.put(registrytest.IndexOf(amd, arm), "multi")
 	app.image("a signature", &index)
 	alone := app.image("without a tag", nil)
 	pusher{t, s, "team/app/blobs"}.image("for amd64", nil, "1.0")
@@ -402,7 +403,7 @@ func TestExportNeverOmitsSilently(t *testing.T) {
 		app := pusher{t, open(t, groups, images.Options{}), "app"}
 		signed := app.image("layer", nil, "1")
 		app.image("signature", &signed)
-		app.put(indexOf(app.image("platform", nil)), "multi")
+		app.put(registrytest.IndexOf(app.image("platform", nil)), "multi")
 		return groups
 	}
 	isList := func(key string) bool { return key == db.TagsList("app") || key == db.ManifestsList("app") }
@@ -510,8 +511,8 @@ func TestExportListsAllManifests(t *testing.T) {
 	s := registry(t)
 	app := pusher{t, s, "app"}
 	amd, arm := app.image("for amd64", nil), app.image("for arm64", nil)
-	inner := app.put(indexOf(amd, arm))
-	outer := app.put(indexOf(inner, amd), "1.0", "latest")
+	inner := app.put(registrytest.IndexOf(amd, arm))
+	outer := app.put(registrytest.IndexOf(inner, amd), "1.0", "latest")
 	signature := app.image("a signature", &outer)
 	dir := filepath.Join(t.TempDir(), "images")
 	require.Empty(t, runExport(t, s, dir, ExportOptions{}).Problems)

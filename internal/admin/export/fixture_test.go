@@ -16,13 +16,13 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
-	"github.com/opencontainers/image-spec/specs-go"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
@@ -88,11 +88,7 @@ func (p pusher) image(layer string, subject *v1.Descriptor, tags ...string) v1.D
 
 func image(config v1.Descriptor, layers ...v1.Descriptor) v1.Manifest {
 	config.MediaType = v1.MediaTypeImageConfig
-	return v1.Manifest{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest, Config: config, Layers: layers}
-}
-
-func indexOf(children ...v1.Descriptor) v1.Index {
-	return v1.Index{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageIndex, Manifests: children}
+	return registrytest.ManifestOf(config, layers...)
 }
 
 // contents is everything that clients can see of a registry, by repository: the tags, and each
@@ -258,7 +254,7 @@ func (l *layout) manifest(m any, algorithm digest.Algorithm, names ...string) v1
 		tagged.Annotations = map[string]string{v1.AnnotationRefName: name}
 		l.entries = append(l.entries, tagged)
 	}
-	i, err := json.Marshal(indexOf(l.entries...))
+	i, err := json.Marshal(registrytest.IndexOf(l.entries...))
 	require.NoError(l.t, err)
 	l.write(v1.ImageIndexFile, string(i))
 	return x

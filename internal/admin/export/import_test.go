@@ -25,6 +25,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
@@ -49,7 +50,7 @@ func TestImportLayouts(t *testing.T) {
 	amd := app.manifest(image(config, layer), digest.SHA256, "1.0", "latest")
 	arm := app.manifest(image(config, app.blob("a layer for arm")), digest.SHA256)
 	missing := v1.Descriptor{MediaType: v1.MediaTypeImageManifest, Digest: digest.FromString("nowhere"), Size: 7}
-	index := app.manifest(indexOf(amd, arm, missing), digest.SHA256, "docker.io/team/app:multi")
+	index := app.manifest(registrytest.IndexOf(amd, arm, missing), digest.SHA256, "docker.io/team/app:multi")
 	signature := image(config, app.blob("a signature"))
 	signature.Subject = &index
 	signed := app.manifest(signature, digest.SHA256)
@@ -107,7 +108,7 @@ func TestImportProblems(t *testing.T) {
 	l.write(blobPath(damaged.Digest), "changed")
 	l.manifest(image(config, lost), digest.SHA256, "lost-layer")
 	bad := l.manifest(image(config, damaged), digest.SHA256, "damaged-layer")
-	index := l.manifest(indexOf(good, bad), digest.SHA256, "index")
+	index := l.manifest(registrytest.IndexOf(good, bad), digest.SHA256, "index")
 	l.manifest(image(config, layer), digest.SHA256, "not a tag")
 	l.manifest(`{"schemaVersion":1,"name":"app","fsLayers":[]}`, digest.SHA256, "schema1")
 	l.manifest(`nonsense`, digest.SHA256, "nonsense")
@@ -148,7 +149,7 @@ func TestImportHollowIndexFromFiles(t *testing.T) {
 	dir := t.TempDir()
 	missing := v1.Descriptor{MediaType: v1.MediaTypeImageManifest, Digest: digest.FromString("nowhere"), Size: 7}
 	l := newLayout(t, filepath.Join(dir, "app"))
-	l.manifest(indexOf(l.manifest(indexOf(missing), digest.SHA256)), digest.SHA256, "working", "new")
+	l.manifest(registrytest.IndexOf(l.manifest(registrytest.IndexOf(missing), digest.SHA256)), digest.SHA256, "working", "new")
 	for _, dryRun := range []bool{true, false} {
 		report := runImport(t, openSource(t, dir), target, importer.Options{Overwrite: true, DryRun: dryRun})
 		require.Equal(t, []string{"app:working"}, keys(problems(report)))

@@ -21,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -43,7 +44,7 @@ func TestImportFromRegistry(t *testing.T) {
 	withRemote(t, func(t *testing.T, source *sourceRegistry, target *images.Store) {
 		app := source.push("team/app")
 		amd, arm := app.image("for amd64", nil, "1.0", "latest"), app.image("for arm64", nil)
-		index := app.put(indexOf(amd, arm), "multi")
+		index := app.put(registrytest.IndexOf(amd, arm), "multi")
 		sbom := app.image("an SBOM of one platform", &arm)
 		app.image("a signature of the SBOM", &sbom)
 		source.push("other").image("for amd64", nil, "1.0")
@@ -76,7 +77,7 @@ func TestImportReferrersFromFallbackTag(t *testing.T) {
 		signature := app.image("a signature", &img)
 		deleted := v1.Descriptor{MediaType: v1.MediaTypeImageManifest, Digest: digest.FromString("deleted"), Size: 7}
 		source.fail("/referrers/", http.NotFound)
-		source.fail(images.DigestTag(img.Digest), respond(200, encode(t, indexOf(deleted, signature, img))))
+		source.fail(images.DigestTag(img.Digest), respond(200, encode(t, registrytest.IndexOf(deleted, signature, img))))
 		require.Empty(t, source.importTo(target, importer.Options{}).Problems)
 		require.Equal(t, []digest.Digest{signature.Digest}, contentsOf(t, target)["app"].Manifests[img.Digest].Referrers)
 	})
@@ -87,7 +88,7 @@ func TestImportIgnoresReferrerThatWasJustDeleted(t *testing.T) {
 		source.push("app").image("a layer", nil, "1.0")
 		source.fail("/referrers/", func(w http.ResponseWriter, r *http.Request) {
 			source.fail("/referrers/", nil)
-			respond(200, encode(t, indexOf(v1.Descriptor{Digest: digest.FromString("deleted")})), "Content-Type", v1.MediaTypeImageIndex)(w, r)
+			respond(200, encode(t, registrytest.IndexOf(v1.Descriptor{Digest: digest.FromString("deleted")})), "Content-Type", v1.MediaTypeImageIndex)(w, r)
 		})
 		require.Empty(t, source.importTo(target, importer.Options{}).Problems)
 	})
@@ -97,7 +98,7 @@ func TestImportFilters(t *testing.T) {
 	withRemote(t, func(t *testing.T, source *sourceRegistry, target *images.Store) {
 		app := source.push("shop/app")
 		child, nightly := app.image("a platform", nil), app.image("nightly", nil, "nightly")
-		app.put(indexOf(child), "v1")
+		app.put(registrytest.IndexOf(child), "v1")
 		sbomTag := images.DigestTag(child.Digest) + ".sbom"
 		signatureTag := images.DigestTag(app.image("an SBOM", nil, sbomTag).Digest) + ".sig"
 		app.image("a signature of the SBOM", nil, signatureTag)
@@ -264,10 +265,10 @@ func TestImportFromFaultyRegistry(t *testing.T) {
 		respond(200, `{"tags":[]}`, "Link", fmt.Sprintf(`<?last=%d>; rel="next"`, pages.Add(1)))(w, r)
 	}
 	loop := func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, r.URL.Path, http.StatusFound) }
-	lostReferrer := encode(t, indexOf(v1.Descriptor{MediaType: v1.MediaTypeImageManifest, Digest: digest.FromString("lost"), Size: 4}))
+	lostReferrer := encode(t, registrytest.IndexOf(v1.Descriptor{MediaType: v1.MediaTypeImageManifest, Digest: digest.FromString("lost"), Size: 4}))
 	missingPage := func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.RawQuery == "" {
-			respond(200, encode(t, indexOf()), "Content-Type", v1.MediaTypeImageIndex, "Link", `<?last=a>; rel="next"`)(w, r)
+			respond(200, encode(t, registrytest.IndexOf()), "Content-Type", v1.MediaTypeImageIndex, "Link", `<?last=a>; rel="next"`)(w, r)
 		} else {
 			respond(404, manifestUnknown)(w, r)
 		}
@@ -313,7 +314,7 @@ func TestImportFromFaultyRegistry(t *testing.T) {
 				source.importTo(target, importer.Options{})
 				before := contentsOf(t, target)["app"]
 				child := app.image("new layer", nil)
-				app.put(indexOf(child), "latest")
+				app.put(registrytest.IndexOf(child), "latest")
 				source.push("other").image("another layer", nil, "1.0")
 				request := map[string]string{
 					"layer": "/blobs/" + digest.FromString("new layer").String(), "child": "/manifests/" + child.Digest.String(),
@@ -340,7 +341,7 @@ func TestImportSparseIndexFromRegistry(t *testing.T) {
 	withRemote(t, func(t *testing.T, source *sourceRegistry, target *images.Store) {
 		app := source.push("app")
 		arm := app.image("for arm64", nil)
-		app.put(indexOf(app.image("for amd64", nil), arm), "multi")
+		app.put(registrytest.IndexOf(app.image("for amd64", nil), arm), "multi")
 		source.fail("/manifests/"+arm.Digest.String(), respond(404, manifestUnknown))
 		report := source.importTo(target, importer.Options{})
 		require.Empty(t, report.Problems)
@@ -359,7 +360,7 @@ func TestImportSparseIndexFromRegistry(t *testing.T) {
 func TestImportRestoresLostLayer(t *testing.T) {
 	withRemote(t, func(t *testing.T, source *sourceRegistry, target *images.Store) {
 		app := source.push("app")
-		app.put(indexOf(app.image("a layer", nil)), "1.0")
+		app.put(registrytest.IndexOf(app.image("a layer", nil)), "1.0")
 		source.importTo(target, importer.Options{})
 		rec, err := target.DB().Records().Read(t.Context(), db.BlobKey(digest.FromString("a layer")))
 		require.NoError(t, err)
@@ -382,15 +383,15 @@ func TestImportLimitsImages(t *testing.T) {
 		deep := source.push("deep")
 		top := deep.image("a layer", nil)
 		for range 20 {
-			top = deep.put(indexOf(top))
+			top = deep.put(registrytest.IndexOf(top))
 		}
-		deep.put(indexOf(top), "1.0")
+		deep.put(registrytest.IndexOf(top), "1.0")
 		source.push("wide").image("another layer", nil, "1.0")
 		var referrers []v1.Descriptor
 		for i := range 10_001 {
 			referrers = append(referrers, v1.Descriptor{Digest: digest.FromString(fmt.Sprint(i))})
 		}
-		source.fail("/wide/referrers/", respond(200, encode(t, indexOf(referrers...)), "Content-Type", v1.MediaTypeImageIndex))
+		source.fail("/wide/referrers/", respond(200, encode(t, registrytest.IndexOf(referrers...)), "Content-Type", v1.MediaTypeImageIndex))
 		source.fail("GET /v2/wide/manifests/", func(w http.ResponseWriter, r *http.Request) {
 			source.fail("GET /v2/wide/manifests/", respond(404, manifestUnknown))
 			source.handler.ServeHTTP(w, r)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -36,7 +37,7 @@ func TestExportSince(t *testing.T) {
 		app := pusher{t, s, "app"}
 		app.image("first", nil, "1")
 		export("week1", "")
-		app.put(indexOf(app.image("second", nil)), "2")
+		app.put(registrytest.IndexOf(app.image("second", nil)), "2")
 		pusher{t, s, "copy"}.image("first", nil, "1")
 		second := export("week2", "week1")
 		require.Equal(t, []int{1, 2}, []int{second.Blobs, second.Omitted})

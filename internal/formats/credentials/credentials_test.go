@@ -2,24 +2,20 @@ package credentials_test
 
 import (
 	"bytes"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/binary"
 	"encoding/pem"
-	"math/big"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 	"unicode/utf16"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/certtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 )
 
@@ -79,14 +75,8 @@ func TestReadPasswords(t *testing.T) {
 // newKey returns a certificate, and its key, in PEM.
 func newKey(t *testing.T, name string) (cert, key string) {
 	t.Helper()
-	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	require.NoError(t, err)
-	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, NotAfter: time.Now().Add(time.Hour)}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, private.Public(), private)
-	require.NoError(t, err)
-	keyDER, err := x509.MarshalPKCS8PrivateKey(private)
-	require.NoError(t, err)
-	return inPEM("CERTIFICATE", der), inPEM("PRIVATE KEY", keyDER)
+	pair := certtest.Issue(t, nil, x509.Certificate{Subject: pkix.Name{CommonName: name}})
+	return string(pair.CertPEM), string(pair.KeyPEM)
 }
 
 func inPEM(kind string, der []byte) string {

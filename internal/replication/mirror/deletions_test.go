@@ -1,7 +1,6 @@
 package mirror_test
 
 import (
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"strings"
@@ -12,13 +11,13 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
-	"github.com/opencontainers/image-spec/specs-go"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 )
 
@@ -27,11 +26,7 @@ func (o *origin) index(t testing.TB, name string, child digest.Digest) digest.Di
 	repository, tag, _ := strings.Cut(name, ":")
 	m, err := o.Manifest(t.Context(), repository, child)
 	require.NoError(t, err)
-	content, err := json.Marshal(v1.Index{
-		Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageIndex,
-		Manifests: []v1.Descriptor{{MediaType: m.MediaType, Digest: child, Size: m.Size}},
-	})
-	require.NoError(t, err)
+	content := imagestest.Index(t, imagestest.PointTo(m))
 	pushed, err := o.PutManifest(t.Context(), repository, images.PutManifest{Content: content, Tags: []string{tag}})
 	require.NoError(t, err)
 	return pushed.Digest

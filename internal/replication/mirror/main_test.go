@@ -22,6 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -178,21 +179,8 @@ type answer struct {
 }
 
 func (c *testMirror) do(method, path string, headers ...string) answer {
-	r, err := http.NewRequestWithContext(c.t.Context(), method, c.url+"/v2/"+path, http.NoBody)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	for i := 0; i < len(headers); i += 2 {
-		r.Header.Add(headers[i], headers[i+1])
-	}
-	resp, err := c.client.Do(r)
-	if err != nil {
-		return answer{err: err}
-	}
-	defer resp.Body.Close()
-	b := bytes.NewBuffer(make([]byte, 0, max(resp.ContentLength, 0)+bytes.MinRead))
-	_, err = b.ReadFrom(resp.Body)
-	return answer{resp, b.Bytes(), err}
+	r, err := registrytest.New(c.t, c.url).Via(c.client).Try(method, "/v2/"+path, nil, headers...)
+	return answer{r.Response, r.Content, err}
 }
 
 // gets requires a GET to return the complete expected body.

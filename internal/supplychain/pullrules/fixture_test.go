@@ -1,7 +1,6 @@
 package pullrules
 
 import (
-	"archive/tar"
 	"bytes"
 	"compress/gzip"
 	"encoding/json"
@@ -19,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
 )
 
@@ -103,15 +103,6 @@ func (f *fixture) manifest(subject *images.Manifest, artifactType string, config
 	}, layers...)
 }
 
-// archive returns a tar archive with one file.
-func (f *fixture) archive(name string) []byte {
-	var b bytes.Buffer
-	w := tar.NewWriter(&b)
-	require.NoError(f.t, w.WriteHeader(&tar.Header{Name: name, Mode: 0o755}))
-	require.NoError(f.t, w.Close())
-	return b.Bytes()
-}
-
 func (f *fixture) compress(content []byte) []byte {
 	var b bytes.Buffer
 	w, err := gzip.NewWriterLevel(&b, gzip.HuffmanOnly)
@@ -136,7 +127,7 @@ func (f *fixture) config(layers ...[]byte) v1.Descriptor {
 func (f *fixture) empty(mediaType string) v1.Descriptor { return f.blob(mediaType, []byte("{}")) }
 
 func (f *fixture) image(tags ...string) *images.Manifest {
-	root := f.archive("app")
+	root := registrytest.Tar("app", "")
 	return f.put(f.manifest(nil, "", f.config(root), f.blob(v1.MediaTypeImageLayer, root)), tags...)
 }
 
@@ -204,35 +195,35 @@ var shapes = []shape{
 	}},
 
 	{"an image with a subject", false, func(f *fixture, s *images.Manifest) []byte {
-		return f.manifest(s, typeBundle, f.config(f.archive("app")), f.blob(v1.MediaTypeImageLayer, f.archive("app")))
+		return f.manifest(s, typeBundle, f.config(registrytest.Tar("app", "")), f.blob(v1.MediaTypeImageLayer, registrytest.Tar("app", "")))
 	}},
 	{"an image with an empty configuration", false, func(f *fixture, s *images.Manifest) []byte {
-		return f.manifest(s, typeBundle, f.empty(v1.MediaTypeImageConfig), f.blob(v1.MediaTypeImageLayer, f.archive("app")))
+		return f.manifest(s, typeBundle, f.empty(v1.MediaTypeImageConfig), f.blob(v1.MediaTypeImageLayer, registrytest.Tar("app", "")))
 	}},
 	{"an image with a configuration of no particular type", false, func(f *fixture, s *images.Manifest) []byte {
-		return f.manifest(s, typeBundle, f.empty("application/octet-stream"), f.blob(v1.MediaTypeImageLayer, f.archive("app")))
+		return f.manifest(s, typeBundle, f.empty("application/octet-stream"), f.blob(v1.MediaTypeImageLayer, registrytest.Tar("app", "")))
 	}},
 	{"an image whose configuration claims to be empty", false, func(f *fixture, s *images.Manifest) []byte {
-		config := f.config(f.archive("app"))
+		config := f.config(registrytest.Tar("app", ""))
 		config.MediaType = v1.MediaTypeEmptyJSON
-		return f.manifest(s, typeBundle, config, f.blob(v1.MediaTypeImageLayer, f.archive("app")))
+		return f.manifest(s, typeBundle, config, f.blob(v1.MediaTypeImageLayer, registrytest.Tar("app", "")))
 	}},
 	{"a Docker image with an empty configuration", false, func(f *fixture, s *images.Manifest) []byte {
-		m := f.manifest(s, typeBundle, f.empty(v1.MediaTypeEmptyJSON), f.blob(v1.MediaTypeImageLayer, f.archive("app")))
+		m := f.manifest(s, typeBundle, f.empty(v1.MediaTypeEmptyJSON), f.blob(v1.MediaTypeImageLayer, registrytest.Tar("app", "")))
 		return bytes.Replace(m, []byte(v1.MediaTypeImageManifest), []byte("application/vnd.docker.distribution.manifest.v2+json"), 1)
 	}},
 	{"an image without layers", false, func(f *fixture, s *images.Manifest) []byte { return f.manifest(s, typeBundle, f.config()) }},
 	{"an archive with the type of a signature", false, func(f *fixture, _ *images.Manifest) []byte {
-		return f.manifest(nil, "", f.config(f.archive("app")), f.blob(signatures.TypeCosign, f.archive("app")))
+		return f.manifest(nil, "", f.config(registrytest.Tar("app", "")), f.blob(signatures.TypeCosign, registrytest.Tar("app", "")))
 	}},
 	{"an archive that begins like JSON", false, func(f *fixture, _ *images.Manifest) []byte {
-		return f.manifest(nil, "", f.config(f.archive(`{"a":1}`)), f.blob(typeInToto, f.archive(`{"a":1}`)))
+		return f.manifest(nil, "", f.config(registrytest.Tar(`{"a":1}`, "")), f.blob(typeInToto, registrytest.Tar(`{"a":1}`, "")))
 	}},
 	{"a compressed archive with the type of a statement", false, func(f *fixture, _ *images.Manifest) []byte {
-		return f.manifest(nil, "", f.empty(v1.MediaTypeImageConfig), f.blob(typeInToto, f.compress(f.archive("app"))))
+		return f.manifest(nil, "", f.empty(v1.MediaTypeImageConfig), f.blob(typeInToto, f.compress(registrytest.Tar("app", ""))))
 	}},
 	{"a statement followed by an archive", false, func(f *fixture, _ *images.Manifest) []byte {
-		return f.manifest(nil, "", f.config(), f.blob(typeInToto, statement), f.blob(typeInToto, f.archive("app")))
+		return f.manifest(nil, "", f.config(), f.blob(typeInToto, statement), f.blob(typeInToto, registrytest.Tar("app", "")))
 	}},
 	{"a statement with a table of contents", false, func(f *fixture, _ *images.Manifest) []byte {
 		layer := f.blob(typeInToto, statement)
@@ -240,37 +231,37 @@ var shapes = []shape{
 		return f.manifest(nil, "", f.config(statement), layer)
 	}},
 	{"a statement with the configuration of a cached image", false, func(f *fixture, _ *images.Manifest) []byte {
-		return f.manifest(nil, "", f.config(f.archive("app")), f.blob(typeInToto, statement))
+		return f.manifest(nil, "", f.config(registrytest.Tar("app", "")), f.blob(typeInToto, statement))
 	}},
 	{"a second list of layers", false, func(f *fixture, _ *images.Manifest) []byte {
 		m := f.manifest(nil, "", f.config(), f.blob(typeInToto, statement))
-		hidden, err := json.Marshal(f.blob(v1.MediaTypeImageLayer, f.archive("app")))
+		hidden, err := json.Marshal(f.blob(v1.MediaTypeImageLayer, registrytest.Tar("app", "")))
 		require.NoError(f.t, err)
 		return fmt.Appendf(m[:len(m)-1], `,"Layers":[%s]}`, hidden)
 	}},
 	{"an image with the artifact type of a chart", false, func(f *fixture, _ *images.Manifest) []byte {
-		return f.manifest(nil, typeChartConfig, f.config(f.archive("app")), f.blob(v1.MediaTypeImageLayer, f.archive("app")))
+		return f.manifest(nil, typeChartConfig, f.config(registrytest.Tar("app", "")), f.blob(v1.MediaTypeImageLayer, registrytest.Tar("app", "")))
 	}},
 	{"an image with all the media types of a chart", false, func(f *fixture, _ *images.Manifest) []byte {
-		config := f.config(f.archive("app"))
+		config := f.config(registrytest.Tar("app", ""))
 		config.MediaType = typeChartConfig
-		return f.manifest(nil, "", config, f.blob(typeChart, f.compress(f.archive("app"))))
+		return f.manifest(nil, "", config, f.blob(typeChart, f.compress(registrytest.Tar("app", ""))))
 	}},
 	{realChart, false, func(f *fixture, s *images.Manifest) []byte {
-		return f.manifest(s, typeBundle, f.empty(typeChartConfig), f.blob(typeChart, f.compress(f.archive("Chart.yaml"))))
+		return f.manifest(s, typeBundle, f.empty(typeChartConfig), f.blob(typeChart, f.compress(registrytest.Tar("Chart.yaml", ""))))
 	}},
 	{"a chart whose configuration is a layer", false, func(f *fixture, s *images.Manifest) []byte {
-		return f.manifest(s, typeBundle, f.empty(v1.MediaTypeEmptyJSON), f.empty(typeChartConfig), f.blob(typeChart, f.compress(f.archive("Chart.yaml"))))
+		return f.manifest(s, typeBundle, f.empty(v1.MediaTypeEmptyJSON), f.empty(typeChartConfig), f.blob(typeChart, f.compress(registrytest.Tar("Chart.yaml", ""))))
 	}},
 	{"a chart whose manifest is a layer", false, func(f *fixture, s *images.Manifest) []byte {
-		chart := f.manifest(nil, "", f.empty(typeChartConfig), f.blob(typeChart, f.compress(f.archive("Chart.yaml"))))
+		chart := f.manifest(nil, "", f.empty(typeChartConfig), f.blob(typeChart, f.compress(registrytest.Tar("Chart.yaml", ""))))
 		return f.manifest(s, typeBundle, f.empty(v1.MediaTypeEmptyJSON), f.blob(v1.MediaTypeImageManifest, chart))
 	}},
 	{"an artifact without a subject", false, func(f *fixture, _ *images.Manifest) []byte {
 		return f.manifest(nil, "application/vnd.example.module", f.empty(v1.MediaTypeEmptyJSON), f.blob("application/wasm", []byte("\x00asm")))
 	}},
 	{"an index whose image is stored as a blob", false, func(f *fixture, _ *images.Manifest) []byte {
-		image := f.manifest(nil, "", f.config(f.archive("app")), f.blob(v1.MediaTypeImageLayer, f.archive("app")))
+		image := f.manifest(nil, "", f.config(registrytest.Tar("app", "")), f.blob(v1.MediaTypeImageLayer, registrytest.Tar("app", "")))
 		return imagestest.Index(f.t, f.blob(v1.MediaTypeImageLayer, image))
 	}},
 }

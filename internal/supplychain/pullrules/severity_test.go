@@ -12,6 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // newSeverityFixture returns a registry whose rule refuses high findings after seven days.
@@ -84,7 +85,7 @@ func TestUnscannedImageWaitsOnlyIfPushedAfterScanningBegan(t *testing.T) {
 	require.Empty(t, f.verdict(old))
 	require.Equal(t, "undecided: it has not been scanned yet", f.verdict(image))
 	require.Contains(t, f.verdict(f.index(first, image)), "undecided: its sha256:")
-	chart := f.put(f.manifest(nil, "", f.blob(typeChartConfig, []byte(`{"name":"app"}`)), f.blob(typeChart, f.archive("Chart.yaml"))))
+	chart := f.put(f.manifest(nil, "", f.blob(typeChartConfig, []byte(`{"name":"app"}`)), f.blob(typeChart, registrytest.Tar("Chart.yaml", ""))))
 	require.Empty(t, f.verdict(chart), "charts are not scanned")
 
 	for _, m := range []*images.Manifest{old, first, image} {

@@ -14,11 +14,9 @@ import (
 	"crypto/x509"
 	"encoding/base64"
 	"encoding/json"
-	"encoding/pem"
 	"fmt"
 	"io"
 	"maps"
-	"math/big"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -30,6 +28,8 @@ import (
 	"github.com/coreos/go-oidc/v3/oidc"
 	"github.com/coreos/go-oidc/v3/oidc/oidctest"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/certtest"
 )
 
 // Issuer is an OpenID Connect issuer that signs any claims that a test asks for.
@@ -80,18 +80,10 @@ func Start(t testing.TB, issuerURL string) *Issuer {
 }
 
 func (i *Issuer) certificate(name string) tls.Certificate {
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	require.NoError(i.t, err)
-	now := time.Now()
-	template := &x509.Certificate{
-		SerialNumber: big.NewInt(1), DNSNames: []string{name}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, NotBefore: now.Add(-time.Hour), NotAfter: now.Add(24 * time.Hour),
-		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageDigitalSignature,
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
-	require.NoError(i.t, err)
-	i.PEM = pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
-	require.True(i.t, i.CAs.AppendCertsFromPEM(i.PEM))
-	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}
+	pair := certtest.Issue(i.t, nil, x509.Certificate{DNSNames: []string{name}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, IsCA: true})
+	i.PEM = pair.CertPEM
+	i.CAs.AddCert(pair.Cert)
+	return pair.TLS()
 }
 
 func (i *Issuer) serve(w http.ResponseWriter, r *http.Request) {
