@@ -2,6 +2,7 @@ package web
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 
 	"github.com/opencontainers/go-digest"
@@ -39,7 +40,7 @@ func (h *Handler) describeRepositories(r *request, rows []Repository) {
 		g.Go(func() error {
 			tag, err := h.opt.Images.Tag(r.Context(), row.Name, row.Newest)
 			if err == nil {
-				rows[i].About, err = h.readAbout(r, row.Name, tag.Digest)
+				rows[i].About, err = h.inspector.readAbout(r.Context(), row.Name, tag.Digest)
 			}
 			return err
 		})
@@ -47,23 +48,24 @@ func (h *Handler) describeRepositories(r *request, rows []Repository) {
 	_ = g.Wait()
 }
 
-func (h *Handler) readAbout(r *request, repository string, d digest.Digest) (about, error) {
+// readAbout returns the kind and the description of an image, from the cache if possible.
+func (in *inspector) readAbout(ctx context.Context, repository string, d digest.Digest) (about, error) {
 	reference := repository + "@" + string(d)
-	if a, ok := h.abouts.Get(reference); ok {
+	if a, ok := in.abouts.Get(reference); ok {
 		return a, nil
 	}
-	return withReader(r.Context(), h.readers.artifacts, 1, func() (about, error) {
-		t, err := h.target(r, reference, "")
+	return withReader(ctx, in.summaries, 1, func() (about, error) {
+		t, err := in.resolve(ctx, reference, "")
 		if err != nil {
 			return about{}, err
 		}
-		config, err := h.readConfig(r.Context(), repository, t.image)
+		config, err := in.readConfig(ctx, repository, t.image)
 		a := about{
 			Kind:        classify(t.manifest.ArtifactType, t.parsed, false, nil),
 			Description: fmt.Sprintf("%.*s", maxDescription, t.annotation(config, v1.AnnotationDescription)),
 		}
 		if err == nil || isPermanent(err) {
-			h.abouts.Put(reference, a, 1)
+			in.abouts.Put(reference, a, 1)
 		}
 		return a, nil
 	})

@@ -197,7 +197,7 @@ func (h *Handler) access(r *request) (*page, error) {
 
 func (h *Handler) accessPage(r *request, v *Access) (*page, error) {
 	if h.opt.Tokens == nil || r.viewer.Name == "" {
-		return nil, &Problem{http.StatusForbidden, "Sign in to see your tokens."}
+		return nil, newProblem(http.StatusForbidden, "Sign in to see your tokens.")
 	}
 	list, err := h.opt.Tokens.List(r.Context(), r.viewer.mayManage)
 	if err != nil && len(list) == 0 {
@@ -235,7 +235,7 @@ func (h *Handler) readAudit(v *Access, hideRoutine bool) error {
 		before = before.AddDate(0, 0, 1)
 	}
 	if err != nil || lastErr != nil {
-		return &Problem{http.StatusBadRequest, "Write dates in the form 2026-12-01."}
+		return badRequest("Write dates in the form 2026-12-01.")
 	}
 	v.Rows = cmp.Or(v.Rows, shownEvents)
 	words, err := searchWords(v.Search)
@@ -283,7 +283,7 @@ var tokenParameters = parameters{
 
 func (h *Handler) createToken(r *request) (*page, error) {
 	if h.opt.Tokens == nil || r.viewer.Name == "" {
-		return nil, &Problem{http.StatusForbidden, "Sign in to create a token."}
+		return nil, newProblem(http.StatusForbidden, "Sign in to create a token.")
 	}
 	t, err := h.requestedToken(r)
 	var created NewToken
@@ -304,7 +304,7 @@ func (h *Handler) createToken(r *request) (*page, error) {
 // store checks the repositories and the actions.
 func (h *Handler) requestedToken(r *request) (t Token, err error) {
 	if r.viewer.ByToken {
-		return t, &Problem{http.StatusForbidden, "A token cannot create other tokens. Sign in with your password."}
+		return t, newProblem(http.StatusForbidden, "A token cannot create other tokens. Sign in with your password.")
 	}
 	t.Name = strings.TrimSpace(r.PostForm.Get("name"))
 	t.Repositories = r.words("repositories")
@@ -337,10 +337,10 @@ func requestedOwner(r *request) (string, error) {
 	case owner == r.viewer.Name && !isLocalName(owner):
 		return "", badRequest("You get a token of your own when you sign in with your provider.")
 	case owner != r.viewer.Name && !strings.HasPrefix(owner, "robot:"):
-		return "", &Problem{http.StatusForbidden, "A token for another user can be created only on the server. For a robot, write robot:NAME."}
+		return "", newProblem(http.StatusForbidden, "A token for another user can be created only on the server. For a robot, write robot:NAME.")
 	case !r.viewer.mayManage(owner):
 		message := fmt.Sprintf("Creating a token for %.120s requires the admin permission, or a rule in policy.robots that makes you its manager.", owner)
-		return "", &Problem{http.StatusForbidden, message}
+		return "", newProblem(http.StatusForbidden, message)
 	}
 	return owner, nil
 }
@@ -372,7 +372,7 @@ func (h *Handler) revokeToken(r *request) (*page, error) {
 		return nil, err
 	}
 	if r.viewer.ByToken && !r.viewer.MayRevoke {
-		return nil, &Problem{http.StatusForbidden, "A token can revoke tokens only if a rule gives it the admin permission. Sign in with your password."}
+		return nil, newProblem(http.StatusForbidden, "A token can revoke tokens only if a rule gives it the admin permission. Sign in with your password.")
 	}
 	id := r.PostForm.Get("id")
 	if !slices.ContainsFunc(now.view.(*Access).Tokens, func(t Token) bool { return t.ID == id }) {

@@ -99,21 +99,21 @@ func selection(r *request, form url.Values) (repository string, list []removal, 
 	for i, selected := range slices.Concat(form["tag"], form["untag"]) {
 		tag, d, pinned := strings.Cut(selected, "@") // In TAG@DIGEST, DIGEST is the image that the tag must still point to.
 		if images.CheckTag(tag) != nil || pinned && digest.Digest(d).Validate() != nil {
-			return "", nil, &Problem{http.StatusBadRequest, "There is no tag of this name."}
+			return "", nil, badRequest("There is no tag of this name.")
 		}
 		list = append(list, removal{images.RemoveImage{Repository: repository, Tag: tag, Digest: digest.Digest(d), By: images.Author(r.viewer.Name)}, i >= len(form["tag"])})
 	}
 	for _, d := range form["digest"] {
 		if digest.Digest(d).Validate() != nil {
-			return "", nil, &Problem{http.StatusBadRequest, "This is not a digest."}
+			return "", nil, badRequest("This is not a digest.")
 		}
 		list = append(list, removal{images.RemoveImage{Repository: repository, Digest: digest.Digest(d), By: images.Author(r.viewer.Name)}, false})
 	}
 	switch {
 	case len(list) == 0:
-		return "", nil, &Problem{http.StatusBadRequest, "Nothing is selected. Select at least one tag or digest to delete."}
+		return "", nil, badRequest("Nothing is selected. Select at least one tag or digest to delete.")
 	case len(list) > maxSelected:
-		return "", nil, &Problem{http.StatusBadRequest, "At most " + strconv.Itoa(maxSelected) + " images can be deleted at a time."}
+		return "", nil, newProblem(http.StatusBadRequest, "At most "+strconv.Itoa(maxSelected)+" images can be deleted at a time.")
 	}
 	return repository, list, nil
 }
@@ -122,20 +122,20 @@ func selection(r *request, form url.Values) (repository string, list []removal, 
 func forbidden(r *request, action string) error {
 	switch {
 	case r.viewer.Why != "":
-		return &Problem{http.StatusForbidden, r.viewer.Why}
+		return newProblem(http.StatusForbidden, r.viewer.Why)
 	case r.viewer.DeletionDisabled:
-		return &Problem{http.StatusForbidden, "Deletion is disabled in this registry. An administrator can enable it with storage.delete.enabled."}
+		return newProblem(http.StatusForbidden, "Deletion is disabled in this registry. An administrator can enable it with storage.delete.enabled.")
 	case r.viewer.Name == "":
-		return &Problem{http.StatusForbidden, "Sign in to " + action + "."}
+		return newProblem(http.StatusForbidden, "Sign in to "+action+".")
 	}
-	return &Problem{http.StatusForbidden, "You may not " + action + ". Ask an administrator of this registry."}
+	return newProblem(http.StatusForbidden, "You may not "+action+". Ask an administrator of this registry.")
 }
 
 // denied records a refused action in the audit log.
 func (h *Handler) denied(r *request, action string, err error) {
 	var why *Problem
 	if errors.As(err, &why) && why.Status == http.StatusForbidden {
-		h.opt.Done(r.Request, Change{Action: action, User: r.viewer.Name, Repository: r.PostForm.Get("repository"), Denied: why.Message})
+		r.audit(Change{Action: action, User: r.viewer.Name, Repository: r.PostForm.Get("repository"), Denied: why.Message})
 	}
 }
 
@@ -169,7 +169,7 @@ func (h *Handler) previewDeletion(r *request, scratch *images.Store, list []remo
 			if !one.keepImage {
 				finalUsers[done.Digest], v.Until = done.User, done.Until
 			}
-		} else if known := h.explain(r.Request, err); known.Status < http.StatusInternalServerError {
+		} else if known := r.explain(err); known.Status < http.StatusInternalServerError {
 			entry.Refused = known.Message
 		} else {
 			return known
@@ -235,7 +235,7 @@ func (h *Handler) deleteImages(r *request) (*page, error) {
 			// Log the error instead of returning it. The earlier images in the selection are
 			// already deleted, so the response must still list them.
 			h.opt.Logger.Error("not all selected images could be deleted", "repository", repository, "tag", one.Tag, "error", err)
-			problem := h.explain(r.Request, err)
+			problem := r.explain(err)
 			status = problem.Status
 			v.Error = problem.Message
 			v.Left = len(list) - i
@@ -244,7 +244,7 @@ func (h *Handler) deleteImages(r *request) (*page, error) {
 		if err != nil {
 			return nil, err
 		}
-		h.opt.Done(r.Request, Change{Action: Delete, User: r.viewer.Name, Repository: repository, Tag: one.Tag, Digest: one.Digest})
+		r.audit(Change{Action: Delete, User: r.viewer.Name, Repository: repository, Tag: one.Tag, Digest: one.Digest})
 		v.Running = append(v.Running, h.affected(r, one, done)...)
 		if one.Tag != "" {
 			v.Tags = append(v.Tags, one.Tag)
@@ -258,7 +258,7 @@ func (h *Handler) deleteImages(r *request) (*page, error) {
 		status, v.Error = http.StatusNotFound, "None of the selected tags and images exists."
 	}
 	h.Changed(repository)
-	h.deletionsChanged()
+	h.reports.deletionsChanged()
 
 	next := "deleted"
 	if tags, err := h.opt.Images.TagList(r.Context(), repository); err == nil && len(tags) > 0 {
@@ -314,18 +314,18 @@ func (h *Handler) undelete(r *request) (*page, error) {
 	}
 	if r.PostForm.Get("version") != "" {
 		if len(r.PostForm["tag"]) != 1 || r.PostForm.Has("digest") {
-			return nil, &Problem{http.StatusBadRequest, `The parameter "version" requires exactly one tag and no digest.`}
+			return nil, badRequest(`The parameter "version" requires exactly one tag and no digest.`)
 		}
 		return h.move(r, repository)
 	}
 	if r.PostForm.Has("now") {
-		return nil, &Problem{http.StatusBadRequest, `The parameter "now" requires "version".`}
+		return nil, badRequest(`The parameter "now" requires "version".`)
 	}
 	requests, err := restoration(repository, r.PostForm)
 	if err != nil {
 		return nil, err
 	}
-	defer h.deletionsChanged() // Invalidate the cache even after a failure, because some images may be restored.
+	defer h.reports.deletionsChanged() // Invalidate the cache even after a failure, because some images may be restored.
 	defer h.Changed(repository)
 	var restored []images.Undeleted
 	var tags, skipped []string
@@ -347,7 +347,7 @@ func (h *Handler) undelete(r *request) (*page, error) {
 		}
 		restored = append(restored, got)
 		tags = append(tags, got.Tags...)
-		h.opt.Done(r.Request, Change{Action: "undelete", User: r.viewer.Name, Repository: repository, Tag: request.Tag, Digest: request.Digest})
+		r.audit(Change{Action: "undelete", User: r.viewer.Name, Repository: repository, Tag: request.Tag, Digest: request.Digest})
 	}
 	if len(restored) == 0 {
 		return nil, nothing
@@ -371,7 +371,7 @@ func restoration(repository string, form url.Values) (list []images.Undelete, er
 		list = append(list, images.Undelete{Repository: repository, Tag: tag, IfDeleted: true})
 	}
 	if len(list) > maxSelected {
-		return nil, &Problem{http.StatusBadRequest, "At most " + strconv.Itoa(maxSelected) + " tags can be restored at a time."}
+		return nil, newProblem(http.StatusBadRequest, "At most "+strconv.Itoa(maxSelected)+" tags can be restored at a time.")
 	}
 	if len(list) == 0 {
 		list = []images.Undelete{{Repository: repository}}

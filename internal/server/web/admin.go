@@ -12,7 +12,7 @@ func (v *Viewer) MayAdminister() bool { return v.Admin && v.WhyNoRelease == "" }
 
 // requireAdmin returns an error unless Viewer.MayAdminister is true. It records a denial of the
 // change in the audit log.
-func (h *Handler) requireAdmin(r *request, change Change) error {
+func (r *request) requireAdmin(change Change) error {
 	if r.viewer.MayAdminister() {
 		return nil
 	}
@@ -20,8 +20,8 @@ func (h *Handler) requireAdmin(r *request, change Change) error {
 	if !r.viewer.Admin {
 		change.Denied = "This action requires the admin permission."
 	}
-	h.opt.Done(r.Request, change)
-	return &Problem{http.StatusForbidden, change.Denied}
+	r.audit(change)
+	return newProblem(http.StatusForbidden, change.Denied)
 }
 
 // confirmed returns the response to a successful action. A JSON client gets the result, and a

@@ -63,12 +63,12 @@ type manifest struct {
 }
 
 // readManifest reads and decodes a manifest.
-func (h *Handler) readManifest(ctx context.Context, repository string, d digest.Digest) (*images.Manifest, *manifest, error) {
-	m, err := h.opt.Images.Manifest(ctx, repository, d)
+func (in *inspector) readManifest(ctx context.Context, repository string, d digest.Digest) (*images.Manifest, *manifest, error) {
+	m, err := in.opt.Images.Manifest(ctx, repository, d)
 	if err != nil {
 		return nil, nil, err
 	}
-	parsed, err := withReader(ctx, h.readers.manifests, 1, func() (*manifest, error) { return parse(m), nil })
+	parsed, err := withReader(ctx, in.manifests, 1, func() (*manifest, error) { return parse(m), nil })
 	return m, parsed, err
 }
 
@@ -179,15 +179,15 @@ const maxArtifacts = 30_000
 const maxChildren = 32
 
 // artifact returns the summary of a manifest, from the cache if possible.
-func (h *Handler) artifact(ctx context.Context, repository string, d digest.Digest) (artifact, error) {
-	key := artifactKey{h.opt.Trust(), repository, d}
-	if a, ok := h.artifacts.Get(key); ok {
+func (in *inspector) artifact(ctx context.Context, repository string, d digest.Digest) (artifact, error) {
+	key := artifactKey{in.opt.Trust(), repository, d}
+	if a, ok := in.artifacts.Get(key); ok {
 		return a, nil
 	}
-	return withReader(ctx, h.readers.artifacts, 1, func() (artifact, error) {
-		a, final, err := h.summarize(ctx, repository, d)
+	return withReader(ctx, in.summaries, 1, func() (artifact, error) {
+		a, final, err := in.summarize(ctx, repository, d)
 		if err == nil && final {
-			h.artifacts.Put(key, a, a.weight())
+			in.artifacts.Put(key, a, a.weight())
 		}
 		return a, err
 	})
@@ -195,8 +195,8 @@ func (h *Handler) artifact(ctx context.Context, repository string, d digest.Dige
 
 // summarize reads a manifest and the blobs that describe it, and returns a summary. The result
 // final is false if a blob was unavailable. A later call may then return a more complete summary.
-func (h *Handler) summarize(ctx context.Context, repository string, d digest.Digest) (a artifact, final bool, err error) {
-	m, parsed, err := h.readManifest(ctx, repository, d)
+func (in *inspector) summarize(ctx context.Context, repository string, d digest.Digest) (a artifact, final bool, err error) {
+	m, parsed, err := in.readManifest(ctx, repository, d)
 	if err != nil {
 		return artifact{}, false, err
 	}
@@ -207,7 +207,7 @@ func (h *Handler) summarize(ctx context.Context, repository string, d digest.Dig
 	final = true
 	claimsSignature := len(parsed.Layers) > 0 && signatures.FormatOf(m.ArtifactType, &parsed.Layers[0]) != 0
 	if claimsSignature {
-		h.readSignatures(ctx, repository, m, parsed, &a)
+		in.readSignatures(ctx, repository, m, parsed, &a)
 		final = a.IsFinal()
 	}
 	a.kind = classify(m.ArtifactType, parsed, claimsSignature, a.Signatures)
@@ -215,7 +215,7 @@ func (h *Handler) summarize(ctx context.Context, repository string, d digest.Dig
 
 	addPlatform := func(name string, image *manifest) {
 		if name == "" && image != nil {
-			config, err := h.readConfig(ctx, repository, image)
+			config, err := in.readConfig(ctx, repository, image)
 			name, final = platformName(&config.Platform), final && (err == nil || isPermanent(err))
 		}
 		if name != "" {
@@ -231,7 +231,7 @@ func (h *Handler) summarize(ctx context.Context, repository string, d digest.Dig
 	isPlatform := platformTest(parsed.Manifests)
 	for i := range parsed.Manifests[:min(len(parsed.Manifests), maxChildren)] {
 		child := &parsed.Manifests[i]
-		_, image, err := h.readManifest(ctx, repository, child.Digest)
+		_, image, err := in.readManifest(ctx, repository, child.Digest)
 		switch {
 		case err == nil:
 			a.bytes = max(a.bytes, image.size())

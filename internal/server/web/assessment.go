@@ -5,6 +5,7 @@ import (
 	"errors"
 	"sync"
 
+	"github.com/dustin/go-humanize/english"
 	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/errgroup"
 
@@ -115,11 +116,11 @@ func (a *assessor) assess(ctx context.Context, image imageRef, mayHaveSignatureT
 		return v, err
 	}
 	if a.hasScans {
-		summary, err := a.artifact(ctx, image.repository, image.digest)
+		summary, err := a.inspector.artifact(ctx, image.repository, image.digest)
 		if err != nil {
 			return v, err
 		}
-		if v.Scan, err = a.combinedStatus(ctx, image.repository, summary.scannable); err != nil {
+		if v.Scan, err = a.inspector.combinedStatus(ctx, image.repository, summary.scannable); err != nil {
 			return v, err
 		}
 	}
@@ -191,7 +192,7 @@ func (v *Viewer) isVisitor() bool { return v.Users && v.Name == "" }
 // running image.
 func (v *Viewer) mask(environments []string) []string {
 	if v.isVisitor() && len(environments) > 0 {
-		return []string{many(len(environments), "environment")}
+		return []string{english.Plural(len(environments), "environment", "")}
 	}
 	return environments
 }

@@ -41,8 +41,8 @@ const maxAttached = 100
 // attachments reads the artifacts that are attached to the manifest t, such as signatures and
 // SBOMs, newest first. If t is an index, the result also includes the artifacts that are attached
 // to the image of the selected platform.
-func (h *Handler) attachments(ctx context.Context, t *target) ([]Attached, Notices, error) {
-	list, notices, err := h.findAttachments(ctx, t)
+func (in *inspector) attachments(ctx context.Context, t *target) ([]Attached, Notices, error) {
+	list, notices, err := in.findAttachments(ctx, t)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -54,11 +54,11 @@ func (h *Handler) attachments(ctx context.Context, t *target) ([]Attached, Notic
 		// The annotation can be any text. If it is not a valid time, At stays zero.
 		item.At, _ = time.Parse(time.RFC3339, item.Created)
 		g.Go(func() error {
-			a, err := h.artifact(ctx, t.repository, item.Digest)
+			a, err := in.artifact(ctx, t.repository, item.Digest)
 			item.Kind = cmp.Or(a.kind, kindArtifact)
 			item.Documents = a.documents
 			omissions[i] = a.notices
-			item.Signatures = a.verdicts(h.opt.Now(), item.Subject, item.location)
+			item.Signatures = a.verdicts(in.opt.Now(), item.Subject, item.location)
 			if errors.Is(err, images.ErrManifestUnknown) {
 				omissions[i].add("The attachment %s was not read, because it is not stored in this registry.", short(item.Digest))
 				return nil
@@ -77,7 +77,7 @@ func (h *Handler) attachments(ctx context.Context, t *target) ([]Attached, Notic
 // findAttachments lists the artifacts that are attached to t. It looks in the three places that
 // tools use: the entries of the index (BuildKit), the referrers, and cosign's tags, such as
 // sha256-HEX.sig.
-func (h *Handler) findAttachments(ctx context.Context, t *target) (list []Attached, notices Notices, err error) {
+func (in *inspector) findAttachments(ctx context.Context, t *target) (list []Attached, notices Notices, err error) {
 	add := func(a Attached) {
 		if i := slices.IndexFunc(list, func(b Attached) bool { return a.Digest == b.Digest && a.Subject == b.Subject }); i >= 0 {
 			list[i].location |= a.location
@@ -102,7 +102,7 @@ func (h *Handler) findAttachments(ctx context.Context, t *target) (list []Attach
 		if subject == "" {
 			continue
 		}
-		referrers, more, err := h.opt.Images.Referrers(ctx, t.repository, subject, "", "", maxAttached)
+		referrers, more, err := in.opt.Images.Referrers(ctx, t.repository, subject, "", "", maxAttached)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -111,7 +111,7 @@ func (h *Handler) findAttachments(ctx context.Context, t *target) (list []Attach
 			add(Attached{Digest: x.Digest, Subject: subject, ArtifactType: x.ArtifactType, Bytes: x.Size, Created: x.Annotations[v1.AnnotationCreated], location: signatures.InReferrers})
 		}
 		for _, name := range images.CosignTags(subject) {
-			tag, err := h.opt.Images.Tag(ctx, t.repository, name)
+			tag, err := in.opt.Images.Tag(ctx, t.repository, name)
 			if errors.Is(err, images.ErrTagUnknown) {
 				continue
 			}

@@ -18,10 +18,10 @@ import (
 // even for a refusal. A viewer who has a route's permission nowhere may therefore send a small
 // body, which is enough for the handler to refuse the request.
 
-const (
-	smallBody   = 64 << 10
-	regularBody = 1 << 20
-)
+// smallBody is the size in bytes of a body that every viewer may send.
+const smallBody = 64 << 10
+
+const regularBody = 1 << 20
 
 // bodyRule says who may send more than smallBody to a route, and how much.
 type bodyRule struct {
@@ -55,13 +55,15 @@ func hasPermission(action string) func(*Viewer) bool {
 	return func(v *Viewer) bool { return v.MaySomewhere == nil || v.MaySomewhere(action) }
 }
 
-// bodyLimit returns the maximum size of a request's body in bytes.
-func bodyLimit(r *http.Request) int64 { return max(bodyRules[r.Pattern].limit, smallBody) }
+// maxBytes returns the maximum size of a body. For the zero rule, that is smallBody.
+func (b bodyRule) maxBytes() int64 { return max(b.limit, smallBody) }
+
+func (r *request) bodyRule() bodyRule { return r.router.opt.BodyRules[r.Pattern] }
 
 // maySendLargeBody reports whether the viewer may send more than smallBody to the request's route.
 func (r *request) maySendLargeBody() bool {
-	rule, ok := bodyRules[r.Pattern]
-	return ok && rule.permitted(r.viewer)
+	rule := r.bodyRule()
+	return rule.permitted != nil && rule.permitted(r.viewer)
 }
 
 // readBody reads the request's body, within the request's deadline.
@@ -72,7 +74,7 @@ func (r *request) readBody() ([]byte, error) {
 	_ = control.SetReadDeadline(deadline)
 	kept := int64(smallBody)
 	if r.maySendLargeBody() {
-		kept = bodyLimit(r.Request)
+		kept = r.bodyRule().maxBytes()
 	}
 	body, err := io.ReadAll(io.LimitReader(r.Body, kept))
 	var discarded int64
@@ -81,12 +83,12 @@ func (r *request) readBody() ([]byte, error) {
 		discarded, err = io.Copy(io.Discard, r.Body)
 	}
 	if err != nil {
-		return nil, badRequest("The request body is incomplete or larger than %s.", humanize.IBytes(uint64(bodyLimit(r.Request))))
+		return nil, badRequest("The request body is incomplete or larger than %s.", humanize.IBytes(uint64(r.bodyRule().maxBytes())))
 	}
 	_ = control.SetReadDeadline(time.Time{})
 	if discarded > 0 {
-		message := fmt.Sprintf("This request requires %s, and a registry that accepts changes.", bodyRules[r.Pattern].needs)
-		return nil, &Problem{http.StatusForbidden, message}
+		message := fmt.Sprintf("This request requires %s, and a registry that accepts changes.", r.bodyRule().needs)
+		return nil, newProblem(http.StatusForbidden, message)
 	}
 	return body, nil
 }
@@ -98,7 +100,7 @@ func withBodyBudget(budget *semaphore.Weighted, serve func(*request) (*page, err
 		if !r.maySendLargeBody() {
 			return serve(r)
 		}
-		size := bodyLimit(r.Request)
+		size := r.bodyRule().maxBytes()
 		if r.ContentLength >= 0 {
 			size = min(size, r.ContentLength)
 		}

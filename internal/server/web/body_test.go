@@ -61,13 +61,13 @@ func TestEveryRouteBoundsItsBody(t *testing.T) {
 	reader := stranger
 	reader.Name = "bob"
 	for pattern := range bodyRules {
-		require.Contains(t, s.handler.routes, pattern)
+		require.Contains(t, s.handler.router.routes, pattern)
 	}
-	for pattern, accepted := range s.handler.routes {
+	for pattern, accepted := range s.handler.router.routes {
 		if !strings.HasPrefix(pattern, http.MethodPost) {
 			continue
 		}
-		limit := bodyLimit(&http.Request{Pattern: pattern})
+		limit := bodyRules[pattern].maxBytes()
 		for _, body := range hostileBodies(accepted, int(limit)) {
 			s.people.viewer = permitted
 			status, allocated := s.postMeasured(pattern, strings.NewReader(body))

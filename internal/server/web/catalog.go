@@ -11,11 +11,18 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
+// catalogStore is the part of images.Store that the catalog uses.
+type catalogStore interface {
+	Repositories(ctx context.Context, after string, n int) (page []string, more bool, err error)
+	Overview(ctx context.Context, repository string) (images.Overview, error)
+	Usage(ctx context.Context, repository string, limit int) (images.Usage, error)
+}
+
 // catalog caches a summary of each repository, so that a page can sort repositories by time and
 // show their sizes without reading all of them. Changes made by this process appear immediately,
 // and changes made by other registry processes appear within catalogAge.
 type catalog struct {
-	images Images
+	images catalogStore
 	names  *snapshot[[]string]
 
 	mu    sync.Mutex
@@ -41,7 +48,7 @@ const (
 	readsAtOnce = 8
 )
 
-func newCatalog(store Images, now func() time.Time) *catalog {
+func newCatalog(store catalogStore, now func() time.Time) *catalog {
 	c := &catalog{images: store, lines: make(map[string]*line)}
 	c.names = newSnapshot(now, catalogAge, c.refresh)
 	return c

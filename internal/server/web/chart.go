@@ -15,13 +15,13 @@ var chartSuffixes = map[string]string{
 // chartFields reads the metadata of a Helm chart. Helm stores no file names in the annotations of
 // its layers, so chartFields also labels each layer with the file name that "helm pull" would give
 // it.
-func (h *Handler) chartFields(ctx context.Context, repository string, config *v1.Descriptor, layers []Layer) ([]Field, error) {
+func (in *inspector) chartFields(ctx context.Context, repository string, config *v1.Descriptor, layers []Layer) ([]Field, error) {
 	var chart struct {
 		Name       string `json:"name"`
 		Version    string `json:"version"`
 		AppVersion string `json:"appVersion"`
 	}
-	err := h.decodeBlob(ctx, repository, config.Digest, &chart)
+	err := in.decodeBlob(ctx, repository, config.Digest, &chart)
 	// Limit the length of the file name. It comes from pushed content, and the page repeats it for
 	// every layer.
 	const maxFileName = 255

@@ -110,7 +110,7 @@ func (h *Handler) cluster(r *request) (*page, error) {
 		return nil, notFound("There is no such page.")
 	}
 	if !r.viewer.Admin {
-		return nil, &Problem{http.StatusForbidden, "This page requires the admin permission."}
+		return nil, newProblem(http.StatusForbidden, "This page requires the admin permission.")
 	}
 	c := h.opt.Cluster(r.Context())
 	return &page{Title: "Storage and tasks", Section: "status", template: "cluster.html", view: &c}, nil

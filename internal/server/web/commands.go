@@ -11,9 +11,11 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/plan"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
@@ -26,21 +28,33 @@ const (
 	maxConcurrentCommands = 8
 )
 
-func (h *Handler) addCommandRoutes() {
+// commandRoutes serves the commands that are given a URL. Only Plan may be nil.
+type commandRoutes struct {
+	Operator     func(*request) imageadmin.Operator // returns the Operator that acts for the viewer
+	Reports      *reportCache
+	Freeing      *ctxlock.Mutex
+	SetDismissed func(ctx context.Context, id string, dismissed bool) (changed bool, err error)
+	Plan         func(context.Context, plan.Request) (*plan.Plan, error)
+}
+
+// register adds the routes.
+func (c *commandRoutes) register(router *router) {
+	listings := semaphore.NewWeighted(16)
 	changes := semaphore.NewWeighted(maxConcurrentCommands)
 	measurements := semaphore.NewWeighted(2)
-	h.page("GET /ui/commands/name", h.command(h.resolveName))
-	h.page("GET /ui/commands/ls", limited(h.readers.imagePages, h.command(h.listImages)))
-	h.page("GET /ui/commands/history", limited(h.readers.imagePages, h.command(h.tagHistory)))
-	h.page("GET /ui/commands/du", limited(measurements, h.command(h.measureSpace)))
-	h.action("/ui/commands/rm", parameters{"image": listField.required(), "dry_run": boolField},
-		limited(changes, h.command(h.removeImages)))
-	h.action("/ui/commands/repository-rm", parameters{"repository": textField.required(), "dry_run": boolField},
-		limited(changes, h.command(h.removeRepository)))
-	h.action("/ui/commands/undelete", parameters{"image": textField.required(), "dry_run": boolField},
-		limited(changes, h.command(h.restoreImage)))
-	h.action("/ui/commands/free", parameters{"repository": textField.required()}, limited(changes, h.command(h.freeRepository)))
-	h.action("/ui/dismiss", parameters{"id": textField.required(), "undo": boolField}, onlyJSON(h.dismiss))
+	router.page("GET /ui/commands/name", command(c.resolveName))
+	router.page("GET /ui/commands/ls", limited(listings, command(c.listImages)))
+	router.page("GET /ui/commands/history", limited(listings, command(c.tagHistory)))
+	router.page("GET /ui/commands/du", limited(measurements, command(c.measureSpace)))
+	router.action("/ui/commands/rm", parameters{"image": listField.required(), "dry_run": boolField},
+		limited(changes, command(c.removeImages)))
+	router.action("/ui/commands/repository-rm", parameters{"repository": textField.required(), "dry_run": boolField},
+		limited(changes, command(c.removeRepository)))
+	router.action("/ui/commands/undelete", parameters{"image": textField.required(), "dry_run": boolField},
+		limited(changes, command(c.restoreImage)))
+	router.action("/ui/commands/free", parameters{"repository": textField.required()}, limited(changes, command(c.freeRepository)))
+	router.action("/ui/dismiss", parameters{"id": textField.required(), "undo": boolField}, onlyJSON(c.dismiss))
+	router.action("/ui/plan", planParameters, onlyJSON(c.plan))
 }
 
 // commandFailure is an error response that includes the finished part of the work.
@@ -56,11 +70,11 @@ var statusOfKind = map[imageadmin.Kind]int{
 }
 
 // command returns the handler of a command's route.
-func (h *Handler) command(serve func(context.Context, *request) (any, error)) func(*request) (*page, error) {
+func command(serve func(context.Context, *request) (any, error)) func(*request) (*page, error) {
 	return func(r *request) (*page, error) {
 		switch {
 		case !r.wantsJSON():
-			return nil, &Problem{http.StatusNotAcceptable, "This route is available only as JSON."}
+			return nil, newProblem(http.StatusNotAcceptable, "This route is available only as JSON.")
 		case r.viewer.isVisitor() && !hasPermission(Pull)(r.viewer):
 			return nil, errNoLogin
 		}
@@ -74,14 +88,14 @@ func (h *Handler) command(serve func(context.Context, *request) (any, error)) fu
 		failure := commandFailure{Result: result}
 		switch status := statusOfKind[imageadmin.KindOf(err)]; {
 		case status != 0:
-			failure.Problem = &Problem{status, err.Error()}
+			failure.Problem = newProblem(status, err.Error())
 		case kv.IsNoSpace(err):
-			failure.Problem = &Problem{http.StatusInsufficientStorage, `The disk is full. Run "garbage-collect --now" on the server, and try again.`}
+			failure.Problem = newProblem(http.StatusInsufficientStorage, `The disk is full. Run "garbage-collect --now" on the server, and try again.`)
 		case errors.As(err, new(imageadmin.Error)):
 			// Hide the errors of earlier images from explain, which would take them for the cause.
-			failure.Problem = h.explain(r.Request, errors.New(err.Error()))
+			failure.Problem = r.explain(errors.New(err.Error()))
 		default:
-			failure.Problem = h.explain(r.Request, err)
+			failure.Problem = r.explain(err)
 		}
 		return &page{template: jsonOnly, view: failure, status: failure.Status}, nil
 	}
@@ -97,11 +111,11 @@ func (h *Handler) operator(r *request) imageadmin.Operator {
 		if failed {
 			change.Failure = "failed"
 		}
-		h.opt.Done(r.Request, change)
+		r.audit(change)
 		h.Changed(image.Repository)
-		h.deletionsChanged()
-		h.space.changed()
-		h.quotas.changed()
+		h.reports.deletionsChanged()
+		h.reports.space.changed()
+		h.reports.quotas.changed()
 	}
 	return o
 }
@@ -116,7 +130,7 @@ func hidden(r *request, repository string) error {
 
 // checkChange returns an error unless the viewer may perform an action of package imageadmin in a
 // repository. It records a denial in the audit log.
-func (h *Handler) checkChange(r *request, action, repository string) error {
+func checkChange(r *request, action, repository string) error {
 	switch err := images.CheckRepository(repository); {
 	case err != nil:
 		return badRequest("%v", err)
@@ -126,23 +140,23 @@ func (h *Handler) checkChange(r *request, action, repository string) error {
 		return nil
 	}
 	err := forbidden(r, action+" images of "+repository)
-	h.opt.Done(r.Request, Change{Action: action, User: r.viewer.Name, Repository: repository, Denied: err.Error()})
+	r.audit(Change{Action: action, User: r.viewer.Name, Repository: repository, Denied: err.Error()})
 	return err
 }
 
-func (h *Handler) resolveName(ctx context.Context, r *request) (any, error) {
+func (c *commandRoutes) resolveName(ctx context.Context, r *request) (any, error) {
 	repository := r.query("repository")
 	if err := images.CheckRepository(repository); err != nil {
 		return nil, badRequest("%v", err)
 	}
-	name, err := h.operator(r).Resolve(ctx, repository)
+	name, err := c.Operator(r).Resolve(ctx, repository)
 	if !r.viewer.mayPull(name.Repository) {
 		return nil, hidden(r, repository)
 	}
 	return name, err
 }
 
-func (h *Handler) listImages(ctx context.Context, r *request) (_ any, err error) {
+func (c *commandRoutes) listImages(ctx context.Context, r *request) (_ any, err error) {
 	var within images.ImageRef
 	if name := r.query("within"); name != "" {
 		if within, err = imageadmin.ParseReference(name); err != nil {
@@ -152,14 +166,14 @@ func (h *Handler) listImages(ctx context.Context, r *request) (_ any, err error)
 	if within.Digest != "" {
 		return nil, badRequest(`The parameter "within" cannot have a digest.`)
 	}
-	list, err := h.operator(r).List(ctx, within, r.query("after"))
+	list, err := c.Operator(r).List(ctx, within, r.query("after"))
 	if errors.Is(err, images.ErrNameUnknown) && !r.viewer.mayPull(within.Repository) {
 		return nil, hidden(r, within.Repository)
 	}
 	return list, err
 }
 
-func (h *Handler) tagHistory(ctx context.Context, r *request) (any, error) {
+func (c *commandRoutes) tagHistory(ctx context.Context, r *request) (any, error) {
 	image, err := imageadmin.ParseReference(r.query("image"))
 	if err != nil {
 		return nil, err
@@ -167,12 +181,12 @@ func (h *Handler) tagHistory(ctx context.Context, r *request) (any, error) {
 	if !r.viewer.mayPull(image.Repository) {
 		return nil, hidden(r, image.Repository)
 	}
-	return h.operator(r).History(ctx, image)
+	return c.Operator(r).History(ctx, image)
 }
 
 // measureSpace gives an administrator the report of the local command. Other viewers get theirs
 // from the data of the Space page, whose refreshes are rate-limited.
-func (h *Handler) measureSpace(ctx context.Context, r *request) (any, error) {
+func (c *commandRoutes) measureSpace(ctx context.Context, r *request) (any, error) {
 	q := imageadmin.SpaceQuery{
 		Within: r.query("within"),
 		Unique: r.choice("unique", "false", "true") == "true",
@@ -182,12 +196,12 @@ func (h *Handler) measureSpace(ctx context.Context, r *request) (any, error) {
 		return nil, badRequest("%v", err)
 	}
 	if r.viewer.Admin {
-		return h.operator(r).Space(ctx, q)
+		return c.Operator(r).Space(ctx, q)
 	}
-	h.space.refresh()
-	h.quotas.refresh()
-	space := h.space.get(ctx, commandTimeout)
-	quotas := h.quotas.get(ctx, commandTimeout)
+	c.Reports.space.refresh()
+	c.Reports.quotas.refresh()
+	space := c.Reports.space.get(ctx, commandTimeout)
+	quotas := c.Reports.quotas.get(ctx, commandTimeout)
 	if err := cmp.Or(space.Err, quotas.Err, ctx.Err()); err != nil {
 		return nil, err
 	}
@@ -210,7 +224,7 @@ func (h *Handler) measureSpace(ctx context.Context, r *request) (any, error) {
 	return report, nil
 }
 
-func (h *Handler) removeImages(ctx context.Context, r *request) (any, error) {
+func (c *commandRoutes) removeImages(ctx context.Context, r *request) (any, error) {
 	var wanted []images.ImageRef
 	for _, name := range r.PostForm["image"] {
 		image, err := imageadmin.ParseReference(name)
@@ -220,49 +234,49 @@ func (h *Handler) removeImages(ctx context.Context, r *request) (any, error) {
 		if image.Tag == "" && image.Digest == "" {
 			return nil, badRequest("%q has neither a tag nor a digest.", name)
 		}
-		if err := h.checkChange(r, imageadmin.ActionDelete, image.Repository); err != nil {
+		if err := checkChange(r, imageadmin.ActionDelete, image.Repository); err != nil {
 			return nil, err
 		}
 		wanted = append(wanted, image)
 	}
-	result, err := h.operator(r).Remove(ctx, wanted, r.isSet("dry_run"))
+	result, err := c.Operator(r).Remove(ctx, wanted, r.isSet("dry_run"))
 	for i, image := range result.Images {
 		result.Images[i].Running = r.viewer.mask(image.Running)
 	}
 	return result, err
 }
 
-func (h *Handler) removeRepository(ctx context.Context, r *request) (any, error) {
+func (c *commandRoutes) removeRepository(ctx context.Context, r *request) (any, error) {
 	repository := r.PostForm.Get("repository")
-	if err := h.checkChange(r, imageadmin.ActionDelete, repository); err != nil {
+	if err := checkChange(r, imageadmin.ActionDelete, repository); err != nil {
 		return nil, err
 	}
-	result, err := h.operator(r).RemoveRepository(ctx, repository, r.isSet("dry_run"), func(int, int) {})
+	result, err := c.Operator(r).RemoveRepository(ctx, repository, r.isSet("dry_run"), func(int, int) {})
 	result.Running = r.viewer.mask(result.Running)
 	return result, err
 }
 
-func (h *Handler) restoreImage(ctx context.Context, r *request) (any, error) {
+func (c *commandRoutes) restoreImage(ctx context.Context, r *request) (any, error) {
 	image, err := imageadmin.ParseReference(r.PostForm.Get("image"))
 	if err != nil {
 		return nil, err
 	}
-	if err := h.checkChange(r, imageadmin.ActionUndelete, image.Repository); err != nil {
+	if err := checkChange(r, imageadmin.ActionUndelete, image.Repository); err != nil {
 		return nil, err
 	}
-	return h.operator(r).Undelete(ctx, image, r.isSet("dry_run"))
+	return c.Operator(r).Undelete(ctx, image, r.isSet("dry_run"))
 }
 
-func (h *Handler) freeRepository(ctx context.Context, r *request) (any, error) {
+func (c *commandRoutes) freeRepository(ctx context.Context, r *request) (any, error) {
 	repository := r.PostForm.Get("repository")
-	if err := h.checkChange(r, imageadmin.ActionPurge, repository); err != nil {
+	if err := checkChange(r, imageadmin.ActionPurge, repository); err != nil {
 		return nil, err
 	}
-	if err := h.freeing.LockContext(ctx); err != nil {
+	if err := c.Freeing.LockContext(ctx); err != nil {
 		return nil, err
 	}
-	defer h.freeing.Unlock()
-	return h.operator(r).Free(ctx, repository)
+	defer c.Freeing.Unlock()
+	return c.Operator(r).Free(ctx, repository)
 }
 
 // Dismissal is the response to dismissing a problem, or to undoing that.
@@ -270,7 +284,7 @@ type Dismissal struct {
 	Changed bool `json:"changed"` // false if the problem was already in the requested state
 }
 
-func (h *Handler) dismiss(r *request) (any, error) {
+func (c *commandRoutes) dismiss(r *request) (any, error) {
 	change := Change{Action: access.ActionDismiss, User: r.viewer.Name, Problem: r.PostForm.Get("id")}
 	if !problem.IsID(change.Problem) {
 		return nil, badRequest("This is not the ID of a problem. Copy the ID from the problem's remedy.")
@@ -278,13 +292,13 @@ func (h *Handler) dismiss(r *request) (any, error) {
 	if r.isSet("undo") {
 		change.Action = access.ActionUndismiss
 	}
-	if err := h.requireAdmin(r, change); err != nil {
+	if err := r.requireAdmin(change); err != nil {
 		return nil, err
 	}
-	changed, err := h.opt.SetDismissed(r.Context(), change.Problem, !r.isSet("undo"))
+	changed, err := c.SetDismissed(r.Context(), change.Problem, !r.isSet("undo"))
 	if err != nil {
 		change.Failure = "failed"
 	}
-	h.opt.Done(r.Request, change)
+	r.audit(change)
 	return Dismissal{changed}, err
 }

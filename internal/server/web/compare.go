@@ -77,8 +77,8 @@ type Difference struct {
 
 // side is the data of one image in a comparison.
 type side struct {
-	Compared
 	*target
+	view   Compared
 	layers []Layer
 	// fields maps the names of the image's configuration fields, labels, and annotations to their
 	// values. packages maps the names of its packages to their versions. Each map is nil if its
@@ -90,7 +90,7 @@ func (h *Handler) compare(r *request) (*page, error) {
 	var sides [2]side
 	g, ctx := errgroup.WithContext(r.Context())
 	for i, reference := range []string{r.query("from"), r.query("to")} {
-		t, err := h.target(r, r.completed(reference), r.query("platform"))
+		t, err := h.target(r, completed(r, reference), r.query("platform"))
 		switch {
 		case errors.Is(err, images.ErrTagUnknown), errors.Is(err, images.ErrManifestUnknown):
 			return nil, notFound("There is no image " + reference + " to compare with.")
@@ -109,13 +109,13 @@ func (h *Handler) compare(r *request) (*page, error) {
 		}
 	}
 	v := &Comparison{
-		From: from.Compared, To: to.Compared, Platforms: to.platforms, Layers: []LayerPair{}, Packages: []Difference{}, Config: []Difference{},
+		From: from.view, To: to.view, Platforms: to.platforms, Layers: []LayerPair{}, Packages: []Difference{}, Config: []Difference{},
 		LayersCompared:   from.imageWasRead() && to.imageWasRead(),
 		PackagesCompared: from.packages != nil && to.packages != nil,
 		ConfigCompared:   from.fields != nil && to.fields != nil,
 	}
 	v.Notices.merge(slices.Concat(from.notices, to.notices))
-	if from.Digest != to.Digest && max(len(from.platforms), len(to.platforms)) > 1 {
+	if from.digest != to.digest && max(len(from.platforms), len(to.platforms)) > 1 {
 		v.Notices.add("Only one platform is compared at a time. The others may differ.")
 	}
 	if v.LayersCompared {
@@ -140,7 +140,7 @@ func (h *Handler) compare(r *request) (*page, error) {
 
 // completed turns a bare tag or digest into a full reference, by prefixing it with the query
 // parameter "repository". It returns any other reference as it is.
-func (r *request) completed(reference string) string {
+func completed(r *request, reference string) string {
 	reference = strings.TrimSpace(reference)
 	switch repository := r.query("repository"); {
 	case repository == "" || reference == "":
@@ -156,10 +156,10 @@ func (r *request) completed(reference string) string {
 // side reads the layers, configuration, and packages of t, which is one of the two compared images.
 // For anything that it cannot read, it adds a message for the viewer to t.notices.
 func (h *Handler) side(ctx context.Context, t *target) (s side, err error) {
-	config, err := h.readConfig(ctx, t.repository, t.image)
+	config, err := h.inspector.readConfig(ctx, t.repository, t.image)
 	s = side{
-		Compared: Compared{Repository: t.repository, Tag: t.tag, Digest: t.digest, Platform: platformName(&config.Platform), Bytes: t.image.size(), Pushed: t.manifest.Pushed},
-		target:   t, layers: layersOf(t.image, config),
+		view:   Compared{Repository: t.repository, Tag: t.tag, Digest: t.digest, Platform: platformName(&config.Platform), Bytes: t.image.size(), Pushed: t.manifest.Pushed},
+		target: t, layers: layersOf(t.image, config),
 	}
 	if err != nil {
 		t.notices.add("The configuration of %s was not read, because %s.", t.reference(), whyUnreadable(err))
@@ -192,12 +192,12 @@ func comparableFields(t *target, config *v1.Image) map[string][]string {
 // added or removed.
 func (h *Handler) readPackages(ctx context.Context, s *side) error {
 	const maxAttempts = 3
-	sboms, err := h.sboms(ctx, s.target, &s.notices)
+	sboms, err := h.inspector.sboms(ctx, s.target, &s.notices)
 	if err != nil {
 		return err
 	}
 	for _, d := range sboms[:min(len(sboms), maxAttempts)] {
-		doc, problem, err := h.readSBOM(ctx, s.repository, d.Digest)
+		doc, problem, err := h.inspector.readSBOM(ctx, s.repository, d.Digest)
 		if err != nil {
 			return err
 		}
@@ -211,7 +211,7 @@ func (h *Handler) readPackages(ctx context.Context, s *side) error {
 		if len(sboms) > 1 {
 			s.notices.add("%s has %d SBOMs. Only %s was compared.", s.reference(), len(sboms), short(d.Digest))
 		}
-		s.SBOM = d.Digest
+		s.view.SBOM = d.Digest
 		s.setPackages(doc)
 		break
 	}
@@ -219,7 +219,7 @@ func (h *Handler) readPackages(ctx context.Context, s *side) error {
 }
 
 func (s *side) setPackages(doc *sbom.Document) {
-	s.Packages = len(doc.Packages)
+	s.view.Packages = len(doc.Packages)
 	s.packages = make(map[string][]string)
 	for _, p := range doc.Packages {
 		name := p.Name
@@ -233,11 +233,11 @@ func (s *side) setPackages(doc *sbom.Document) {
 // useScannedPackages takes the packages of both images from their scans, if both have one. A scan
 // is never compared with an SBOM, because their tools name packages differently.
 func (h *Handler) useScannedPackages(ctx context.Context, from, to *side) error {
-	before, oldScanner, err := h.scannedPackages(ctx, from.target)
+	before, oldScanner, err := h.inspector.scannedPackages(ctx, from.target)
 	if err != nil || before == nil {
 		return err
 	}
-	after, newScanner, err := h.scannedPackages(ctx, to.target)
+	after, newScanner, err := h.inspector.scannedPackages(ctx, to.target)
 	if err != nil || after == nil {
 		return err
 	}

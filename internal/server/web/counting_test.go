@@ -109,8 +109,8 @@ func TestFreeReportIncludesTheViewersDeletion(t *testing.T) {
 	s := newSite(t)
 	image := s.image("team/app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("layer")}, "1")
 	// This report stands for one that a browser has requested, but has not fetched.
-	require.Empty(t, s.handler.freeable.get(t.Context(), time.Minute).Value.deletions)
+	require.Empty(t, s.handler.reports.freeable.get(t.Context(), time.Minute).Value.deletions)
 	status, _, body := s.post("/ui/delete", url.Values{"repository": {"team/app"}, "digest": {string(image.Digest)}})
 	require.Equal(t, http.StatusSeeOther, status, body)
-	require.Equal(t, map[string]int{"team/app": 1}, s.handler.freeable.get(t.Context(), time.Minute).Value.deletions)
+	require.Equal(t, map[string]int{"team/app": 1}, s.handler.reports.freeable.get(t.Context(), time.Minute).Value.deletions)
 }

@@ -37,20 +37,18 @@ type DeletedImage struct {
 	Until time.Time `json:"until,omitzero"`
 }
 
-const (
-	deletedAge = time.Minute
-	// maxDeleted limits the number of deleted images in the cache. shownDeleted limits the number
-	// of deleted images on the page.
-	maxDeleted   = 5000
-	shownDeleted = 200
-)
+// maxDeleted limits the number of deleted images in the cache.
+const maxDeleted = 5000
 
-func (h *Handler) readDeleted(ctx context.Context) ([]usage.DeletedImage, error) {
-	return h.opt.Usage.Deleted(ctx, maxDeleted)
+// shownDeleted limits the number of deleted images on the page.
+const shownDeleted = 200
+
+func (c *reportCache) readDeleted(ctx context.Context) ([]usage.DeletedImage, error) {
+	return c.opt.Usage.Deleted(ctx, maxDeleted)
 }
 
 func (h *Handler) deletedImages(r *request) (*page, error) {
-	now := h.deleted.get(r.Context(), r.maxWait(listWait))
+	now := h.reports.deleted.get(r.Context(), maxWait(r, listWait))
 	if now.Err != nil && now.At.IsZero() {
 		return nil, now.Err
 	}

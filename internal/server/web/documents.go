@@ -87,17 +87,17 @@ type Provenance struct {
 
 // provenance returns the newest readable provenance, or nil. It adds a notice for each document
 // that it tried and could not read.
-func (h *Handler) provenance(ctx context.Context, repository string, attached []Attached, notices *Notices) *Provenance {
+func (in *inspector) provenance(ctx context.Context, repository string, attached []Attached, notices *Notices) *Provenance {
 	list := documentsIn(attached, kindProvenance)
 	for _, d := range list[:min(len(list), maxDocuments)] {
-		doc, err := h.readDocument(ctx, repository, d.Digest)
+		doc, err := in.readDocument(ctx, repository, d.Digest)
 		if err == nil && doc.Provenance != (sbom.Provenance{}) {
 			return &Provenance{doc.Provenance, isWebURL(doc.Source), isWebURL(doc.Builder)}
 		}
 		if err == nil {
 			err = contentError("it names no source, commit, or builder in a known format")
 		}
-		h.logStorageFailure(err, repository, d.Digest)
+		in.logStorageFailure(err, repository, d.Digest)
 		notices.add("The provenance %s cannot be shown, because %s.", short(d.Digest), whyUnreadable(err))
 	}
 	if len(list) > maxDocuments {
@@ -107,15 +107,15 @@ func (h *Handler) provenance(ctx context.Context, repository string, attached []
 }
 
 // readDocument parses an SBOM or provenance.
-func (h *Handler) readDocument(ctx context.Context, repository string, d digest.Digest) (*sbom.Document, error) {
-	blob, err := h.opt.Images.Blob(ctx, repository, d)
+func (in *inspector) readDocument(ctx context.Context, repository string, d digest.Digest) (*sbom.Document, error) {
+	blob, err := in.opt.Images.Blob(ctx, repository, d)
 	if err != nil {
 		return nil, err
 	}
 	if blob.Size > sbom.MaxBytes {
 		return nil, sbom.ErrTooLarge
 	}
-	return withReader(ctx, h.readers.documents, 1, func() (*sbom.Document, error) {
+	return withReader(ctx, in.documents, 1, func() (*sbom.Document, error) {
 		content := blob.Reader(ctx, 0, -1)
 		doc, err := sbom.Read(content)
 		return doc, errors.Join(err, content.Close())
@@ -124,8 +124,8 @@ func (h *Handler) readDocument(ctx context.Context, repository string, d digest.
 
 // readSBOM returns an SBOM, or the reason why the document cannot be read. A non-nil error means
 // that the registry itself has failed, not that the document is invalid.
-func (h *Handler) readSBOM(ctx context.Context, repository string, d digest.Digest) (doc *sbom.Document, problem string, err error) {
-	switch doc, err = h.readDocument(ctx, repository, d); {
+func (in *inspector) readSBOM(ctx context.Context, repository string, d digest.Digest) (doc *sbom.Document, problem string, err error) {
+	switch doc, err = in.readDocument(ctx, repository, d); {
 	case isPermanent(err), errors.Is(err, images.ErrBlobUnknown):
 		return nil, whyUnreadable(err), nil
 	case err != nil:
@@ -180,7 +180,7 @@ func (h *Handler) packages(r *request) (*page, error) {
 	if err != nil {
 		return nil, err
 	}
-	if v.SBOMs, err = h.sboms(r.Context(), t, &v.Notices); err != nil {
+	if v.SBOMs, err = h.inspector.sboms(r.Context(), t, &v.Notices); err != nil {
 		return nil, err
 	}
 	wanted := digest.Digest(r.query("sbom"))
@@ -194,12 +194,12 @@ func (h *Handler) packages(r *request) (*page, error) {
 	}
 	var doc *sbom.Document
 	if v.Selected != "" {
-		if doc, v.Problem, err = h.readSBOM(r.Context(), t.repository, v.Selected); err != nil {
+		if doc, v.Problem, err = h.inspector.readSBOM(r.Context(), t.repository, v.Selected); err != nil {
 			return nil, err
 		}
 	}
 	if v.Selected == "" {
-		if doc, v.Scanner, err = h.scannedPackages(r.Context(), t); err != nil {
+		if doc, v.Scanner, err = h.inspector.scannedPackages(r.Context(), t); err != nil {
 			return nil, err
 		}
 	}
@@ -217,15 +217,15 @@ func (h *Handler) packages(r *request) (*page, error) {
 
 // scannedPackages returns the packages that the last scan of an image has recognized, and the name
 // of the scanner. The document is nil if there are none.
-func (h *Handler) scannedPackages(ctx context.Context, t *target) (doc *sbom.Document, scanner string, err error) {
+func (in *inspector) scannedPackages(ctx context.Context, t *target) (doc *sbom.Document, scanner string, err error) {
 	if t.shown == "" {
 		return nil, "", nil
 	}
-	result, err := h.opt.Scans.Result(ctx, t.repository, t.shown)
+	result, err := in.opt.Scans.Result(ctx, t.repository, t.shown)
 	if err != nil || result.Summary == nil || result.Summary.Packages == 0 {
 		return nil, "", err
 	}
-	report, err := withReader(ctx, h.readers.documents, 1, func() (*scans.Report, error) { return h.opt.Scans.Report(ctx, result) })
+	report, err := withReader(ctx, in.documents, 1, func() (*scans.Report, error) { return in.opt.Scans.Report(ctx, result) })
 	if err != nil {
 		return nil, "", err
 	}
@@ -238,14 +238,14 @@ func (h *Handler) scannedPackages(ctx context.Context, t *target) (doc *sbom.Doc
 
 // sboms returns the SBOMs that are attached to the image t, newest first. If t is itself an SBOM
 // artifact, its own SBOMs come first.
-func (h *Handler) sboms(ctx context.Context, t *target, notices *Notices) ([]Document, error) {
-	attached, omissions, err := h.attachments(ctx, t)
+func (in *inspector) sboms(ctx context.Context, t *target, notices *Notices) ([]Document, error) {
+	attached, omissions, err := in.attachments(ctx, t)
 	if err != nil {
 		return nil, err
 	}
 	notices.merge(omissions)
 	if t.shown != "" {
-		own, err := h.artifact(ctx, t.repository, t.shown)
+		own, err := in.artifact(ctx, t.repository, t.shown)
 		if err != nil {
 			return nil, err
 		}

@@ -23,9 +23,9 @@ import (
 
 func (h *Handler) addExceptionRoutes() {
 	field := textField.required()
-	h.page("GET /ui/exceptions", h.listExceptions)
-	h.action("/ui/exceptions/add", parameters{"rule": field, "repository": field, "target": field, "reason": field, "expires": field, "image": pageField}, h.addException)
-	h.action("/ui/exceptions/withdraw", parameters{"id": field}, h.withdrawException)
+	h.router.page("GET /ui/exceptions", h.listExceptions)
+	h.router.action("/ui/exceptions/add", parameters{"rule": field, "repository": field, "target": field, "reason": field, "expires": field, "image": pageField}, h.addException)
+	h.router.action("/ui/exceptions/withdraw", parameters{"id": field}, h.withdrawException)
 }
 
 var errNoPullRules = notFound("This registry has no pull rules. The setting policy.pull adds them.")
@@ -52,7 +52,7 @@ func (h *Handler) checkExceptionsRequest(r *request) error {
 	case h.opt.PullRules == nil:
 		return errNoPullRules
 	case r.viewer.isVisitor():
-		return &Problem{http.StatusUnauthorized, "Sign in to see or change exceptions."}
+		return newProblem(http.StatusUnauthorized, "Sign in to see or change exceptions.")
 	}
 	return nil
 }
@@ -113,12 +113,12 @@ func (h *Handler) checkApproval(r *request, e *exceptions.Exception, lifetime ti
 	case rule == nil:
 		return notFound(fmt.Sprintf("There is no pull rule %.100q. The refusal of a pull names its rule.", e.Rule))
 	case !rule.HasApprovers():
-		return &Problem{http.StatusForbidden, fmt.Sprintf("The rule %q names no approvers, so its exceptions can only be added in the configuration file.", rule.Name)}
+		return newProblem(http.StatusForbidden, fmt.Sprintf("The rule %q names no approvers, so its exceptions can only be added in the configuration file.", rule.Name))
 	case !r.viewer.mayApprove(rule, e.Repository):
-		return &Problem{http.StatusForbidden, fmt.Sprintf("Only the approvers of the rule %q can add an exception. "+
-			"An approver's token must not be restricted to certain actions, or to fewer repositories than the exception covers.", rule.Name)}
+		return newProblem(http.StatusForbidden, fmt.Sprintf("Only the approvers of the rule %q can add an exception. "+
+			"An approver's token must not be restricted to certain actions, or to fewer repositories than the exception covers.", rule.Name))
 	case r.viewer.WhyNoRelease != "":
-		return &Problem{http.StatusForbidden, r.viewer.WhyNoRelease + "."}
+		return newProblem(http.StatusForbidden, r.viewer.WhyNoRelease+".")
 	case e.Repository != exceptions.AllRepositories && !rule.Repositories.Match(e.Repository):
 		return badRequest("The rule %q does not apply to %s.", rule.Name, e.Repository)
 	}
@@ -147,7 +147,7 @@ func explainException(err error) error {
 	case errors.Is(err, exceptions.ErrInvalid):
 		return badRequest("Nothing was stored: %v.", err)
 	case errors.Is(err, exceptions.ErrFull), errors.Is(err, exceptions.ErrDamaged):
-		return &Problem{http.StatusConflict, fmt.Sprintf("Nothing was stored: %v.", err)}
+		return newProblem(http.StatusConflict, fmt.Sprintf("Nothing was stored: %v.", err))
 	}
 	return err
 }
@@ -172,8 +172,8 @@ func (h *Handler) withdrawException(r *request) (*page, error) {
 		denied = "This registry is read-only. To end its exceptions, remove the approvers from the rule."
 	}
 	if denied != "" {
-		h.opt.Done(r.Request, Change{Action: access.ActionExceptionWithdraw, User: r.viewer.Name, Repository: e.Repository, Exception: &e, Denied: denied})
-		return nil, &Problem{http.StatusForbidden, denied}
+		r.audit(Change{Action: access.ActionExceptionWithdraw, User: r.viewer.Name, Repository: e.Repository, Exception: &e, Denied: denied})
+		return nil, newProblem(http.StatusForbidden, denied)
 	}
 	if err := exceptions.Withdraw(r.Context(), h.opt.Exceptions, e.ID, e.Until); err != nil {
 		return nil, err
@@ -183,7 +183,7 @@ func (h *Handler) withdrawException(r *request) (*page, error) {
 }
 
 func (h *Handler) exceptionChanged(r *request, action string, e exceptions.Exception) {
-	h.opt.Done(r.Request, Change{Action: action, User: r.viewer.Name, Repository: e.Repository, Exception: &e})
+	r.audit(Change{Action: action, User: r.viewer.Name, Repository: e.Repository, Exception: &e})
 	h.RulesChanged()
 }
 

@@ -95,9 +95,9 @@ func (s *ScanStatus) OthersLabel() string {
 	return "unrated"
 }
 
-// scanStatus returns the combined status of one or more images.
-func (h *Handler) scanStatus(ctx context.Context, repository string, digests []digest.Digest) (*ScanStatus, error) {
-	results, err := h.opt.Scans.Results(ctx, repository, digests...)
+// readScanStatus returns the combined status of one or more images.
+func readScanStatus(ctx context.Context, store *scans.Store, repository string, digests []digest.Digest) (*ScanStatus, error) {
+	results, err := store.Results(ctx, repository, digests...)
 	if err != nil {
 		return nil, err
 	}
@@ -135,12 +135,12 @@ func (m *manifest) isScannable() bool {
 }
 
 // combinedStatus returns one scan status for all container images in s, or nil if s has none.
-func (h *Handler) combinedStatus(ctx context.Context, repository string, s scannable) (*ScanStatus, error) {
+func (in *inspector) combinedStatus(ctx context.Context, repository string, s scannable) (*ScanStatus, error) {
 	// Copy the slice before appending to it, because it belongs to an entry of the cache
-	// h.artifacts.
+	// in.artifacts.
 	s.digests = slices.Clone(s.digests)
 	for _, d := range s.absent {
-		if _, m, err := h.readManifest(ctx, repository, d); err == nil {
+		if _, m, err := in.readManifest(ctx, repository, d); err == nil {
 			s.add(d, m)
 		} else if !errors.Is(err, images.ErrManifestUnknown) {
 			return nil, err
@@ -149,7 +149,7 @@ func (h *Handler) combinedStatus(ctx context.Context, repository string, s scann
 	if len(s.digests) == 0 {
 		return nil, nil
 	}
-	status, err := h.scanStatus(ctx, repository, s.digests)
+	status, err := readScanStatus(ctx, in.opt.Scans, repository, s.digests)
 	if err == nil && s.partial && status.State != scanFailed {
 		status.State = scanMissing
 	}
@@ -173,11 +173,11 @@ func (s *scannable) add(d digest.Digest, m *manifest) {
 
 // readFindings returns the scan status and the findings of t.image, the manifest that the page
 // shows. The status is nil if that manifest cannot be scanned, because it is not a container image.
-func (h *Handler) readFindings(ctx context.Context, t *target) (*ScanStatus, []scan.Finding, error) {
+func (in *inspector) readFindings(ctx context.Context, t *target) (*ScanStatus, []scan.Finding, error) {
 	if !t.image.isScannable() {
 		return nil, nil, nil
 	}
-	result, err := h.opt.Scans.Result(ctx, t.repository, t.shown)
+	result, err := in.opt.Scans.Result(ctx, t.repository, t.shown)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -185,7 +185,7 @@ func (h *Handler) readFindings(ctx context.Context, t *target) (*ScanStatus, []s
 	if status.Findings.Total() == 0 {
 		return status, nil, nil
 	}
-	report, err := withReader(ctx, h.readers.documents, 1, func() (*scans.Report, error) { return h.opt.Scans.Report(ctx, result) })
+	report, err := withReader(ctx, in.documents, 1, func() (*scans.Report, error) { return in.opt.Scans.Report(ctx, result) })
 	if err != nil {
 		return nil, nil, err
 	}
@@ -236,7 +236,7 @@ const topFindings = 10
 
 // addFindings fills in the scan status and the most severe findings.
 func (h *Handler) addFindings(ctx context.Context, v *Image, t *target) error {
-	status, findings, err := h.readFindings(ctx, t)
+	status, findings, err := h.inspector.readFindings(ctx, t)
 	if err != nil {
 		return err
 	}
@@ -282,7 +282,7 @@ func (h *Handler) findings(r *request) (*page, error) {
 		return nil, err
 	}
 	var all []scan.Finding
-	if v.Scan, all, err = h.readFindings(r.Context(), t); err != nil {
+	if v.Scan, all, err = h.inspector.readFindings(r.Context(), t); err != nil {
 		return nil, err
 	}
 	var matching []scan.Finding
@@ -314,11 +314,11 @@ func (h *Handler) compareFindings(r *request, v *Comparison, from, to *target) e
 	if began, err := h.scanningBegan(r.Context()); err != nil || !began {
 		return err
 	}
-	before, old, err := h.readFindings(r.Context(), from)
+	before, old, err := h.inspector.readFindings(r.Context(), from)
 	if err != nil || before == nil {
 		return err
 	}
-	after, current, err := h.readFindings(r.Context(), to)
+	after, current, err := h.inspector.readFindings(r.Context(), to)
 	if err != nil || after == nil {
 		return err
 	}

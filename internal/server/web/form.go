@@ -70,15 +70,13 @@ func (p parameters) names() []string {
 
 // action registers a handler for POST requests. The handler finds its parameters in PostForm,
 // whether the client sent a form or a JSON object.
-func (h *Handler) action(path string, accepted parameters, serve func(*request) (*page, error)) {
-	pattern := http.MethodPost + " " + path
-	h.page(pattern, func(r *request) (*page, error) {
+func (rt *router) action(path string, accepted parameters, serve func(*request) (*page, error)) {
+	rt.upload(http.MethodPost+" "+path, accepted, func(r *request) (*page, error) {
 		if err := r.parseBody(accepted); err != nil {
 			return nil, err
 		}
 		return serve(r)
 	})
-	h.routes[pattern] = accepted
 }
 
 // wantsJSON reports whether the response must be JSON instead of HTML. JSON is the default, because
@@ -116,7 +114,7 @@ func (r *request) words(name string) []string {
 }
 
 func badRequest(format string, args ...any) error {
-	return &Problem{http.StatusBadRequest, fmt.Sprintf(format, args...)}
+	return newProblem(http.StatusBadRequest, fmt.Sprintf(format, args...))
 }
 
 // parseBody decodes a JSON or form body into r.PostForm, and rejects parameters that are not in
@@ -133,7 +131,7 @@ func (r *request) parseBody(accepted parameters) error {
 	case r.bodyType() == formType || len(body) == 0:
 		r.PostForm, err = accepted.decodeForm(string(body))
 	default:
-		err = &Problem{http.StatusUnsupportedMediaType, "Send the parameters as a JSON object, with Content-Type: application/json."}
+		err = newProblem(http.StatusUnsupportedMediaType, "Send the parameters as a JSON object, with Content-Type: application/json.")
 	}
 	return err
 }

@@ -104,13 +104,13 @@ func TestBadJSONChangesNothing(t *testing.T) {
 func TestActionsRefuseUnreadInput(t *testing.T) {
 	c := newAPIClient(t)
 	ran := 0
-	for pattern, accepted := range maps.Clone(c.handler.routes) {
+	for pattern, accepted := range maps.Clone(c.handler.router.routes) {
 		if accepted == nil {
 			continue
 		}
 		// A copy of the action with a handler that always succeeds shows that only parsing refuses.
 		path := strings.Replace(pattern, "POST /ui/", "/ui/copy/", 1)
-		c.handler.action(path, accepted, func(*request) (*page, error) { ran++; return &page{view: new(Session)}, nil })
+		c.handler.router.action(path, accepted, func(*request) (*page, error) { ran++; return &page{view: new(Session)}, nil })
 		for _, mediaType := range []string{"", "text/plain;charset=UTF-8", "multipart/form-data; boundary=a", "application/octet-stream", "/"} {
 			c.call(415, path, `{}`, "Content-Type", mediaType)
 		}

@@ -54,7 +54,7 @@ func (h *Handler) goneImage(r *request, repository string, d digest.Digest, errU
 	plan, err := h.opt.Images.Undelete(r.Context(), images.Undelete{Repository: repository, Digest: d, DryRun: true})
 	tooLate := errors.Is(err, images.ErrTooLate)
 	if err != nil && !tooLate {
-		if known := h.explain(r.Request, err); known.Status >= http.StatusInternalServerError {
+		if known := r.explain(err); known.Status >= http.StatusInternalServerError {
 			return nil, known
 		}
 		return nil, errUnknown
@@ -69,7 +69,7 @@ func (h *Handler) goneImage(r *request, repository string, d digest.Digest, errU
 		}
 		deleted.Deleted, deleted.By = versions[0].Set, versions[0].By
 	} else if !tooLate {
-		list := h.deleted.get(r.Context(), r.maxWait(listWait)).Value
+		list := h.reports.deleted.get(r.Context(), maxWait(r, listWait)).Value
 		if i := slices.IndexFunc(list, func(o usage.DeletedImage) bool { return o.Repository == repository && o.Digest == d }); i >= 0 {
 			deleted.Deleted, deleted.By = list[i].Deleted, list[i].By
 		}

@@ -144,6 +144,15 @@ type TagVersion struct {
 // maxSharing limits how many other repositories the page lists for a shared layer.
 const maxSharing = 20
 
+// target resolves a reference. The result is nil if the viewer may not see the repository.
+func (h *Handler) target(r *request, reference, platform string) (*target, error) {
+	repository, _, _ := splitReference(reference)
+	if images.CheckRepository(repository) != nil || !r.viewer.mayPull(repository) {
+		return nil, notFound("There is no such image, or you may not see it.")
+	}
+	return h.inspector.resolve(r.Context(), reference, platform)
+}
+
 func (h *Handler) image(r *request) (*page, error) {
 	t, err := h.target(r, r.PathValue("reference"), r.query("platform"))
 	if err != nil && t != nil && r.viewer.mayRestore(t.repository) {
@@ -163,7 +172,7 @@ func (h *Handler) image(r *request) (*page, error) {
 		Repository: repository, Tag: t.tag, Digest: t.digest, MediaType: m.MediaType, Pushed: m.Pushed, By: m.By, Subject: m.Subject,
 		Platforms: t.platforms, Notices: t.notices, MayDelete: r.viewer.mayDelete(repository) && !immutable, Immutable: immutable, MayRestore: r.viewer.mayRestore(repository),
 	}
-	a, err := h.artifact(r.Context(), repository, t.digest)
+	a, err := h.inspector.artifact(r.Context(), repository, t.digest)
 	if err != nil {
 		return nil, err
 	}
@@ -188,8 +197,8 @@ func (h *Handler) image(r *request) (*page, error) {
 	g.Go(func() error { return h.contents(ctx, r.viewer, v, t) })
 	g.Go(func() error { return h.addAssessment(ctx, r.viewer, v, t) })
 	g.Go(func() (err error) {
-		if v.Attached, attachmentNotices, err = h.attachments(ctx, t); err == nil {
-			v.Provenance = h.provenance(ctx, repository, v.Attached, &attachmentNotices)
+		if v.Attached, attachmentNotices, err = h.inspector.attachments(ctx, t); err == nil {
+			v.Provenance = h.inspector.provenance(ctx, repository, v.Attached, &attachmentNotices)
 		}
 		return err
 	})
@@ -246,7 +255,7 @@ func (h *Handler) addSignatures(ctx context.Context, v *Image, t *target, a *art
 	if v.SignsSubject {
 		var where signatures.Location
 		if v.Subject != "" {
-			where, err = h.verifier.Locate(ctx, t.repository, t.manifest, v.Subject)
+			where, err = h.inspector.verifier.Locate(ctx, t.repository, t.manifest, v.Subject)
 		}
 		v.Signatures = a.verdicts(h.opt.Now(), v.Subject, where)
 		return err
@@ -262,15 +271,15 @@ func (h *Handler) addSignatures(ctx context.Context, v *Image, t *target, a *art
 func (h *Handler) contents(ctx context.Context, viewer *Viewer, v *Image, t *target) error {
 	m := t.image
 	v.Bytes = m.size()
-	config, err := h.readConfig(ctx, v.Repository, m)
+	config, err := h.inspector.readConfig(ctx, v.Repository, m)
 	v.Platform = platformName(&config.Platform)
 	v.Layers = firstRows(layersOf(m, config), maxRows, "layers", &v.Notices)
 	v.Annotations = firstRows(annotate(t.parsed.Annotations, m.Annotations, config.Config.Labels), maxRows, "labels and annotations", &v.Notices)
 	switch {
 	case m.Config != nil && v.Kind == kindModel:
-		v.Config, err = h.modelFields(ctx, v.Repository, m.Config)
+		v.Config, err = h.inspector.modelFields(ctx, v.Repository, m.Config)
 	case m.Config != nil && v.Kind == kindChart:
-		v.Config, err = h.chartFields(ctx, v.Repository, m.Config, v.Layers)
+		v.Config, err = h.inspector.chartFields(ctx, v.Repository, m.Config, v.Layers)
 	default:
 		v.Config = firstRows(fields(config), maxRows, "configuration fields", &v.Notices)
 	}
@@ -317,12 +326,12 @@ func (m *manifest) hasImageConfig() bool {
 
 // readConfig reads the configuration of a container image. The result is never nil. It is empty if
 // the manifest is not a container image, and it is empty or only partly filled after an error.
-func (h *Handler) readConfig(ctx context.Context, repository string, m *manifest) (*v1.Image, error) {
+func (in *inspector) readConfig(ctx context.Context, repository string, m *manifest) (*v1.Image, error) {
 	config := new(v1.Image)
 	if !m.hasImageConfig() {
 		return config, nil
 	}
-	return config, h.decodeBlob(ctx, repository, m.Config.Digest, config)
+	return config, in.decodeBlob(ctx, repository, m.Config.Digest, config)
 }
 
 // maxFile limits the size in bytes of a file that can be downloaded from the pages. Larger files
@@ -341,7 +350,7 @@ func (h *Handler) file(r *request) (*page, error) {
 		return nil, unknown
 	}
 	if err == nil && blob.Size > maxFile {
-		return nil, &Problem{http.StatusForbidden, "This file is too large for the page. Get it with the command on the page of the artifact."}
+		return nil, newProblem(http.StatusForbidden, "This file is too large for the page. Get it with the command on the page of the artifact.")
 	}
 	return &page{file: blob}, err
 }

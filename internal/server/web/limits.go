@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"slices"
 	"strings"
@@ -15,9 +16,12 @@ import (
 	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/memo"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/jsonlimit"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/sbom"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
 )
 
@@ -30,35 +34,64 @@ const (
 	// blob and in a manifest, respectively.
 	maxConfigEntries   = 20_000
 	maxManifestEntries = 100_000
-	// maxRows limits the number of rows in each list on a page.
-	maxRows = 1000
 )
 
-// readers holds the semaphores that limit concurrent work on pushed content. To rule out deadlocks,
-// a goroutine must acquire them in the order of the fields.
+// maxRows limits the number of rows in each list on a page.
+const maxRows = 1000
+
+// readers holds the semaphores that limit concurrent requests. To rule out deadlocks, a goroutine
+// must acquire them in the order of the fields.
 type readers struct {
-	imagePages, sbomPages   *semaphore.Weighted // limit the concurrent requests for image pages and SBOM pages
-	searches, scanUploads   *semaphore.Weighted // limit the concurrent searches and uploads of scan results
-	untaggedLists, cleanups *semaphore.Weighted // limit the requests that hold all manifests of a repository
-	reportBytes             *semaphore.Weighted // limits the bytes of reports of running images in memory
-	artifacts               *semaphore.Weighted // limits how many manifests are summarized at once
-	documents               *semaphore.Weighted // limits how many SBOMs and provenance files are parsed at once
-	blobBytes               *semaphore.Weighted // limits the bytes of configuration blobs in memory
-	manifests               *semaphore.Weighted // limits how many manifests are decoded at once
+	imagePages, sbomPages, searches *semaphore.Weighted
+	untaggedLists, cleanups         *semaphore.Weighted // limit the requests that hold all manifests of a repository
+	reportBytes                     *semaphore.Weighted // limits the bytes of reports of running images in memory
 }
 
 func newReaders() readers {
 	return readers{
-		untaggedLists: semaphore.NewWeighted(2), cleanups: semaphore.NewWeighted(2),
-		searches: semaphore.NewWeighted(8), scanUploads: semaphore.NewWeighted(2), reportBytes: semaphore.NewWeighted(2 * maxReportBytes),
-		imagePages: semaphore.NewWeighted(16), sbomPages: semaphore.NewWeighted(4), artifacts: semaphore.NewWeighted(16),
-		documents: semaphore.NewWeighted(2), blobBytes: semaphore.NewWeighted(4 * maxBlob), manifests: semaphore.NewWeighted(2),
+		imagePages: semaphore.NewWeighted(16), sbomPages: semaphore.NewWeighted(4), searches: semaphore.NewWeighted(8),
+		untaggedLists: semaphore.NewWeighted(2), cleanups: semaphore.NewWeighted(2), reportBytes: semaphore.NewWeighted(2 * maxReportBytes),
 	}
 }
 
-// errBusy is the response if a request times out while it waits for one of the semaphores in
-// readers.
-var errBusy = &Problem{http.StatusServiceUnavailable, "The registry is busy reading other images. Try again in a moment."}
+// inspectorOptions configure an Inspector. All fields are required.
+type inspectorOptions struct {
+	Images signatures.Images
+	Scans  *scans.Store
+	Trust  func() *signature.TrustStore // returns the current keys and CAs, or nil
+	Now    func() time.Time
+	Logger *slog.Logger
+}
+
+// inspector reads pushed content within limits on memory. It is safe for concurrent use.
+type inspector struct {
+	verifier *signatures.Verifier
+
+	opt       inspectorOptions
+	artifacts memo.Cache[artifactKey, artifact]
+	abouts    memo.Cache[string, about] // by REPOSITORY@DIGEST
+
+	// To rule out deadlocks, a goroutine must acquire these semaphores in the order of the fields.
+	summaries *semaphore.Weighted // limits how many manifests are summarized at once
+	documents *semaphore.Weighted // limits how many SBOMs and provenance files are parsed at once
+	blobBytes *semaphore.Weighted // limits the bytes of configuration blobs in memory
+	manifests *semaphore.Weighted // limits how many manifests are decoded at once
+}
+
+// newInspector returns an Inspector with empty caches.
+func newInspector(opt inspectorOptions) *inspector {
+	in := &inspector{
+		verifier: signatures.NewVerifier(opt.Images, opt.Now), opt: opt,
+		summaries: semaphore.NewWeighted(16), documents: semaphore.NewWeighted(2),
+		blobBytes: semaphore.NewWeighted(4 * maxBlob), manifests: semaphore.NewWeighted(2),
+	}
+	in.artifacts.Capacity = maxArtifacts
+	in.abouts.Capacity = maxAbouts
+	return in
+}
+
+// errBusy is the response if a request times out while it waits for a semaphore.
+var errBusy = newProblem(http.StatusServiceUnavailable, "The registry is busy reading other images. Try again in a moment.")
 
 // withReader calls read while holding the given weight of the semaphore s, which limits concurrent
 // reads. It returns errBusy if ctx ends before the semaphore is acquired.
@@ -113,7 +146,7 @@ func searchWords(query string) ([]string, error) {
 	const maxWords = 20
 	words := strings.Fields(strings.ToLower(query))
 	if len(words) > maxWords {
-		return nil, &Problem{http.StatusBadRequest, fmt.Sprintf("A search can have at most %d words.", maxWords)}
+		return nil, newProblem(http.StatusBadRequest, fmt.Sprintf("A search can have at most %d words.", maxWords))
 	}
 	return words, nil
 }
@@ -155,28 +188,28 @@ func whyUnreadable(err error) string {
 
 // logStorageFailure logs an error from reading a blob. It skips expected errors, such as invalid
 // content, a missing blob, a busy registry, or a canceled request.
-func (h *Handler) logStorageFailure(err error, repository string, d digest.Digest) {
+func (in *inspector) logStorageFailure(err error, repository string, d digest.Digest) {
 	explained := []error{images.ErrBlobUnknown, images.ErrManifestUnknown, errBusy, signatures.ErrBusy, context.Canceled}
 	if err != nil && !isPermanent(err) && !slices.ContainsFunc(explained, func(e error) bool { return errors.Is(err, e) }) {
-		h.opt.Logger.Warn("cannot read a blob for a page", "repository", repository, "digest", d, "error", err)
+		in.opt.Logger.Warn("cannot read a blob for a page", "repository", repository, "digest", d, "error", err)
 	}
 }
 
 // withBlob reads a blob of up to maxBlob bytes, and passes its content to the callback use. The
 // callback must not retain the content.
-func (h *Handler) withBlob(ctx context.Context, repository string, d digest.Digest, use func(content []byte) error) (err error) {
-	defer func() { h.logStorageFailure(err, repository, d) }()
-	blob, err := h.opt.Images.Blob(ctx, repository, d)
+func (in *inspector) withBlob(ctx context.Context, repository string, d digest.Digest, use func(content []byte) error) (err error) {
+	defer func() { in.logStorageFailure(err, repository, d) }()
+	blob, err := in.opt.Images.Blob(ctx, repository, d)
 	if err != nil {
 		return err
 	}
 	if blob.Size > maxBlob {
 		return errBlobTooLarge
 	}
-	if h.readers.blobBytes.Acquire(ctx, blob.Size) != nil {
+	if in.blobBytes.Acquire(ctx, blob.Size) != nil {
 		return errBusy
 	}
-	defer h.readers.blobBytes.Release(blob.Size)
+	defer in.blobBytes.Release(blob.Size)
 	content, r := make([]byte, blob.Size), blob.Reader(ctx, 0, -1)
 	_, err = io.ReadFull(r, content)
 	if err = errors.Join(err, r.Close()); err != nil {
@@ -186,8 +219,8 @@ func (h *Handler) withBlob(ctx context.Context, repository string, d digest.Dige
 }
 
 // decodeBlob decodes a JSON configuration into v. After an error, v may be partly filled.
-func (h *Handler) decodeBlob(ctx context.Context, repository string, d digest.Digest, v any) error {
-	return h.withBlob(ctx, repository, d, func(content []byte) error { return decodeJSON(content, v, maxConfigEntries) })
+func (in *inspector) decodeBlob(ctx context.Context, repository string, d digest.Digest, v any) error {
+	return in.withBlob(ctx, repository, d, func(content []byte) error { return decodeJSON(content, v, maxConfigEntries) })
 }
 
 // decodeJSON decodes content into v. It fails if the content has more than limit JSON values. Every

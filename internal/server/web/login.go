@@ -57,7 +57,7 @@ func (h *Handler) login(r *request) (*page, error) {
 	v.Providers = h.providers(r, v.Next)
 	if err := h.opt.Sessions.Login(r.w, r.Request, v.Name, r.PostForm.Get("password")); err != nil {
 		if r.sentJSON() {
-			return nil, &Problem{http.StatusUnauthorized, err.Error()}
+			return nil, newProblem(http.StatusUnauthorized, err.Error())
 		}
 		v.Error = err.Error()
 		return &page{Title: "Sign in", template: "login.html", view: v}, nil

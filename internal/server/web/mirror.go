@@ -24,10 +24,10 @@ const (
 )
 
 func (h *Handler) addMirrorRoutes() {
-	h.page("GET /ui/blocked", h.blocked)
-	h.action("/ui/mirror/block", parameters{"image": textField.required(), "reason": textField.orBlank()}, h.changeMirror("mirror block", h.block))
-	h.action("/ui/mirror/unblock", parameters{"image": textField.required()}, h.changeMirror("mirror unblock", h.unblock))
-	h.action("/ui/mirror/release", parameters{"image": textField.required()}, h.changeMirror("mirror release", h.releaseWaiting))
+	h.router.page("GET /ui/blocked", h.blocked)
+	h.router.action("/ui/mirror/block", parameters{"image": textField.required(), "reason": textField.orBlank()}, h.changeMirror("mirror block", h.block))
+	h.router.action("/ui/mirror/unblock", parameters{"image": textField.required()}, h.changeMirror("mirror unblock", h.unblock))
+	h.router.action("/ui/mirror/release", parameters{"image": textField.required()}, h.changeMirror("mirror release", h.releaseWaiting))
 }
 
 // BlockedImages is the page that lists the blocks.
@@ -70,7 +70,7 @@ func (h *Handler) changeMirror(action string, serve func(*request, mirroradmin.O
 		changeOf := func(image images.ImageRef) Change {
 			return Change{Action: action, User: r.viewer.Name, Repository: image.Repository, Tag: image.Tag, Digest: image.Digest}
 		}
-		if err := h.requireAdmin(r, changeOf(image)); err != nil {
+		if err := r.requireAdmin(changeOf(image)); err != nil {
 			return nil, err
 		}
 		operator := h.opt.Mirror
@@ -80,16 +80,16 @@ func (h *Handler) changeMirror(action string, serve func(*request, mirroradmin.O
 			if failed {
 				change.Failure = "failed"
 			}
-			h.opt.Done(r.Request, change)
+			r.audit(change)
 			h.Changed(image.Repository)
-			h.deletionsChanged()
+			h.reports.deletionsChanged()
 		}
 		p, err := serve(r, operator, image)
 		switch {
 		case errors.As(err, new(mirroradmin.InvalidError)):
 			return nil, badRequest("%v", err)
 		case errors.As(err, new(mirroradmin.ConflictError)):
-			return nil, &Problem{http.StatusConflict, err.Error()}
+			return nil, newProblem(http.StatusConflict, err.Error())
 		}
 		return p, err
 	}
@@ -102,7 +102,7 @@ func (h *Handler) block(r *request, operator mirroradmin.Operator, image images.
 	done, err := operator.Block(ctx, image, r.PostForm.Get("reason"))
 	if err != nil && done != nil && !errors.As(err, new(mirroradmin.ConflictError)) {
 		h.opt.Logger.Error("cannot remove a blocked image", "image", done.Image, "error", err)
-		return nil, &Problem{http.StatusServiceUnavailable, done.Image + " is blocked, but is not removed yet. Block it again; the registry's log has the reason."}
+		return nil, newProblem(http.StatusServiceUnavailable, done.Image+" is blocked, but is not removed yet. Block it again; the registry's log has the reason.")
 	}
 	if err != nil {
 		return nil, err

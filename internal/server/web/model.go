@@ -19,7 +19,7 @@ func isOllamaModel(m *manifest) bool {
 
 // modelFields reads the configuration of an AI model in the format of CNCF ModelPack, Docker, or
 // Ollama.
-func (h *Handler) modelFields(ctx context.Context, repository string, config *v1.Descriptor) ([]Field, error) {
+func (in *inspector) modelFields(ctx context.Context, repository string, config *v1.Descriptor) ([]Field, error) {
 	var doc struct {
 		Config struct {
 			Architecture string `json:"architecture"`
@@ -34,7 +34,7 @@ func (h *Handler) modelFields(ctx context.Context, repository string, config *v1
 		OllamaQuantization string `json:"file_type"`
 		OllamaFormat       string `json:"model_format"`
 	}
-	err := h.decodeBlob(ctx, repository, config.Digest, &doc)
+	err := in.decodeBlob(ctx, repository, config.Digest, &doc)
 	c := &doc.Config
 	return nonEmpty(
 		Field{Name: "Architecture", Value: cmp.Or(c.Architecture, doc.OllamaFamily)},

@@ -31,7 +31,7 @@ func (h *Handler) confirmMove(r *request) (*page, error) {
 	}
 	i := slices.IndexFunc(versions, func(t TagVersion) bool { return t.Restorable && string(t.Digest) == r.query("version") })
 	if i < 0 {
-		return nil, &Problem{http.StatusConflict, v.Tag + " cannot be moved to this image. It already points to it, never pointed to it, or the image can no longer be restored."}
+		return nil, newProblem(http.StatusConflict, v.Tag+" cannot be moved to this image. It already points to it, never pointed to it, or the image can no longer be restored.")
 	}
 	v.Now, v.Then = versions[0], versions[i]
 	return &page{Title: "Move " + v.Tag + " back", Section: "repositories", template: "move.html", view: v}, nil
@@ -48,7 +48,7 @@ func (h *Handler) move(r *request, repository string) (*page, error) {
 		return nil, err
 	}
 	if seen != "" && seen != before.Digest {
-		return nil, &Problem{http.StatusConflict, tag + " has changed since you opened the page. Reload it and try again."}
+		return nil, newProblem(http.StatusConflict, tag+" has changed since you opened the page. Reload it and try again.")
 	}
 	got, err := h.opt.Images.Undelete(r.Context(), images.Undelete{
 		Repository: repository, Tag: tag, Digest: version, IfDeleted: before.Digest == "", IfMatch: before.Digest, By: images.Author(r.viewer.Name),
@@ -56,9 +56,9 @@ func (h *Handler) move(r *request, repository string) (*page, error) {
 	if err != nil {
 		return nil, err
 	}
-	h.opt.Done(r.Request, Change{Action: "undelete", User: r.viewer.Name, Repository: repository, Tag: tag, Digest: version})
+	r.audit(Change{Action: "undelete", User: r.viewer.Name, Repository: repository, Tag: tag, Digest: version})
 	h.Changed(repository)
-	h.deletionsChanged()
+	h.reports.deletionsChanged()
 	result := newRestoreResult(repository, got)
 	result.Previous = before.Digest
 	if before.Digest == "" {

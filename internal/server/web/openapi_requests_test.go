@@ -120,7 +120,7 @@ func TestAPIRefusesWhatOpenAPIForbids(t *testing.T) {
 				}
 			}
 		}
-		require.ElementsMatch(t, c.handler.routes["POST "+strings.Replace(path, "}", "...}", 1)].names(), slices.Collect(maps.Keys(fields)), path)
+		require.ElementsMatch(t, c.handler.router.routes["POST "+strings.Replace(path, "}", "...}", 1)].names(), slices.Collect(maps.Keys(fields)), path)
 	}
 }
 

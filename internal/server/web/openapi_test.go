@@ -108,8 +108,7 @@ func (c *apiClient) call(status int, target, body string, header ...string) stri
 		return w.Body.String()
 	}
 
-	_, pattern := c.handler.mux.Handler(r)
-	method, path, _ := strings.Cut(operationName(pattern), " ")
+	method, path, _ := strings.Cut(operationName(r.Pattern), " ")
 	operation := "/paths/" + url.PathEscape(strings.ReplaceAll(path, "/", "~1")) + "/" + strings.ToLower(method)
 	response := "/components/responses/Error"
 	if _, listed := c.file.Paths[path][strings.ToLower(method)].Responses[strconv.Itoa(status)]; listed || status < 400 {
@@ -174,7 +173,7 @@ func TestOpenAPIHasEveryRouteAndParameter(t *testing.T) {
 			}
 		}
 	}
-	for pattern, accepted := range c.handler.routes {
+	for pattern, accepted := range c.handler.router.routes {
 		served[operationName(pattern)] = accepted.names()
 	}
 	require.Equal(t, served, described, "update openapi.yaml")
@@ -349,7 +348,7 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 	c.call(200, "/ui/login", `{"name": "alice", "password": "secret"}`)
 
 	c.succeeded["GET /ui/file/{reference}"] = "(not JSON)"
-	for pattern := range c.handler.routes {
+	for pattern := range c.handler.router.routes {
 		assert.NotEmpty(t, c.succeeded[operationName(pattern)], "no response of %s was validated", pattern)
 	}
 }

@@ -11,11 +11,11 @@ import (
 var planParameters = parameters{"configuration": textField.required(), "files": listField}
 
 // plan compares a proposed policy with the current one.
-func (h *Handler) plan(r *request) (any, error) {
+func (c *commandRoutes) plan(r *request) (any, error) {
 	if !r.viewer.Admin {
-		return nil, &Problem{http.StatusForbidden, "A plan requires the admin permission."}
+		return nil, newProblem(http.StatusForbidden, "A plan requires the admin permission.")
 	}
-	if h.opt.Plan == nil {
+	if c.Plan == nil {
 		return nil, notFound("There is no such page.")
 	}
 	request := plan.Request{Proposal: r.PostForm.Get("configuration"), Files: make(map[string][]byte), MayPull: r.viewer.mayPull}
@@ -26,14 +26,14 @@ func (h *Handler) plan(r *request) (any, error) {
 		}
 		request.Files[key] = []byte(content)
 	}
-	result, err := h.opt.Plan(r.untimed, request)
+	result, err := c.Plan(r.untimed, request)
 	switch {
 	case errors.As(err, new(plan.InvalidError)):
-		return nil, &Problem{http.StatusUnprocessableEntity, err.Error()}
+		return nil, newProblem(http.StatusUnprocessableEntity, err.Error())
 	case errors.Is(err, plan.ErrBusy):
-		return nil, &Problem{http.StatusTooManyRequests, err.Error()}
+		return nil, newProblem(http.StatusTooManyRequests, err.Error())
 	case errors.Is(err, plan.ErrTooLarge):
-		return nil, &Problem{http.StatusRequestEntityTooLarge, err.Error()}
+		return nil, newProblem(http.StatusRequestEntityTooLarge, err.Error())
 	}
 	return result, err
 }

@@ -49,13 +49,12 @@ type Freed struct {
 }
 
 const (
-	quotaAge = time.Minute
 	// actionPurge is the audit log's name for a permanent removal.
 	actionPurge = "purge"
 )
 
-func (h *Handler) readQuotas(ctx context.Context) ([]usage.QuotaUsage, error) {
-	return h.opt.Usage.Quotas(ctx, "")
+func (c *reportCache) readQuotas(ctx context.Context) ([]usage.QuotaUsage, error) {
+	return c.opt.Usage.Quotas(ctx, "")
 }
 
 // mayFree reports whether the viewer may permanently remove the deleted images of a repository.
@@ -85,11 +84,11 @@ type freeReport struct {
 
 // readFreeReport reads the quotas for the given repository or name prefix. It also counts the
 // deletions of images that can still be restored, for every repository of the registry.
-func (h *Handler) readFreeReport(ctx context.Context, within string) (report freeReport, err error) {
-	if report.quotas, err = h.opt.Usage.Quotas(ctx, within); err != nil {
+func (c *reportCache) readFreeReport(ctx context.Context, within string) (report freeReport, err error) {
+	if report.quotas, err = c.opt.Usage.Quotas(ctx, within); err != nil {
 		return report, err
 	}
-	deleted, err := h.opt.Usage.Deleted(ctx, math.MaxInt)
+	deleted, err := c.opt.Usage.Deleted(ctx, math.MaxInt)
 	report.deletions = make(map[string]int)
 	for _, d := range deleted {
 		// Skip an entry that deleted only a tag. Freeing space does not make such a deletion
@@ -114,23 +113,23 @@ const freeReportAge = 10 * time.Second
 // ready is false until it is complete.
 func (h *Handler) currentFreeReport(r *request, scope string) (report freeReport, ready bool, err error) {
 	if r.wantsJSON() {
-		report, err = h.readFreeReport(r.Context(), strings.TrimSuffix(scope, "/"))
+		report, err = h.reports.readFreeReport(r.Context(), strings.TrimSuffix(scope, "/"))
 		return report, true, err
 	}
-	h.freeable.expire(freeReportAge)
-	now := h.freeable.get(r.Context(), listWait)
+	h.reports.freeable.expire(freeReportAge)
+	now := h.reports.freeable.get(r.Context(), listWait)
 	ready = !now.Old && !now.At.IsZero()
 	if ready {
-		h.freeable.changed()
+		h.reports.freeable.changed()
 	}
 	return now.Value, ready, now.Err
 }
 
 // deletionsChanged invalidates the cached reports of deleted images, including a report that is
 // still being read.
-func (h *Handler) deletionsChanged() {
-	h.deleted.changed()
-	h.freeable.changed()
+func (c *reportCache) deletionsChanged() {
+	c.deleted.changed()
+	c.freeable.changed()
 }
 
 // confirmFree shows which deletions would become permanent if the viewer freed the space in a
@@ -139,7 +138,7 @@ func (h *Handler) confirmFree(r *request) (*page, error) {
 	v := &FreePlan{Scope: r.query("scope")}
 	p := &page{Title: "Free space in " + v.Scope, Section: "space", template: "free.html", view: v}
 	unknown := notFound("There is no such quota, or you may not free space in it.")
-	known := h.quotas.get(r.Context(), r.maxWait(listWait))
+	known := h.reports.quotas.get(r.Context(), maxWait(r, listWait))
 	if known.At.IsZero() && known.Err == nil && !r.wantsJSON() {
 		p.Unfinished = true
 		return p, nil
@@ -176,7 +175,7 @@ func (h *Handler) confirmFree(r *request) (*page, error) {
 func (h *Handler) free(r *request) (*page, error) {
 	repositories := r.PostForm["repository"]
 	if len(repositories) == 0 || len(repositories) > maxSelected {
-		return nil, &Problem{http.StatusBadRequest, "Select between 1 and " + strconv.Itoa(maxSelected) + " repositories."}
+		return nil, newProblem(http.StatusBadRequest, "Select between 1 and "+strconv.Itoa(maxSelected)+" repositories.")
 	}
 	for _, name := range repositories {
 		if images.CheckRepository(name) != nil || !r.viewer.mayPull(name) {
@@ -184,12 +183,12 @@ func (h *Handler) free(r *request) (*page, error) {
 		}
 		if !r.viewer.mayFree(name) {
 			err := forbidden(r, "free space in "+name)
-			h.opt.Done(r.Request, Change{Action: actionPurge, User: r.viewer.Name, Repository: name, Denied: err.Error()})
+			r.audit(Change{Action: actionPurge, User: r.viewer.Name, Repository: name, Denied: err.Error()})
 			return nil, err
 		}
 	}
 	if h.freeing.LockContext(r.Context()) != nil {
-		return nil, &Problem{http.StatusServiceUnavailable, "Another request is freeing space. Try again in a moment."}
+		return nil, newProblem(http.StatusServiceUnavailable, "Another request is freeing space. Try again in a moment.")
 	}
 	defer h.freeing.Unlock()
 	if !r.wantsJSON() { // A script repeats the request after pageTimeout, but a browser waits.
@@ -201,20 +200,20 @@ func (h *Handler) free(r *request) (*page, error) {
 	// before the error occurred.
 	if err == nil || v.Manifests+v.Blobs > 0 {
 		for _, name := range repositories {
-			h.opt.Done(r.Request, Change{Action: actionPurge, User: r.viewer.Name, Repository: name})
+			r.audit(Change{Action: actionPurge, User: r.viewer.Name, Repository: name})
 			h.Changed(name)
 		}
-		h.deletionsChanged()
-		h.space.changed()
-		h.quotas.changed()
+		h.reports.deletionsChanged()
+		h.reports.space.changed()
+		h.reports.quotas.changed()
 	}
 	if err != nil && r.Context().Err() != nil {
-		return nil, &Problem{http.StatusServiceUnavailable, "There was too much to remove in one request. Repeat it to continue."}
+		return nil, newProblem(http.StatusServiceUnavailable, "There was too much to remove in one request. Repeat it to continue.")
 	}
 	if err != nil {
 		return nil, err
 	}
-	v.Quotas = slices.DeleteFunc(visibleQuotas(h.quotas.get(r.Context(), pageTimeout).Value, r.viewer), func(q Quota) bool {
+	v.Quotas = slices.DeleteFunc(visibleQuotas(h.reports.quotas.get(r.Context(), pageTimeout).Value, r.viewer), func(q Quota) bool {
 		return !slices.ContainsFunc(repositories, func(name string) bool {
 			return name == strings.TrimSuffix(q.Scope, "/") || strings.HasSuffix(q.Scope, "/") && strings.HasPrefix(name, q.Scope)
 		})

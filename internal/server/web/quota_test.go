@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -107,12 +108,12 @@ func TestListShowsPullAtOnce(t *testing.T) {
 }
 
 func TestAdministratorRefreshesSpaceOfEverything(t *testing.T) {
-	s := newSite(t)
+	// With a stopped clock, a refresh has no cooldown.
+	s := newSite(t, func(o *Options) { o.Now = func() time.Time { return testsBegan } })
 	s.people.viewer = Viewer{Name: "root", Admin: true, May: func(string, string) bool { return false }}
 	var v SpacePage
 	s.view("/ui/space", &v)
 	s.image("home/leaver/app", "leaver", amd64, []string{"RUN"}, [][]byte{[]byte("layer")}, "1")
-	s.handler.space.took = 0 // otherwise a refresh right after the last reading is ignored
 	s.view("/ui/space?refresh=1", &v)
 	require.Len(t, v.Repositories, 1)
 	_, body := s.get("/ui/space")

@@ -24,12 +24,9 @@ type RefusedImage struct {
 	Environments []string `json:"environments,omitempty"` // where the image runs
 }
 
-// forecastAge is the age at which the cached list of images that violate a pull rule is refreshed.
-const forecastAge = time.Minute
-
 // RulesChanged invalidates the cached list of images that violate a pull rule. Call it after the
 // pull rules, their exceptions, or the trusted keys have changed.
-func (h *Handler) RulesChanged() { h.forecast.changed() }
+func (h *Handler) RulesChanged() { h.reports.forecast.changed() }
 
 func (h *Handler) hasPullRules() bool { return h.opt.PullRules != nil && h.opt.PullRules.HasRules() }
 
@@ -45,7 +42,7 @@ func (h *Handler) refusals(r *request) (*page, error) {
 	if !h.hasPullRules() {
 		return nil, errNoPullRules
 	}
-	now := h.forecast.get(r.Context(), r.maxWait(listWait))
+	now := h.reports.forecast.get(r.Context(), maxWait(r, listWait))
 	if now.Err != nil && now.At.IsZero() {
 		return nil, now.Err
 	}
@@ -89,7 +86,7 @@ func (h *Handler) violations(ctx context.Context, image imageRef) ([]pullrules.V
 	}
 	list := h.opt.PullRules.Check(ctx, pullrules.Pull{Repository: image.repository, Tag: image.tag, Manifest: m, Within: pullrules.Notice})
 	for _, v := range list {
-		h.logStorageFailure(v.Err, image.repository, image.digest)
+		h.inspector.logStorageFailure(v.Err, image.repository, image.digest)
 	}
 	return list, nil
 }

@@ -111,9 +111,9 @@ func (r Repository) RunningScan() *ScanStatus {
 func (h *Handler) repositories(r *request) (*page, error) {
 	v := &Repositories{Search: strings.ToLower(strings.TrimSpace(r.query("q"))), Namespace: r.query("in"), Repositories: []Repository{}}
 	v.Sort, v.Rows = r.choice("sort", "pushed", "name", "size"), r.rows(pageSize, largePage)
-	known := h.catalog.names.get(r.Context(), 50*time.Millisecond)
+	known := h.reports.catalog.names.get(r.Context(), 50*time.Millisecond)
 	v.Incomplete = known.At.IsZero()
-	names, err := h.catalog.all(r.Context()) // list the current names, not cached ones
+	names, err := h.reports.catalog.all(r.Context()) // list the current names, not cached ones
 	if err != nil {
 		return nil, err
 	}
@@ -129,7 +129,7 @@ func (h *Handler) repositories(r *request) (*page, error) {
 
 	from := r.pageIndex() * v.Rows
 	shown := names[min(from, len(names)):min(from+v.Rows, len(names))]
-	lines, err := h.catalog.current(r.Context(), shown)
+	lines, err := h.reports.catalog.current(r.Context(), shown)
 	if err != nil {
 		return nil, err
 	}
@@ -195,7 +195,7 @@ func (h *Handler) sort(names []string, order string) {
 	}
 	rows := make([]row, len(names))
 	for i, name := range names {
-		l, known := h.catalog.line(name)
+		l, known := h.reports.catalog.line(name)
 		switch {
 		case !known: // Repositories that are not cached yet come first.
 			rows[i] = row{name, math.MaxInt64}

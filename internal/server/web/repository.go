@@ -126,7 +126,7 @@ func (h *Handler) repository(r *request) (*page, error) {
 	if v.Rules, err = h.describeRules(r.Context(), name); err != nil {
 		return nil, err
 	}
-	lines, err := h.catalog.current(r.Context(), []string{name})
+	lines, err := h.reports.catalog.current(r.Context(), []string{name})
 	if err != nil {
 		return nil, err
 	}
@@ -143,7 +143,7 @@ func (h *Handler) repository(r *request) (*page, error) {
 		// no pull command.
 		if t, err := h.target(r, name+"@"+string(newest.Digest), ""); err == nil {
 			v.Command = pullCommands(newest.Kind, t.parsed, h.host(r.Request)+"/"+name, newest.Tag, newest.Digest)[0].Command
-			config, _ := h.readConfig(r.Context(), name, t.image)
+			config, _ := h.inspector.readConfig(r.Context(), name, t.image)
 			v.Description = t.annotation(config, v1.AnnotationDescription)
 			v.Source = t.annotation(config, v1.AnnotationSource)
 			v.Kind = newest.Kind
@@ -192,7 +192,7 @@ func (h *Handler) tagLines(ctx context.Context, viewer *Viewer, repository strin
 			if err != nil {
 				return err
 			}
-			a, err := h.artifact(ctx, repository, tag.Digest)
+			a, err := h.inspector.artifact(ctx, repository, tag.Digest)
 			if errors.Is(err, images.ErrManifestUnknown) {
 				return nil
 			}

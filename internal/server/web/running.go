@@ -34,9 +34,10 @@ type RunningOptions struct {
 	MixedVersions func(ctx context.Context) bool
 }
 
+// ReportPath is the path to which clients report running images.
+const ReportPath = "/ui/running/report"
+
 const (
-	// ReportPath is the path to which clients report running images.
-	ReportPath  = "/ui/running/report"
 	reportRoute = "POST " + ReportPath
 	// maxReportBytes is the maximum size of the request body in a report of running images.
 	maxReportBytes = 8 << 20
@@ -51,16 +52,13 @@ var (
 )
 
 func (h *Handler) addRunningRoutes() {
-	h.page("GET /ui/running", h.environments)
-	h.page(reportRoute, withBodyBudget(h.readers.reportBytes, onlyJSON(h.report)))
-	// The report route does not use h.action, which would parse the body before onlyJSON has
-	// checked the login. Its parameters must therefore be registered here.
-	h.routes[reportRoute] = reportParameters
-	h.action("/ui/running/confirm", environmentParameters, h.release("running-confirm", running.Confirm, "%s keeps %s for seven more days."))
-	h.action("/ui/running/remove", environmentParameters, h.release("running-remove", running.Remove, "Removed %s, which protected %s."))
+	h.router.page("GET /ui/running", h.environments)
+	h.router.upload(reportRoute, reportParameters, withBodyBudget(h.readers.reportBytes, onlyJSON(h.report)))
+	h.router.action("/ui/running/confirm", environmentParameters, h.release("running-confirm", running.Confirm, "%s keeps %s for seven more days."))
+	h.router.action("/ui/running/remove", environmentParameters, h.release("running-remove", running.Remove, "Removed %s, which protected %s."))
 }
 
-var errNoLogin = &Problem{http.StatusUnauthorized, "This route requires a login."}
+var errNoLogin = newProblem(http.StatusUnauthorized, "This route requires a login.")
 
 // onlyJSON wraps a handler so that it refuses requests for HTML. If the registry has
 // authentication, the wrapper also refuses anonymous clients.
@@ -68,7 +66,7 @@ func onlyJSON(serve func(*request) (any, error)) func(*request) (*page, error) {
 	return func(r *request) (*page, error) {
 		switch {
 		case !r.wantsJSON():
-			return nil, &Problem{http.StatusNotAcceptable, "This route is available only as JSON."}
+			return nil, newProblem(http.StatusNotAcceptable, "This route is available only as JSON.")
 		case r.viewer.isVisitor():
 			return nil, errNoLogin
 		}
@@ -198,9 +196,9 @@ func (h *Handler) report(r *request) (any, error) {
 	switch {
 	case len(report.Images) == 0 && len(receipt.Denied) > 0:
 		change.Denied = "no rule permits it"
-		h.opt.Done(r.Request, change)
-		return nil, &Problem{http.StatusForbidden, "A report requires the report permission for its repositories, even from an administrator. " +
-			"Grant it in policy.access. A token must also have been created with the action report, and for these repositories. A read-only registry accepts no reports."}
+		r.audit(change)
+		return nil, newProblem(http.StatusForbidden, "A report requires the report permission for its repositories, even from an administrator. "+
+			"Grant it in policy.access. A token must also have been created with the action report, and for these repositories. A read-only registry accepts no reports.")
 	case len(report.Images) == 0:
 		return nil, badRequest("The report has no image of this registry, only of %.300s. If one of these hosts is this registry, add it with --host, or to hosts in the request.",
 			strings.Join(receipt.OtherHosts, ", "))
@@ -211,11 +209,11 @@ func (h *Handler) report(r *request) (any, error) {
 	case errors.Is(err, running.ErrInvalid):
 		return nil, badRequest("The report was not stored: %v.", err)
 	case errors.Is(err, running.ErrOtherReporter), errors.Is(err, running.ErrFull):
-		return nil, &Problem{http.StatusConflict, fmt.Sprintf("The report was not stored: %v.", err)}
+		return nil, newProblem(http.StatusConflict, fmt.Sprintf("The report was not stored: %v.", err))
 	case err != nil:
 		return nil, err
 	}
-	h.opt.Done(r.Request, change)
+	r.audit(change)
 	list, err := running.Read(r.Context(), opt.Store)
 	if err != nil {
 		return nil, err
@@ -314,7 +312,7 @@ func (h *Handler) release(action string, apply func(context.Context, *images.Sto
 			return nil, badRequest("%v.", err)
 		}
 		change := Change{Action: action, User: r.viewer.Name, Environment: name}
-		if err := h.requireAdmin(r, change); err != nil {
+		if err := r.requireAdmin(change); err != nil {
 			return nil, err
 		}
 		n, err := apply(r.Context(), h.opt.Running.Store, name)
@@ -324,7 +322,7 @@ func (h *Handler) release(action string, apply func(context.Context, *images.Sto
 		if err != nil {
 			return nil, err
 		}
-		h.opt.Done(r.Request, change)
+		r.audit(change)
 		return h.confirmed(r, "running", fmt.Sprintf(message, name, many(n, "reference")), &running.Release{Environment: name, Images: n}), nil
 	}
 }

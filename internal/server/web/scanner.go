@@ -12,31 +12,49 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/jsonlimit"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 )
 
-// This file has the two routes that vulnerability scanners use. The routes serve only JSON.
+// scannerRoutes serves vulnerability scanners. Only FoundCritical may be nil.
+type scannerRoutes struct {
+	Scans  *scans.Store
+	Search *search.Index
+	Stored func() // is called after each stored result
+	// FoundCritical receives the critical findings that an image's previous scan did not have.
+	FoundCritical func(r *http.Request, user, repository string, d digest.Digest, findings []scan.Finding)
+
+	uploads *semaphore.Weighted
+}
+
+// register adds the routes.
+func (s *scannerRoutes) register(router *router) {
+	s.uploads = semaphore.NewWeighted(2)
+	router.page("GET /ui/scans", s.dueImages)
+	router.upload(storeScanRoute, parameters{"report": {}, "failure": {}}, s.storeScan)
+}
 
 // maxDue limits the number of images in one response to a scanner that asks what to scan next.
 const maxDue = 100
 
 // dueImages responds to a vulnerability scanner with the images that it should scan next.
-func (h *Handler) dueImages(r *request) (*page, error) {
+func (s *scannerRoutes) dueImages(r *request) (*page, error) {
 	if !r.wantsJSON() {
-		return nil, &Problem{http.StatusNotAcceptable, "This list is for scanners, and is available only as JSON."}
+		return nil, newProblem(http.StatusNotAcceptable, "This list is for scanners, and is available only as JSON.")
 	}
 	if r.viewer.Users && r.viewer.Name == "" {
-		return nil, &Problem{http.StatusUnauthorized, "A scanner must log in."}
+		return nil, newProblem(http.StatusUnauthorized, "A scanner must log in.")
 	}
 	seconds, _ := strconv.ParseUint(r.queryIf("max_age", func(s string) bool {
 		n, err := strconv.ParseUint(s, 10, 32)
 		return err == nil && n > 0
 	}), 10, 32)
-	due, err := h.opt.Search.Due(r.Context(), r.viewer.mayScan, time.Duration(seconds)*time.Second, r.query("vex"), maxDue)
+	due, err := s.Search.Due(r.Context(), r.viewer.mayScan, time.Duration(seconds)*time.Second, r.query("vex"), maxDue)
 	return &page{template: jsonOnly, view: due}, err
 }
 
@@ -47,34 +65,34 @@ const storeScanRoute = "POST /ui/scans/{reference...}"
 
 // storeScan stores the report of a scan, or the reason why the scan failed. It responds with the
 // image's new scan status.
-func (h *Handler) storeScan(r *request) (*page, error) {
+func (s *scannerRoutes) storeScan(r *request) (*page, error) {
 	repository, _, d := splitReference(r.PathValue("reference"))
 	switch {
 	case images.CheckRepository(repository) != nil || images.CheckDigest(d) != nil:
 		return nil, badRequest("Name the image as REPOSITORY@DIGEST.")
 	case !r.viewer.mayScan(repository):
 		if r.viewer.Name != "" { // Anonymous clients must not be able to fill the audit log.
-			h.opt.Done(r.Request, Change{Action: Scan, User: r.viewer.Name, Repository: repository, Digest: d, Denied: "no rule permits it"})
+			r.audit(Change{Action: Scan, User: r.viewer.Name, Repository: repository, Digest: d, Denied: "no rule permits it"})
 		}
 		if !r.viewer.Users && r.viewer.Why != "" {
-			return nil, &Problem{http.StatusForbidden, r.viewer.Why + "."}
+			return nil, newProblem(http.StatusForbidden, r.viewer.Why+".")
 		}
-		return nil, &Problem{http.StatusForbidden, "Storing a scan result requires the scan permission, and a registry that is not read-only."}
+		return nil, newProblem(http.StatusForbidden, "Storing a scan result requires the scan permission, and a registry that is not read-only.")
 	case !r.sentJSON():
-		return nil, &Problem{http.StatusUnsupportedMediaType, "Send the result as a JSON object, with Content-Type: application/json."}
+		return nil, newProblem(http.StatusUnsupportedMediaType, "Send the result as a JSON object, with Content-Type: application/json.")
 	case r.URL.RawQuery != "":
 		return nil, badRequest("This request takes no query string.")
 	}
-	return withReader(r.Context(), h.readers.scanUploads, 1, func() (*page, error) {
-		upload, err := r.readUpload()
+	return withReader(r.Context(), s.uploads, 1, func() (*page, error) {
+		upload, err := readUpload(r)
 		if err != nil {
 			return nil, err
 		}
 		var critical []scan.Finding
 		if upload.Report != nil {
-			critical, err = h.opt.Scans.Put(r.Context(), repository, d, upload.Report)
+			critical, err = s.Scans.Put(r.Context(), repository, d, upload.Report)
 		} else {
-			err = h.opt.Scans.Fail(r.Context(), repository, d, upload.Failure)
+			err = s.Scans.Fail(r.Context(), repository, d, upload.Failure)
 		}
 		if errors.Is(err, scan.ErrInvalid) || errors.Is(err, scans.ErrNotScannable) {
 			return nil, badRequest("The result was not stored: %v.", err)
@@ -82,12 +100,12 @@ func (h *Handler) storeScan(r *request) (*page, error) {
 		if err != nil {
 			return nil, err
 		}
-		h.seenScans.Store(true)
-		h.opt.Done(r.Request, Change{Action: Scan, User: r.viewer.Name, Repository: repository, Digest: d, Failure: scan.CleanText(upload.Failure)})
-		if len(critical) > 0 && h.opt.FoundCritical != nil {
-			h.opt.FoundCritical(r.Request, r.viewer.Name, repository, d, critical)
+		s.Stored()
+		r.audit(Change{Action: Scan, User: r.viewer.Name, Repository: repository, Digest: d, Failure: scan.CleanText(upload.Failure)})
+		if len(critical) > 0 && s.FoundCritical != nil {
+			s.FoundCritical(r.Request, r.viewer.Name, repository, d, critical)
 		}
-		status, err := h.scanStatus(r.Context(), repository, []digest.Digest{d})
+		status, err := readScanStatus(r.Context(), s.Scans, repository, []digest.Digest{d})
 		return &page{template: jsonOnly, view: status}, err
 	})
 }
@@ -123,7 +141,7 @@ func unmarshalList[T any](data []byte, list *[]T, limit int) error {
 // readUpload decodes the scan result in the request body. It refuses unknown fields and missing
 // lists, because a report with a misspelled field name would otherwise be stored as a scan without
 // findings.
-func (r *request) readUpload() (upload scan.Upload, err error) {
+func readUpload(r *request) (upload scan.Upload, err error) {
 	body, err := r.readBody()
 	if err != nil {
 		return upload, err

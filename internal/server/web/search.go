@@ -40,7 +40,7 @@ func (h *Handler) search(r *request) (*page, error) {
 	}
 	rows := r.rows(pageSize, 10*pageSize)
 	from := r.pageIndex() * rows
-	results, err := h.opt.Search.Search(r.searchContext(), q, r.viewer.mayPull, from, rows)
+	results, err := h.opt.Search.Search(searchContext(r), q, r.viewer.mayPull, from, rows)
 	if errors.Is(err, search.ErrQuery) {
 		return nil, refuseSearch(err)
 	}
@@ -55,7 +55,7 @@ func (h *Handler) search(r *request) (*page, error) {
 // searchContext returns the context for a query of the search index. Unless the request wants the
 // full result, the query waits at most listWait for the index to be updated. The page then warns
 // the viewer if its results are incomplete.
-func (r *request) searchContext() context.Context {
+func searchContext(r *request) context.Context {
 	if r.wantsFullResult() {
 		return r.Context()
 	}

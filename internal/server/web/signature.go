@@ -26,14 +26,14 @@ type Signature struct {
 }
 
 // readSignatures verifies the signatures in a manifest, and stores the results in the artifact.
-func (h *Handler) readSignatures(ctx context.Context, repository string, m *images.Manifest, parsed *manifest, a *artifact) {
-	a.Artifact = h.verifier.Read(ctx, h.opt.Trust(), repository, m, parsed.Layers)
+func (in *inspector) readSignatures(ctx context.Context, repository string, m *images.Manifest, parsed *manifest, a *artifact) {
+	a.Artifact = in.verifier.Read(ctx, in.opt.Trust(), repository, m, parsed.Layers)
 	if a.Skipped > 0 {
 		a.notices.add("Only %d of the %d signatures in %s were checked.", signatures.MaxPerArtifact, len(parsed.Layers), short(m.Digest))
 	}
 	for i := range a.Signatures {
 		if s := &a.Signatures[i]; s.Err != nil {
-			h.logStorageFailure(s.Err, repository, s.Layer)
+			in.logStorageFailure(s.Err, repository, s.Layer)
 			s.Problem = "it was not checked, because " + whyUnreadable(s.Err)
 		}
 	}
@@ -77,7 +77,7 @@ const maxRowSignatures = 16
 // v.Unchecked. If the caller knows that the image has no cosign signature tag (sha256-HEX.sig), it
 // passes false for mayHaveTag, which saves a read.
 func (h *Handler) markSigned(ctx context.Context, image imageRef, v *Assessment, mayHaveTag bool) error {
-	found, err := h.verifier.Search(ctx, signatures.Query{
+	found, err := h.inspector.verifier.Search(ctx, signatures.Query{
 		Trust: h.opt.Trust(), Repository: image.repository, Subject: image.digest, NoTag: !mayHaveTag, MaxReferrers: maxAttached, MaxReads: maxRowSignatures,
 	})
 	v.Signed = found.Found

@@ -4,6 +4,9 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
 )
 
 // snapshot caches a value that is slow to compute. A request gets the cached value, and starts a
@@ -131,4 +134,46 @@ func (s *snapshot[T]) close() {
 	s.stop()
 	s.mu.Unlock()
 	s.wg.Wait()
+}
+
+// reportOptions configure a Cache. All fields are required.
+type reportOptions struct {
+	Images    catalogStore
+	Usage     Usage
+	Collector Collector
+	Forecast  func(context.Context) (pullrules.Forecast, error)
+	Now       func() time.Time
+}
+
+// reportCache holds the reports about the whole registry. It is safe for concurrent use.
+type reportCache struct {
+	catalog  *catalog
+	deleted  *snapshot[[]usage.DeletedImage]
+	space    *snapshot[spaceReport]
+	quotas   *snapshot[[]usage.QuotaUsage]
+	freeable *snapshot[freeReport]
+	forecast *snapshot[pullrules.Forecast] // the images that violate a pull rule
+
+	opt reportOptions
+}
+
+// newReportCache returns an empty Cache. The caller must call Close.
+func newReportCache(opt reportOptions) *reportCache {
+	c := &reportCache{opt: opt, catalog: newCatalog(opt.Images, opt.Now)}
+	c.deleted = newSnapshot(opt.Now, time.Minute, c.readDeleted)
+	c.space = newSnapshot(opt.Now, 10*time.Minute, c.readSpace)
+	c.quotas = newSnapshot(opt.Now, time.Minute, c.readQuotas)
+	c.freeable = newSnapshot(opt.Now, time.Minute, func(ctx context.Context) (freeReport, error) { return c.readFreeReport(ctx, "") })
+	c.forecast = newSnapshot(opt.Now, time.Minute, opt.Forecast)
+	return c
+}
+
+// close stops the background refreshes.
+func (c *reportCache) close() {
+	c.catalog.close()
+	c.deleted.close()
+	c.space.close()
+	c.quotas.close()
+	c.freeable.close()
+	c.forecast.close()
 }

@@ -81,30 +81,30 @@ type spaceReport struct {
 }
 
 const (
-	spaceAge = 10 * time.Minute
 	// shownSpace limits the rows in each table of sizes on the page, and shownExpiring limits the
 	// rows of images that the retention rules will remove.
 	shownSpace    = 100
 	shownExpiring = 50
-	maxExpiring   = 20_000
 )
 
+const maxExpiring = 20_000
+
 // readSpace computes the space usage of the entire registry.
-func (h *Handler) readSpace(ctx context.Context) (r spaceReport, err error) {
-	if r.shares, err = h.opt.Usage.Shares(ctx); err != nil {
+func (c *reportCache) readSpace(ctx context.Context) (r spaceReport, err error) {
+	if r.shares, err = c.opt.Usage.Shares(ctx); err != nil {
 		return r, err
 	}
-	last, err := h.opt.Collector.LastReviewDue(ctx)
+	last, err := c.opt.Collector.LastReviewDue(ctx)
 	if err != nil {
 		return r, err
 	}
 	if last.IsZero() {
 		last = time.Now()
 	}
-	r.freeBy = h.opt.Collector.FreeBy(last)
+	r.freeBy = c.opt.Collector.FreeBy(last)
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	err = h.opt.Collector.ApplyRetention(ctx, true, func(e gc.Expired) {
+	err = c.opt.Collector.ApplyRetention(ctx, true, func(e gc.Expired) {
 		r.expiringCut = len(r.expiring) == maxExpiring
 		if r.expiringCut {
 			stop()
@@ -120,17 +120,17 @@ func (h *Handler) readSpace(ctx context.Context) (r spaceReport, err error) {
 
 func (h *Handler) spacePage(r *request) (*page, error) {
 	if r.wantsRefresh() {
-		h.space.refresh()
-		h.quotas.refresh()
+		h.reports.space.refresh()
+		h.reports.quotas.refresh()
 		if !r.wantsJSON() { // Redirect, so that reloading the page does not start another refresh.
 			return &page{redirect: "space"}, nil
 		}
 	}
-	quotas := h.quotas.get(r.Context(), r.maxWait(listWait))
+	quotas := h.reports.quotas.get(r.Context(), maxWait(r, listWait))
 	if quotas.Err != nil && quotas.At.IsZero() {
 		return nil, quotas.Err
 	}
-	now := h.space.get(r.Context(), r.maxWait(listWait))
+	now := h.reports.space.get(r.Context(), maxWait(r, listWait))
 	if now.Err != nil && now.At.IsZero() {
 		return nil, now.Err
 	}

@@ -31,7 +31,7 @@ func TestSpaceTellsNothingHidden(t *testing.T) {
 
 	s.image("a/secret", "carol", amd64, run, layer("q"), "1")
 	s.image("secret/plan", "carol", amd64, run, layer("q"), "1")
-	s.handler.space.changed()
+	s.handler.reports.space.changed()
 	s.view("/ui/space", &after)
 	require.True(t, after.Read.After(before.Read))
 	after.Read = before.Read

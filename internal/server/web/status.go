@@ -42,9 +42,9 @@ func (h *Handler) status(r *request) (*page, error) {
 	case h.opt.Status == nil:
 		return nil, notFound("There is no such page.")
 	case !r.viewer.Admin && r.viewer.Name == "" && r.Header.Get("Authorization") == "":
-		return nil, &Problem{http.StatusForbidden, "This page requires the admin permission. The request has no login."}
+		return nil, newProblem(http.StatusForbidden, "This page requires the admin permission. The request has no login.")
 	case !r.viewer.Admin:
-		return nil, &Problem{http.StatusForbidden, "This page requires the admin permission."}
+		return nil, newProblem(http.StatusForbidden, "This page requires the admin permission.")
 	}
 	// The checks continue after the timeout, and the status names those that have not finished.
 	timeout := 2 * listWait

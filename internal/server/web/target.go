@@ -45,26 +45,19 @@ func splitReference(s string) (repository, tag string, d digest.Digest) {
 	return repository, tag, ""
 }
 
-// target resolves a reference of the form REPOSITORY:TAG or REPOSITORY@DIGEST. If the reference
-// names an index, target also selects the image for the given platform.
-//
-// If the viewer may pull from the repository but the tag or digest is unknown, target returns both
-// an error and a non-nil t. That t holds the parsed reference, so that the caller can look for a
-// deleted image.
-func (h *Handler) target(r *request, reference, platform string) (t *target, err error) {
+// resolve reads REPOSITORY:TAG or REPOSITORY@DIGEST, and selects a platform's image in an index.
+// Even after an error, t holds the parsed reference, so that the caller can look for a deletion.
+func (in *inspector) resolve(ctx context.Context, reference, platform string) (t *target, err error) {
 	t = new(target)
 	t.repository, t.tag, t.digest = splitReference(reference)
-	if images.CheckRepository(t.repository) != nil || !r.viewer.mayPull(t.repository) {
-		return nil, notFound("There is no such image, or you may not see it.")
-	}
 	if t.tag != "" {
-		now, err := h.opt.Images.Tag(r.Context(), t.repository, t.tag)
+		now, err := in.opt.Images.Tag(ctx, t.repository, t.tag)
 		if err != nil {
 			return t, err
 		}
 		t.digest = now.Digest
 	}
-	if t.manifest, t.parsed, err = h.readManifest(r.Context(), t.repository, t.digest); err != nil {
+	if t.manifest, t.parsed, err = in.readManifest(ctx, t.repository, t.digest); err != nil {
 		return t, err
 	}
 	t.image, t.shown = t.parsed, t.digest
@@ -72,7 +65,7 @@ func (h *Handler) target(r *request, reference, platform string) (t *target, err
 		t.notices.add(unreadManifest, short(t.digest), t.parsed.problem)
 	}
 	if t.parsed.isIndex {
-		err = h.selectImage(r.Context(), t, platform)
+		err = in.selectImage(ctx, t, platform)
 	} else if platform != "" {
 		t.notices.add("%s is not a multi-platform image, so the requested platform was ignored.", t.reference())
 	}
@@ -90,7 +83,7 @@ const maxPlatforms = 100
 // selectImage lists the platforms of the index t, and reads the image of one of them into t.image.
 // It selects the wanted platform, which is given by name or by digest. If the index lacks that
 // platform, it falls back to linux/amd64, and then to the first platform.
-func (h *Handler) selectImage(ctx context.Context, t *target, wanted string) error {
+func (in *inspector) selectImage(ctx context.Context, t *target, wanted string) error {
 	t.image, t.shown = new(manifest), ""
 	var list []Platform
 	isPlatform := platformTest(t.parsed.Manifests)
@@ -117,7 +110,7 @@ func (h *Handler) selectImage(ctx context.Context, t *target, wanted string) err
 	t.platforms = firstRows(list, maxPlatforms, "platforms", &t.notices)
 	selected := &t.platforms[at]
 	selected.Selected = true
-	_, image, err := h.readManifest(ctx, t.repository, selected.Digest)
+	_, image, err := in.readManifest(ctx, t.repository, selected.Digest)
 	switch {
 	case errors.Is(err, images.ErrManifestUnknown):
 		selected.Missing = true

@@ -156,7 +156,7 @@ func TestDeletedImagePage(t *testing.T) {
 				require.NoError(t, s.images.DeleteManifest(t.Context(), "app", d, "bob"))
 			}
 		}
-		s.handler.deleted.changed()
+		s.handler.reports.deleted.changed()
 		s.view("/ui/deleted", new(Deleted)) // waits until the list of deleted images is loaded
 		status, page := s.get("/ui/image/" + path)
 		require.Equal(t, http.StatusNotFound, status)

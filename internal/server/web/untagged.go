@@ -46,9 +46,9 @@ const (
 
 func (h *Handler) addUntaggedRoutes() {
 	accepted := parameters{"repository": textField.required(), "cleanup": textField, "done": {formOnly: true}}
-	h.page("GET /ui/untagged/{name...}", h.untaggedImages)
-	h.action("/ui/untagged/delete", accepted, h.deleteUntagged)
-	h.action("/ui/untagged/restore", accepted, h.restoreUntagged)
+	h.router.page("GET /ui/untagged/{name...}", h.untaggedImages)
+	h.router.action("/ui/untagged/delete", accepted, h.deleteUntagged)
+	h.router.action("/ui/untagged/restore", accepted, h.restoreUntagged)
 }
 
 // checkPull returns an error unless the viewer may see a repository.
@@ -145,12 +145,12 @@ func (h *Handler) runCleanupStep(
 		return nil, badRequest(`The parameter "cleanup" must be the ID from the list of untagged images.`)
 	}
 	for _, d := range result.Digests {
-		h.opt.Done(r.Request, Change{Action: action, User: r.viewer.Name, Repository: repository, Digest: d})
+		r.audit(Change{Action: action, User: r.viewer.Name, Repository: repository, Digest: d})
 	}
 	h.Changed(repository)
-	h.deletionsChanged()
-	h.space.changed()
-	h.quotas.changed()
+	h.reports.deletionsChanged()
+	h.reports.space.changed()
+	h.reports.quotas.changed()
 	earlier, _ := strconv.Atoi(r.PostForm.Get("done")) // The first step has none.
 	done := earlier + len(result.Digests)
 	return &CleanupResult{Result: result, Done: done, Total: done + result.Left}, err

@@ -56,7 +56,7 @@ func (h *Handler) vulnerabilities(r *request) (*page, error) {
 		return nil, err
 	}
 	a.noteHiddenRunning(&v.Notices)
-	overview, err := h.opt.Search.Overview(r.searchContext(), r.viewer.mayPull, a.running)
+	overview, err := h.opt.Search.Overview(searchContext(r), r.viewer.mayPull, a.running)
 	if err != nil {
 		return nil, err
 	}

@@ -19,12 +19,10 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
-	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/memo"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
@@ -46,18 +44,13 @@ import (
 
 // Images is the part of images.Store that the pages use.
 type Images interface {
-	Repositories(ctx context.Context, after string, n int) (page []string, more bool, err error)
-	Overview(ctx context.Context, repository string) (images.Overview, error)
-	Usage(ctx context.Context, repository string, limit int) (images.Usage, error)
+	catalogStore
+	signatures.Images
 	TagList(ctx context.Context, repository string) ([]images.TagEntry, error)
-	Tag(ctx context.Context, repository, tag string) (images.Tag, error)
 	Immutable(repository, tag string) bool
 	LastPull(ctx context.Context, repository string, d digest.Digest) (time.Time, error)
 	History(ctx context.Context, repository, tag string) ([]images.TagVersion, error)
-	Manifest(ctx context.Context, repository string, d digest.Digest) (*images.Manifest, error)
-	Blob(ctx context.Context, repository string, d digest.Digest) (*images.Blob, error)
 	Sharing(ctx context.Context, repository string, d digest.Digest, limit int, maySee func(repository string) bool) (images.Sharing, error)
-	Referrers(ctx context.Context, repository string, d digest.Digest, artifactType string, after digest.Digest, n int) (page []v1.Descriptor, more bool, err error)
 	RemoveImage(ctx context.Context, request images.RemoveImage) (images.RemovedImage, error)
 	DeleteTag(ctx context.Context, repository, tag, user string, only ...digest.Digest) error
 	Undelete(ctx context.Context, request images.Undelete) (images.Undeleted, error)
@@ -182,22 +175,11 @@ const downloadTimeout = 10 * time.Minute
 
 // Handler serves the pages below /ui/. It is safe for concurrent use.
 type Handler struct {
-	opt     Options
-	mux     *http.ServeMux
-	guarded http.Handler
-	// routes holds the accepted body parameters of each route, by ServeMux pattern. A test compares
-	// them with openapi.yaml.
-	routes    map[string]parameters
-	catalog   *catalog
-	artifacts memo.Cache[artifactKey, artifact]
-	abouts    memo.Cache[string, about] // by REPOSITORY@DIGEST
-	verifier  *signatures.Verifier
+	opt       Options
+	router    *router
+	inspector *inspector
+	reports   *reportCache
 	readers   readers
-	deleted   *snapshot[[]usage.DeletedImage]
-	space     *snapshot[spaceReport]
-	quotas    *snapshot[[]usage.QuotaUsage]
-	freeable  *snapshot[freeReport]
-	forecast  *snapshot[pullrules.Forecast]
 	// freeing is held while deleted images are permanently removed to make room in a quota.
 	freeing ctxlock.Mutex
 	// seenScans is set once the registry is known to have stored a vulnerability scan. The menu
@@ -230,80 +212,64 @@ func New(opt Options) *Handler {
 	if opt.PublicPath == nil {
 		opt.PublicPath = func(*http.Request) string { return "" }
 	}
-	h := &Handler{opt: opt, mux: http.NewServeMux(), routes: make(map[string]parameters), readers: newReaders()}
-	h.artifacts.Capacity = maxArtifacts
-	h.abouts.Capacity = maxAbouts
-	h.verifier = signatures.NewVerifier(opt.Images, opt.Now)
-	h.catalog = newCatalog(opt.Images, opt.Now)
-	h.deleted = newSnapshot(opt.Now, deletedAge, h.readDeleted)
-	h.forecast = newSnapshot(opt.Now, forecastAge, opt.PullRules.Forecast)
-	h.freeable = newSnapshot(opt.Now, quotaAge, func(ctx context.Context) (freeReport, error) { return h.readFreeReport(ctx, "") })
-	h.space = newSnapshot(opt.Now, spaceAge, h.readSpace)
-	h.quotas, h.freeing = newSnapshot(opt.Now, quotaAge, h.readQuotas), ctxlock.New()
+	h := &Handler{opt: opt, readers: newReaders(), freeing: ctxlock.New()}
+	h.router = newRouter(routerOptions{
+		Viewer: opt.Sessions.Viewer, Base: h.Base, Render: h.render, BodyRules: bodyRules, Audit: opt.Done, Logger: opt.Logger,
+	})
+	h.inspector = newInspector(inspectorOptions{Images: opt.Images, Scans: opt.Scans, Trust: opt.Trust, Now: opt.Now, Logger: opt.Logger})
+	h.reports = newReportCache(reportOptions{
+		Images: opt.Images, Usage: opt.Usage, Collector: opt.Collector, Forecast: opt.PullRules.Forecast, Now: opt.Now,
+	})
+	commands := &commandRoutes{Operator: h.operator, Reports: h.reports, Freeing: &h.freeing, SetDismissed: opt.SetDismissed, Plan: opt.Plan}
+	commands.register(h.router)
+	scanner := &scannerRoutes{Scans: opt.Scans, Search: opt.Search, Stored: func() { h.seenScans.Store(true) }, FoundCritical: opt.FoundCritical}
+	scanner.register(h.router)
 
-	h.page("GET /ui/{$}", h.repositories)
-	h.page("GET /ui/repository/{name...}", limited(h.readers.imagePages, h.repository))
-	h.page("GET /ui/image/{reference...}", limited(h.readers.imagePages, h.image))
-	h.page("GET /ui/packages/{reference...}", limited(h.readers.sbomPages, h.packages))
-	h.page("GET /ui/compare", limited(h.readers.sbomPages, h.compare))
-	h.page("GET /ui/file/{reference...}", h.file)
-	h.page("GET /ui/search", limited(h.readers.searches, h.search))
-	h.page("GET /ui/vulnerabilities", limited(h.readers.searches, h.vulnerabilities))
-	h.page("GET /ui/findings/{reference...}", limited(h.readers.sbomPages, h.findings))
-	h.page("GET /ui/scans", h.dueImages)
-	h.page(storeScanRoute, h.storeScan)
-	// Declare the route's parameters directly instead of using h.action, because storeScan decodes
-	// the body itself.
-	h.routes[storeScanRoute] = parameters{"report": {}, "failure": {}}
+	h.router.page("GET /ui/{$}", h.repositories)
+	h.router.page("GET /ui/repository/{name...}", limited(h.readers.imagePages, h.repository))
+	h.router.page("GET /ui/image/{reference...}", limited(h.readers.imagePages, h.image))
+	h.router.page("GET /ui/packages/{reference...}", limited(h.readers.sbomPages, h.packages))
+	h.router.page("GET /ui/compare", limited(h.readers.sbomPages, h.compare))
+	h.router.page("GET /ui/file/{reference...}", h.file)
+	h.router.page("GET /ui/search", limited(h.readers.searches, h.search))
+	h.router.page("GET /ui/vulnerabilities", limited(h.readers.searches, h.vulnerabilities))
+	h.router.page("GET /ui/findings/{reference...}", limited(h.readers.sbomPages, h.findings))
 	h.addRunningRoutes()
 	h.addUntaggedRoutes()
-	h.page("GET /ui/deleted", h.deletedImages)
-	h.page("GET /ui/refusals", h.refusals)
+	h.router.page("GET /ui/deleted", h.deletedImages)
+	h.router.page("GET /ui/refusals", h.refusals)
 	h.addExceptionRoutes()
-	h.page("GET /ui/waiting", h.waiting)
+	h.router.page("GET /ui/waiting", h.waiting)
 	h.addMirrorRoutes()
-	h.addCommandRoutes()
-	h.page("GET /ui/space", h.spacePage)
-	h.page("GET /ui/free", h.confirmFree)
-	h.action("/ui/free", parameters{"repository": listField}, h.free)
-	h.page("GET /ui/cluster", h.cluster)
-	h.page("GET /ui/status", h.status)
-	h.action("/ui/plan", planParameters, onlyJSON(h.plan))
-	h.page("GET /ui/delete", h.confirmDelete)
-	h.action("/ui/delete", parameters{"repository": textField.required(), "tag": listField, "untag": listField, "digest": listField}, h.deleteImages)
-	h.page("GET /ui/undelete", h.confirmMove)
-	h.action("/ui/undelete", parameters{"repository": textField.required(), "tag": listField, "digest": listField, "version": textField, "now": textField}, h.undelete)
-	h.page("GET /ui/access", h.access)
-	h.action("/ui/tokens/create", tokenParameters, h.createToken)
-	h.action("/ui/tokens/revoke", parameters{"id": textField.required()}, h.revokeToken)
-	h.page("GET /ui/login", h.loginPage)
-	h.action("/ui/login", parameters{"name": textField.orBlank().required(), "password": textField.orBlank().required(), "next": pageField}, h.login)
-	h.action("/ui/logout", parameters{}, h.logout)
-	h.mux.HandleFunc("GET /ui/assets/{file}", h.asset)
-	h.mux.HandleFunc("GET /ui/openapi.yaml", serveOpenAPI)
-	h.mux.Handle("/ui/", h.failure(http.StatusNotFound, "There is no such page."))
-
-	// Protect changes, sign-in, and sign-out from cross-site request forgery.
-	protection := http.NewCrossOriginProtection()
-	protection.SetDenyHandler(h.failure(http.StatusForbidden, "The request came from another site, and was refused."))
-	h.guarded = protection.Handler(h.mux)
+	h.router.page("GET /ui/space", h.spacePage)
+	h.router.page("GET /ui/free", h.confirmFree)
+	h.router.action("/ui/free", parameters{"repository": listField}, h.free)
+	h.router.page("GET /ui/cluster", h.cluster)
+	h.router.page("GET /ui/status", h.status)
+	h.router.page("GET /ui/delete", h.confirmDelete)
+	h.router.action("/ui/delete", parameters{"repository": textField.required(), "tag": listField, "untag": listField, "digest": listField}, h.deleteImages)
+	h.router.page("GET /ui/undelete", h.confirmMove)
+	h.router.action("/ui/undelete", parameters{"repository": textField.required(), "tag": listField, "digest": listField, "version": textField, "now": textField}, h.undelete)
+	h.router.page("GET /ui/access", h.access)
+	h.router.action("/ui/tokens/create", tokenParameters, h.createToken)
+	h.router.action("/ui/tokens/revoke", parameters{"id": textField.required()}, h.revokeToken)
+	h.router.page("GET /ui/login", h.loginPage)
+	h.router.action("/ui/login", parameters{"name": textField.orBlank().required(), "password": textField.orBlank().required(), "next": pageField}, h.login)
+	h.router.action("/ui/logout", parameters{}, h.logout)
+	h.router.static("GET /ui/assets/{file}", h.asset)
+	h.router.static("GET /ui/openapi.yaml", serveOpenAPI)
 	return h
 }
 
 // Close stops the background refreshes.
 func (h *Handler) Close() {
-	h.catalog.close()
-	h.deleted.close()
-	h.forecast.close()
-	h.freeable.close()
-	h.space.close()
-	h.quotas.close()
+	h.reports.close()
 	h.opt.Search.Close()
 }
 
 // Changed invalidates the cached summary of a repository, which the list of repositories shows.
 // Call it after a push, pull, or deletion.
-func (h *Handler) Changed(repository string) { h.catalog.changed(repository) }
+func (h *Handler) Changed(repository string) { h.reports.catalog.changed(repository) }
 
 // ServeHTTP serves the paths below /ui/. The caller strips any path prefix.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -312,7 +278,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	header.Set("X-Content-Type-Options", "nosniff")
 	header.Set("Referrer-Policy", "same-origin")
 	header.Set("Cache-Control", "no-store")
-	h.guarded.ServeHTTP(w, r)
+	h.router.ServeHTTP(w, r)
 }
 
 // request is one request for a page.
@@ -323,12 +289,19 @@ type request struct {
 	used   sync.Map // the names of the query parameters that had an effect
 	// untimed is the request's context without pageTimeout, for work that has its own timeout.
 	untimed context.Context
+	router  *router
 }
+
+// explain converts an error into a message for the viewer, and logs unexpected errors.
+func (r *request) explain(err error) *Problem { return r.router.explain(r.Request, err) }
+
+// audit records a change, or its denial, in the audit log.
+func (r *request) audit(change Change) { r.router.opt.Audit(r.Request, change) }
 
 // maxWait returns how long a page waits for a value that is slow to compute. A browser waits only
 // for the given duration, because it can reload the page. A JSON client waits as long as possible,
 // because a script would mistake a result that is not ready for one that is empty.
-func (r *request) maxWait(browser time.Duration) time.Duration {
+func maxWait(r *request, browser time.Duration) time.Duration {
 	if r.wantsJSON() {
 		return pageTimeout
 	}
@@ -370,61 +343,109 @@ type Problem struct {
 	Message string `json:"error"`
 }
 
+// newProblem returns a Problem with an HTTP status.
+func newProblem(status int, message string) *Problem {
+	return &Problem{Status: status, Message: message}
+}
+
 func (p *Problem) Error() string { return p.Message }
 
-func notFound(message string) error { return &Problem{http.StatusNotFound, message} }
+// notFound returns a Problem with the status 404.
+func notFound(message string) error { return newProblem(http.StatusNotFound, message) }
+
+// routerOptions configure a Router. All fields are required.
+type routerOptions struct {
+	Viewer    func(*http.Request) *Viewer
+	Base      func(*http.Request) string             // returns the path of /ui/ in the browser's URL
+	Render    func(io.Writer, *request, *page) error // writes a page as HTML
+	BodyRules map[string]bodyRule                    // by ServeMux pattern; other routes accept only small bodies
+	Audit     func(*http.Request, Change)
+	Logger    *slog.Logger
+}
+
+// router authenticates the requests below /ui/, calls their handlers, and sends the results.
+type router struct {
+	// routes holds the accepted body parameters of each route, by ServeMux pattern.
+	routes map[string]parameters
+
+	opt     routerOptions
+	mux     *http.ServeMux
+	guarded http.Handler
+}
+
+// newRouter returns a Router without routes.
+func newRouter(opt routerOptions) *router {
+	rt := &router{routes: make(map[string]parameters), opt: opt, mux: http.NewServeMux()}
+	rt.mux.Handle("/ui/", rt.failure(http.StatusNotFound, "There is no such page."))
+	// Protect changes, sign-in, and sign-out from cross-site request forgery.
+	protection := http.NewCrossOriginProtection()
+	protection.SetDenyHandler(rt.failure(http.StatusForbidden, "The request came from another site, and was refused."))
+	rt.guarded = protection.Handler(rt.mux)
+	return rt
+}
+
+func (rt *router) ServeHTTP(w http.ResponseWriter, r *http.Request) { rt.guarded.ServeHTTP(w, r) }
+
+// static registers a handler for public files.
+func (rt *router) static(pattern string, serve http.HandlerFunc) { rt.mux.Handle(pattern, serve) }
+
+// upload registers a handler that reads the body itself, so that it can check the login first.
+func (rt *router) upload(pattern string, accepted parameters, serve func(*request) (*page, error)) {
+	rt.page(pattern, serve)
+	rt.routes[pattern] = accepted
+}
 
 // page registers a handler that returns a page or an error.
-func (h *Handler) page(pattern string, serve func(*request) (*page, error)) {
-	h.routes[pattern] = nil
-	h.mux.Handle(pattern, h.handler(serve))
+func (rt *router) page(pattern string, serve func(*request) (*page, error)) {
+	rt.routes[pattern] = nil
+	rt.mux.Handle(pattern, rt.handler(serve))
 }
 
 // failure returns a handler that responds with an error.
-func (h *Handler) failure(status int, message string) http.Handler {
-	return h.handler(func(*request) (*page, error) { return nil, &Problem{status, message} })
+func (rt *router) failure(status int, message string) http.Handler {
+	return rt.handler(func(*request) (*page, error) { return nil, newProblem(status, message) })
 }
 
 // handler authenticates a request, and sends the page or the error that serve returns.
-func (h *Handler) handler(serve func(*request) (*page, error)) http.Handler {
+func (rt *router) handler(serve func(*request) (*page, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
 		defer cancel()
-		r.Body = http.MaxBytesReader(w, r.Body, bodyLimit(r))
-		q := &request{Request: r.WithContext(ctx), w: w, viewer: h.opt.Sessions.Viewer(r), untimed: r.Context()}
+		r.Body = http.MaxBytesReader(w, r.Body, rt.opt.BodyRules[r.Pattern].maxBytes())
+		q := &request{Request: r.WithContext(ctx), w: w, viewer: rt.opt.Viewer(r), untimed: r.Context(), router: rt}
 		var p *page
 		var err error
 		if q.viewer.Refused != "" && q.wantsJSON() { // A script must not silently get the anonymous view.
-			err = &Problem{http.StatusUnauthorized, q.viewer.Refused}
+			err = newProblem(http.StatusUnauthorized, q.viewer.Refused)
 		} else {
 			p, err = serve(q)
 		}
 		if err != nil {
-			failed := h.explain(r, err)
+			failed := rt.explain(r, err)
 			p = &page{Title: http.StatusText(failed.Status), template: "error.html", view: failed, status: failed.Status}
 		} else if q.wantsJSON() {
 			q.warnOfIgnoredQuery()
 		}
 		if p.file != nil {
-			h.download(w, r, p.file)
+			rt.download(w, r, p.file)
 			return
 		}
 		if p.template == "" && !q.sentJSON() {
 			if !q.wantsJSON() {
-				http.Redirect(w, r, h.Base(r)+p.redirect, http.StatusSeeOther)
+				http.Redirect(w, r, rt.opt.Base(r)+p.redirect, http.StatusSeeOther)
 				return
 			}
 			// If a client posts a form and asks for JSON, send the JSON body with the status 303
 			// instead of 200, because existing scripts treat 303 as success.
-			w.Header().Set("Location", h.Base(r)+p.redirect)
+			w.Header().Set("Location", rt.opt.Base(r)+p.redirect)
 			p.status = http.StatusSeeOther
 		}
-		h.send(q, p)
+		rt.send(q, p)
 	})
 }
 
 // download sends a file. Content-Length lets the browser detect a truncated download.
-func (h *Handler) download(w http.ResponseWriter, r *http.Request, file *images.Blob) {
+func (rt *router) download(w http.ResponseWriter, r *http.Request, file *images.Blob) {
 	ctx, cancel := context.WithTimeout(r.Context(), downloadTimeout)
 	defer cancel()
 	control := http.NewResponseController(w)
@@ -437,13 +458,13 @@ func (h *Handler) download(w http.ResponseWriter, r *http.Request, file *images.
 	w.Header().Set("Content-Length", strconv.FormatInt(file.Size, 10))
 	content := file.Reader(ctx, 0, -1)
 	if _, err := io.Copy(w, content); err != nil {
-		h.opt.Logger.Warn("download interrupted", "path", r.URL.Path, "error", err)
+		rt.opt.Logger.Warn("download interrupted", "path", r.URL.Path, "error", err)
 	}
 	_ = content.Close()
 }
 
 // explain converts an error into a message for the viewer, and logs unexpected errors.
-func (h *Handler) explain(r *http.Request, err error) *Problem {
+func (rt *router) explain(r *http.Request, err error) *Problem {
 	var known *Problem
 	var policy *images.PolicyError
 	var used *images.InUseError
@@ -452,20 +473,20 @@ func (h *Handler) explain(r *http.Request, err error) *Problem {
 		return known
 	case errors.Is(err, images.ErrNameUnknown), errors.Is(err, images.ErrTagUnknown), errors.Is(err, images.ErrManifestUnknown),
 		errors.Is(err, images.ErrNameInvalid), errors.Is(err, images.ErrTagInvalid), errors.Is(err, images.ErrDigestInvalid):
-		return &Problem{http.StatusNotFound, "This name does not exist, or you do not have permission to see it."}
+		return newProblem(http.StatusNotFound, "This name does not exist, or you do not have permission to see it.")
 	case errors.As(err, &policy), errors.As(err, &used):
-		return &Problem{http.StatusConflict, err.Error()}
+		return newProblem(http.StatusConflict, err.Error())
 	case errors.Is(err, images.ErrTooLate), errors.Is(err, images.ErrNotDeleted), errors.Is(err, images.ErrPrecondition):
-		return &Problem{http.StatusConflict, err.Error()}
+		return newProblem(http.StatusConflict, err.Error())
 	case r.Context().Err() != nil:
-		return &Problem{http.StatusServiceUnavailable, "The request was canceled."}
+		return newProblem(http.StatusServiceUnavailable, "The request was canceled.")
 	}
-	h.opt.Logger.Error("cannot render a page", "path", r.URL.Path, "error", err)
-	return &Problem{http.StatusServiceUnavailable, "The storage is unavailable or failed. Try again in a moment; the registry's log has the reason."}
+	rt.opt.Logger.Error("cannot render a page", "path", r.URL.Path, "error", err)
+	return newProblem(http.StatusServiceUnavailable, "The storage is unavailable or failed. Try again in a moment; the registry's log has the reason.")
 }
 
 // send writes a page as HTML or JSON.
-func (h *Handler) send(r *request, p *page) {
+func (rt *router) send(r *request, p *page) {
 	status := cmp.Or(p.status, http.StatusOK)
 	header := r.w.Header()
 	header.Set("Vary", "Accept, Cookie")
@@ -475,14 +496,13 @@ func (h *Handler) send(r *request, p *page) {
 		e := json.NewEncoder(&body)
 		e.SetIndent("", "  ")
 		if err := e.Encode(p.view); err != nil {
-			h.opt.Logger.Error("a page could not be encoded", "path", r.URL.Path, "error", err)
+			rt.opt.Logger.Error("a page could not be encoded", "path", r.URL.Path, "error", err)
 			status = http.StatusInternalServerError
 		}
 	} else {
 		header.Set("Content-Type", "text/html; charset=utf-8")
-		err := templates().ExecuteTemplate(&body, p.template, h.frame(r, p))
-		if err != nil {
-			h.opt.Logger.Error("a page could not be rendered", "path", r.URL.Path, "error", err)
+		if err := rt.opt.Render(&body, r, p); err != nil {
+			rt.opt.Logger.Error("a page could not be rendered", "path", r.URL.Path, "error", err)
 			status = http.StatusInternalServerError
 			body.Reset()
 			body.WriteString("This page could not be rendered. The registry's log has the reason.")
@@ -516,6 +536,10 @@ func (f *frame) With(view any) *frame {
 	inner := *f
 	inner.View = view
 	return &inner
+}
+
+func (h *Handler) render(w io.Writer, r *request, p *page) error {
+	return templates().ExecuteTemplate(w, p.template, h.frame(r, p))
 }
 
 func (h *Handler) frame(r *request, p *page) *frame {

@@ -73,22 +73,29 @@ func TestDeletedSpace(t *testing.T) {
 	require.Greater(t, time.Until(v.Total.FreeBy), 4*24*time.Hour)
 }
 
+// delayedUsage takes ten seconds for each report.
+type delayedUsage struct{ Usage }
+
+func (u delayedUsage) Shares(ctx context.Context) (*usage.Shares, error) {
+	time.Sleep(10 * time.Second)
+	return u.Usage.Shares(ctx)
+}
+
+func (u delayedUsage) Deleted(ctx context.Context, limit int) ([]usage.DeletedImage, error) {
+	time.Sleep(10 * time.Second)
+	return u.Usage.Deleted(ctx, limit)
+}
+
 // A JSON request waits until the sizes are computed, however long that takes after a large registry
 // starts.
 func TestFirstAnswerForPrograms(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newSite(t)
+		s := newSite(t, func(o *Options) { o.Usage = delayedUsage{o.Usage} })
 		for _, tag := range []string{"1", "2"} {
 			s.image("shop/app", "ci", v1.Platform{OS: "linux", Architecture: "amd64"}, []string{"COPY"}, [][]byte{[]byte(tag)}, tag)
 		}
 		_, err := s.images.RemoveImage(t.Context(), images.RemoveImage{Repository: "shop/app", Tag: "2", By: "bob"})
 		require.NoError(t, err)
-		space, deleted := s.handler.space.read, s.handler.deleted.read
-		s.handler.space.read = func(ctx context.Context) (spaceReport, error) { time.Sleep(10 * time.Second); return space(ctx) }
-		s.handler.deleted.read = func(ctx context.Context) ([]usage.DeletedImage, error) {
-			time.Sleep(10 * time.Second)
-			return deleted(ctx)
-		}
 		var v SpacePage
 		s.view("/ui/space", &v)
 		require.NotEmpty(t, v.Repositories)
