@@ -19,7 +19,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
 )
 
 // Sessions authenticates users of the web pages. Users have the same permissions on the web pages
@@ -47,8 +46,8 @@ func (s *Sessions) PublicPath(r *http.Request) string {
 }
 
 // Viewer returns the user who is requesting a page.
-func (s *Sessions) Viewer(r *http.Request) *web.Viewer {
-	v := &web.Viewer{
+func (s *Sessions) Viewer(r *http.Request) *access.Viewer {
+	v := &access.Viewer{
 		Why:              capitalized(s.writes.WhyRefused(policy.Push)),
 		WhyNoRelease:     capitalized(s.writes.WhyRefused(policy.Report)),
 		ReadOnly:         options.ReadOnly(s.config),
@@ -71,10 +70,10 @@ func (s *Sessions) Viewer(r *http.Request) *web.Viewer {
 		observe.ExchangeOf(r).User = v.Name
 	}
 	isRefused := func(action string) bool {
-		if action == web.Push { // The pages never push. They show quotas to those who normally may.
+		if action == access.Push { // The pages never push. They show quotas to those who normally may.
 			return false
 		}
-		return isStranger && action == web.Scan || s.writes.WhyRefused(policy.Action(action)) != ""
+		return isStranger && action == access.Scan || s.writes.WhyRefused(policy.Action(action)) != ""
 	}
 	v.May = func(action, repository string) bool {
 		_, ok := s.authorizer.May(id, repository, policy.Action(action))
@@ -138,12 +137,12 @@ func isLocal(r *http.Request) bool {
 }
 
 // Providers returns the OIDC issuers that users can sign in with.
-func (s *Sessions) Providers(r *http.Request) (list []web.Provider) {
+func (s *Sessions) Providers(r *http.Request) (list []access.Provider) {
 	if s.issuers == nil {
 		return nil
 	}
 	for _, name := range s.issuers.SignIns() {
-		list = append(list, web.Provider{Name: name, URL: s.PublicPath(r) + signin.PagesLink(name)})
+		list = append(list, access.Provider{Name: name, URL: s.PublicPath(r) + signin.PagesLink(name)})
 	}
 	return list
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
 // tokenPage gives the web pages access to the token store and to the audit log.
@@ -48,9 +49,9 @@ func (p *tokenPage) List(ctx context.Context, selected func(owner string) bool) 
 	return list, err
 }
 
-func (p *tokenPage) Create(r *http.Request, t web.Token, creator *web.Viewer) (web.NewToken, error) {
+func (p *tokenPage) Create(r *http.Request, t web.Token, creator *access.Viewer) (web.NewToken, error) {
 	if strings.Contains(t.For, ":") && !tokens.IsRobot(t.For) {
-		return web.NewToken{}, &web.Problem{Status: http.StatusBadRequest, Message: "Names of robots can only have letters, digits, and . _ - /, such as shop-ci."}
+		return web.NewToken{}, &route.Problem{Status: http.StatusBadRequest, Message: "Names of robots can only have letters, digits, and . _ - /, such as shop-ci."}
 	}
 	request := tokens.Request{Name: t.Name, For: t.For, By: creator.Name, Expires: t.Expires, Repositories: t.Repositories, Actions: t.Actions}
 	rules := p.rules()
@@ -63,7 +64,7 @@ func (p *tokenPage) Create(r *http.Request, t web.Token, creator *web.Viewer) (w
 	}
 	if key := rules.Privilege(policy.User{Name: t.For}); key != "" && request.Creator == tokens.Manager {
 		message := fmt.Sprintf("Only an administrator can create a token for %s, because a rule lists it under %s.", t.For, key)
-		return web.NewToken{}, &web.Problem{Status: http.StatusForbidden, Message: message}
+		return web.NewToken{}, &route.Problem{Status: http.StatusForbidden, Message: message}
 	}
 	if p.passwords != nil && !tokens.IsRobot(t.For) {
 		var err error
@@ -77,7 +78,7 @@ func (p *tokenPage) Create(r *http.Request, t web.Token, creator *web.Viewer) (w
 		made, secret, err = p.store.Create(r.Context(), made)
 	}
 	if errors.Is(err, tokens.ErrInvalid) {
-		return web.NewToken{}, &web.Problem{Status: http.StatusBadRequest, Message: err.Error()}
+		return web.NewToken{}, &route.Problem{Status: http.StatusBadRequest, Message: err.Error()}
 	}
 	if err != nil {
 		return web.NewToken{}, err

@@ -24,7 +24,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/registry"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
 const (
@@ -192,7 +192,7 @@ func (f *refusals) pageEnded(x *observe.Exchange) {
 	if x.User != "" {
 		f.regressions.Succeed(loginHabit(x.User), x.Began)
 	}
-	if x.IsRead() || f.isStranger(x) || !strings.HasSuffix(x.Request.URL.Path, web.ReportPath) {
+	if x.IsRead() || f.isStranger(x) || !strings.HasSuffix(x.Request.URL.Path, route.ReportPath) {
 		return
 	}
 	habit := reportHabit(x.User)

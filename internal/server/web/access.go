@@ -15,6 +15,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
 // Access is the view model of the page that manages tokens. For administrators, it also has the
@@ -27,8 +29,8 @@ type Access struct {
 	Robots    []ManagedRobots `json:"robots,omitempty"`
 	Directory *Directory      `json:"directory,omitempty"`
 	// Notices holds a message for the viewer if some tokens could not be read.
-	Notices Notices `json:"notices,omitempty"`
-	Audit   []Event `json:"audit,omitempty"` // the audit log's events, newest first
+	Notices display.Notices `json:"notices,omitempty"`
+	Audit   []Event         `json:"audit,omitempty"` // the audit log's events, newest first
 	// Search selects the audit events that contain all of its words.
 	Search string `json:"search,omitempty"`
 	// Since and Until limit the audit events by date, such as 2026-12-01. Rows is the maximum
@@ -37,7 +39,7 @@ type Access struct {
 	Until string `json:"until,omitempty"`
 	Rows  int    `json:"-"`
 	// AuditNotices explain which events are missing from Audit.
-	AuditNotices Notices `json:"audit_notices,omitempty"`
+	AuditNotices display.Notices `json:"audit_notices,omitempty"`
 	// MayCreate reports whether the viewer may create at least one kind of token: a personal token,
 	// or a token for a robot.
 	MayCreate bool   `json:"may_create"`
@@ -153,7 +155,7 @@ type Tokens interface {
 	List(ctx context.Context, selected func(owner string) bool) ([]Token, error)
 	// Create applies the rules in policy.robots to a new token, stores the token, and writes an
 	// audit record.
-	Create(r *http.Request, t Token, creator *Viewer) (NewToken, error)
+	Create(r *http.Request, t Token, creator *access.Viewer) (NewToken, error)
 	Revoke(r *http.Request, id, user string) error
 	// Events passes the audit events that precede the given time to the callback, newest first. It
 	// stops when the callback returns false. The error is access.ErrNoAuditFile if there is no
@@ -170,7 +172,7 @@ const (
 
 // isRoutine reports whether the event is one of the many that periodic jobs cause.
 func (e *Event) isRoutine() bool {
-	return (e.Action == Scan || e.Action == Report) && !e.Denied && !e.Failed
+	return (e.Action == access.Scan || e.Action == access.Report) && !e.Denied && !e.Failed
 }
 
 // matches reports whether the event's text contains all of the given search words.
@@ -185,42 +187,42 @@ func (e *Event) matches(words []string) bool {
 	return !slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(line, w) })
 }
 
-func (h *Handler) access(r *request) (*page, error) {
-	v := &Access{Search: strings.TrimSpace(r.query("q")), Since: r.query("since"), Until: r.query("until")}
-	v.Rows = r.rows(shownEvents, moreEvents)
-	wantsAudit := r.choice("view", "", "audit") != "" || v.Search+v.Since+v.Until != ""
-	if wantsAudit && !r.wantsJSON() && r.viewer.Admin && h.opt.Tokens != nil {
-		return &page{Title: "Audit log", Section: "audit", template: "audit.html", view: v}, h.readAudit(v, v.Search == "")
+func (h *Handler) access(r *route.Request) (*route.Page, error) {
+	v := &Access{Search: strings.TrimSpace(r.Query("q")), Since: r.Query("since"), Until: r.Query("until")}
+	v.Rows = r.Rows(shownEvents, moreEvents)
+	wantsAudit := r.Choice("view", "", "audit") != "" || v.Search+v.Since+v.Until != ""
+	if wantsAudit && !r.WantsJSON() && r.Viewer.Admin && h.opt.Tokens != nil {
+		return &route.Page{Title: "Audit log", Section: "audit", Template: "audit.html", View: v}, h.readAudit(v, v.Search == "")
 	}
 	return h.accessPage(r, v)
 }
 
-func (h *Handler) accessPage(r *request, v *Access) (*page, error) {
-	if h.opt.Tokens == nil || r.viewer.Name == "" {
-		return nil, newProblem(http.StatusForbidden, "Sign in to see your tokens.")
+func (h *Handler) accessPage(r *route.Request, v *Access) (*route.Page, error) {
+	if h.opt.Tokens == nil || r.Viewer.Name == "" {
+		return nil, route.NewProblem(http.StatusForbidden, "Sign in to see your tokens.")
 	}
-	list, err := h.opt.Tokens.List(r.Context(), r.viewer.mayManage)
+	list, err := h.opt.Tokens.List(r.Context(), r.Viewer.MayManage)
 	if err != nil && len(list) == 0 {
 		return nil, err
 	}
 	if err != nil {
 		h.opt.Logger.Warn("cannot read all tokens", "error", err)
-		v.Notices.add("Some tokens could not be read. The registry's log has the reason.")
+		v.Notices.Add("Some tokens could not be read. The registry's log has the reason.")
 	}
-	v.Tokens = slices.DeleteFunc(list, func(t Token) bool { return !r.viewer.mayManage(t.For) })
-	for _, rule := range r.viewer.Manages {
+	v.Tokens = slices.DeleteFunc(list, func(t Token) bool { return !r.Viewer.MayManage(t.For) })
+	for _, rule := range r.Viewer.Manages {
 		v.Robots = append(v.Robots, ManagedRobots{Rule: rule.Name, Patterns: rule.Robots, MaxSeconds: int64(rule.Expires / time.Second)})
 	}
-	v.MayCreate = !r.viewer.ByToken && (r.viewer.Admin || len(v.Robots) > 0 || isLocalName(r.viewer.Name))
-	if r.viewer.Admin {
+	v.MayCreate = !r.Viewer.ByToken && (r.Viewer.Admin || len(v.Robots) > 0 || isLocalName(r.Viewer.Name))
+	if r.Viewer.Admin {
 		v.Directory = h.readDirectory(&v.Notices)
 	}
-	if r.viewer.Admin && r.wantsJSON() {
+	if r.Viewer.Admin && r.WantsJSON() {
 		if err := h.readAudit(v, false); err != nil {
 			return nil, err
 		}
 	}
-	return &page{Title: "Access", Section: "access", template: "access.html", view: v}, nil
+	return &route.Page{Title: "Access", Section: "access", Template: "access.html", View: v}, nil
 }
 
 // readAudit finds the audit events that match the search in v.
@@ -235,7 +237,7 @@ func (h *Handler) readAudit(v *Access, hideRoutine bool) error {
 		before = before.AddDate(0, 0, 1)
 	}
 	if err != nil || lastErr != nil {
-		return badRequest("Write dates in the form 2026-12-01.")
+		return route.BadRequest("Write dates in the form 2026-12-01.")
 	}
 	v.Rows = cmp.Or(v.Rows, shownEvents)
 	words, err := searchWords(v.Search)
@@ -248,7 +250,7 @@ func (h *Handler) readAudit(v *Access, hideRoutine bool) error {
 			return false
 		case !e.matches(words), hideRoutine && e.isRoutine():
 		case len(v.Audit) == v.Rows:
-			v.AuditNotices.add("Only the newest %d matching events are shown.", v.Rows)
+			v.AuditNotices.Add("Only the newest %d matching events are shown.", v.Rows)
 			return false
 		default:
 			v.Audit = append(v.Audit, e)
@@ -257,16 +259,16 @@ func (h *Handler) readAudit(v *Access, hideRoutine bool) error {
 	})
 	switch {
 	case errors.Is(err, access.ErrNoAuditFile):
-		v.AuditNotices.add("There is no audit log to show. Set log.audit to the name of a file.")
+		v.AuditNotices.Add("There is no audit log to show. Set log.audit to the name of a file.")
 		return nil
 	case errors.Is(err, access.ErrAuditLimit):
-		v.AuditNotices.add("Only 8 MiB of the log were searched. Choose an earlier end date to search older events.")
+		v.AuditNotices.Add("Only 8 MiB of the log were searched. Choose an earlier end date to search older events.")
 	case err != nil:
 		h.opt.Logger.Warn("cannot read the audit log", "error", err)
-		v.AuditNotices.add("The audit log could not be read. The registry's log has the reason.")
+		v.AuditNotices.Add("The audit log could not be read. The registry's log has the reason.")
 	}
 	if h.opt.SharedStorage {
-		v.AuditNotices.add("This log has only the requests that this machine served. Every machine keeps its own audit log.")
+		v.AuditNotices.Add("This log has only the requests that this machine served. Every machine keeps its own audit log.")
 	}
 	return nil
 }
@@ -276,41 +278,41 @@ func (h *Handler) readAudit(v *Access, hideRoutine bool) error {
 // OIDC users have a colon, and these users get a token by signing in instead.
 func isLocalName(name string) bool { return !strings.Contains(name, ":") }
 
-var tokenParameters = parameters{
-	"name": textField.orBlank(), "repositories": listField.orBlank(), "actions": listField.orBlank(),
-	"robot": textField.orBlank(), "for": textField, "days": numberField.orBlank(), "expires": textField,
+var tokenParameters = route.Parameters{
+	"name": route.TextField.OrBlank(), "repositories": route.ListField.OrBlank(), "actions": route.ListField.OrBlank(),
+	"robot": route.TextField.OrBlank(), "for": route.TextField, "days": route.NumberField.OrBlank(), "expires": route.TextField,
 }
 
-func (h *Handler) createToken(r *request) (*page, error) {
-	if h.opt.Tokens == nil || r.viewer.Name == "" {
-		return nil, newProblem(http.StatusForbidden, "Sign in to create a token.")
+func (h *Handler) createToken(r *route.Request) (*route.Page, error) {
+	if h.opt.Tokens == nil || r.Viewer.Name == "" {
+		return nil, route.NewProblem(http.StatusForbidden, "Sign in to create a token.")
 	}
 	t, err := h.requestedToken(r)
 	var created NewToken
 	if err == nil {
-		created, err = h.opt.Tokens.Create(r.Request, t, r.viewer)
+		created, err = h.opt.Tokens.Create(r.Request, t, r.Viewer)
 	}
 	if err != nil {
 		h.denied(r, access.ActionTokenCreate, err)
 		return nil, err
 	}
-	if r.sentJSON() {
-		return &page{view: &created, status: http.StatusCreated}, nil
+	if r.SentJSON() {
+		return &route.Page{View: &created, Status: http.StatusCreated}, nil
 	}
 	return h.accessPage(r, &Access{Secret: created.Secret, For: t.For, Warnings: created.Warnings})
 }
 
 // requestedToken returns the token that a request describes, if the viewer may create it. The token
 // store checks the repositories and the actions.
-func (h *Handler) requestedToken(r *request) (t Token, err error) {
-	if r.viewer.ByToken {
-		return t, newProblem(http.StatusForbidden, "A token cannot create other tokens. Sign in with your password.")
+func (h *Handler) requestedToken(r *route.Request) (t Token, err error) {
+	if r.Viewer.ByToken {
+		return t, route.NewProblem(http.StatusForbidden, "A token cannot create other tokens. Sign in with your password.")
 	}
 	t.Name = strings.TrimSpace(r.PostForm.Get("name"))
-	t.Repositories = r.words("repositories")
-	t.Actions = r.words("actions")
+	t.Repositories = r.Words("repositories")
+	t.Actions = r.Words("actions")
 	if len(t.Actions) == 0 && r.PostForm.Get("actions") != "" {
-		return t, listField.mismatch("actions")
+		return t, route.ListField.Mismatch("actions")
 	}
 	if t.For, err = requestedOwner(r); err != nil {
 		return t, err
@@ -323,24 +325,24 @@ func (h *Handler) requestedToken(r *request) (t Token, err error) {
 }
 
 // requestedOwner returns the owner of a new token: the viewer, or a robot that the viewer manages.
-func requestedOwner(r *request) (string, error) {
-	owner := cmp.Or(r.PostForm.Get("for"), r.viewer.Name)
+func requestedOwner(r *route.Request) (string, error) {
+	owner := cmp.Or(r.PostForm.Get("for"), r.Viewer.Name)
 	robot := strings.TrimSpace(r.PostForm.Get("robot"))
 	if robot != "" {
 		owner = "robot:" + strings.TrimPrefix(robot, "robot:")
 	}
 	switch {
 	case robot != "" && r.PostForm.Has("for"):
-		return "", badRequest(`The parameters "for" and "robot" cannot be combined.`)
+		return "", route.BadRequest(`The parameters "for" and "robot" cannot be combined.`)
 	case owner == "robot:":
-		return "", badRequest("The name of the robot is missing after the colon.")
-	case owner == r.viewer.Name && !isLocalName(owner):
-		return "", badRequest("You get a token of your own when you sign in with your provider.")
-	case owner != r.viewer.Name && !strings.HasPrefix(owner, "robot:"):
-		return "", newProblem(http.StatusForbidden, "A token for another user can be created only on the server. For a robot, write robot:NAME.")
-	case !r.viewer.mayManage(owner):
+		return "", route.BadRequest("The name of the robot is missing after the colon.")
+	case owner == r.Viewer.Name && !isLocalName(owner):
+		return "", route.BadRequest("You get a token of your own when you sign in with your provider.")
+	case owner != r.Viewer.Name && !strings.HasPrefix(owner, "robot:"):
+		return "", route.NewProblem(http.StatusForbidden, "A token for another user can be created only on the server. For a robot, write robot:NAME.")
+	case !r.Viewer.MayManage(owner):
 		message := fmt.Sprintf("Creating a token for %.120s requires the admin permission, or a rule in policy.robots that makes you its manager.", owner)
-		return "", newProblem(http.StatusForbidden, message)
+		return "", route.NewProblem(http.StatusForbidden, message)
 	}
 	return owner, nil
 }
@@ -349,37 +351,37 @@ func requestedOwner(r *request) (string, error) {
 func requestedLifetime(days, expires string) (time.Duration, error) {
 	switch {
 	case days != "" && expires != "":
-		return 0, badRequest(`The parameters "days" and "expires" cannot be combined.`)
+		return 0, route.BadRequest(`The parameters "days" and "expires" cannot be combined.`)
 	case days != "":
 		n, err := strconv.Atoi(days)
 		if err != nil || n < 1 || n > 3650 {
-			return 0, badRequest("The token can last from 1 to 3650 days.")
+			return 0, route.BadRequest("The token can last from 1 to 3650 days.")
 		}
 		return time.Duration(n) * 24 * time.Hour, nil
 	case expires != "":
 		lifetime, ok := config.ParseDuration(expires)
 		if !ok || lifetime <= 0 {
-			return 0, badRequest(`The parameter "expires" must be a duration, such as 90d or 12h.`)
+			return 0, route.BadRequest(`The parameter "expires" must be a duration, such as 90d or 12h.`)
 		}
 		return lifetime, nil
 	}
 	return 0, nil
 }
 
-func (h *Handler) revokeToken(r *request) (*page, error) {
+func (h *Handler) revokeToken(r *route.Request) (*route.Page, error) {
 	now, err := h.accessPage(r, &Access{})
 	if err != nil {
 		return nil, err
 	}
-	if r.viewer.ByToken && !r.viewer.MayRevoke {
-		return nil, newProblem(http.StatusForbidden, "A token can revoke tokens only if a rule gives it the admin permission. Sign in with your password.")
+	if r.Viewer.ByToken && !r.Viewer.MayRevoke {
+		return nil, route.NewProblem(http.StatusForbidden, "A token can revoke tokens only if a rule gives it the admin permission. Sign in with your password.")
 	}
 	id := r.PostForm.Get("id")
-	if !slices.ContainsFunc(now.view.(*Access).Tokens, func(t Token) bool { return t.ID == id }) {
-		return nil, notFound("There is no token with this ID, or you do not manage it.") // The ID is not echoed, because it may be the secret.
+	if !slices.ContainsFunc(now.View.(*Access).Tokens, func(t Token) bool { return t.ID == id }) {
+		return nil, route.NotFound("There is no token with this ID, or you do not manage it.") // The ID is not echoed, because it may be the secret.
 	}
-	if err := h.opt.Tokens.Revoke(r.Request, id, r.viewer.Name); err != nil {
+	if err := h.opt.Tokens.Revoke(r.Request, id, r.Viewer.Name); err != nil {
 		return nil, err
 	}
-	return h.redirect(r.Context(), "access", url.Values{"done": {doneRevoked}}).withResult(&RevokedToken{id}), nil
+	return h.redirect(r.Context(), "access", url.Values{"done": {doneRevoked}}).WithResult(&RevokedToken{id}), nil
 }

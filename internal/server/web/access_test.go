@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
 // clerk is a fake implementation of Tokens, with two tokens and an audit log.
@@ -15,9 +17,11 @@ type clerk struct{ revoked []string }
 func (*clerk) List(context.Context, func(string) bool) ([]Token, error) {
 	return []Token{{ID: "one", For: "alice"}, {ID: "two", For: "robot:ci"}}, nil
 }
-func (*clerk) Create(*http.Request, Token, *Viewer) (NewToken, error) {
+
+func (*clerk) Create(*http.Request, Token, *access.Viewer) (NewToken, error) {
 	return NewToken{ID: "three", For: "alice", Secret: "secret"}, nil
 }
+
 func (c *clerk) Revoke(_ *http.Request, id, _ string) error {
 	c.revoked = append(c.revoked, id)
 	return nil

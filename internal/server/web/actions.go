@@ -13,8 +13,11 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
 // Deletion is the confirmation page for a deletion.
@@ -88,64 +91,51 @@ type removal struct {
 }
 
 // selection reads the selected tags and images from a form.
-func selection(r *request, form url.Values) (repository string, list []removal, err error) {
+func selection(r *route.Request, form url.Values) (repository string, list []removal, err error) {
 	repository = form.Get("repository")
-	if images.CheckRepository(repository) != nil || !r.viewer.mayPull(repository) {
-		return "", nil, notFound("There is no repository of this name, or you may not see it.")
+	if images.CheckRepository(repository) != nil || !r.Viewer.MayPull(repository) {
+		return "", nil, route.NotFound("There is no repository of this name, or you may not see it.")
 	}
-	if !r.viewer.mayDelete(repository) {
-		return "", nil, forbidden(r, "delete from "+repository)
+	if !r.Viewer.MayDelete(repository) {
+		return "", nil, route.Forbidden(r, "delete from "+repository)
 	}
 	for i, selected := range slices.Concat(form["tag"], form["untag"]) {
 		tag, d, pinned := strings.Cut(selected, "@") // In TAG@DIGEST, DIGEST is the image that the tag must still point to.
 		if images.CheckTag(tag) != nil || pinned && digest.Digest(d).Validate() != nil {
-			return "", nil, badRequest("There is no tag of this name.")
+			return "", nil, route.BadRequest("There is no tag of this name.")
 		}
-		list = append(list, removal{images.RemoveImage{Repository: repository, Tag: tag, Digest: digest.Digest(d), By: images.Author(r.viewer.Name)}, i >= len(form["tag"])})
+		list = append(list, removal{images.RemoveImage{Repository: repository, Tag: tag, Digest: digest.Digest(d), By: images.Author(r.Viewer.Name)}, i >= len(form["tag"])})
 	}
 	for _, d := range form["digest"] {
 		if digest.Digest(d).Validate() != nil {
-			return "", nil, badRequest("This is not a digest.")
+			return "", nil, route.BadRequest("This is not a digest.")
 		}
-		list = append(list, removal{images.RemoveImage{Repository: repository, Digest: digest.Digest(d), By: images.Author(r.viewer.Name)}, false})
+		list = append(list, removal{images.RemoveImage{Repository: repository, Digest: digest.Digest(d), By: images.Author(r.Viewer.Name)}, false})
 	}
 	switch {
 	case len(list) == 0:
-		return "", nil, badRequest("Nothing is selected. Select at least one tag or digest to delete.")
+		return "", nil, route.BadRequest("Nothing is selected. Select at least one tag or digest to delete.")
 	case len(list) > maxSelected:
-		return "", nil, newProblem(http.StatusBadRequest, "At most "+strconv.Itoa(maxSelected)+" images can be deleted at a time.")
+		return "", nil, route.NewProblem(http.StatusBadRequest, "At most "+strconv.Itoa(maxSelected)+" images can be deleted at a time.")
 	}
 	return repository, list, nil
 }
 
-// forbidden explains why the viewer may not perform an action that needs the permission to delete.
-func forbidden(r *request, action string) error {
-	switch {
-	case r.viewer.Why != "":
-		return newProblem(http.StatusForbidden, r.viewer.Why)
-	case r.viewer.DeletionDisabled:
-		return newProblem(http.StatusForbidden, "Deletion is disabled in this registry. An administrator can enable it with storage.delete.enabled.")
-	case r.viewer.Name == "":
-		return newProblem(http.StatusForbidden, "Sign in to "+action+".")
-	}
-	return newProblem(http.StatusForbidden, "You may not "+action+". Ask an administrator of this registry.")
-}
-
 // denied records a refused action in the audit log.
-func (h *Handler) denied(r *request, action string, err error) {
-	var why *Problem
+func (h *Handler) denied(r *route.Request, action string, err error) {
+	var why *route.Problem
 	if errors.As(err, &why) && why.Status == http.StatusForbidden {
-		r.audit(Change{Action: action, User: r.viewer.Name, Repository: r.PostForm.Get("repository"), Denied: why.Message})
+		r.Audit(route.Change{Action: action, User: r.Viewer.Name, Repository: r.PostForm.Get("repository"), Denied: why.Message})
 	}
 }
 
 // confirmDelete runs a deletion as a dry run, and shows the user what the deletion would do.
-func (h *Handler) confirmDelete(r *request) (*page, error) {
-	form := r.queryLists("tag", "untag", "digest")
-	if !r.wantsJSON() && len(form["tag"]) > 0 { // The checkbox of an image selects all of its tags.
+func (h *Handler) confirmDelete(r *route.Request) (*route.Page, error) {
+	form := r.QueryLists("tag", "untag", "digest")
+	if !r.WantsJSON() && len(form["tag"]) > 0 { // The checkbox of an image selects all of its tags.
 		form["tag"] = strings.Split(strings.Join(form["tag"], ", "), ", ")
 	}
-	form.Set("repository", r.query("repository"))
+	form.Set("repository", r.Query("repository"))
 	repository, list, err := selection(r, form)
 	if err != nil {
 		return nil, err
@@ -154,13 +144,13 @@ func (h *Handler) confirmDelete(r *request) (*page, error) {
 	if err := h.opt.Images.WithScratch(func(scratch *images.Store) error { return h.previewDeletion(r, scratch, list, v) }); err != nil {
 		return nil, err
 	}
-	return &page{Title: "Delete from " + repository, Section: "repositories", template: "delete.html", view: v}, nil
+	return &route.Page{Title: "Delete from " + repository, Section: "repositories", Template: "delete.html", View: v}, nil
 }
 
 // previewDeletion simulates the deletion of the selected tags and images, and describes the outcome
 // in v. It performs the deletion on scratch, which reads from the real store but discards all
 // changes.
-func (h *Handler) previewDeletion(r *request, scratch *images.Store, list []removal, v *Deletion) error {
+func (h *Handler) previewDeletion(r *route.Request, scratch *images.Store, list []removal, v *Deletion) error {
 	finalUsers := make(map[digest.Digest]string)
 	for _, one := range list {
 		entry := DeletedEntry{Tag: one.Tag, Digest: one.Digest, TagOnly: one.keepImage}
@@ -169,7 +159,7 @@ func (h *Handler) previewDeletion(r *request, scratch *images.Store, list []remo
 			if !one.keepImage {
 				finalUsers[done.Digest], v.Until = done.User, done.Until
 			}
-		} else if known := r.explain(err); known.Status < http.StatusInternalServerError {
+		} else if known := r.Explain(err); known.Status < http.StatusInternalServerError {
 			entry.Refused = known.Message
 		} else {
 			return known
@@ -196,13 +186,13 @@ func (h *Handler) previewDeletion(r *request, scratch *images.Store, list []remo
 		if entry.Running, err = environments.Affected(r.Context(), v.Repository, entry.Tags, deleted); err != nil {
 			return err
 		}
-		entry.Running = r.viewer.mask(entry.Running)
+		entry.Running = r.Viewer.Mask(entry.Running)
 	}
 	return nil
 }
 
 // affected returns the environments that run what a deletion has just removed.
-func (h *Handler) affected(r *request, one removal, done images.RemovedImage) (environments []string) {
+func (h *Handler) affected(r *route.Request, one removal, done images.RemovedImage) (environments []string) {
 	if one.keepImage || done.User != "" {
 		done.Digest = ""
 	}
@@ -217,10 +207,10 @@ func (h *Handler) affected(r *request, one removal, done images.RemovedImage) (e
 }
 
 // deleteImages performs a confirmed deletion.
-func (h *Handler) deleteImages(r *request) (*page, error) {
+func (h *Handler) deleteImages(r *route.Request) (*route.Page, error) {
 	repository, list, err := selection(r, r.PostForm)
 	if err != nil {
-		h.denied(r, Delete, err)
+		h.denied(r, access.Delete, err)
 		return nil, err
 	}
 	v := &DeleteResult{Repository: repository, Tags: []string{}, Digests: []string{}}
@@ -235,7 +225,7 @@ func (h *Handler) deleteImages(r *request) (*page, error) {
 			// Log the error instead of returning it. The earlier images in the selection are
 			// already deleted, so the response must still list them.
 			h.opt.Logger.Error("not all selected images could be deleted", "repository", repository, "tag", one.Tag, "error", err)
-			problem := r.explain(err)
+			problem := r.Explain(err)
 			status = problem.Status
 			v.Error = problem.Message
 			v.Left = len(list) - i
@@ -244,7 +234,7 @@ func (h *Handler) deleteImages(r *request) (*page, error) {
 		if err != nil {
 			return nil, err
 		}
-		r.audit(Change{Action: Delete, User: r.viewer.Name, Repository: repository, Tag: one.Tag, Digest: one.Digest})
+		r.Audit(route.Change{Action: access.Delete, User: r.Viewer.Name, Repository: repository, Tag: one.Tag, Digest: one.Digest})
 		v.Running = append(v.Running, h.affected(r, one, done)...)
 		if one.Tag != "" {
 			v.Tags = append(v.Tags, one.Tag)
@@ -253,12 +243,12 @@ func (h *Handler) deleteImages(r *request) (*page, error) {
 		}
 	}
 	slices.Sort(v.Running)
-	v.Running = r.viewer.mask(slices.Compact(v.Running))
+	v.Running = r.Viewer.Mask(slices.Compact(v.Running))
 	if len(v.Missing) == len(list) {
 		status, v.Error = http.StatusNotFound, "None of the selected tags and images exists."
 	}
 	h.Changed(repository)
-	h.reports.deletionsChanged()
+	h.reports.DeletionsChanged()
 
 	next := "deleted"
 	if tags, err := h.opt.Images.TagList(r.Context(), repository); err == nil && len(tags) > 0 {
@@ -268,8 +258,8 @@ func (h *Handler) deleteImages(r *request) (*page, error) {
 	if v.Left > 0 {
 		note.Set("left", strconv.Itoa(v.Left))
 	}
-	p := h.redirect(r.Context(), next, note).withResult(v)
-	p.status = status
+	p := h.redirect(r.Context(), next, note).WithResult(v)
+	p.Status = status
 	return p, nil
 }
 
@@ -295,18 +285,18 @@ func (d *Deletion) HasDeletable() bool {
 }
 
 // checkRestore returns an error unless the viewer may restore images of a repository.
-func checkRestore(r *request, repository string) error {
-	if images.CheckRepository(repository) != nil || !r.viewer.mayPull(repository) {
-		return notFound("There is no repository of this name, or you may not see it.")
+func checkRestore(r *route.Request, repository string) error {
+	if images.CheckRepository(repository) != nil || !r.Viewer.MayPull(repository) {
+		return route.NotFound("There is no repository of this name, or you may not see it.")
 	}
-	if !r.viewer.mayRestore(repository) {
-		return forbidden(r, "restore images of "+repository)
+	if !r.Viewer.MayRestore(repository) {
+		return route.Forbidden(r, "restore images of "+repository)
 	}
 	return nil
 }
 
 // undelete restores a tag, an image, or a whole repository, or moves a tag back.
-func (h *Handler) undelete(r *request) (*page, error) {
+func (h *Handler) undelete(r *route.Request) (*route.Page, error) {
 	repository := r.PostForm.Get("repository")
 	if err := checkRestore(r, repository); err != nil {
 		h.denied(r, "undelete", err)
@@ -314,24 +304,24 @@ func (h *Handler) undelete(r *request) (*page, error) {
 	}
 	if r.PostForm.Get("version") != "" {
 		if len(r.PostForm["tag"]) != 1 || r.PostForm.Has("digest") {
-			return nil, badRequest(`The parameter "version" requires exactly one tag and no digest.`)
+			return nil, route.BadRequest(`The parameter "version" requires exactly one tag and no digest.`)
 		}
 		return h.move(r, repository)
 	}
 	if r.PostForm.Has("now") {
-		return nil, badRequest(`The parameter "now" requires "version".`)
+		return nil, route.BadRequest(`The parameter "now" requires "version".`)
 	}
 	requests, err := restoration(repository, r.PostForm)
 	if err != nil {
 		return nil, err
 	}
-	defer h.reports.deletionsChanged() // Invalidate the cache even after a failure, because some images may be restored.
+	defer h.reports.DeletionsChanged() // Invalidate the cache even after a failure, because some images may be restored.
 	defer h.Changed(repository)
 	var restored []images.Undeleted
 	var tags, skipped []string
 	var nothing error
 	for _, request := range requests {
-		request.By = images.Author(r.viewer.Name)
+		request.By = images.Author(r.Viewer.Name)
 		got, err := h.opt.Images.Undelete(r.Context(), request)
 		if errors.Is(err, images.ErrNotDeleted) {
 			// There is nothing to restore, because an earlier iteration of this loop has already
@@ -347,7 +337,7 @@ func (h *Handler) undelete(r *request) (*page, error) {
 		}
 		restored = append(restored, got)
 		tags = append(tags, got.Tags...)
-		r.audit(Change{Action: "undelete", User: r.viewer.Name, Repository: repository, Tag: request.Tag, Digest: request.Digest})
+		r.Audit(route.Change{Action: "undelete", User: r.Viewer.Name, Repository: repository, Tag: request.Tag, Digest: request.Digest})
 	}
 	if len(restored) == 0 {
 		return nil, nothing
@@ -358,7 +348,7 @@ func (h *Handler) undelete(r *request) (*page, error) {
 	}
 	result := newRestoreResult(repository, restored...)
 	result.Skipped = skipped
-	return h.restored(r, target, repository, restored, len(skipped) > 0).withResult(result), nil
+	return h.restored(r, target, repository, restored, len(skipped) > 0).WithResult(result), nil
 }
 
 // restoration returns the images and tags that a form selects for restoring. A form that selects no
@@ -371,10 +361,29 @@ func restoration(repository string, form url.Values) (list []images.Undelete, er
 		list = append(list, images.Undelete{Repository: repository, Tag: tag, IfDeleted: true})
 	}
 	if len(list) > maxSelected {
-		return nil, newProblem(http.StatusBadRequest, "At most "+strconv.Itoa(maxSelected)+" tags can be restored at a time.")
+		return nil, route.NewProblem(http.StatusBadRequest, "At most "+strconv.Itoa(maxSelected)+" tags can be restored at a time.")
 	}
 	if len(list) == 0 {
 		list = []images.Undelete{{Repository: repository}}
 	}
 	return list, nil
+}
+
+// operator returns the Operator that acts for the viewer.
+func (h *Handler) operator(r *route.Request) imageadmin.Operator {
+	o := h.opt.Commands
+	o.By = images.Author(r.Viewer.Name)
+	o.Visible = r.Viewer.MayPull
+	o.Audit = func(action string, image images.ImageRef, failed bool) {
+		change := route.Change{Action: action, User: r.Viewer.Name, Repository: image.Repository, Tag: image.Tag, Digest: image.Digest}
+		if failed {
+			change.Failure = "failed"
+		}
+		r.Audit(change)
+		h.Changed(image.Repository)
+		h.reports.DeletionsChanged()
+		h.reports.Space.Changed()
+		h.reports.Quotas.Changed()
+	}
+	return o
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 )
 
 // An image's platform comes from its configuration. In an index, each entry states the platform of
@@ -60,7 +61,7 @@ func TestAttachedInIndex(t *testing.T) {
 	s.view("/ui/image/app:1", &v)
 	require.Len(t, v.Attached, 1)
 	require.Equal(t, provenance.Digest, v.Attached[0].Digest)
-	require.Equal(t, kindAttestation, v.Attached[0].Kind)
+	require.Equal(t, inspect.KindAttestation, v.Attached[0].Kind)
 	v = Image{}
 	s.view("/ui/image/app:1?platform=linux/arm64", &v)
 	require.Empty(t, v.Attached)
@@ -110,8 +111,8 @@ func TestDownload(t *testing.T) {
 func TestKinds(t *testing.T) {
 	s := newSite(t)
 	for config, want := range map[string]string{
-		"application/vnd.wasm.config.v0+json": kindModule, "application/vnd.cncf.model.config.v1+json": kindModel,
-		"application/vnd.docker.ai.model.config.v0.1+json": kindModel, "application/vnd.cncf.helm.config.v1+json": kindChart, "application/vnd.example+json": kindArtifact,
+		"application/vnd.wasm.config.v0+json": inspect.KindModule, "application/vnd.cncf.model.config.v1+json": inspect.KindModel,
+		"application/vnd.docker.ai.model.config.v0.1+json": inspect.KindModel, "application/vnd.cncf.helm.config.v1+json": inspect.KindChart, "application/vnd.example+json": inspect.KindArtifact,
 	} {
 		layer := s.blob("app", []byte("a file"), "application/octet-stream")
 		layer.Annotations = map[string]string{"org.cncf.model.filepath": "weights.gguf"}
@@ -143,7 +144,7 @@ func TestModel(t *testing.T) {
 		}, "ci", "1")
 		var v Image
 		s.view("/ui/image/ai:1", &v)
-		require.Equal(t, []Field{{Name: "Architecture", Value: "transformer"}, {Name: "Parameters", Value: "1.5b"}, {Name: "Quantization", Value: "Q4_0"}, {Name: "Format", Value: "gguf"}}, v.Config, config)
+		require.Equal(t, []inspect.Field{{Name: "Architecture", Value: "transformer"}, {Name: "Parameters", Value: "1.5b"}, {Name: "Quantization", Value: "Q4_0"}, {Name: "Format", Value: "gguf"}}, v.Config, config)
 	}
 }
 
@@ -151,10 +152,10 @@ func TestModel(t *testing.T) {
 // existed.
 func TestBuilt(t *testing.T) {
 	for _, created := range []time.Time{{}, time.Unix(0, 0), time.Date(1980, 1, 1, 0, 0, 1, 0, time.UTC)} {
-		require.Empty(t, fields(&v1.Image{Created: &created}))
+		require.Empty(t, inspect.ConfigFields(&v1.Image{Created: &created}))
 	}
 	created := time.Date(2026, 12, 22, 7, 30, 0, 0, time.UTC)
-	require.Equal(t, []Field{{Name: "Built", Value: "22 December 2026, 07:30 UTC"}}, fields(&v1.Image{Created: &created}))
+	require.Equal(t, []inspect.Field{{Name: "Built", Value: "22 December 2026, 07:30 UTC"}}, inspect.ConfigFields(&v1.Image{Created: &created}))
 }
 
 // largeBlob is a storage that reports one of its blobs as too large for a download.
@@ -176,9 +177,9 @@ func TestArtifactBesideImagesIsNotAPlatform(t *testing.T) {
 	typed, soci := image, image
 	typed.ArtifactType = v1.MediaTypeImageConfig
 	soci.ArtifactType = "application/vnd.amazon.soci.index.v2+json"
-	isPlatform := platformTest([]v1.Descriptor{soci, image, typed})
+	isPlatform := inspect.PlatformTest([]v1.Descriptor{soci, image, typed})
 	require.True(t, isPlatform(&image))
 	require.True(t, isPlatform(&typed))
 	require.False(t, isPlatform(&soci))
-	require.True(t, platformTest([]v1.Descriptor{soci})(&soci), "an index of artifacts has platforms too")
+	require.True(t, inspect.PlatformTest([]v1.Descriptor{soci})(&soci), "an index of artifacts has platforms too")
 }

@@ -5,13 +5,16 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/dustin/go-humanize/english"
 	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
 )
 
 // verdictAccepted is the value of Assessment.Verdict for an image that violates no pull rule.
@@ -27,7 +30,7 @@ type Assessment struct {
 	Unchecked bool `json:"unchecked,omitempty"`
 	// Scan is the combined vulnerability scan status of all platforms of the image. It is nil for
 	// an artifact. It is also nil if the registry has never scanned any image.
-	Scan *ScanStatus `json:"scan,omitempty"`
+	Scan *inspect.ScanStatus `json:"scan,omitempty"`
 	// Verdict summarizes the result of the pull rules. It is "accepted" if the image violates no
 	// rule, and otherwise the status of the first entry in Violations. It is "" if the repository
 	// has no pull rules.
@@ -63,7 +66,7 @@ type assessor struct {
 // newAssessor returns an assessor for one page. It makes two small storage reads, to learn whether
 // any image has been scanned and which images are running. For an anonymous visitor, nothing runs,
 // because environments are often named after internal hosts.
-func (h *Handler) newAssessor(ctx context.Context, viewer *Viewer) (a *assessor, err error) {
+func (h *Handler) newAssessor(ctx context.Context, viewer *access.Viewer) (a *assessor, err error) {
 	a = &assessor{Handler: h, environments: make(map[string]func() (map[digest.Digest][]string, error))}
 	if a.hasScans, err = h.scanningBegan(ctx); err != nil {
 		return nil, err
@@ -72,7 +75,7 @@ func (h *Handler) newAssessor(ctx context.Context, viewer *Viewer) (a *assessor,
 		return nil, err
 	}
 	h.seenEnvironments.Store(!a.running.Empty())
-	if viewer.isVisitor() {
+	if viewer.IsVisitor() {
 		a.hidesRunning = !a.running.Empty()
 		a.running = nil
 	}
@@ -80,9 +83,9 @@ func (h *Handler) newAssessor(ctx context.Context, viewer *Viewer) (a *assessor,
 }
 
 // noteHiddenRunning keeps a visitor from concluding that none of a page's images runs.
-func (a *assessor) noteHiddenRunning(notices *Notices) {
+func (a *assessor) noteHiddenRunning(notices *display.Notices) {
 	if a.hidesRunning {
-		notices.add("Running images are neither counted nor marked, because that needs a login.")
+		notices.Add("Running images are neither counted nor marked, because that needs a login.")
 	}
 }
 
@@ -116,11 +119,11 @@ func (a *assessor) assess(ctx context.Context, image imageRef, mayHaveSignatureT
 		return v, err
 	}
 	if a.hasScans {
-		summary, err := a.inspector.artifact(ctx, image.repository, image.digest)
+		summary, err := a.inspector.Artifact(ctx, image.repository, image.digest)
 		if err != nil {
 			return v, err
 		}
-		if v.Scan, err = a.inspector.combinedStatus(ctx, image.repository, summary.scannable); err != nil {
+		if v.Scan, err = a.inspector.CombinedStatus(ctx, image.repository, summary.Scannable); err != nil {
 			return v, err
 		}
 	}
@@ -144,7 +147,7 @@ func (a *assessor) assess(ctx context.Context, image imageRef, mayHaveSignatureT
 //
 // A row's assessment is nil if the row has neither a tag nor a digest, or if isNeeded is false. It
 // is also nil if the image cannot be read, so that one damaged image does not break the list.
-func (a *assessor) assessAll(ctx context.Context, rows []imageRef, notices *Notices) []*Assessment {
+func (a *assessor) assessAll(ctx context.Context, rows []imageRef, notices *display.Notices) []*Assessment {
 	list := make([]*Assessment, len(rows))
 	if !a.isNeeded() {
 		return list
@@ -162,7 +165,7 @@ func (a *assessor) assessAll(ctx context.Context, rows []imageRef, notices *Noti
 	}
 	if err := g.Wait(); err != nil {
 		a.opt.Logger.Warn("cannot assess an image for a page", "error", err)
-		notices.add("The signatures, findings, and verdicts of some images are missing, because %s.", whyUnreadable(err))
+		notices.Add("The signatures, findings, and verdicts of some images are missing, because %s.", inspect.WhyUnreadable(err))
 	}
 	return list
 }
@@ -185,14 +188,18 @@ func (a *assessor) assessRow(ctx context.Context, row *imageRef) (*Assessment, e
 	return &v, nil
 }
 
-// isVisitor reports whether the viewer is anonymous although the registry has logins.
-func (v *Viewer) isVisitor() bool { return v.Users && v.Name == "" }
+// maxRowSignatures limits the signature artifacts that are verified for one row of a list.
+const maxRowSignatures = 16
 
-// mask hides the names of environments from a visitor, who must still be warned before deleting a
-// running image.
-func (v *Viewer) mask(environments []string) []string {
-	if v.isVisitor() && len(environments) > 0 {
-		return []string{english.Plural(len(environments), "environment", "")}
-	}
-	return environments
+// markSigned searches for the signatures of an image, and sets v.Signed, v.Verified, and
+// v.Unchecked. If the caller knows that the image has no cosign signature tag (sha256-HEX.sig), it
+// passes false for mayHaveTag, which saves a read.
+func (h *Handler) markSigned(ctx context.Context, image imageRef, v *Assessment, mayHaveTag bool) error {
+	found, err := h.inspector.Verifier.Search(ctx, signatures.Query{
+		Trust: h.opt.Trust(), Repository: image.repository, Subject: image.digest, NoTag: !mayHaveTag, MaxReferrers: inspect.MaxAttached, MaxReads: maxRowSignatures,
+	})
+	v.Signed = found.Found
+	v.Verified = found.Verified
+	v.Unchecked = found.Incomplete != nil
+	return err
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
@@ -32,7 +33,7 @@ import (
 func (s *site) run(environment string, references ...string) {
 	report := running.Report{Environment: environment}
 	for _, reference := range references {
-		repository, tag, d := splitReference(reference)
+		repository, tag, d := inspect.SplitReference(reference)
 		report.Images = append(report.Images, running.Image{Repository: repository, Reference: cmp.Or(tag, string(d))})
 	}
 	require.NoError(s.t, running.Replace(s.t.Context(), s.images, report))

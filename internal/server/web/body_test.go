@@ -13,13 +13,16 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/adminapi"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
 // postMeasured posts a JSON body, and returns the status and the bytes that were allocated.
 func (s *site) postMeasured(pattern string, body io.Reader) (status int, allocated int64) {
 	path := strings.NewReplacer("POST ", "", "{reference...}", "app@"+digest.FromString("").String()).Replace(pattern)
 	r := httptest.NewRequest(http.MethodPost, path, body)
-	r.Header.Set("Content-Type", jsonType)
+	r.Header.Set("Content-Type", route.JSONType)
 	w := httptest.NewRecorder()
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
@@ -29,10 +32,10 @@ func (s *site) postMeasured(pattern string, body io.Reader) (status int, allocat
 }
 
 // hostileBodies returns bodies within limit bytes that are costly to decode, for each parameter.
-func hostileBodies(accepted parameters, limit int) (bodies []string) {
-	for _, name := range append(accepted.names(), "unknown") {
+func hostileBodies(accepted route.Parameters, limit int) (bodies []string) {
+	for _, name := range append(accepted.Names(), "unknown") {
 		if name == "report" { // A scan has its lists one level down.
-			entries := strings.Repeat(`{},`, min(limit/3, maxUploadEntries/2)-100)
+			entries := strings.Repeat(`{},`, min(limit/3, adminapi.MaxUploadEntries/2)-100)
 			for _, list := range []string{"packages", "findings"} {
 				long := fmt.Sprintf(`{"report":{%q:[%s{}]`, list, entries)
 				// In the second body, a repeated name replaces the long list.
@@ -56,29 +59,29 @@ func TestEveryRouteBoundsItsBody(t *testing.T) {
 	// Allocations add up, so they include every discarded step of a growing buffer.
 	const maxGrowth, slack = 20, 4 << 20
 	never := func(string, string) bool { return false }
-	permitted := Viewer{Name: "alice", Users: true, Admin: true, May: func(string, string) bool { return true }}
-	stranger := Viewer{Users: true, May: never, MaySomewhere: func(string) bool { return false }}
+	permitted := access.Viewer{Name: "alice", Users: true, Admin: true, May: func(string, string) bool { return true }}
+	stranger := access.Viewer{Users: true, May: never, MaySomewhere: func(string) bool { return false }}
 	reader := stranger
 	reader.Name = "bob"
 	for pattern := range bodyRules {
-		require.Contains(t, s.handler.router.routes, pattern)
+		require.Contains(t, s.handler.router.Routes, pattern)
 	}
-	for pattern, accepted := range s.handler.router.routes {
+	for pattern, accepted := range s.handler.router.Routes {
 		if !strings.HasPrefix(pattern, http.MethodPost) {
 			continue
 		}
-		limit := bodyRules[pattern].maxBytes()
+		limit := bodyRules[pattern].MaxBytes()
 		for _, body := range hostileBodies(accepted, int(limit)) {
 			s.people.viewer = permitted
 			status, allocated := s.postMeasured(pattern, strings.NewReader(body))
 			require.Equal(t, http.StatusBadRequest, status, "%s %.30s", pattern, body)
 			require.Less(t, allocated, int64(maxGrowth*len(body)+slack), "%s %.30s", pattern, body)
 		}
-		if limit == smallBody {
+		if limit == route.SmallBody {
 			continue
 		}
-		for _, viewer := range []Viewer{stranger, reader} {
-			if bodyRules[pattern].permitted(&viewer) {
+		for _, viewer := range []access.Viewer{stranger, reader} {
+			if bodyRules[pattern].Permitted(&viewer) {
 				require.Contains(t, pattern, "/tokens/", "only tokens need no permission")
 				continue
 			}
@@ -88,13 +91,4 @@ func TestEveryRouteBoundsItsBody(t *testing.T) {
 			require.Less(t, allocated, int64(regularBody), pattern)
 		}
 	}
-}
-
-func TestListsStopAtTheirLimit(t *testing.T) {
-	list := func(n int) []byte { return []byte(`{"tag":[` + strings.Repeat(`"a",`, n-1) + `"a"]}`) }
-	form, err := parameters{"tag": listField}.decodeJSON(list(maxListValues))
-	require.NoError(t, err)
-	require.Len(t, form["tag"], maxListValues)
-	_, err = parameters{"tag": listField}.decodeJSON(list(maxListValues + 1))
-	require.ErrorContains(t, err, `"tag" is limited to 20000 values`)
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
 // Cluster is the state of the storage. It has its own address, and is also a part of Status.
@@ -105,13 +106,13 @@ func (c *Cluster) Summary() string {
 	return fmt.Sprintf("%d of %d replicas", c.up(), len(c.Replicas))
 }
 
-func (h *Handler) cluster(r *request) (*page, error) {
+func (h *Handler) cluster(r *route.Request) (*route.Page, error) {
 	if h.opt.Cluster == nil {
-		return nil, notFound("There is no such page.")
+		return nil, route.NotFound("There is no such page.")
 	}
-	if !r.viewer.Admin {
-		return nil, newProblem(http.StatusForbidden, "This page requires the admin permission.")
+	if !r.Viewer.Admin {
+		return nil, route.NewProblem(http.StatusForbidden, "This page requires the admin permission.")
 	}
 	c := h.opt.Cluster(r.Context())
-	return &page{Title: "Storage and tasks", Section: "status", template: "cluster.html", view: &c}, nil
+	return &route.Page{Title: "Storage and tasks", Section: "status", Template: "cluster.html", View: &c}, nil
 }

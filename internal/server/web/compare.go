@@ -14,6 +14,9 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/sbom"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
 // Comparison is the page with the differences between two images.
@@ -21,7 +24,7 @@ type Comparison struct {
 	From Compared `json:"from"`
 	To   Compared `json:"to"`
 	// Platforms lists the platforms of To, if To is an index.
-	Platforms []Platform `json:"platforms,omitempty"`
+	Platforms []inspect.Platform `json:"platforms,omitempty"`
 	// New is the number of bytes that a client must download to pull the image To if it already has
 	// the image From.
 	New int64 `json:"new"`
@@ -37,10 +40,10 @@ type Comparison struct {
 	// These flags tell whether the layers, the packages, and the configurations were compared. A
 	// flag is false if that data could not be read completely for one of the images. If a flag is
 	// false, an empty list of differences does not mean that the images are equal.
-	LayersCompared   bool    `json:"layers_compared"`
-	PackagesCompared bool    `json:"packages_compared"`
-	ConfigCompared   bool    `json:"config_compared"`
-	Notices          Notices `json:"notices,omitempty"`
+	LayersCompared   bool            `json:"layers_compared"`
+	PackagesCompared bool            `json:"packages_compared"`
+	ConfigCompared   bool            `json:"config_compared"`
+	Notices          display.Notices `json:"notices,omitempty"`
 }
 
 // Compared is one image of a comparison.
@@ -57,14 +60,14 @@ type Compared struct {
 
 // Reference returns the image's name for use in links.
 func (c *Compared) Reference() string {
-	return (&target{repository: c.Repository, tag: c.Tag, digest: c.Digest}).reference()
+	return (&inspect.Target{Repository: c.Repository, Tag: c.Tag, Digest: c.Digest}).Reference()
 }
 
 // LayerPair contains the layers that the two compared images have at the same position. Either
 // layer may be nil.
 type LayerPair struct {
-	From *Layer `json:"from,omitempty"`
-	To   *Layer `json:"to,omitempty"`
+	From *inspect.Layer `json:"from,omitempty"`
+	To   *inspect.Layer `json:"to,omitempty"`
 }
 
 // Difference describes a package or a configuration field whose value differs between the two
@@ -77,23 +80,23 @@ type Difference struct {
 
 // side is the data of one image in a comparison.
 type side struct {
-	*target
+	*inspect.Target
 	view   Compared
-	layers []Layer
+	layers []inspect.Layer
 	// fields maps the names of the image's configuration fields, labels, and annotations to their
 	// values. packages maps the names of its packages to their versions. Each map is nil if its
 	// data could not be read.
 	fields, packages map[string][]string
 }
 
-func (h *Handler) compare(r *request) (*page, error) {
+func (h *Handler) compare(r *route.Request) (*route.Page, error) {
 	var sides [2]side
 	g, ctx := errgroup.WithContext(r.Context())
-	for i, reference := range []string{r.query("from"), r.query("to")} {
-		t, err := h.target(r, completed(r, reference), r.query("platform"))
+	for i, reference := range []string{r.Query("from"), r.Query("to")} {
+		t, err := h.target(r, completed(r, reference), r.Query("platform"))
 		switch {
 		case errors.Is(err, images.ErrTagUnknown), errors.Is(err, images.ErrManifestUnknown):
-			return nil, notFound("There is no image " + reference + " to compare with.")
+			return nil, route.NotFound("There is no image " + reference + " to compare with.")
 		case err != nil:
 			return nil, err
 		}
@@ -109,40 +112,40 @@ func (h *Handler) compare(r *request) (*page, error) {
 		}
 	}
 	v := &Comparison{
-		From: from.view, To: to.view, Platforms: to.platforms, Layers: []LayerPair{}, Packages: []Difference{}, Config: []Difference{},
-		LayersCompared:   from.imageWasRead() && to.imageWasRead(),
+		From: from.view, To: to.view, Platforms: to.Platforms, Layers: []LayerPair{}, Packages: []Difference{}, Config: []Difference{},
+		LayersCompared:   from.ImageWasRead() && to.ImageWasRead(),
 		PackagesCompared: from.packages != nil && to.packages != nil,
 		ConfigCompared:   from.fields != nil && to.fields != nil,
 	}
-	v.Notices.merge(slices.Concat(from.notices, to.notices))
-	if from.digest != to.digest && max(len(from.platforms), len(to.platforms)) > 1 {
-		v.Notices.add("Only one platform is compared at a time. The others may differ.")
+	v.Notices.Merge(slices.Concat(from.Notices, to.Notices))
+	if from.Digest != to.Digest && max(len(from.Platforms), len(to.Platforms)) > 1 {
+		v.Notices.Add("Only one platform is compared at a time. The others may differ.")
 	}
 	if v.LayersCompared {
 		v.SameLayers, v.Layers = pairs(from.layers, to.layers)
-		v.Layers = firstRows(v.Layers, maxRows, "differing layers", &v.Notices)
+		v.Layers = display.FirstRows(v.Layers, maxRows, "differing layers", &v.Notices)
 		v.New = missingBytes(from.layers, to.layers)
 	}
 	if v.ConfigCompared {
-		v.Config = firstRows(differences(from.fields, to.fields), maxRows, "configuration differences", &v.Notices)
+		v.Config = display.FirstRows(differences(from.fields, to.fields), maxRows, "configuration differences", &v.Notices)
 	}
 	if v.PackagesCompared {
 		v.Packages = differences(from.packages, to.packages)
-		if !r.wantsJSON() {
-			v.Packages = firstRows(v.Packages, maxRows, "package differences", &v.Notices)
+		if !r.WantsJSON() {
+			v.Packages = display.FirstRows(v.Packages, maxRows, "package differences", &v.Notices)
 		}
 	}
-	if err := h.compareFindings(r, v, from.target, to.target); err != nil {
+	if err := h.compareFindings(r, v, from.Target, to.Target); err != nil {
 		return nil, err
 	}
-	return &page{Title: "Compare " + from.reference() + " and " + to.reference(), Section: "repositories", template: "compare.html", view: v}, nil
+	return &route.Page{Title: "Compare " + from.Reference() + " and " + to.Reference(), Section: "repositories", Template: "compare.html", View: v}, nil
 }
 
 // completed turns a bare tag or digest into a full reference, by prefixing it with the query
 // parameter "repository". It returns any other reference as it is.
-func completed(r *request, reference string) string {
+func completed(r *route.Request, reference string) string {
 	reference = strings.TrimSpace(reference)
-	switch repository := r.query("repository"); {
+	switch repository := r.Query("repository"); {
 	case repository == "" || reference == "":
 		return reference
 	case digest.Digest(reference).Validate() == nil:
@@ -155,15 +158,15 @@ func completed(r *request, reference string) string {
 
 // side reads the layers, configuration, and packages of t, which is one of the two compared images.
 // For anything that it cannot read, it adds a message for the viewer to t.notices.
-func (h *Handler) side(ctx context.Context, t *target) (s side, err error) {
-	config, err := h.inspector.readConfig(ctx, t.repository, t.image)
+func (h *Handler) side(ctx context.Context, t *inspect.Target) (s side, err error) {
+	config, err := h.inspector.ReadConfig(ctx, t.Repository, t.Image)
 	s = side{
-		view:   Compared{Repository: t.repository, Tag: t.tag, Digest: t.digest, Platform: platformName(&config.Platform), Bytes: t.image.size(), Pushed: t.manifest.Pushed},
-		target: t, layers: layersOf(t.image, config),
+		view:   Compared{Repository: t.Repository, Tag: t.Tag, Digest: t.Digest, Platform: inspect.PlatformName(&config.Platform), Bytes: t.Image.Size(), Pushed: t.Manifest.Pushed},
+		Target: t, layers: inspect.LayersOf(t.Image, config),
 	}
 	if err != nil {
-		t.notices.add("The configuration of %s was not read, because %s.", t.reference(), whyUnreadable(err))
-	} else if t.imageWasRead() && t.parsed.problem == nil {
+		t.Notices.Add("The configuration of %s was not read, because %s.", t.Reference(), inspect.WhyUnreadable(err))
+	} else if t.ImageWasRead() && t.Parsed.Problem == nil {
 		s.fields = comparableFields(t, config)
 	}
 	return s, h.readPackages(ctx, &s)
@@ -172,10 +175,10 @@ func (h *Handler) side(ctx context.Context, t *target) (s side, err error) {
 // comparableFields returns the configuration fields, the labels, and the annotations of an image,
 // by name. A name can have several values, for example as a label and as an annotation. All
 // distinct values are kept, so that the comparison notices a change in any of them.
-func comparableFields(t *target, config *v1.Image) map[string][]string {
-	list := slices.Concat(annotate(t.parsed.Annotations), annotate(t.image.Annotations), annotate(config.Config.Labels), fields(config))
-	if t.image.Config != nil && !t.image.hasImageConfig() {
-		list = append(list, Field{Name: "Configuration digest", Value: string(t.image.Config.Digest)})
+func comparableFields(t *inspect.Target, config *v1.Image) map[string][]string {
+	list := slices.Concat(inspect.Annotate(t.Parsed.Annotations), inspect.Annotate(t.Image.Annotations), inspect.Annotate(config.Config.Labels), inspect.ConfigFields(config))
+	if t.Image.Config != nil && !t.Image.HasImageConfig() {
+		list = append(list, inspect.Field{Name: "Configuration digest", Value: string(t.Image.Config.Digest)})
 	}
 	values := make(map[string][]string)
 	for _, f := range list {
@@ -192,12 +195,12 @@ func comparableFields(t *target, config *v1.Image) map[string][]string {
 // added or removed.
 func (h *Handler) readPackages(ctx context.Context, s *side) error {
 	const maxAttempts = 3
-	sboms, err := h.inspector.sboms(ctx, s.target, &s.notices)
+	sboms, err := h.inspector.SBOMs(ctx, s.Target, &s.Notices)
 	if err != nil {
 		return err
 	}
 	for _, d := range sboms[:min(len(sboms), maxAttempts)] {
-		doc, problem, err := h.inspector.readSBOM(ctx, s.repository, d.Digest)
+		doc, problem, err := h.inspector.ReadSBOM(ctx, s.Repository, d.Digest)
 		if err != nil {
 			return err
 		}
@@ -205,11 +208,11 @@ func (h *Handler) readPackages(ctx context.Context, s *side) error {
 			if doc != nil {
 				problem = doc.Incomplete
 			}
-			s.notices.add("The SBOM %s of %s was not compared, because %s.", short(d.Digest), s.reference(), problem)
+			s.Notices.Add("The SBOM %s of %s was not compared, because %s.", display.Short(d.Digest), s.Reference(), problem)
 			continue
 		}
 		if len(sboms) > 1 {
-			s.notices.add("%s has %d SBOMs. Only %s was compared.", s.reference(), len(sboms), short(d.Digest))
+			s.Notices.Add("%s has %d SBOMs. Only %s was compared.", s.Reference(), len(sboms), display.Short(d.Digest))
 		}
 		s.view.SBOM = d.Digest
 		s.setPackages(doc)
@@ -233,24 +236,24 @@ func (s *side) setPackages(doc *sbom.Document) {
 // useScannedPackages takes the packages of both images from their scans, if both have one. A scan
 // is never compared with an SBOM, because their tools name packages differently.
 func (h *Handler) useScannedPackages(ctx context.Context, from, to *side) error {
-	before, oldScanner, err := h.inspector.scannedPackages(ctx, from.target)
+	before, oldScanner, err := h.inspector.ScannedPackages(ctx, from.Target)
 	if err != nil || before == nil {
 		return err
 	}
-	after, newScanner, err := h.inspector.scannedPackages(ctx, to.target)
+	after, newScanner, err := h.inspector.ScannedPackages(ctx, to.Target)
 	if err != nil || after == nil {
 		return err
 	}
 	from.setPackages(before)
 	to.setPackages(after)
 	scanners := strings.Join(slices.Compact([]string{oldScanner, newScanner}), " and ")
-	to.notices.add("The packages come from the scans by %s, because an image has no complete SBOM.", scanners)
+	to.Notices.Add("The packages come from the scans by %s, because an image has no complete SBOM.", scanners)
 	return nil
 }
 
 // missingBytes returns the total size of the distinct layers that are in the second list but not in
 // the first.
-func missingBytes(from, to []Layer) (bytes int64) {
+func missingBytes(from, to []inspect.Layer) (bytes int64) {
 	present := make(map[digest.Digest]bool, len(from))
 	for _, l := range from {
 		present[l.Digest] = true
@@ -267,7 +270,7 @@ func missingBytes(from, to []Layer) (bytes int64) {
 // pairs lines up the layers of two images for display. It skips the common prefix and the common
 // suffix of the two lists, and pairs the remaining layers by position. It also returns the combined
 // length of that prefix and suffix.
-func pairs(from, to []Layer) (same int, list []LayerPair) {
+func pairs(from, to []inspect.Layer) (same int, list []LayerPair) {
 	list = []LayerPair{}
 	for len(from) > 0 && len(to) > 0 && from[0].Digest == to[0].Digest {
 		from = from[1:]

@@ -13,11 +13,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/reports"
 )
 
 // slowUsage lists deletions only after release has been closed.
 type slowUsage struct {
-	Usage
+	reports.Usage
 	release chan struct{}
 }
 
@@ -65,7 +67,7 @@ func TestStatusPageDoesNotWaitForSlowChecks(t *testing.T) {
 	s := newSite(t, func(o *Options) {
 		o.Status = func(ctx context.Context) problem.Status { return problem.NewStatus(monitor.Check(ctx), nil) }
 	})
-	s.people.viewer = Viewer{Name: "root", Admin: true, May: func(string, string) bool { return true }}
+	s.people.viewer = access.Viewer{Name: "root", Admin: true, May: func(string, string) bool { return true }}
 	_, body := s.get("/ui/status")
 	require.Contains(t, body, "The check of the backup has not finished yet.")
 	require.Contains(t, body, `data-reload="wait"`)
@@ -81,7 +83,7 @@ func TestReloadedStatusPageWaitsForSlowChecks(t *testing.T) {
 	s := newSite(t, func(o *Options) {
 		o.Status = func(ctx context.Context) problem.Status { return problem.NewStatus(monitor.Check(ctx), nil) }
 	})
-	s.people.viewer = Viewer{Name: "root", Admin: true, May: func(string, string) bool { return true }}
+	s.people.viewer = access.Viewer{Name: "root", Admin: true, May: func(string, string) bool { return true }}
 	status, body := s.get("/ui/status?wait=1")
 	require.Equal(t, http.StatusOK, status)
 	require.NotContains(t, body, "has not finished yet")
@@ -109,8 +111,8 @@ func TestFreeReportIncludesTheViewersDeletion(t *testing.T) {
 	s := newSite(t)
 	image := s.image("team/app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("layer")}, "1")
 	// This report stands for one that a browser has requested, but has not fetched.
-	require.Empty(t, s.handler.reports.freeable.get(t.Context(), time.Minute).Value.deletions)
+	require.Empty(t, s.handler.reports.Freeable.Get(t.Context(), time.Minute).Value.Deletions)
 	status, _, body := s.post("/ui/delete", url.Values{"repository": {"team/app"}, "digest": {string(image.Digest)}})
 	require.Equal(t, http.StatusSeeOther, status, body)
-	require.Equal(t, map[string]int{"team/app": 1}, s.handler.reports.freeable.get(t.Context(), time.Minute).Value.deletions)
+	require.Equal(t, map[string]int{"team/app": 1}, s.handler.reports.Freeable.Get(t.Context(), time.Minute).Value.Deletions)
 }

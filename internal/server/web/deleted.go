@@ -1,12 +1,13 @@
 package web
 
 import (
-	"context"
 	"time"
 
 	"github.com/opencontainers/go-digest"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/reports"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
 // Deleted is the page with the deleted images that the viewer can restore.
@@ -16,9 +17,9 @@ type Deleted struct {
 	More bool `json:"more,omitempty"`
 	// Read is when the list was read from the storage, or zero if it is still being read. The list
 	// lacks any deletions that other machines have performed since then.
-	Read    time.Time `json:"read,omitzero"`
-	Notices Notices   `json:"notices,omitempty"`
-	Reading bool      `json:"-"` // a refresh is in progress
+	Read    time.Time       `json:"read,omitzero"`
+	Notices display.Notices `json:"notices,omitempty"`
+	Reading bool            `json:"-"` // a refresh is in progress
 }
 
 // DeletedImage describes one deletion: of an image with its tags, of a whole repository, or of a
@@ -37,27 +38,20 @@ type DeletedImage struct {
 	Until time.Time `json:"until,omitzero"`
 }
 
-// maxDeleted limits the number of deleted images in the cache.
-const maxDeleted = 5000
-
 // shownDeleted limits the number of deleted images on the page.
 const shownDeleted = 200
 
-func (c *reportCache) readDeleted(ctx context.Context) ([]usage.DeletedImage, error) {
-	return c.opt.Usage.Deleted(ctx, maxDeleted)
-}
-
-func (h *Handler) deletedImages(r *request) (*page, error) {
-	now := h.reports.deleted.get(r.Context(), maxWait(r, listWait))
+func (h *Handler) deletedImages(r *route.Request) (*route.Page, error) {
+	now := h.reports.Deleted.Get(r.Context(), maxWait(r, listWait))
 	if now.Err != nil && now.At.IsZero() {
 		return nil, now.Err
 	}
 	v := &Deleted{Images: []DeletedImage{}, Read: now.At, Reading: now.Old || now.At.IsZero()}
 	if now.Err != nil {
-		v.Notices.add("The list could not be refreshed, so recent deletions may be missing.")
+		v.Notices.Add("The list could not be refreshed, so recent deletions may be missing.")
 	}
 	for _, d := range now.Value {
-		if !r.viewer.mayPull(d.Repository) || !r.viewer.mayRestore(d.Repository) || !d.Until.After(h.opt.Now()) {
+		if !r.Viewer.MayPull(d.Repository) || !r.Viewer.MayRestore(d.Repository) || !d.Until.After(h.opt.Now()) {
 			continue
 		}
 		v.More = len(v.Images) == shownDeleted
@@ -69,8 +63,8 @@ func (h *Handler) deletedImages(r *request) (*page, error) {
 			Cleanup: d.Cleanup,
 		})
 	}
-	// The cache holds at most maxDeleted deletions for the entire registry. If it is full, older
-	// deletions may be missing, however few this viewer sees.
-	v.More = v.More || len(now.Value) >= maxDeleted
-	return &page{Title: "Deleted", Section: "deleted", template: "deleted.html", view: v}, nil
+	// The cache holds at most reports.MaxDeleted deletions for the entire registry. If it is full,
+	// older deletions may be missing, however few this viewer sees.
+	v.More = v.More || len(now.Value) >= reports.MaxDeleted
+	return &route.Page{Title: "Deleted", Section: "deleted", Template: "deleted.html", View: v}, nil
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 )
 
 // Directory shows an administrator the users, groups, and access rules that are in effect.
@@ -50,13 +51,13 @@ func (h *Handler) accessRules() *policy.Access {
 	return nil
 }
 
-func (h *Handler) readDirectory(notices *Notices) *Directory {
+func (h *Handler) readDirectory(notices *display.Notices) *Directory {
 	rules := h.accessRules()
 	d := &Directory{Unrestricted: rules == nil}
 	names, err := h.opt.Users()
 	if err != nil {
 		h.opt.Logger.Warn("cannot list the users", "error", err)
-		notices.add("The users could not be read. The registry's log has the reason.")
+		notices.Add("The users could not be read. The registry's log has the reason.")
 	}
 	for _, name := range names {
 		_, isAdmin := rules.Allows(policy.User{Name: name}, "", policy.Admin)

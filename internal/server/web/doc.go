@@ -5,11 +5,11 @@
 // search, copying, and selection. Each page has one view model, which a client that accepts
 // application/json receives as a document.
 //
-// The viewer (type Viewer) is the user who requests a page, and has the same permissions as in the
-// API. A repository that the viewer may not pull is treated as if it did not exist.
+// The viewer (access.Viewer) is the user who requests a page, and has the same permissions as in
+// the API. A repository that the viewer may not pull is treated as if it did not exist.
 //
-// If a page cannot read some content, it says so in a notice (type Notices), and never shows that
-// content as empty or unchanged. The limits on reading pushed content are defined in limits.go.
+// If a page cannot read some content, it says so in a notice (display.Notices), and never shows
+// that content as empty or unchanged.
 //
 // The package uses these terms:
 //

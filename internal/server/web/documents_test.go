@@ -10,6 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/sbom"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 )
 
 const built = `{"buildDefinition":{"externalParameters":{"configSource":{"uri":"https://git.example.com/app.git#v1","digest":{"sha1":"4b220de5"}}}},
@@ -27,9 +29,9 @@ func TestDocumentsOfBuildKit(t *testing.T) {
 	}}, "ci", "1")
 	var v Image
 	s.view("/ui/image/app:1", &v)
-	require.Equal(t, &Provenance{Provenance: sbom.Provenance{Source: "https://git.example.com/app.git#v1", Commit: "4b220de5", Builder: "javascript:alert(1)"}}, v.Provenance)
+	require.Equal(t, &inspect.Provenance{Provenance: sbom.Provenance{Source: "https://git.example.com/app.git#v1", Commit: "4b220de5", Builder: "javascript:alert(1)"}}, v.Provenance)
 	require.Len(t, v.Attached, 1)
-	require.Equal(t, kindAttestation, v.Attached[0].Kind)
+	require.Equal(t, inspect.KindAttestation, v.Attached[0].Kind)
 	_, body := s.get("/ui/image/app:1")
 	require.Contains(t, body, `<a href="https://git.example.com/app.git#v1"`)
 	require.NotContains(t, body, `href="javascript`)
@@ -71,7 +73,7 @@ func TestPackagesOfReferrers(t *testing.T) {
 	_, body = s.get("/ui/packages/app:1")
 	for _, d := range v.SBOMs {
 		require.Contains(t, []string{"SPDX", "CycloneDX"}, d.Format)
-		require.Contains(t, body, ">"+d.Format+" "+short(d.Digest)+"</a>")
+		require.Contains(t, body, ">"+d.Format+" "+display.Short(d.Digest)+"</a>")
 	}
 	for _, d := range v.SBOMs {
 		v = Packages{}

@@ -12,52 +12,47 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
-	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
 )
 
 // This file has the routes through which approvers add and withdraw exceptions to pull rules.
 
 func (h *Handler) addExceptionRoutes() {
-	field := textField.required()
-	h.router.page("GET /ui/exceptions", h.listExceptions)
-	h.router.action("/ui/exceptions/add", parameters{"rule": field, "repository": field, "target": field, "reason": field, "expires": field, "image": pageField}, h.addException)
-	h.router.action("/ui/exceptions/withdraw", parameters{"id": field}, h.withdrawException)
+	field := route.TextField.Required()
+	h.router.Page("GET /ui/exceptions", h.listExceptions)
+	h.router.Action("/ui/exceptions/add", route.Parameters{"rule": field, "repository": field, "target": field, "reason": field, "expires": field, "image": route.PageField}, h.addException)
+	h.router.Action("/ui/exceptions/withdraw", route.Parameters{"id": field}, h.withdrawException)
 }
 
-var errNoPullRules = notFound("This registry has no pull rules. The setting policy.pull adds them.")
-
-// mayApprove reports whether the viewer may approve an exception to a rule, which may be nil, in a
-// repository or in exceptions.AllRepositories.
-func (v *Viewer) mayApprove(rule *policy.PullRule, repository string) bool {
-	return rule != nil && v.Approves != nil && v.Approves(rule, repository)
-}
+var errNoPullRules = route.NotFound("This registry has no pull rules. The setting policy.pull adds them.")
 
 // mayEnd reports whether the viewer has the permission to withdraw an exception. Administrators
 // have it too, because a rule can lose its approvers.
-func (h *Handler) mayEnd(v *Viewer, e exceptions.Exception) bool {
-	return v.Admin || v.mayApprove(h.opt.PullRules.Rule(e.Rule), e.Repository)
+func (h *Handler) mayEnd(v *access.Viewer, e exceptions.Exception) bool {
+	return v.Admin || v.MayApprove(h.opt.PullRules.Rule(e.Rule), e.Repository)
 }
 
-func (h *Handler) maySee(v *Viewer, e exceptions.Exception) bool {
-	return h.mayEnd(v, e) || e.Repository != exceptions.AllRepositories && v.mayPull(e.Repository)
+func (h *Handler) maySee(v *access.Viewer, e exceptions.Exception) bool {
+	return h.mayEnd(v, e) || e.Repository != exceptions.AllRepositories && v.MayPull(e.Repository)
 }
 
 // checkExceptionsRequest refuses a request to one of this file's routes that needs a login first.
-func (h *Handler) checkExceptionsRequest(r *request) error {
+func (h *Handler) checkExceptionsRequest(r *route.Request) error {
 	switch {
 	case h.opt.PullRules == nil:
 		return errNoPullRules
-	case r.viewer.isVisitor():
-		return newProblem(http.StatusUnauthorized, "Sign in to see or change exceptions.")
+	case r.Viewer.IsVisitor():
+		return route.NewProblem(http.StatusUnauthorized, "Sign in to see or change exceptions.")
 	}
 	return nil
 }
 
-func (h *Handler) listExceptions(r *request) (*page, error) {
+func (h *Handler) listExceptions(r *route.Request) (*route.Page, error) {
 	if err := h.checkExceptionsRequest(r); err != nil {
 		return nil, err
 	}
@@ -67,24 +62,24 @@ func (h *Handler) listExceptions(r *request) (*page, error) {
 	}
 	v := &exceptions.ExceptionList{Exceptions: []exceptions.Listed{}}
 	for _, e := range stored.Current(h.opt.Now()) {
-		if h.maySee(r.viewer, e) {
-			mayWithdraw := !r.viewer.ReadOnly && h.mayEnd(r.viewer, e)
+		if h.maySee(r.Viewer, e) {
+			mayWithdraw := !r.Viewer.ReadOnly && h.mayEnd(r.Viewer, e)
 			v.Exceptions = append(v.Exceptions, exceptions.Listed{Exception: e, Ignored: h.opt.PullRules.WhyIgnored(stored, e), MayWithdraw: mayWithdraw})
 		}
 	}
 	slices.SortStableFunc(v.Exceptions, func(a, b exceptions.Listed) int { return a.Until.Compare(b.Until) })
-	return &page{Title: "Exceptions", Section: "exceptions", template: "exceptions.html", view: v}, nil
+	return &route.Page{Title: "Exceptions", Section: "exceptions", Template: "exceptions.html", View: v}, nil
 }
 
-func (h *Handler) addException(r *request) (*page, error) {
+func (h *Handler) addException(r *route.Request) (*route.Page, error) {
 	if err := h.checkExceptionsRequest(r); err != nil {
 		return nil, err
 	}
 	field := func(name string) string { return strings.TrimSpace(r.PostForm.Get(name)) }
-	e := exceptions.Exception{Rule: field("rule"), Repository: field("repository"), Target: field("target"), Reason: field("reason"), By: r.viewer.Name}
+	e := exceptions.Exception{Rule: field("rule"), Repository: field("repository"), Target: field("target"), Reason: field("reason"), By: r.Viewer.Name}
 	lifetime, ok := config.ParseDuration(field("expires"))
 	if !ok {
-		return nil, badRequest("The expiry must be a period such as 12h or 7d.")
+		return nil, route.BadRequest("The expiry must be a period such as 12h or 7d.")
 	}
 	if err := h.checkApproval(r, &e, lifetime); err != nil {
 		h.denied(r, access.ActionExceptionAdd, err)
@@ -96,7 +91,7 @@ func (h *Handler) addException(r *request) (*page, error) {
 	}
 	h.exceptionChanged(r, access.ActionExceptionAdd, e)
 	next := "exceptions"
-	if repository, tag, d := splitReference(field("image")); images.CheckRepository(repository) == nil && (images.CheckTag(tag) == nil || images.CheckDigest(d) == nil) {
+	if repository, tag, d := inspect.SplitReference(field("image")); images.CheckRepository(repository) == nil && (images.CheckTag(tag) == nil || images.CheckDigest(d) == nil) {
 		next = imagePath(repository, tag, d)
 	}
 	return h.confirmed(r, next, "The exception was added.", &e), nil
@@ -104,28 +99,28 @@ func (h *Handler) addException(r *request) (*page, error) {
 
 // checkApproval returns an error unless the viewer may approve an exception that can have an
 // effect.
-func (h *Handler) checkApproval(r *request, e *exceptions.Exception, lifetime time.Duration) error {
+func (h *Handler) checkApproval(r *route.Request, e *exceptions.Exception, lifetime time.Duration) error {
 	if err := e.Check(lifetime); err != nil {
 		return err
 	}
 	rule := h.opt.PullRules.Rule(e.Rule)
 	switch {
 	case rule == nil:
-		return notFound(fmt.Sprintf("There is no pull rule %.100q. The refusal of a pull names its rule.", e.Rule))
+		return route.NotFound(fmt.Sprintf("There is no pull rule %.100q. The refusal of a pull names its rule.", e.Rule))
 	case !rule.HasApprovers():
-		return newProblem(http.StatusForbidden, fmt.Sprintf("The rule %q names no approvers, so its exceptions can only be added in the configuration file.", rule.Name))
-	case !r.viewer.mayApprove(rule, e.Repository):
-		return newProblem(http.StatusForbidden, fmt.Sprintf("Only the approvers of the rule %q can add an exception. "+
+		return route.NewProblem(http.StatusForbidden, fmt.Sprintf("The rule %q names no approvers, so its exceptions can only be added in the configuration file.", rule.Name))
+	case !r.Viewer.MayApprove(rule, e.Repository):
+		return route.NewProblem(http.StatusForbidden, fmt.Sprintf("Only the approvers of the rule %q can add an exception. "+
 			"An approver's token must not be restricted to certain actions, or to fewer repositories than the exception covers.", rule.Name))
-	case r.viewer.WhyNoRelease != "":
-		return newProblem(http.StatusForbidden, r.viewer.WhyNoRelease+".")
+	case r.Viewer.WhyNoRelease != "":
+		return route.NewProblem(http.StatusForbidden, r.Viewer.WhyNoRelease+".")
 	case e.Repository != exceptions.AllRepositories && !rule.Repositories.Match(e.Repository):
-		return badRequest("The rule %q does not apply to %s.", rule.Name, e.Repository)
+		return route.BadRequest("The rule %q does not apply to %s.", rule.Name, e.Repository)
 	}
 	if err := config.CheckExceptionID(rule, e.Target); err != nil {
-		return badRequest("The exception cannot be for %q; %v.", e.Target, err)
+		return route.BadRequest("The exception cannot be for %q; %v.", e.Target, err)
 	}
-	if e.Repository == exceptions.AllRepositories || !r.viewer.mayPull(e.Repository) {
+	if e.Repository == exceptions.AllRepositories || !r.Viewer.MayPull(e.Repository) {
 		return nil
 	}
 	return h.checkExists(r.Context(), e)
@@ -145,14 +140,14 @@ func (h *Handler) checkExists(ctx context.Context, e *exceptions.Exception) (err
 func explainException(err error) error {
 	switch {
 	case errors.Is(err, exceptions.ErrInvalid):
-		return badRequest("Nothing was stored: %v.", err)
+		return route.BadRequest("Nothing was stored: %v.", err)
 	case errors.Is(err, exceptions.ErrFull), errors.Is(err, exceptions.ErrDamaged):
-		return newProblem(http.StatusConflict, fmt.Sprintf("Nothing was stored: %v.", err))
+		return route.NewProblem(http.StatusConflict, fmt.Sprintf("Nothing was stored: %v.", err))
 	}
 	return err
 }
 
-func (h *Handler) withdrawException(r *request) (*page, error) {
+func (h *Handler) withdrawException(r *route.Request) (*route.Page, error) {
 	if err := h.checkExceptionsRequest(r); err != nil {
 		return nil, err
 	}
@@ -161,19 +156,19 @@ func (h *Handler) withdrawException(r *request) (*page, error) {
 		return nil, err
 	}
 	e, err := stored.Find(r.PostForm.Get("id"), h.opt.Now())
-	if err != nil || !h.maySee(r.viewer, e) {
-		return nil, notFound(`No exception that you may see has this ID. Give an ID from "exception list", which omits expired and withdrawn exceptions.`)
+	if err != nil || !h.maySee(r.Viewer, e) {
+		return nil, route.NotFound(`No exception that you may see has this ID. Give an ID from "exception list", which omits expired and withdrawn exceptions.`)
 	}
 	var denied string
 	switch {
-	case !h.mayEnd(r.viewer, e):
+	case !h.mayEnd(r.Viewer, e):
 		denied = "Only the approvers of its rule and administrators can withdraw an exception."
-	case r.viewer.ReadOnly:
+	case r.Viewer.ReadOnly:
 		denied = "This registry is read-only. To end its exceptions, remove the approvers from the rule."
 	}
 	if denied != "" {
-		r.audit(Change{Action: access.ActionExceptionWithdraw, User: r.viewer.Name, Repository: e.Repository, Exception: &e, Denied: denied})
-		return nil, newProblem(http.StatusForbidden, denied)
+		r.Audit(route.Change{Action: access.ActionExceptionWithdraw, User: r.Viewer.Name, Repository: e.Repository, Exception: &e, Denied: denied})
+		return nil, route.NewProblem(http.StatusForbidden, denied)
 	}
 	if err := exceptions.Withdraw(r.Context(), h.opt.Exceptions, e.ID, e.Until); err != nil {
 		return nil, err
@@ -182,8 +177,8 @@ func (h *Handler) withdrawException(r *request) (*page, error) {
 	return h.confirmed(r, "exceptions", "The exception was withdrawn.", &e), nil
 }
 
-func (h *Handler) exceptionChanged(r *request, action string, e exceptions.Exception) {
-	r.audit(Change{Action: action, User: r.viewer.Name, Repository: e.Repository, Exception: &e})
+func (h *Handler) exceptionChanged(r *route.Request, action string, e exceptions.Exception) {
+	r.Audit(route.Change{Action: action, User: r.Viewer.Name, Repository: e.Repository, Exception: &e})
 	h.RulesChanged()
 }
 
@@ -199,7 +194,7 @@ type Remedy struct {
 }
 
 // remedies returns a Remedy for each violated rule that has approvers.
-func (h *Handler) remedies(viewer *Viewer, repository string, violations []pullrules.Violation) (list []Remedy) {
+func (h *Handler) remedies(viewer *access.Viewer, repository string, violations []pullrules.Violation) (list []Remedy) {
 	for _, rule := range h.pullRules(repository) {
 		own := slices.DeleteFunc(slices.Clone(violations), func(v pullrules.Violation) bool { return v.Rule != rule.Name })
 		if len(own) == 0 || !rule.HasApprovers() {
@@ -207,10 +202,10 @@ func (h *Handler) remedies(viewer *Viewer, repository string, violations []pullr
 		}
 		remedy := Remedy{
 			Rule:          rule.Name,
-			MayApprove:    viewer.WhyNoRelease == "" && viewer.mayApprove(rule, repository),
-			MayApproveAll: viewer.mayApprove(rule, exceptions.AllRepositories),
+			MayApprove:    viewer.WhyNoRelease == "" && viewer.MayApprove(rule, repository),
+			MayApproveAll: viewer.MayApprove(rule, exceptions.AllRepositories),
 		}
-		if !viewer.isVisitor() {
+		if !viewer.IsVisitor() {
 			remedy.Approvers = rule.Approvers
 		}
 		for _, v := range own {

@@ -11,6 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
 func TestExceptionOnThePageOfARefusedImage(t *testing.T) {
@@ -20,8 +21,8 @@ func TestExceptionOnThePageOfARefusedImage(t *testing.T) {
 	s.storeFindings("prod/shop", s.image("prod/shop", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("layer")}, "1").Digest, lodash)
 	const image = "/ui/image/prod/shop:1"
 	pulls := func(string, string) bool { return true }
-	approver := Viewer{Name: "ann", Users: true, May: pulls, Approves: func(*policy.PullRule, string) bool { return true }}
-	reader := Viewer{Name: "bob", Users: true, May: pulls}
+	approver := access.Viewer{Name: "ann", Users: true, May: pulls, Approves: func(*policy.PullRule, string) bool { return true }}
+	reader := access.Viewer{Name: "bob", Users: true, May: pulls}
 	form := func(pairs ...string) url.Values {
 		values := url.Values{
 			"rule": {"production"}, "repository": {"prod/shop"}, "target": {lodash.ID}, "expires": {"30d"}, "image": {"prod/shop:1"}, "reason": {"<script>x</script>"},
@@ -38,7 +39,7 @@ func TestExceptionOnThePageOfARefusedImage(t *testing.T) {
 		return location
 	}
 
-	s.people.viewer = Viewer{Users: true, May: pulls}
+	s.people.viewer = access.Viewer{Users: true, May: pulls}
 	_, html := s.get(image)
 	require.NotContains(t, html, "group:security")
 	requireStatus(http.StatusUnauthorized, "/ui/exceptions/add", form())

@@ -14,6 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/adminapi"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 )
 
 const (
@@ -105,7 +107,7 @@ func TestInvalidUploadsAreRefused(t *testing.T) {
 		`{"report": {"scanner": "s", "packages": [], "findings": [], "finding": []}}`:                    "unknown field",
 		`{"report": {"scanner": "s", "packages": [], "findings": [{"severity": "bad"}]}}`:                "invalid severity",
 		`{"report": {"scanner": "s", "packages": [], "findings": [{"id": "CVE-1", "severity": "low"}]}}`: "does not name its package",
-		`{"report": {"packages": [` + strings.Repeat("{},", maxUploadEntries) + `{}]}}`:                  "too many entries",
+		`{"report": {"packages": [` + strings.Repeat("{},", adminapi.MaxUploadEntries) + `{}]}}`:         "too many entries",
 		strings.Repeat(" ", scan.MaxBytes+1):                                                             "larger than 32 MiB",
 	} {
 		status, response := s.upload(image.Digest, body)
@@ -118,7 +120,7 @@ func TestInvalidUploadsAreRefused(t *testing.T) {
 	require.Equal(t, http.StatusNotFound, status)
 	var page FindingsPage
 	s.view("/ui/findings/app:1", &page)
-	require.Equal(t, scanMissing, page.Scan.State)
+	require.Equal(t, inspect.ScanMissing, page.Scan.State)
 }
 
 func TestUploadMayExceedTheLimitOfOtherRequests(t *testing.T) {

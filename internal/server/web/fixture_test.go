@@ -26,6 +26,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
@@ -46,14 +47,16 @@ type site struct {
 }
 
 // people is a fake session store that returns the viewer chosen by the test.
-type people struct{ viewer Viewer }
+type people struct{ viewer access.Viewer }
 
-func (p *people) Viewer(*http.Request) *Viewer { v := p.viewer; return &v }
-func (p *people) Providers(*http.Request) []Provider {
-	return []Provider{{Name: "Example", URL: "login/example"}}
+func (p *people) Viewer(*http.Request) *access.Viewer { v := p.viewer; return &v }
+
+func (p *people) Providers(*http.Request) []access.Provider {
+	return []access.Provider{{Name: "Example", URL: "login/example"}}
 }
+
 func (p *people) Logout(http.ResponseWriter, *http.Request) error {
-	p.viewer = Viewer{May: func(string, string) bool { return false }}
+	p.viewer = access.Viewer{May: func(string, string) bool { return false }}
 	return nil
 }
 
@@ -66,8 +69,8 @@ func (p *people) Login(_ http.ResponseWriter, _ *http.Request, name, password st
 }
 
 // everything returns a viewer with all permissions.
-func everything(name string) Viewer {
-	return Viewer{Name: name, May: func(string, string) bool { return true }, Admin: true}
+func everything(name string) access.Viewer {
+	return access.Viewer{Name: name, May: func(string, string) bool { return true }, Admin: true}
 }
 
 func newSite(t testing.TB, change ...func(*Options)) *site { return newSiteOfAge(t, 0, change...) }

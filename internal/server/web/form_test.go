@@ -11,6 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
 // asForm are the headers of a script that posts a form.
@@ -73,7 +75,7 @@ type tokenRecorder struct {
 	created []Token
 }
 
-func (r *tokenRecorder) Create(_ *http.Request, t Token, _ *Viewer) (NewToken, error) {
+func (r *tokenRecorder) Create(_ *http.Request, t Token, _ *access.Viewer) (NewToken, error) {
 	r.created = append(r.created, t)
 	return NewToken{}, nil
 }
@@ -104,13 +106,13 @@ func TestBadJSONChangesNothing(t *testing.T) {
 func TestActionsRefuseUnreadInput(t *testing.T) {
 	c := newAPIClient(t)
 	ran := 0
-	for pattern, accepted := range maps.Clone(c.handler.router.routes) {
+	for pattern, accepted := range maps.Clone(c.handler.router.Routes) {
 		if accepted == nil {
 			continue
 		}
 		// A copy of the action with a handler that always succeeds shows that only parsing refuses.
 		path := strings.Replace(pattern, "POST /ui/", "/ui/copy/", 1)
-		c.handler.router.action(path, accepted, func(*request) (*page, error) { ran++; return &page{view: new(Session)}, nil })
+		c.handler.router.Action(path, accepted, func(*route.Request) (*route.Page, error) { ran++; return &route.Page{View: new(Session)}, nil })
 		for _, mediaType := range []string{"", "text/plain;charset=UTF-8", "multipart/form-data; boundary=a", "application/octet-stream", "/"} {
 			c.call(415, path, `{}`, "Content-Type", mediaType)
 		}
@@ -121,10 +123,10 @@ func TestActionsRefuseUnreadInput(t *testing.T) {
 			c.call(400, path, fmt.Sprintf(`{%q: ""}`, name))
 			c.call(400, path, fmt.Sprintf(`{%q: "1", %[1]q: "2"}`, name))
 			c.call(400, path, name+"=1;a", asForm...)
-			if !field.list {
+			if !field.List {
 				c.call(400, path, name+"=1&"+name+"=2", asForm...)
 			}
-			if !field.blankInForm {
+			if !field.BlankInForm {
 				c.call(400, path, name+"=", asForm...)
 			}
 		}
@@ -143,7 +145,7 @@ func TestJSONWithByteOrderMark(t *testing.T) {
 	utf16 := strings.Join(strings.Split(body, ""), "\x00")
 	for i, encoded := range []string{"\xef\xbb\xbf" + body, "\xff\xfe" + utf16 + "\x00", "\xfe\xff\x00" + utf16} {
 		c.call(201, "/ui/tokens/create", encoded)
-		require.Equal(t, []string{Pull}, tokens.created[i].Actions)
+		require.Equal(t, []string{access.Pull}, tokens.created[i].Actions)
 	}
 }
 
@@ -158,7 +160,7 @@ func TestJSONActionsAreGuardedLikeForms(t *testing.T) {
 		c.people.viewer = everything("alice")
 		c.call(403, path, body, "Sec-Fetch-Site", "cross-site")
 		c.call(403, path, body, "Origin", "https://other.example.com")
-		c.people.viewer = Viewer{Name: "alice", ByToken: true, May: func(action, _ string) bool { return action == Pull }}
+		c.people.viewer = access.Viewer{Name: "alice", ByToken: true, May: func(action, _ string) bool { return action == access.Pull }}
 		c.call(403, path, body)
 		c.people.viewer.Refused = "wrong password"
 		c.call(401, path, body)

@@ -9,6 +9,8 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
 // Gone is the page that replaces the page of a deleted tag or image. Only viewers with permission
@@ -19,14 +21,14 @@ type Gone struct {
 	MayRestore bool         `json:"may_restore"` // the tag or image can still be restored
 }
 
-func gonePage(title string, deleted *DeletedImage, mayRestore bool) *page {
+func gonePage(title string, deleted *DeletedImage, mayRestore bool) *route.Page {
 	v := &Gone{Message: title + " was deleted.", Deleted: *deleted, MayRestore: mayRestore}
-	return &page{Title: title, Section: "repositories", template: "gone.html", view: v, status: http.StatusNotFound}
+	return &route.Page{Title: title, Section: "repositories", Template: "gone.html", View: v, Status: http.StatusNotFound}
 }
 
 // goneTag returns the page that says when a tag was deleted. If the tag never existed, it returns
 // the argument errUnknown, which is the caller's "not found" error.
-func (h *Handler) goneTag(r *request, repository, tag string, errUnknown error) (*page, error) {
+func (h *Handler) goneTag(r *route.Request, repository, tag string, errUnknown error) (*route.Page, error) {
 	versions, err := h.opt.Images.History(r.Context(), repository, tag)
 	if errors.Is(err, images.ErrTagUnknown) {
 		return nil, errUnknown
@@ -49,12 +51,12 @@ func (h *Handler) goneTag(r *request, repository, tag string, errUnknown error) 
 
 // goneImage returns the page that says when an image was deleted. If no deletion of the image is
 // known, it returns the argument errUnknown, which is the caller's "not found" error.
-func (h *Handler) goneImage(r *request, repository string, d digest.Digest, errUnknown error) (*page, error) {
+func (h *Handler) goneImage(r *route.Request, repository string, d digest.Digest, errUnknown error) (*route.Page, error) {
 	deleted := &DeletedImage{Repository: repository, Digest: d, Images: 1}
 	plan, err := h.opt.Images.Undelete(r.Context(), images.Undelete{Repository: repository, Digest: d, DryRun: true})
 	tooLate := errors.Is(err, images.ErrTooLate)
 	if err != nil && !tooLate {
-		if known := r.explain(err); known.Status >= http.StatusInternalServerError {
+		if known := r.Explain(err); known.Status >= http.StatusInternalServerError {
 			return nil, known
 		}
 		return nil, errUnknown
@@ -69,10 +71,10 @@ func (h *Handler) goneImage(r *request, repository string, d digest.Digest, errU
 		}
 		deleted.Deleted, deleted.By = versions[0].Set, versions[0].By
 	} else if !tooLate {
-		list := h.reports.deleted.get(r.Context(), maxWait(r, listWait)).Value
+		list := h.reports.Deleted.Get(r.Context(), maxWait(r, listWait)).Value
 		if i := slices.IndexFunc(list, func(o usage.DeletedImage) bool { return o.Repository == repository && o.Digest == d }); i >= 0 {
 			deleted.Deleted, deleted.By = list[i].Deleted, list[i].By
 		}
 	}
-	return gonePage(repository+"@"+short(d), deleted, !tooLate), nil
+	return gonePage(repository+"@"+display.Short(d), deleted, !tooLate), nil
 }

@@ -6,26 +6,25 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"reflect"
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/opencontainers/go-digest"
 	"github.com/opencontainers/image-spec/specs-go"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
-	"golang.org/x/sync/semaphore"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/sbom"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 )
 
 // manifestWith returns an image manifest in the repository "app".
@@ -56,8 +55,8 @@ func repeat(item string, n int) string { return strings.TrimSuffix(strings.Repea
 
 func TestUnreadableConfigIsReported(t *testing.T) {
 	for reason, config := range map[string]string{
-		"it has more than 20,000 entries":        `{"history":[` + repeat("{}", maxConfigEntries) + `]}`,
-		"it is larger than 4 MiB":                `{"author":"` + strings.Repeat("a", maxBlob) + `"}`,
+		"it has more than 20,000 entries":        `{"history":[` + repeat("{}", inspect.MaxConfigEntries) + `]}`,
+		"it is larger than 4 MiB":                `{"author":"` + strings.Repeat("a", inspect.MaxBlob) + `"}`,
 		"it is not valid JSON":                   `{`,
 		"one of its fields has an invalid value": `{"config":{"Env":"A=1"}}`,
 	} {
@@ -116,12 +115,12 @@ func TestLongListsAreCutWithANotice(t *testing.T) {
 	s.requireNotice("/ui/compare?from=app:small&to=app:long", "Only 1,000 of the 1,001 differing layers")
 	s.requireNotice("/ui/compare?from=app:small&to=app:long", "Only 1,000 of the 1,002 configuration differences")
 
-	children := slices.Repeat([]v1.Descriptor{s.put("app", s.manifestWith("{}", layer), "ci")}, maxPlatforms)
+	children := slices.Repeat([]v1.Descriptor{s.put("app", s.manifestWith("{}", layer), "ci")}, inspect.MaxPlatforms)
 	small.Platform = &amd64
 	s.put("app", indexOf(append(children, small)...), "ci", "index")
 	var v Image
 	s.view("/ui/image/app:index", &v)
-	require.Equal(t, Notices{"Only 100 of the 101 platforms are shown."}, v.Notices)
+	require.Equal(t, display.Notices{"Only 100 of the 101 platforms are shown."}, v.Notices)
 	require.Equal(t, "linux/amd64", v.Selected())
 	var tags RepositoryPage
 	s.view("/ui/repository/app", &tags)
@@ -129,7 +128,7 @@ func TestLongListsAreCutWithANotice(t *testing.T) {
 		require.Equal(t, line.Tag == "index", line.Partial, line.Tag)
 	}
 
-	for i := range maxAttached + 1 {
+	for i := range inspect.MaxAttached + 1 {
 		s.refer("app", small, "application/example", fmt.Sprint(i))
 	}
 	s.requireNotice("/ui/image/app:small", "Only 100 attachments were read")
@@ -138,7 +137,7 @@ func TestLongListsAreCutWithANotice(t *testing.T) {
 	s.put("app", struct {
 		v1.Manifest
 		Padding json.RawMessage `json:"padding"`
-	}{s.manifestWith("{}"), []byte("[" + repeat("0", maxManifestEntries) + "]")}, "ci", "huge")
+	}{s.manifestWith("{}"), []byte("[" + repeat("0", inspect.MaxManifestEntries) + "]")}, "ci", "huge")
 	s.requireNotice("/ui/image/app:huge", "it has more than 100,000 entries")
 
 	status, _ := s.get("/ui/packages/app:small?q=" + strings.Repeat("a+", 21))
@@ -189,25 +188,6 @@ func TestCompareDoesNotCallUnreadImagesTheSame(t *testing.T) {
 	}
 	s.view("/ui/compare?from=app:0&to=app:1", &v)
 	require.Equal(t, []Difference{{"$A", `""`, ""}, {"l", "0, 1", "0, 2"}}, v.Config)
-}
-
-func TestBusyPageTimesOut(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		serve := limited(semaphore.NewWeighted(2), func(*request) (*page, error) {
-			time.Sleep(2 * pageTimeout)
-			return new(page), nil
-		})
-		ctx, cancel := context.WithTimeout(t.Context(), pageTimeout)
-		defer cancel()
-		results := make(chan error)
-		for range 3 {
-			go func() {
-				_, err := serve(&request{Request: httptest.NewRequestWithContext(ctx, http.MethodGet, "/", nil)})
-				results <- err
-			}()
-		}
-		require.Equal(t, []error{errBusy, nil, nil}, []error{<-results, <-results, <-results})
-	})
 }
 
 // failingAudit has an audit log that ends with an error.

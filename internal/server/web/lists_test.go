@@ -13,6 +13,8 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 )
 
 // boundedLists names the lists that a template may show without the function few. Either the
@@ -94,7 +96,7 @@ func TestHTMLShowsFewEnvironmentsAndJSONShowsAll(t *testing.T) {
 func TestVisitorsAreToldThatRunningImagesAreHidden(t *testing.T) {
 	s := newGuardedSite(t)
 	for _, name := range []string{"", "alice"} {
-		s.people.viewer = Viewer{Name: name, Users: true, May: func(string, string) bool { return true }}
+		s.people.viewer = access.Viewer{Name: name, Users: true, May: func(string, string) bool { return true }}
 		for _, path := range []string{"/ui/vulnerabilities", "/ui/search?q=prod", "/ui/refusals"} {
 			for _, format := range []string{"text/html", "application/json"} {
 				_, body := s.get(path, "Accept", format)
@@ -107,7 +109,7 @@ func TestVisitorsAreToldThatRunningImagesAreHidden(t *testing.T) {
 func TestVisitorsSeeNoEnvironments(t *testing.T) {
 	s := newGuardedSite(t)
 	s.run("billing-db", "prod/refused:2")
-	s.people.viewer = Viewer{Users: true, May: func(string, string) bool { return true }}
+	s.people.viewer = access.Viewer{Users: true, May: func(string, string) bool { return true }}
 	for _, path := range append(pagesWithEnvironments, "/ui/running") {
 		for _, format := range []string{"text/html", "application/json"} {
 			status, body := s.get(path, "Accept", format)
@@ -129,7 +131,7 @@ func TestRepositoryRowDescribesTheRunningImage(t *testing.T) {
 
 	var home Repositories
 	s.view("/ui/?q=shop", &home)
-	want := &RunningSummary{Scan: &ScanStatus{State: scanMissing, Findings: scan.Counts{Critical: 1, Medium: 1}}, Verdict: "refused", Unknown: 1}
+	want := &RunningSummary{Scan: &inspect.ScanStatus{State: inspect.ScanMissing, Findings: scan.Counts{Critical: 1, Medium: 1}}, Verdict: "refused", Unknown: 1}
 	require.Equal(t, want, home.Repositories[0].Running)
 	_, html := s.get("/ui/?q=shop")
 	require.Regexp(t, `Runs in shop.*>refused<.*1 critical.*1 medium.*1 not checked`, html)

@@ -4,14 +4,30 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
+
+// Sessions authenticates viewers. The session cookie is valid only below /ui/.
+type Sessions interface {
+	// Viewer returns the user who has sent a request. If authentication fails, it returns an
+	// anonymous viewer.
+	Viewer(r *http.Request) *access.Viewer
+	// Providers returns the OIDC issuers with which users can sign in.
+	Providers(r *http.Request) []access.Provider
+	// Login checks a name and a password, and sets the cookie. Its error is shown to the user.
+	Login(w http.ResponseWriter, r *http.Request, name, password string) error
+	// Logout ends the session and removes the cookie.
+	Logout(w http.ResponseWriter, r *http.Request) error
+}
 
 // Login is the sign-in form.
 type Login struct {
-	Next      string     `json:"-"` // the page to return to, below /ui/
-	Name      string     `json:"-"`
-	Providers []Provider `json:"providers,omitempty"`
-	Error     string     `json:"error,omitempty"`
+	Next      string            `json:"-"` // the page to return to, below /ui/
+	Name      string            `json:"-"`
+	Providers []access.Provider `json:"providers,omitempty"`
+	Error     string            `json:"error,omitempty"`
 }
 
 // Session is the response to signing in or out.
@@ -22,7 +38,7 @@ type Session struct {
 // next returns the page to open after signing in, relative to /ui/, given the URL path s that the
 // client has requested. To prevent an open redirect, it returns "" for any path that is not below
 // /ui/. It also returns "" for the login and logout routes.
-func (h *Handler) next(r *request, s string) string {
+func (h *Handler) next(r *route.Request, s string) string {
 	rest, ok := strings.CutPrefix(s, h.Base(r.Request))
 	if !ok || strings.HasPrefix(rest, "log") || strings.ContainsAny(rest, "\\\r\n") || strings.HasPrefix(rest, "/") || strings.Contains(rest, "..") {
 		return ""
@@ -30,10 +46,10 @@ func (h *Handler) next(r *request, s string) string {
 	return rest
 }
 
-func (h *Handler) canSignIn(r *request) bool { return r.viewer.Name == "" && r.viewer.Users }
+func (h *Handler) canSignIn(r *route.Request) bool { return r.Viewer.Name == "" && r.Viewer.Users }
 
 // providers returns the OIDC issuers with their sign-in URLs.
-func (h *Handler) providers(r *request, returnPath string) []Provider {
+func (h *Handler) providers(r *route.Request, returnPath string) []access.Provider {
 	list := h.opt.Sessions.Providers(r.Request)
 	for i := range list {
 		if u, err := url.Parse(list[i].URL); err == nil && h.next(r, returnPath) != "" {
@@ -46,28 +62,28 @@ func (h *Handler) providers(r *request, returnPath string) []Provider {
 	return list
 }
 
-func (h *Handler) loginPage(r *request) (*page, error) {
-	v := &Login{Next: r.query("next")}
+func (h *Handler) loginPage(r *route.Request) (*route.Page, error) {
+	v := &Login{Next: r.Query("next")}
 	v.Providers = h.providers(r, v.Next)
-	return &page{Title: "Sign in", template: "login.html", view: v}, nil
+	return &route.Page{Title: "Sign in", Template: "login.html", View: v}, nil
 }
 
-func (h *Handler) login(r *request) (*page, error) {
+func (h *Handler) login(r *route.Request) (*route.Page, error) {
 	v := &Login{Next: r.PostForm.Get("next"), Name: r.PostForm.Get("name")}
 	v.Providers = h.providers(r, v.Next)
-	if err := h.opt.Sessions.Login(r.w, r.Request, v.Name, r.PostForm.Get("password")); err != nil {
-		if r.sentJSON() {
-			return nil, newProblem(http.StatusUnauthorized, err.Error())
+	if err := h.opt.Sessions.Login(r.Writer, r.Request, v.Name, r.PostForm.Get("password")); err != nil {
+		if r.SentJSON() {
+			return nil, route.NewProblem(http.StatusUnauthorized, err.Error())
 		}
 		v.Error = err.Error()
-		return &page{Title: "Sign in", template: "login.html", view: v}, nil
+		return &route.Page{Title: "Sign in", Template: "login.html", View: v}, nil
 	}
-	return &page{redirect: h.next(r, v.Next), view: &Session{SignedIn: true}}, nil
+	return &route.Page{Redirect: h.next(r, v.Next), View: &Session{SignedIn: true}}, nil
 }
 
-func (h *Handler) logout(r *request) (*page, error) {
-	if err := h.opt.Sessions.Logout(r.w, r.Request); err != nil {
+func (h *Handler) logout(r *route.Request) (*route.Page, error) {
+	if err := h.opt.Sessions.Logout(r.Writer, r.Request); err != nil {
 		return nil, err
 	}
-	return &page{redirect: "login", view: &Session{}}, nil
+	return &route.Page{Redirect: "login", View: &Session{}}, nil
 }

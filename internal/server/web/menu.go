@@ -1,6 +1,11 @@
 package web
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
+)
 
 // menuEntry is a link in the header, or a tab below it.
 type menuEntry struct {
@@ -18,7 +23,7 @@ type menuPage struct {
 }
 
 // menu returns the sections of the header. Each leads to the first page that it offers the viewer.
-func (h *Handler) menu(v *Viewer, current string) []menuEntry {
+func (h *Handler) menu(v *access.Viewer, current string) []menuEntry {
 	administration := "Administration"
 	if !v.Admin {
 		administration = "Access"
@@ -36,7 +41,7 @@ func (h *Handler) menu(v *Viewer, current string) []menuEntry {
 		}),
 		section("Storage", current, []menuPage{
 			{"space", "Space", "space", true},
-			{"deleted", "Deleted", "deleted", v.Why == "" && (!isVisitor || hasPermission(Delete)(v))},
+			{"deleted", "Deleted", "deleted", v.Why == "" && (!isVisitor || route.HasPermission(access.Delete)(v))},
 		}),
 		section(administration, current, []menuPage{
 			{"status", "Status", "status", v.Admin && h.opt.Status != nil},

@@ -11,6 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
 // This file has the routes that block, unblock, and release the images of the pull-through cache.
@@ -20,14 +21,14 @@ const (
 	// the timeout of the commands.
 	blockTimeout = 50 * time.Second
 	// releaseTimeout bounds a release. It leaves time to render the response.
-	releaseTimeout = pageTimeout - 2*time.Second
+	releaseTimeout = route.Timeout - 2*time.Second
 )
 
 func (h *Handler) addMirrorRoutes() {
-	h.router.page("GET /ui/blocked", h.blocked)
-	h.router.action("/ui/mirror/block", parameters{"image": textField.required(), "reason": textField.orBlank()}, h.changeMirror("mirror block", h.block))
-	h.router.action("/ui/mirror/unblock", parameters{"image": textField.required()}, h.changeMirror("mirror unblock", h.unblock))
-	h.router.action("/ui/mirror/release", parameters{"image": textField.required()}, h.changeMirror("mirror release", h.releaseWaiting))
+	h.router.Page("GET /ui/blocked", h.blocked)
+	h.router.Action("/ui/mirror/block", route.Parameters{"image": route.TextField.Required(), "reason": route.TextField.OrBlank()}, h.changeMirror("mirror block", h.block))
+	h.router.Action("/ui/mirror/unblock", route.Parameters{"image": route.TextField.Required()}, h.changeMirror("mirror unblock", h.unblock))
+	h.router.Action("/ui/mirror/release", route.Parameters{"image": route.TextField.Required()}, h.changeMirror("mirror release", h.releaseWaiting))
 }
 
 // BlockedImages is the page that lists the blocks.
@@ -38,13 +39,13 @@ type BlockedImages struct {
 
 // blocked lists the blocks. An administrator sees all of them, and any other viewer sees those in
 // the repositories that the viewer may pull.
-func (h *Handler) blocked(r *request) (*page, error) {
+func (h *Handler) blocked(r *route.Request) (*route.Page, error) {
 	list, err := h.opt.Mirror.Blocked(r.Context())
 	if err != nil {
 		return nil, err
 	}
-	list.Blocked = slices.DeleteFunc(list.Blocked, func(e mirroradmin.BlockEntry) bool { return !r.viewer.Admin && !r.viewer.mayPull(e.Repository()) })
-	return &page{Title: "Blocked images", Section: "blocked", template: "blocked.html", view: &BlockedImages{*list, r.query("image")}}, nil
+	list.Blocked = slices.DeleteFunc(list.Blocked, func(e mirroradmin.BlockEntry) bool { return !r.Viewer.Admin && !r.Viewer.MayPull(e.Repository()) })
+	return &route.Page{Title: "Blocked images", Section: "blocked", Template: "blocked.html", View: &BlockedImages{*list, r.Query("image")}}, nil
 }
 
 // MayBlock reports whether the viewer may block the images of a repository.
@@ -58,51 +59,51 @@ func (f *frame) MayBlock(repository string) bool {
 
 // changeMirror returns the handler of an administrator's action on the image that the request
 // names. The audit log records the action under the given name.
-func (h *Handler) changeMirror(action string, serve func(*request, mirroradmin.Operator, images.ImageRef) (*page, error)) func(*request) (*page, error) {
-	return func(r *request) (*page, error) {
-		if r.viewer.isVisitor() {
-			return nil, errNoLogin
+func (h *Handler) changeMirror(action string, serve func(*route.Request, mirroradmin.Operator, images.ImageRef) (*route.Page, error)) func(*route.Request) (*route.Page, error) {
+	return func(r *route.Request) (*route.Page, error) {
+		if r.Viewer.IsVisitor() {
+			return nil, route.ErrNoLogin
 		}
 		image, err := mirror.ParseImage(strings.TrimSpace(r.PostForm.Get("image")))
 		if err != nil {
-			return nil, badRequest("%.600s", err)
+			return nil, route.BadRequest("%.600s", err)
 		}
-		changeOf := func(image images.ImageRef) Change {
-			return Change{Action: action, User: r.viewer.Name, Repository: image.Repository, Tag: image.Tag, Digest: image.Digest}
+		changeOf := func(image images.ImageRef) route.Change {
+			return route.Change{Action: action, User: r.Viewer.Name, Repository: image.Repository, Tag: image.Tag, Digest: image.Digest}
 		}
-		if err := r.requireAdmin(changeOf(image)); err != nil {
+		if err := r.RequireAdmin(changeOf(image)); err != nil {
 			return nil, err
 		}
 		operator := h.opt.Mirror
-		operator.By = images.Author(r.viewer.Name)
+		operator.By = images.Author(r.Viewer.Name)
 		operator.Audit = func(image images.ImageRef, failed bool) {
 			change := changeOf(image)
 			if failed {
 				change.Failure = "failed"
 			}
-			r.audit(change)
+			r.Audit(change)
 			h.Changed(image.Repository)
-			h.reports.deletionsChanged()
+			h.reports.DeletionsChanged()
 		}
 		p, err := serve(r, operator, image)
 		switch {
 		case errors.As(err, new(mirroradmin.InvalidError)):
-			return nil, badRequest("%v", err)
+			return nil, route.BadRequest("%v", err)
 		case errors.As(err, new(mirroradmin.ConflictError)):
-			return nil, newProblem(http.StatusConflict, err.Error())
+			return nil, route.NewProblem(http.StatusConflict, err.Error())
 		}
 		return p, err
 	}
 }
 
-func (h *Handler) block(r *request, operator mirroradmin.Operator, image images.ImageRef) (*page, error) {
+func (h *Handler) block(r *route.Request, operator mirroradmin.Operator, image images.ImageRef) (*route.Page, error) {
 	// Finish the removal even if the client disconnects while the other machines are awaited.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), blockTimeout)
 	defer cancel()
 	done, err := operator.Block(ctx, image, r.PostForm.Get("reason"))
 	if err != nil && done != nil && !errors.As(err, new(mirroradmin.ConflictError)) {
 		h.opt.Logger.Error("cannot remove a blocked image", "image", done.Image, "error", err)
-		return nil, newProblem(http.StatusServiceUnavailable, done.Image+" is blocked, but is not removed yet. Block it again; the registry's log has the reason.")
+		return nil, route.NewProblem(http.StatusServiceUnavailable, done.Image+" is blocked, but is not removed yet. Block it again; the registry's log has the reason.")
 	}
 	if err != nil {
 		return nil, err
@@ -126,7 +127,7 @@ func (h *Handler) block(r *request, operator mirroradmin.Operator, image images.
 	return h.confirmed(r, "blocked", message, done), nil
 }
 
-func (h *Handler) unblock(r *request, operator mirroradmin.Operator, image images.ImageRef) (*page, error) {
+func (h *Handler) unblock(r *route.Request, operator mirroradmin.Operator, image images.ImageRef) (*route.Page, error) {
 	done, err := operator.Unblock(r.Context(), image)
 	if err != nil {
 		return nil, err
@@ -134,7 +135,7 @@ func (h *Handler) unblock(r *request, operator mirroradmin.Operator, image image
 	return h.confirmed(r, "blocked", "Unblocked "+done.Image+".", done), nil
 }
 
-func (h *Handler) releaseWaiting(r *request, operator mirroradmin.Operator, image images.ImageRef) (*page, error) {
+func (h *Handler) releaseWaiting(r *route.Request, operator mirroradmin.Operator, image images.ImageRef) (*route.Page, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), releaseTimeout)
 	defer cancel()
 	done, err := operator.Release(ctx, image)

@@ -16,6 +16,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
 const mirroredApp = "docker.io/library/app"
@@ -68,8 +71,8 @@ func (s *site) submit(path string, form url.Values) string {
 }
 
 func TestMirrorButtons(t *testing.T) {
-	var changes []Change
-	s := newSite(t, hub{}.configure, func(o *Options) { o.Done = func(_ *http.Request, c Change) { changes = append(changes, c) } })
+	var changes []route.Change
+	s := newSite(t, hub{}.configure, func(o *Options) { o.Done = func(_ *http.Request, c route.Change) { changes = append(changes, c) } })
 	d := s.image(mirroredApp, "", amd64, nil, nil, "1").Digest
 	s.image("shop/app", "ci", amd64, nil, nil, "1")
 	s.run("production", mirroredApp+":1")
@@ -95,7 +98,7 @@ func TestMirrorButtons(t *testing.T) {
 	require.Contains(t, html, `action="/ui/mirror/release"><input type="hidden" name="image" value="`+waiting+`">`)
 	require.Contains(t, html, ">Block waiting image<")
 	require.Contains(t, s.submit("/ui/mirror/release", url.Values{"image": {waiting}}), "now serves "+string(waitingDigest))
-	require.Equal(t, []Change{
+	require.Equal(t, []route.Change{
 		{Action: "mirror block", User: "alice", Repository: mirroredApp, Digest: d},
 		{Action: "mirror unblock", User: "alice", Repository: mirroredApp, Digest: d},
 		{Action: "mirror release", User: "alice", Repository: mirroredApp, Tag: "1", Digest: waitingDigest},
@@ -117,7 +120,7 @@ func TestMirrorButtons(t *testing.T) {
 func TestOnlyAdministratorsChangeMirrorAndEnvironments(t *testing.T) {
 	denials := 0
 	s := newSite(t, hub{}.configure, func(o *Options) {
-		o.Done = func(_ *http.Request, c Change) {
+		o.Done = func(_ *http.Request, c route.Change) {
 			require.NotEmpty(t, c.Denied)
 			denials++
 		}
@@ -134,19 +137,19 @@ func TestOnlyAdministratorsChangeMirrorAndEnvironments(t *testing.T) {
 		"/ui/mirror/block": image, "/ui/mirror/unblock": image, "/ui/mirror/release": image,
 		"/ui/running/confirm": environment, "/ui/running/remove": environment,
 	} {
-		requireRefused := func(viewer Viewer, want int, message string, header ...string) {
+		requireRefused := func(viewer access.Viewer, want int, message string, header ...string) {
 			s.people.viewer = viewer
 			status, _, body := s.post(path, form, header...)
 			require.Equal(t, want, status, path)
 			require.Contains(t, body, message, path)
 		}
 		requireRefused(everything("alice"), http.StatusForbidden, "another site", "Sec-Fetch-Site", "cross-site")
-		requireRefused(Viewer{Users: true, May: user.May}, http.StatusUnauthorized, "requires a login")
+		requireRefused(access.Viewer{Users: true, May: user.May}, http.StatusUnauthorized, "requires a login")
 		requireRefused(user, http.StatusForbidden, "requires the admin permission")
 		requireRefused(readOnly, http.StatusForbidden, "read-only")
 	}
 	require.Equal(t, 10, denials)
-	for _, s.people.viewer = range []Viewer{user, readOnly} {
+	for _, s.people.viewer = range []access.Viewer{user, readOnly} {
 		for _, path := range []string{"/ui/blocked", "/ui/waiting", "/ui/image/" + mirroredApp + ":1", "/ui/running?environment=production"} {
 			_, html := s.get(path)
 			require.NotRegexp(t, `action="/ui/(mirror|running|blocked)`, html, path)
@@ -159,7 +162,7 @@ func TestMirrorListsShowOnlyWhatTheViewerMaySee(t *testing.T) {
 	for _, image := range []string{mirroredApp + ":2", mirroredApp + "@" + string(waitingDigest), "docker.io/public/app:1"} {
 		require.NoError(t, s.images.Block(t.Context(), images.Block{Image: image}))
 	}
-	s.people.viewer = Viewer{Name: "bob", May: func(_, repository string) bool { return repository == "docker.io/public/app" }}
+	s.people.viewer = access.Viewer{Name: "bob", May: func(_, repository string) bool { return repository == "docker.io/public/app" }}
 	var blocks mirroradmin.BlockList
 	s.view("/ui/blocked", &blocks)
 	require.Len(t, blocks.Blocked, 1)
@@ -174,7 +177,7 @@ func TestMirrorListsShowOnlyWhatTheViewerMaySee(t *testing.T) {
 	require.Len(t, blocks.Blocked, 3)
 	s.view("/ui/waiting", &waiting)
 	require.Empty(t, waiting.Images)
-	require.Equal(t, Notices{"The list omits 1 waiting image that you may not pull."}, waiting.Notices)
+	require.Equal(t, display.Notices{"The list omits 1 waiting image that you may not pull."}, waiting.Notices)
 }
 
 func TestMirrorRefusesBadRequests(t *testing.T) {

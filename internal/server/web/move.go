@@ -9,6 +9,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
 // Move is the confirmation page for moving a tag back to an earlier image.
@@ -20,8 +21,8 @@ type Move struct {
 }
 
 // confirmMove shows the current and the earlier image of a tag.
-func (h *Handler) confirmMove(r *request) (*page, error) {
-	v := &Move{Repository: r.query("repository"), Tag: r.query("tag")}
+func (h *Handler) confirmMove(r *route.Request) (*route.Page, error) {
+	v := &Move{Repository: r.Query("repository"), Tag: r.Query("tag")}
 	if err := checkRestore(r, v.Repository); err != nil {
 		return nil, err
 	}
@@ -29,17 +30,17 @@ func (h *Handler) confirmMove(r *request) (*page, error) {
 	if err != nil {
 		return nil, err
 	}
-	i := slices.IndexFunc(versions, func(t TagVersion) bool { return t.Restorable && string(t.Digest) == r.query("version") })
+	i := slices.IndexFunc(versions, func(t TagVersion) bool { return t.Restorable && string(t.Digest) == r.Query("version") })
 	if i < 0 {
-		return nil, newProblem(http.StatusConflict, v.Tag+" cannot be moved to this image. It already points to it, never pointed to it, or the image can no longer be restored.")
+		return nil, route.NewProblem(http.StatusConflict, v.Tag+" cannot be moved to this image. It already points to it, never pointed to it, or the image can no longer be restored.")
 	}
 	v.Now, v.Then = versions[0], versions[i]
-	return &page{Title: "Move " + v.Tag + " back", Section: "repositories", template: "move.html", view: v}, nil
+	return &route.Page{Title: "Move " + v.Tag + " back", Section: "repositories", Template: "move.html", View: v}, nil
 }
 
 // move points a tag back to an earlier image. The optional form field "now" holds the tag's current
 // digest as the confirmation page showed it. If the tag has changed since then, move fails.
-func (h *Handler) move(r *request, repository string) (*page, error) {
+func (h *Handler) move(r *route.Request, repository string) (*route.Page, error) {
 	tag := r.PostForm.Get("tag")
 	version := digest.Digest(r.PostForm.Get("version"))
 	seen := digest.Digest(r.PostForm.Get("now"))
@@ -48,23 +49,23 @@ func (h *Handler) move(r *request, repository string) (*page, error) {
 		return nil, err
 	}
 	if seen != "" && seen != before.Digest {
-		return nil, newProblem(http.StatusConflict, tag+" has changed since you opened the page. Reload it and try again.")
+		return nil, route.NewProblem(http.StatusConflict, tag+" has changed since you opened the page. Reload it and try again.")
 	}
 	got, err := h.opt.Images.Undelete(r.Context(), images.Undelete{
-		Repository: repository, Tag: tag, Digest: version, IfDeleted: before.Digest == "", IfMatch: before.Digest, By: images.Author(r.viewer.Name),
+		Repository: repository, Tag: tag, Digest: version, IfDeleted: before.Digest == "", IfMatch: before.Digest, By: images.Author(r.Viewer.Name),
 	})
 	if err != nil {
 		return nil, err
 	}
-	r.audit(Change{Action: "undelete", User: r.viewer.Name, Repository: repository, Tag: tag, Digest: version})
+	r.Audit(route.Change{Action: "undelete", User: r.Viewer.Name, Repository: repository, Tag: tag, Digest: version})
 	h.Changed(repository)
-	h.reports.deletionsChanged()
+	h.reports.DeletionsChanged()
 	result := newRestoreResult(repository, got)
 	result.Previous = before.Digest
 	if before.Digest == "" {
-		return h.restored(r, imagePath(repository, tag, ""), repository, []images.Undeleted{got}, false).withResult(result), nil
+		return h.restored(r, imagePath(repository, tag, ""), repository, []images.Undeleted{got}, false).WithResult(result), nil
 	}
 	return h.redirect(r.Context(), imagePath(repository, tag, ""), url.Values{
 		"done": {doneMoved}, "repository": {repository}, "tag": {tag}, "version": {string(before.Digest)}, "now": {string(version)},
-	}).withResult(result), nil
+	}).WithResult(result), nil
 }

@@ -11,6 +11,8 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
 // note is a flash message that confirms a change. It appears on the page to which the browser is
@@ -40,14 +42,14 @@ const maxNote = 6000
 
 // redirect sends the browser to a page, with the flash message q in the query string. The message
 // is signed with an HMAC, because a forged link could otherwise trick a user into pressing "Undo".
-func (h *Handler) redirect(ctx context.Context, path string, q url.Values) *page {
+func (h *Handler) redirect(ctx context.Context, path string, q url.Values) *route.Page {
 	seal, err := h.seal(ctx, q)
 	if err != nil {
 		h.opt.Logger.Warn("cannot sign the message about a change", "error", err)
-		return &page{redirect: path}
+		return &route.Page{Redirect: path}
 	}
 	q.Set("seal", seal)
-	return &page{redirect: path + "?" + q.Encode()}
+	return &route.Page{Redirect: path + "?" + q.Encode()}
 }
 
 func (h *Handler) seal(ctx context.Context, q url.Values) (string, error) {
@@ -89,7 +91,7 @@ func (h *Handler) note(ctx context.Context, q url.Values) (n note) {
 	case doneRevoked:
 		n.Text = "The token was revoked."
 	case doneMoved:
-		n.Text = q.Get("tag") + " points to " + short(q.Get("now")) + " now."
+		n.Text = q.Get("tag") + " points to " + display.Short(q.Get("now")) + " now."
 		n.Undo, n.UndoPath = form("tag", "version", "now"), "undelete"
 	case doneRestored:
 		n.Text = "Restored."
@@ -120,7 +122,7 @@ func (h *Handler) note(ctx context.Context, q url.Values) (n note) {
 }
 
 // restored redirects to a page that confirms a restore and offers to undo it.
-func (h *Handler) restored(r *request, path, repository string, results []images.Undeleted, tagsSkipped bool) *page {
+func (h *Handler) restored(r *route.Request, path, repository string, results []images.Undeleted, tagsSkipped bool) *route.Page {
 	query, err := h.undoRestore(r.Context(), repository, results)
 	if err != nil {
 		// Building the undo failed, for example because a tag was deleted again right after the
@@ -181,4 +183,13 @@ func (h *Handler) undoRestore(ctx context.Context, repository string, restored [
 		}
 	}
 	return undo, nil
+}
+
+// confirmed returns the response to a successful action. A JSON client gets the result, and a
+// browser is sent to a page that shows the message.
+func (h *Handler) confirmed(r *route.Request, path, message string, result any) *route.Page {
+	if r.WantsJSON() {
+		return &route.Page{Template: route.JSONOnly, View: result}
+	}
+	return h.redirect(r.Context(), path, url.Values{"done": {doneMessage}, "text": {message}})
 }

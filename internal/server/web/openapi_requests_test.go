@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
 // badValues violate each kind of constraint that the OpenAPI file has.
@@ -55,7 +56,7 @@ func (c *apiClient) status(method, target string, body any) int {
 	encoded, err := json.Marshal(body)
 	require.NoError(c.t, err)
 	r := httptest.NewRequest(method, target, strings.NewReader(string(encoded)))
-	r.Header.Set("Content-Type", jsonType)
+	r.Header.Set("Content-Type", route.JSONType)
 	w := httptest.NewRecorder()
 	c.handler.ServeHTTP(w, r)
 	return w.Code
@@ -104,7 +105,7 @@ func TestAPIRefusesWhatOpenAPIForbids(t *testing.T) {
 		}
 		c := newAPIClient(t, hub{}.configure, func(o *Options) { o.Tokens = new(clerk) }) // Some operations change the viewer.
 		image := c.image("team/app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("one")}, "1").Digest
-		schema, err := c.compiler.Compile("file:///openapi.yaml" + operation.RequestBody.Content[jsonType].Schema.Ref)
+		schema, err := c.compiler.Compile("file:///openapi.yaml" + operation.RequestBody.Content[route.JSONType].Schema.Ref)
 		require.NoError(t, err)
 		target := strings.Replace(path, "{reference}", "team/app@"+string(image), 1)
 		fields := make(map[string]any)
@@ -120,7 +121,7 @@ func TestAPIRefusesWhatOpenAPIForbids(t *testing.T) {
 				}
 			}
 		}
-		require.ElementsMatch(t, c.handler.router.routes["POST "+strings.Replace(path, "}", "...}", 1)].names(), slices.Collect(maps.Keys(fields)), path)
+		require.ElementsMatch(t, c.handler.router.Routes["POST "+strings.Replace(path, "}", "...}", 1)].Names(), slices.Collect(maps.Keys(fields)), path)
 	}
 }
 

@@ -30,6 +30,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
 )
 
@@ -104,7 +105,7 @@ func (c *apiClient) call(status int, target, body string, header ...string) stri
 	require.Equal(c.t, "application/json", w.Header().Get("Content-Type"))
 	require.Equal(c.t, status == http.StatusSeeOther, w.Header().Get("Location") != "")
 	require.Empty(c.t, w.Header()["Warning"], target)
-	if status < 400 && r.Header.Get("Content-Type") == formType { // The file does not describe forms.
+	if status < 400 && r.Header.Get("Content-Type") == route.FormType { // The file does not describe forms.
 		return w.Body.String()
 	}
 
@@ -173,20 +174,22 @@ func TestOpenAPIHasEveryRouteAndParameter(t *testing.T) {
 			}
 		}
 	}
-	for pattern, accepted := range c.handler.router.routes {
-		served[operationName(pattern)] = accepted.names()
+	for pattern, accepted := range c.handler.router.Routes {
+		served[operationName(pattern)] = accepted.Names()
 	}
 	require.Equal(t, served, described, "update openapi.yaml")
 
 	sources, err := filepath.Glob("*.go")
 	require.NoError(t, err)
+	nested, err := filepath.Glob("*/*.go")
+	require.NoError(t, err)
 	var code bytes.Buffer
-	for _, name := range sources {
+	for _, name := range append(sources, nested...) {
 		text, err := os.ReadFile(name)
 		require.NoError(t, err)
 		code.Write(text)
 	}
-	read := regexp.MustCompile(`\br\.(?:query|queryIf|queryLists|choice)\("(\w+)"`).FindAllStringSubmatch(code.String(), -1)
+	read := regexp.MustCompile(`\br\.(?:Query|QueryIf|QueryLists|Choice)\("(\w+)"`).FindAllStringSubmatch(code.String(), -1)
 	require.NotEmpty(t, read)
 	for _, m := range read {
 		assert.True(t, queries[m[1]], "openapi.yaml lacks the query parameter %s", m[1])
@@ -348,7 +351,7 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 	c.call(200, "/ui/login", `{"name": "alice", "password": "secret"}`)
 
 	c.succeeded["GET /ui/file/{reference}"] = "(not JSON)"
-	for pattern := range c.handler.router.routes {
+	for pattern := range c.handler.router.Routes {
 		assert.NotEmpty(t, c.succeeded[operationName(pattern)], "no response of %s was validated", pattern)
 	}
 }

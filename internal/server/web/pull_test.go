@@ -9,6 +9,8 @@ import (
 	"github.com/opencontainers/image-spec/specs-go"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 )
 
 func TestPullCommands(t *testing.T) {
@@ -22,15 +24,15 @@ func TestPullCommands(t *testing.T) {
 		files        []v1.Descriptor
 		want         string
 	}{
-		{kindImage, v1.MediaTypeImageConfig, nil, "docker pull r/team/app:1_b, docker pull r/team/app@D, podman pull r/team/app:1_b, podman pull r/team/app@D"},
-		{kindChart, "application/vnd.cncf.helm.config.v1+json", nil, "helm pull oci://r/team/app --version 1+b, helm pull oci://r/team/app@D, " + copied},
-		{kindArtifact, v1.MediaTypeEmptyJSON, named, "oras pull r/team/app:1_b, oras pull r/team/app@D"},
-		{kindSignature, v1.MediaTypeEmptyJSON, make([]v1.Descriptor, 1), copied},
-		{kindModel, "application/vnd.docker.ai.model.config.v0.1+json", make([]v1.Descriptor, 1), "docker model pull r/team/app:1_b, " + copied},
-		{kindModel, "application/vnd.cncf.model.config.v1+json", named, "modctl pull r/team/app:1_b, oras pull r/team/app:1_b, oras pull r/team/app@D"},
+		{inspect.KindImage, v1.MediaTypeImageConfig, nil, "docker pull r/team/app:1_b, docker pull r/team/app@D, podman pull r/team/app:1_b, podman pull r/team/app@D"},
+		{inspect.KindChart, "application/vnd.cncf.helm.config.v1+json", nil, "helm pull oci://r/team/app --version 1+b, helm pull oci://r/team/app@D, " + copied},
+		{inspect.KindArtifact, v1.MediaTypeEmptyJSON, named, "oras pull r/team/app:1_b, oras pull r/team/app@D"},
+		{inspect.KindSignature, v1.MediaTypeEmptyJSON, make([]v1.Descriptor, 1), copied},
+		{inspect.KindModel, "application/vnd.docker.ai.model.config.v0.1+json", make([]v1.Descriptor, 1), "docker model pull r/team/app:1_b, " + copied},
+		{inspect.KindModel, "application/vnd.cncf.model.config.v1+json", named, "modctl pull r/team/app:1_b, oras pull r/team/app:1_b, oras pull r/team/app@D"},
 	} {
 		var got []string
-		for _, c := range pullCommands(test.kind, &manifest{Config: &v1.Descriptor{MediaType: test.config}, Layers: test.files}, "r/team/app", "1_b", "D") {
+		for _, c := range inspect.PullCommands(test.kind, &inspect.Manifest{Config: &v1.Descriptor{MediaType: test.config}, Layers: test.files}, "r/team/app", "1_b", "D") {
 			require.True(t, strings.HasPrefix(c.Command, c.Client+" "))
 			require.Equal(t, strings.Contains(c.Command, "@"), c.By == "digest")
 			got = append(got, c.Command)
@@ -64,8 +66,8 @@ func TestPageLinks(t *testing.T) {
 		"javascript:alert(1)": false, "git@github.com:a/b": false, "data:text/html,x": false, "//evil.example": false, "https:evil": false, "/ui/logout": false, "": false, "https://a b": false,
 		"\x01javascript:alert(1)": false, " https://a": false,
 	} {
-		require.Equal(t, linked, pageLink(v1.AnnotationSource, value) != "", "%q", value)
-		require.Empty(t, pageLink("org.example.text", value))
+		require.Equal(t, linked, inspect.PageLink(v1.AnnotationSource, value) != "", "%q", value)
+		require.Empty(t, inspect.PageLink("org.example.text", value))
 	}
 	s := newSite(t)
 	s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("1")}, "1")
@@ -87,13 +89,13 @@ func TestHostHeaderCannotInjectACommand(t *testing.T) {
 
 func TestOllamaModel(t *testing.T) {
 	s := newSite(t)
-	m := s.manifestWith(`{"model_format":"gguf","model_family":"llama","os":"linux","architecture":"amd64"}`, s.blob("app", []byte("weights"), ollamaLayer+"model"))
+	m := s.manifestWith(`{"model_format":"gguf","model_family":"llama","os":"linux","architecture":"amd64"}`, s.blob("app", []byte("weights"), inspect.OllamaLayer+"model"))
 	m.Config.MediaType = "application/vnd.docker.container.image.v1+json"
 	s.put("app", m, "ci", "1")
 	var v Image
 	s.view("/ui/image/app:1", &v)
-	require.Equal(t, []string{kindModel, "ollama pull registry.example.com/app:1", "model", ""}, []string{v.Kind, v.Command, v.Layers[0].Command, v.Platform})
-	require.Equal(t, []Field{{Name: "Architecture", Value: "llama"}, {Name: "Format", Value: "gguf"}}, v.Config)
+	require.Equal(t, []string{inspect.KindModel, "ollama pull registry.example.com/app:1", "model", ""}, []string{v.Kind, v.Command, v.Layers[0].Command, v.Platform})
+	require.Equal(t, []inspect.Field{{Name: "Architecture", Value: "llama"}, {Name: "Format", Value: "gguf"}}, v.Config)
 }
 
 func TestChartHasItsFileName(t *testing.T) {

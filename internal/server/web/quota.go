@@ -2,8 +2,6 @@ package web
 
 import (
 	"cmp"
-	"context"
-	"math"
 	"net/http"
 	"slices"
 	"strconv"
@@ -13,16 +11,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/reports"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
-
-// Quota is a storage quota with its current usage, as the pages show it.
-type Quota struct {
-	usage.QuotaUsage
-	// MayFree reports whether the viewer may permanently remove deleted images to make room.
-	MayFree bool `json:"may_free"`
-	// Untagged lists the quota's repositories that have untagged images, with the most bytes first.
-	Untagged []usage.Space `json:"-"`
-}
 
 // FreePlan is the confirmation page for freeing space in a quota. It lists the repositories under
 // that quota whose deleted images the viewer may remove permanently.
@@ -40,9 +31,9 @@ type FreeRepository struct {
 
 // Freed is the result of permanently removing deleted images to reclaim space.
 type Freed struct {
-	Manifests int     `json:"manifests"`
-	Blobs     int     `json:"blobs"`
-	Quotas    []Quota `json:"quotas"` // the quotas of the selected repositories after the operation
+	Manifests int             `json:"manifests"`
+	Blobs     int             `json:"blobs"`
+	Quotas    []reports.Quota `json:"quotas"` // the quotas of the selected repositories after the operation
 	// UnfinishedPushes describes the recently uploaded layers that no manifest refers to. They were
 	// not removed, because their manifest may still be pushed.
 	UnfinishedPushes db.AwaitedBlobs `json:"unfinished_pushes,omitzero"`
@@ -53,57 +44,9 @@ const (
 	actionPurge = "purge"
 )
 
-func (c *reportCache) readQuotas(ctx context.Context) ([]usage.QuotaUsage, error) {
-	return c.opt.Usage.Quotas(ctx, "")
-}
-
-// mayFree reports whether the viewer may permanently remove the deleted images of a repository.
-// This requires the same permissions as restoring them.
-func (v *Viewer) mayFree(repository string) bool {
-	return v.mayPull(repository) && v.mayRestore(repository)
-}
-
-// visibleQuotas returns the quotas that the viewer may see. An administrator sees all of them. Any
-// other viewer sees a quota if the viewer may push to a repository that it covers. This leaks
-// nothing, because the error for a push that exceeds the quota reveals the same numbers.
-func visibleQuotas(all []usage.QuotaUsage, viewer *Viewer) (list []Quota) {
-	mayPush := func(repository string) bool { return viewer.May(Push, repository) }
-	for _, q := range all {
-		if viewer.Admin || mayPush(strings.TrimSuffix(q.Scope, "/")) || slices.ContainsFunc(q.Repositories, mayPush) {
-			list = append(list, Quota{QuotaUsage: q, MayFree: q.MaxBytes > 0 && slices.ContainsFunc(q.Repositories, viewer.mayFree)})
-		}
-	}
-	return list
-}
-
-// freeReport holds the data for a FreePlan, the confirmation page for freeing space in a quota.
-type freeReport struct {
-	quotas    []usage.QuotaUsage
-	deletions map[string]int // the number of restorable deletions of images, by repository
-}
-
-// readFreeReport reads the quotas for the given repository or name prefix. It also counts the
-// deletions of images that can still be restored, for every repository of the registry.
-func (c *reportCache) readFreeReport(ctx context.Context, within string) (report freeReport, err error) {
-	if report.quotas, err = c.opt.Usage.Quotas(ctx, within); err != nil {
-		return report, err
-	}
-	deleted, err := c.opt.Usage.Deleted(ctx, math.MaxInt)
-	report.deletions = make(map[string]int)
-	for _, d := range deleted {
-		// Skip an entry that deleted only a tag. Freeing space does not make such a deletion
-		// permanent, because the tag's image still exists.
-		if d.Cleanup != "" {
-			report.deletions[d.Repository] += d.Manifests
-		} else if d.Manifests > 0 {
-			report.deletions[d.Repository]++
-		}
-	}
-	return report, err
-}
-
-// freeReportAge is how long a freeReport stays usable after it was computed in the background. If
-// the waiting browser does not reload its page within this time, the report is computed again.
+// freeReportAge is how long a reports.FreeReport stays usable after it was computed in the
+// background. If the waiting browser does not reload its page within this time, the report is
+// computed again.
 const freeReportAge = 10 * time.Second
 
 // currentFreeReport returns the data for the page that confirms a permanent removal. The removal
@@ -111,39 +54,32 @@ const freeReportAge = 10 * time.Second
 //
 // A JSON client waits for the report. For a browser, the report is computed in the background, and
 // ready is false until it is complete.
-func (h *Handler) currentFreeReport(r *request, scope string) (report freeReport, ready bool, err error) {
-	if r.wantsJSON() {
-		report, err = h.reports.readFreeReport(r.Context(), strings.TrimSuffix(scope, "/"))
+func (h *Handler) currentFreeReport(r *route.Request, scope string) (report reports.FreeReport, ready bool, err error) {
+	if r.WantsJSON() {
+		report, err = h.reports.ReadFreeReport(r.Context(), strings.TrimSuffix(scope, "/"))
 		return report, true, err
 	}
-	h.reports.freeable.expire(freeReportAge)
-	now := h.reports.freeable.get(r.Context(), listWait)
+	h.reports.Freeable.Expire(freeReportAge)
+	now := h.reports.Freeable.Get(r.Context(), listWait)
 	ready = !now.Old && !now.At.IsZero()
 	if ready {
-		h.reports.freeable.changed()
+		h.reports.Freeable.Changed()
 	}
 	return now.Value, ready, now.Err
 }
 
-// deletionsChanged invalidates the cached reports of deleted images, including a report that is
-// still being read.
-func (c *reportCache) deletionsChanged() {
-	c.deleted.changed()
-	c.freeable.changed()
-}
-
 // confirmFree shows which deletions would become permanent if the viewer freed the space in a
 // quota.
-func (h *Handler) confirmFree(r *request) (*page, error) {
-	v := &FreePlan{Scope: r.query("scope")}
-	p := &page{Title: "Free space in " + v.Scope, Section: "space", template: "free.html", view: v}
-	unknown := notFound("There is no such quota, or you may not free space in it.")
-	known := h.reports.quotas.get(r.Context(), maxWait(r, listWait))
-	if known.At.IsZero() && known.Err == nil && !r.wantsJSON() {
+func (h *Handler) confirmFree(r *route.Request) (*route.Page, error) {
+	v := &FreePlan{Scope: r.Query("scope")}
+	p := &route.Page{Title: "Free space in " + v.Scope, Section: "space", Template: "free.html", View: v}
+	unknown := route.NotFound("There is no such quota, or you may not free space in it.")
+	known := h.reports.Quotas.Get(r.Context(), maxWait(r, listWait))
+	if known.At.IsZero() && known.Err == nil && !r.WantsJSON() {
 		p.Unfinished = true
 		return p, nil
 	}
-	if !slices.ContainsFunc(visibleQuotas(known.Value, r.viewer), func(q Quota) bool { return q.Scope == v.Scope && q.MayFree }) {
+	if !slices.ContainsFunc(reports.VisibleQuotas(known.Value, r.Viewer), func(q reports.Quota) bool { return q.Scope == v.Scope && q.MayFree }) {
 		return nil, unknown
 	}
 	report, ready, err := h.currentFreeReport(r, v.Scope)
@@ -154,14 +90,14 @@ func (h *Handler) confirmFree(r *request) (*page, error) {
 		p.Unfinished = true
 		return p, nil
 	}
-	at := slices.IndexFunc(report.quotas, func(q usage.QuotaUsage) bool { return q.Scope == v.Scope })
+	at := slices.IndexFunc(report.Quotas, func(q usage.QuotaUsage) bool { return q.Scope == v.Scope })
 	if at < 0 {
 		return nil, unknown
 	}
-	only := r.query("repository")
-	for _, name := range report.quotas[at].Repositories {
-		if r.viewer.mayFree(name) && (only == "" || name == only) {
-			v.Repositories = append(v.Repositories, FreeRepository{name, report.deletions[name]})
+	only := r.Query("repository")
+	for _, name := range report.Quotas[at].Repositories {
+		if r.Viewer.MayFree(name) && (only == "" || name == only) {
+			v.Repositories = append(v.Repositories, FreeRepository{name, report.Deletions[name]})
 		}
 	}
 	slices.SortStableFunc(v.Repositories, func(a, b FreeRepository) int { return cmp.Compare(b.Deleted, a.Deleted) })
@@ -172,27 +108,27 @@ func (h *Handler) confirmFree(r *request) (*page, error) {
 }
 
 // free permanently removes the deleted images of the selected repositories.
-func (h *Handler) free(r *request) (*page, error) {
+func (h *Handler) free(r *route.Request) (*route.Page, error) {
 	repositories := r.PostForm["repository"]
 	if len(repositories) == 0 || len(repositories) > maxSelected {
-		return nil, newProblem(http.StatusBadRequest, "Select between 1 and "+strconv.Itoa(maxSelected)+" repositories.")
+		return nil, route.NewProblem(http.StatusBadRequest, "Select between 1 and "+strconv.Itoa(maxSelected)+" repositories.")
 	}
 	for _, name := range repositories {
-		if images.CheckRepository(name) != nil || !r.viewer.mayPull(name) {
-			return nil, notFound("There is no repository of this name, or you may not see it.")
+		if images.CheckRepository(name) != nil || !r.Viewer.MayPull(name) {
+			return nil, route.NotFound("There is no repository of this name, or you may not see it.")
 		}
-		if !r.viewer.mayFree(name) {
-			err := forbidden(r, "free space in "+name)
-			r.audit(Change{Action: actionPurge, User: r.viewer.Name, Repository: name, Denied: err.Error()})
+		if !r.Viewer.MayFree(name) {
+			err := route.Forbidden(r, "free space in "+name)
+			r.Audit(route.Change{Action: actionPurge, User: r.Viewer.Name, Repository: name, Denied: err.Error()})
 			return nil, err
 		}
 	}
 	if h.freeing.LockContext(r.Context()) != nil {
-		return nil, newProblem(http.StatusServiceUnavailable, "Another request is freeing space. Try again in a moment.")
+		return nil, route.NewProblem(http.StatusServiceUnavailable, "Another request is freeing space. Try again in a moment.")
 	}
 	defer h.freeing.Unlock()
-	if !r.wantsJSON() { // A script repeats the request after pageTimeout, but a browser waits.
-		r.extendTimeout(cleanupTimeout)
+	if !r.WantsJSON() { // A script repeats the request after route.Timeout, but a browser waits.
+		r.ExtendTimeout(cleanupTimeout)
 	}
 	done, err := h.opt.Collector.FreeQuota(r.Context(), repositories)
 	v := &Freed{Manifests: done.Erased, Blobs: done.Links, UnfinishedPushes: done.Awaited}
@@ -200,23 +136,23 @@ func (h *Handler) free(r *request) (*page, error) {
 	// before the error occurred.
 	if err == nil || v.Manifests+v.Blobs > 0 {
 		for _, name := range repositories {
-			r.audit(Change{Action: actionPurge, User: r.viewer.Name, Repository: name})
+			r.Audit(route.Change{Action: actionPurge, User: r.Viewer.Name, Repository: name})
 			h.Changed(name)
 		}
-		h.reports.deletionsChanged()
-		h.reports.space.changed()
-		h.reports.quotas.changed()
+		h.reports.DeletionsChanged()
+		h.reports.Space.Changed()
+		h.reports.Quotas.Changed()
 	}
 	if err != nil && r.Context().Err() != nil {
-		return nil, newProblem(http.StatusServiceUnavailable, "There was too much to remove in one request. Repeat it to continue.")
+		return nil, route.NewProblem(http.StatusServiceUnavailable, "There was too much to remove in one request. Repeat it to continue.")
 	}
 	if err != nil {
 		return nil, err
 	}
-	v.Quotas = slices.DeleteFunc(visibleQuotas(h.reports.quotas.get(r.Context(), pageTimeout).Value, r.viewer), func(q Quota) bool {
+	v.Quotas = slices.DeleteFunc(reports.VisibleQuotas(h.reports.Quotas.Get(r.Context(), route.Timeout).Value, r.Viewer), func(q reports.Quota) bool {
 		return !slices.ContainsFunc(repositories, func(name string) bool {
 			return name == strings.TrimSuffix(q.Scope, "/") || strings.HasSuffix(q.Scope, "/") && strings.HasPrefix(name, q.Scope)
 		})
 	})
-	return &page{Title: "Free space", Section: "space", template: "freed.html", view: v}, nil
+	return &route.Page{Title: "Free space", Section: "space", Template: "freed.html", View: v}, nil
 }

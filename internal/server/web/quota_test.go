@@ -13,18 +13,23 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
 func TestTeamFreesItsQuota(t *testing.T) {
-	var audit []Change
-	s := newSite(t, func(o *Options) { o.Done = func(_ *http.Request, c Change) { audit = append(audit, c) } })
+	var audit []route.Change
+	s := newSite(t, func(o *Options) { o.Done = func(_ *http.Request, c route.Change) { audit = append(audit, c) } })
 	s.images.SetRules(&policy.Rules{Quotas: []policy.Quota{{Name: "a", Prefix: "team", Bytes: 10_000}, {Name: "b", Prefix: "other", Bytes: 10_000}}})
 	for _, repository := range []string{"team/app", "other/app"} {
 		s.image(repository, "ci", amd64, []string{"RUN"}, [][]byte{bytes.Repeat([]byte("x"), 5000)}, "1")
 		_, err := s.images.RemoveImage(t.Context(), images.RemoveImage{Repository: repository, Tag: "1"})
 		require.NoError(t, err)
 	}
-	s.people.viewer = Viewer{Name: "bob", May: func(action, repository string) bool { return action == Pull || strings.HasPrefix(repository, "team") }}
+	s.people.viewer = access.Viewer{Name: "bob", May: func(action, repository string) bool {
+		return action == access.Pull || strings.HasPrefix(repository, "team")
+	}}
 
 	var space SpacePage
 	s.view("/ui/space", &space)
@@ -46,7 +51,7 @@ func TestTeamFreesItsQuota(t *testing.T) {
 	require.Equal(t, http.StatusOK, status, body)
 	require.Contains(t, body, "Removed 1 manifest and 2 blobs")
 	require.Len(t, audit, 2)
-	require.Equal(t, Change{Action: "purge", User: "bob", Repository: "team/app"}, audit[1])
+	require.Equal(t, route.Change{Action: "purge", User: "bob", Repository: "team/app"}, audit[1])
 
 	space = SpacePage{}
 	s.view("/ui/space", &space)
@@ -61,10 +66,10 @@ func TestPagesExplainWhyAViewerCannotMakeRoom(t *testing.T) {
 		s.image("team/app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte(layer)}, "latest")
 	}
 	for path, hint := range map[string]string{"/ui/space": "your own repositories", "/ui/untagged/team/app": "You may not delete"} {
-		s.people.viewer = Viewer{Users: true, May: func(action, _ string) bool { return action == Pull }}
+		s.people.viewer = access.Viewer{Users: true, May: func(action, _ string) bool { return action == access.Pull }}
 		_, body := s.get(path)
 		require.Contains(t, body, hint)
-		s.people.viewer = Viewer{Users: true, Name: "alice", May: func(string, string) bool { return true }}
+		s.people.viewer = access.Viewer{Users: true, Name: "alice", May: func(string, string) bool { return true }}
 		_, body = s.get(path)
 		require.NotContains(t, body, hint)
 	}
@@ -75,7 +80,7 @@ func TestPagesExplainWhyAViewerCannotMakeRoom(t *testing.T) {
 func TestFreePlanOmitsDeletedTags(t *testing.T) {
 	s := newSite(t)
 	s.images.SetRules(&policy.Rules{Quotas: []policy.Quota{{Name: "a", Prefix: "team", Bytes: 10_000}}})
-	s.people.viewer = Viewer{Name: "bob", May: func(string, string) bool { return true }}
+	s.people.viewer = access.Viewer{Name: "bob", May: func(string, string) bool { return true }}
 	s.image("team/app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("layer")}, "1")
 	require.NoError(t, s.images.DeleteTag(t.Context(), "team/app", "1", ""))
 	var plan FreePlan
@@ -110,7 +115,7 @@ func TestListShowsPullAtOnce(t *testing.T) {
 func TestAdministratorRefreshesSpaceOfEverything(t *testing.T) {
 	// With a stopped clock, a refresh has no cooldown.
 	s := newSite(t, func(o *Options) { o.Now = func() time.Time { return testsBegan } })
-	s.people.viewer = Viewer{Name: "root", Admin: true, May: func(string, string) bool { return false }}
+	s.people.viewer = access.Viewer{Name: "root", Admin: true, May: func(string, string) bool { return false }}
 	var v SpacePage
 	s.view("/ui/space", &v)
 	s.image("home/leaver/app", "leaver", amd64, []string{"RUN"}, [][]byte{[]byte("layer")}, "1")
@@ -159,7 +164,7 @@ func TestSpaceSaysWhatItOmits(t *testing.T) {
 	}
 	var v SpacePage
 	s.view("/ui/space", &v)
-	require.Equal(t, Notices{"Only 100 of the 101 namespaces are shown.", "Only 100 of the 101 repositories are shown."}, v.Notices)
+	require.Equal(t, display.Notices{"Only 100 of the 101 namespaces are shown.", "Only 100 of the 101 repositories are shown."}, v.Notices)
 	_, body := s.get("/ui/space")
 	require.Contains(t, body, v.Notices[1])
 }

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
 )
 
@@ -13,9 +15,9 @@ import (
 type Refusals struct {
 	Images []RefusedImage `json:"images"`
 	// Read is when the images were checked, or zero if they are still being checked.
-	Read    time.Time `json:"read,omitzero"`
-	Notices Notices   `json:"notices,omitempty"`
-	Reading bool      `json:"-"` // a refresh is in progress
+	Read    time.Time       `json:"read,omitzero"`
+	Notices display.Notices `json:"notices,omitempty"`
+	Reading bool            `json:"-"` // a refresh is in progress
 }
 
 // RefusedImage is one image on the Refusals page, which lists the images that violate a pull rule.
@@ -26,7 +28,7 @@ type RefusedImage struct {
 
 // RulesChanged invalidates the cached list of images that violate a pull rule. Call it after the
 // pull rules, their exceptions, or the trusted keys have changed.
-func (h *Handler) RulesChanged() { h.reports.forecast.changed() }
+func (h *Handler) RulesChanged() { h.reports.Forecast.Changed() }
 
 func (h *Handler) hasPullRules() bool { return h.opt.PullRules != nil && h.opt.PullRules.HasRules() }
 
@@ -38,22 +40,22 @@ func (h *Handler) pullRules(repository string) []*policy.PullRule {
 	return h.opt.PullRules.Rules(repository)
 }
 
-func (h *Handler) refusals(r *request) (*page, error) {
+func (h *Handler) refusals(r *route.Request) (*route.Page, error) {
 	if !h.hasPullRules() {
 		return nil, errNoPullRules
 	}
-	now := h.reports.forecast.get(r.Context(), maxWait(r, listWait))
+	now := h.reports.Forecast.Get(r.Context(), maxWait(r, listWait))
 	if now.Err != nil && now.At.IsZero() {
 		return nil, now.Err
 	}
 	v := &Refusals{Images: []RefusedImage{}, Read: now.At, Reading: now.Old || now.At.IsZero()}
-	a, err := h.newAssessor(r.Context(), r.viewer)
+	a, err := h.newAssessor(r.Context(), r.Viewer)
 	if err != nil {
 		return nil, err
 	}
 	a.noteHiddenRunning(&v.Notices)
 	for _, image := range now.Value.Images {
-		if !r.viewer.mayPull(image.Repository) {
+		if !r.Viewer.MayPull(image.Repository) {
 			continue
 		}
 		environments, err := a.runningIn(r.Context(), image.Repository)
@@ -62,20 +64,20 @@ func (h *Handler) refusals(r *request) (*page, error) {
 		}
 		v.Images = append(v.Images, RefusedImage{image, environments[image.Digest]})
 	}
-	if !r.wantsJSON() {
-		v.Images = firstRows(v.Images, maxRows, "images", &v.Notices)
+	if !r.WantsJSON() {
+		v.Images = display.FirstRows(v.Images, maxRows, "images", &v.Notices)
 	}
 	switch {
-	case now.At.IsZero() && r.wantsJSON():
+	case now.At.IsZero() && r.WantsJSON():
 		// The list has not been computed yet. Return an error, because a script would take an empty
 		// list to mean that no image is refused.
-		return nil, errBusy
+		return nil, route.ErrBusy
 	case now.Err != nil:
-		v.Notices.add("The list could not be refreshed, so it may be out of date.")
+		v.Notices.Add("The list could not be refreshed, so it may be out of date.")
 	case now.Value.Truncated:
-		v.Notices.add("The list may be incomplete, because too many images violate the rules.")
+		v.Notices.Add("The list may be incomplete, because too many images violate the rules.")
 	}
-	return &page{Title: "Refused pulls", Section: "refusals", template: "refusals.html", view: v}, nil
+	return &route.Page{Title: "Refused pulls", Section: "refusals", Template: "refusals.html", View: v}, nil
 }
 
 // violations returns the pull rules that an image violates for a client that is not exempt.
@@ -86,7 +88,7 @@ func (h *Handler) violations(ctx context.Context, image imageRef) ([]pullrules.V
 	}
 	list := h.opt.PullRules.Check(ctx, pullrules.Pull{Repository: image.repository, Tag: image.tag, Manifest: m, Within: pullrules.Notice})
 	for _, v := range list {
-		h.inspector.logStorageFailure(v.Err, image.repository, image.digest)
+		h.inspector.LogStorageFailure(v.Err, image.repository, image.digest)
 	}
 	return list, nil
 }

@@ -9,6 +9,15 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/reports"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
 // pageSize is the default number of repositories or tags on a page. In the list of repositories,
@@ -36,8 +45,8 @@ type Repositories struct {
 	Paging
 	// Incomplete says that not all repositories have been read yet: some have no size, and the
 	// order by time or size may be wrong.
-	Incomplete bool    `json:"incomplete,omitempty"`
-	Notices    Notices `json:"notices,omitempty"`
+	Incomplete bool            `json:"incomplete,omitempty"`
+	Notices    display.Notices `json:"notices,omitempty"`
 }
 
 // HasScans reports whether any repository on the page has a scan status.
@@ -82,10 +91,10 @@ type Repository struct {
 	Partial bool      `json:"partial,omitempty"`
 	Pushed  time.Time `json:"pushed"`
 	// Pulled is the day of the last pull.
-	Pulled *time.Time `json:"pulled,omitempty"`
-	Share  int64      `json:"-"`                // Bytes as a percentage of the largest repository on the page
-	Public bool       `json:"public,omitempty"` // clients can pull without a login
-	About  about      `json:"-"`
+	Pulled *time.Time    `json:"pulled,omitempty"`
+	Share  int64         `json:"-"`                // Bytes as a percentage of the largest repository on the page
+	Public bool          `json:"public,omitempty"` // clients can pull without a login
+	About  inspect.About `json:"-"`
 	// Assessment describes the image that the tag Newest points to. It is nil if that image cannot
 	// be read, or if the registry has no scans, pull rules, trusted keys, or reports of running
 	// images.
@@ -97,7 +106,7 @@ type Repository struct {
 
 // RunningScan returns the scan status of the running images, or nil if it would only repeat that of
 // the newest tag.
-func (r Repository) RunningScan() *ScanStatus {
+func (r Repository) RunningScan() *inspect.ScanStatus {
 	running := r.Running.Scan
 	if running == nil || r.Assessment == nil || r.Assessment.Scan == nil {
 		return running
@@ -108,17 +117,17 @@ func (r Repository) RunningScan() *ScanStatus {
 	return running
 }
 
-func (h *Handler) repositories(r *request) (*page, error) {
-	v := &Repositories{Search: strings.ToLower(strings.TrimSpace(r.query("q"))), Namespace: r.query("in"), Repositories: []Repository{}}
-	v.Sort, v.Rows = r.choice("sort", "pushed", "name", "size"), r.rows(pageSize, largePage)
-	known := h.reports.catalog.names.get(r.Context(), 50*time.Millisecond)
+func (h *Handler) repositories(r *route.Request) (*route.Page, error) {
+	v := &Repositories{Search: strings.ToLower(strings.TrimSpace(r.Query("q"))), Namespace: r.Query("in"), Repositories: []Repository{}}
+	v.Sort, v.Rows = r.Choice("sort", "pushed", "name", "size"), r.Rows(pageSize, largePage)
+	known := h.reports.Catalog.Names.Get(r.Context(), 50*time.Millisecond)
 	v.Incomplete = known.At.IsZero()
-	names, err := h.reports.catalog.all(r.Context()) // list the current names, not cached ones
+	names, err := h.reports.Catalog.All(r.Context()) // list the current names, not cached ones
 	if err != nil {
 		return nil, err
 	}
 	names = slices.DeleteFunc(names, func(name string) bool {
-		return !strings.HasPrefix(name, v.Namespace) || !strings.Contains(name, v.Search) || !r.viewer.mayPull(name)
+		return !strings.HasPrefix(name, v.Namespace) || !strings.Contains(name, v.Search) || !r.Viewer.MayPull(name)
 	})
 	v.Total = len(names)
 	v.Namespaces = namespaces(names, v.Namespace)
@@ -127,19 +136,19 @@ func (h *Handler) repositories(r *request) (*page, error) {
 	}
 	h.sort(names, v.Sort)
 
-	from := r.pageIndex() * v.Rows
+	from := r.PageIndex() * v.Rows
 	shown := names[min(from, len(names)):min(from+v.Rows, len(names))]
-	lines, err := h.reports.catalog.current(r.Context(), shown)
+	lines, err := h.reports.Catalog.Current(r.Context(), shown)
 	if err != nil {
 		return nil, err
 	}
 	largest := int64(1)
 	for i, name := range shown {
 		l := lines[i]
-		one := Repository{Name: name, Tags: l.Tags, Newest: l.Newest, Pushed: l.Pushed, Public: h.isPublic(r.viewer, name)}
-		if l.bytes >= 0 {
-			one.Bytes, one.Partial = &l.bytes, l.partial
-			largest = max(largest, l.bytes)
+		one := Repository{Name: name, Tags: l.Tags, Newest: l.Newest, Pushed: l.Pushed, Public: h.isPublic(r.Viewer, name)}
+		if l.Bytes >= 0 {
+			one.Bytes, one.Partial = &l.Bytes, l.Partial
+			largest = max(largest, l.Bytes)
 		}
 		if !l.Pulled.IsZero() {
 			one.Pulled = &l.Pulled
@@ -151,19 +160,19 @@ func (h *Handler) repositories(r *request) (*page, error) {
 			v.Repositories[i].Share = 100 * *b / largest
 		}
 	}
-	if err := h.assessRepositories(r.Context(), r.viewer, v); err != nil {
+	if err := h.assessRepositories(r.Context(), r.Viewer, v); err != nil {
 		return nil, err
 	}
-	if !r.wantsJSON() {
+	if !r.WantsJSON() {
 		h.describeRepositories(r, v.Repositories)
 	}
 	v.Paging = pages(r.URL.Query(), from, len(names), v.Rows)
-	return &page{Title: "Repositories", Section: "repositories", template: "repositories.html", view: v}, nil
+	return &route.Page{Title: "Repositories", Section: "repositories", Template: "repositories.html", View: v}, nil
 }
 
 // assessRepositories fills in, for each repository on the page, the assessment of its newest image,
 // and the environments and the summary of its running images.
-func (h *Handler) assessRepositories(ctx context.Context, viewer *Viewer, v *Repositories) error {
+func (h *Handler) assessRepositories(ctx context.Context, viewer *access.Viewer, v *Repositories) error {
 	a, err := h.newAssessor(ctx, viewer)
 	if err != nil {
 		return err
@@ -195,12 +204,12 @@ func (h *Handler) sort(names []string, order string) {
 	}
 	rows := make([]row, len(names))
 	for i, name := range names {
-		l, known := h.reports.catalog.line(name)
+		l, known := h.reports.Catalog.Line(name)
 		switch {
 		case !known: // Repositories that are not cached yet come first.
 			rows[i] = row{name, math.MaxInt64}
 		case order == "size":
-			rows[i] = row{name, l.bytes}
+			rows[i] = row{name, l.Bytes}
 		default:
 			rows[i] = row{name, l.Pushed.UnixNano()}
 		}
@@ -277,4 +286,27 @@ func pages(query url.Values, firstRow, total, size int) Paging {
 		p.Next, p.Last = pageQuery(query, p.Page+1), pageQuery(query, p.Pages)
 	}
 	return p
+}
+
+// isPublic reports whether clients can pull from a repository without a login.
+func (h *Handler) isPublic(viewer *access.Viewer, repository string) bool {
+	_, allowed := h.accessRules().Allows(policy.User{}, repository, policy.Pull)
+	return allowed || !viewer.Users
+}
+
+// describeRepositories sets About in each row whose newest image can be read. The repository's own
+// page reports an error.
+func (h *Handler) describeRepositories(r *route.Request, rows []Repository) {
+	var g errgroup.Group
+	g.SetLimit(reports.ReadsAtOnce)
+	for i, row := range rows {
+		g.Go(func() error {
+			tag, err := h.opt.Images.Tag(r.Context(), row.Name, row.Newest)
+			if err == nil {
+				rows[i].About, err = h.inspector.ReadAbout(r.Context(), row.Name, tag.Digest)
+			}
+			return err
+		})
+	}
+	_ = g.Wait()
 }

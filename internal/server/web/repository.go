@@ -12,6 +12,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
 // RepositoryPage shows one repository.
@@ -90,14 +93,14 @@ func (v *RepositoryPage) Rows() (rows []imageRow) {
 	return rows
 }
 
-func (h *Handler) repository(r *request) (*page, error) {
+func (h *Handler) repository(r *route.Request) (*route.Page, error) {
 	name := r.PathValue("name")
 	if err := checkPull(r, name); err != nil {
 		return nil, err
 	}
-	v := &RepositoryPage{Name: name, Search: strings.TrimSpace(r.query("q")), Images: []TagLine{}, MayDelete: r.viewer.mayDelete(name)}
-	v.Public = h.isPublic(r.viewer, name)
-	v.Sort = r.choice("sort", "pushed", "version")
+	v := &RepositoryPage{Name: name, Search: strings.TrimSpace(r.Query("q")), Images: []TagLine{}, MayDelete: r.Viewer.MayDelete(name)}
+	v.Public = h.isPublic(r.Viewer, name)
+	v.Sort = r.Choice("sort", "pushed", "version")
 	tags, err := h.opt.Images.TagList(r.Context(), name)
 	if err != nil {
 		return nil, err
@@ -111,14 +114,14 @@ func (h *Handler) repository(r *request) (*page, error) {
 		})
 	}
 	v.Matches = len(tags)
-	from := r.pageIndex() * pageSize
+	from := r.PageIndex() * pageSize
 	if v.Sort == "version" {
 		first(tags, from+pageSize, func(a, b images.TagEntry) int { return images.CompareVersions(b.Name, a.Name) })
 	} else {
 		first(tags, from+pageSize, func(a, b images.TagEntry) int { return b.Set.Compare(a.Set) })
 	}
 	shown := tags[min(from, len(tags)):min(from+pageSize, len(tags))]
-	if v.Images, err = h.tagLines(r.Context(), r.viewer, name, shown, signatures); err != nil {
+	if v.Images, err = h.tagLines(r.Context(), r.Viewer, name, shown, signatures); err != nil {
 		return nil, err
 	}
 	v.HasScans = slices.ContainsFunc(v.Images, func(l TagLine) bool { return l.Scan != nil })
@@ -126,13 +129,13 @@ func (h *Handler) repository(r *request) (*page, error) {
 	if v.Rules, err = h.describeRules(r.Context(), name); err != nil {
 		return nil, err
 	}
-	lines, err := h.reports.catalog.current(r.Context(), []string{name})
+	lines, err := h.reports.Catalog.Current(r.Context(), []string{name})
 	if err != nil {
 		return nil, err
 	}
 	v.Pushed = lines[0].Pushed
-	if lines[0].bytes >= 0 {
-		v.Bytes, v.Partial = &lines[0].bytes, lines[0].partial
+	if lines[0].Bytes >= 0 {
+		v.Bytes, v.Partial = &lines[0].Bytes, lines[0].Partial
 	}
 	if len(v.Images) > 0 {
 		// Show the pull command for the first image that no pull rule refuses. If the rules refuse
@@ -142,23 +145,23 @@ func (h *Handler) repository(r *request) (*page, error) {
 		// If the image cannot be read, for example because it has just been deleted, the page shows
 		// no pull command.
 		if t, err := h.target(r, name+"@"+string(newest.Digest), ""); err == nil {
-			v.Command = pullCommands(newest.Kind, t.parsed, h.host(r.Request)+"/"+name, newest.Tag, newest.Digest)[0].Command
-			config, _ := h.inspector.readConfig(r.Context(), name, t.image)
-			v.Description = t.annotation(config, v1.AnnotationDescription)
-			v.Source = t.annotation(config, v1.AnnotationSource)
+			v.Command = inspect.PullCommands(newest.Kind, t.Parsed, h.host(r.Request)+"/"+name, newest.Tag, newest.Digest)[0].Command
+			config, _ := h.inspector.ReadConfig(r.Context(), name, t.Image)
+			v.Description = t.Annotation(config, v1.AnnotationDescription)
+			v.Source = t.Annotation(config, v1.AnnotationSource)
 			v.Kind = newest.Kind
 		}
 	}
 	if v.Waiting, err = h.waitingIn(r, name); err != nil {
 		return nil, err
 	}
-	if v.Tags == 0 && !r.wantsJSON() {
+	if v.Tags == 0 && !r.WantsJSON() {
 		if v.Untagged, err = h.readUntagged(r, name); err != nil {
 			return nil, err
 		}
 	}
 	v.Paging = pages(r.URL.Query(), from, len(tags), pageSize)
-	return &page{Title: name, Section: "repositories", template: "repository.html", view: v}, nil
+	return &route.Page{Title: name, Section: "repositories", Template: "repository.html", View: v}, nil
 }
 
 // signatureTags returns cosign's signature tags, by the digest that they sign.
@@ -175,7 +178,7 @@ func signatureTags(tags []images.TagEntry) map[digest.Digest]string {
 // tagLines returns one row of the tag list for each of the given tags, and skips tags that have
 // been deleted in the meantime. signatures maps the digest of an image to its cosign signature tag,
 // if it has one.
-func (h *Handler) tagLines(ctx context.Context, viewer *Viewer, repository string, tags []images.TagEntry, signatures map[digest.Digest]string) ([]TagLine, error) {
+func (h *Handler) tagLines(ctx context.Context, viewer *access.Viewer, repository string, tags []images.TagEntry, signatures map[digest.Digest]string) ([]TagLine, error) {
 	assessor, err := h.newAssessor(ctx, viewer)
 	if err != nil {
 		return nil, err
@@ -192,7 +195,7 @@ func (h *Handler) tagLines(ctx context.Context, viewer *Viewer, repository strin
 			if err != nil {
 				return err
 			}
-			a, err := h.inspector.artifact(ctx, repository, tag.Digest)
+			a, err := h.inspector.Artifact(ctx, repository, tag.Digest)
 			if errors.Is(err, images.ErrManifestUnknown) {
 				return nil
 			}
@@ -200,9 +203,9 @@ func (h *Handler) tagLines(ctx context.Context, viewer *Viewer, repository strin
 				return err
 			}
 			lines[i] = TagLine{
-				Tag: tag.Name, Digest: tag.Digest, Kind: a.kind, Platforms: a.platforms, Bytes: a.bytes, Set: tag.Set, By: tag.By,
+				Tag: tag.Name, Digest: tag.Digest, Kind: a.Kind, Platforms: a.Platforms, Bytes: a.Bytes, Set: tag.Set, By: tag.By,
 				Pushed: entry.Set, PushedBy: tag.Pusher(), Immutable: h.opt.Images.Immutable(repository, tag.Name),
-				Partial: a.partial,
+				Partial: a.Partial,
 			}
 			lines[i].Assessment, err = assessor.assess(ctx, imageRef{repository, tag.Name, tag.Digest}, signatures[tag.Digest] != "")
 			if errors.Is(err, images.ErrManifestUnknown) {

@@ -12,6 +12,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/workload"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
 )
 
@@ -34,11 +38,8 @@ type RunningOptions struct {
 	MixedVersions func(ctx context.Context) bool
 }
 
-// ReportPath is the path to which clients report running images.
-const ReportPath = "/ui/running/report"
-
 const (
-	reportRoute = "POST " + ReportPath
+	reportRoute = "POST " + route.ReportPath
 	// maxReportBytes is the maximum size of the request body in a report of running images.
 	maxReportBytes = 8 << 20
 	// maxHosts limits the number of entries in the field "hosts" of a report of running images.
@@ -47,32 +48,15 @@ const (
 )
 
 var (
-	reportParameters      = parameters{"environment": textField.required(), "images": listField.required(), "hosts": listField, "coverage": textField}
-	environmentParameters = parameters{"environment": textField.required()}
+	reportParameters      = route.Parameters{"environment": route.TextField.Required(), "images": route.ListField.Required(), "hosts": route.ListField, "coverage": route.TextField}
+	environmentParameters = route.Parameters{"environment": route.TextField.Required()}
 )
 
 func (h *Handler) addRunningRoutes() {
-	h.router.page("GET /ui/running", h.environments)
-	h.router.upload(reportRoute, reportParameters, withBodyBudget(h.readers.reportBytes, onlyJSON(h.report)))
-	h.router.action("/ui/running/confirm", environmentParameters, h.release("running-confirm", running.Confirm, "%s keeps %s for seven more days."))
-	h.router.action("/ui/running/remove", environmentParameters, h.release("running-remove", running.Remove, "Removed %s, which protected %s."))
-}
-
-var errNoLogin = newProblem(http.StatusUnauthorized, "This route requires a login.")
-
-// onlyJSON wraps a handler so that it refuses requests for HTML. If the registry has
-// authentication, the wrapper also refuses anonymous clients.
-func onlyJSON(serve func(*request) (any, error)) func(*request) (*page, error) {
-	return func(r *request) (*page, error) {
-		switch {
-		case !r.wantsJSON():
-			return nil, newProblem(http.StatusNotAcceptable, "This route is available only as JSON.")
-		case r.viewer.isVisitor():
-			return nil, errNoLogin
-		}
-		view, err := serve(r)
-		return &page{template: jsonOnly, view: view}, err
-	}
+	h.router.Page("GET /ui/running", h.environments)
+	h.router.Upload(reportRoute, reportParameters, route.WithBodyBudget(h.readers.reportBytes, route.OnlyJSON(h.report)))
+	h.router.Action("/ui/running/confirm", environmentParameters, h.release("running-confirm", running.Confirm, "%s keeps %s for seven more days."))
+	h.router.Action("/ui/running/remove", environmentParameters, h.release("running-remove", running.Remove, "Removed %s, which protected %s."))
 }
 
 // EnvironmentList is the page of environments.
@@ -81,47 +65,47 @@ type EnvironmentList struct {
 	// Selected is the environment that the request names, or nil. Images are its tags and digests.
 	Selected *running.Environment       `json:"-"`
 	Images   []running.EnvironmentImage `json:"images,omitempty"`
-	Notices  Notices                    `json:"notices,omitempty"`
+	Notices  display.Notices            `json:"notices,omitempty"`
 	// Faults says, by image, why a pull would fail. It is filled in only for a browser.
 	Faults map[string]string `json:"-"`
 }
 
 // environments lists the environments that the viewer may see. An administrator sees all of them.
 // Any other user sees only the environments whose Reporter is that user.
-func (h *Handler) environments(r *request) (*page, error) {
-	if r.viewer.isVisitor() {
-		return nil, errNoLogin
+func (h *Handler) environments(r *route.Request) (*route.Page, error) {
+	if r.Viewer.IsVisitor() {
+		return nil, route.ErrNoLogin
 	}
 	list, err := running.Read(r.Context(), h.opt.Running.Store)
 	if err != nil {
 		return nil, err
 	}
-	isHidden := func(e running.Environment) bool { return !r.viewer.Admin && e.Reporter != r.viewer.Name }
+	isHidden := func(e running.Environment) bool { return !r.Viewer.Admin && e.Reporter != r.Viewer.Name }
 	v := &EnvironmentList{Environments: slices.DeleteFunc(list.Environments(), isHidden)}
-	if name := r.query("environment"); name != "" {
-		if err := v.selectOne(r.viewer, list, name); err != nil {
+	if name := r.Query("environment"); name != "" {
+		if err := v.selectOne(r.Viewer, list, name); err != nil {
 			return nil, err
 		}
-		if !r.wantsJSON() {
+		if !r.WantsJSON() {
 			h.findFaults(r.Context(), v)
 		}
 	}
-	return &page{Title: "Environments", Section: "running", template: "running.html", view: v}, nil
+	return &route.Page{Title: "Environments", Section: "running", Template: "running.html", View: v}, nil
 }
 
 // selectOne narrows the page to one environment, and adds the images that the viewer may pull.
-func (v *EnvironmentList) selectOne(viewer *Viewer, list *running.List, name string) error {
+func (v *EnvironmentList) selectOne(viewer *access.Viewer, list *running.List, name string) error {
 	v.Environments = slices.DeleteFunc(v.Environments, func(e running.Environment) bool { return e.Name != name })
 	if len(v.Environments) == 0 {
-		return notFound("There is no environment of this name, or you may not see it.")
+		return route.NotFound("There is no environment of this name, or you may not see it.")
 	}
 	v.Selected = &v.Environments[0]
 	all := list.ImagesOf(name)
 	v.Images = slices.DeleteFunc(all, func(i running.EnvironmentImage) bool {
-		return !viewer.mayPull(i.Repository)
+		return !viewer.MayPull(i.Repository)
 	})
 	if hidden := len(all) - len(v.Images); hidden > 0 {
-		v.Notices.add("The list omits %s that you may not pull.", many(hidden, "reference"))
+		v.Notices.Add("The list omits %s that you may not pull.", many(hidden, "reference"))
 	}
 	return nil
 }
@@ -129,13 +113,13 @@ func (v *EnvironmentList) selectOne(viewer *Viewer, list *running.List, name str
 // findFaults fills in v.Faults for the rows of the page. If the storage fails or is slow, it leaves
 // a notice, because the list is useful without the faults.
 func (h *Handler) findFaults(ctx context.Context, v *EnvironmentList) {
-	ctx, cancel := context.WithTimeout(ctx, pageTimeout/2)
+	ctx, cancel := context.WithTimeout(ctx, route.Timeout/2)
 	defer cancel()
 	v.Faults = make(map[string]string)
 	for _, i := range v.Images[:min(len(v.Images), maxRows)] {
 		fault, err := h.pullFault(ctx, i.Image)
 		if err != nil {
-			v.Notices.add("The storage failed or is busy, so %s and the images after it were not checked.", i.Image)
+			v.Notices.Add("The storage failed or is busy, so %s and the images after it were not checked.", i.Image)
 			return
 		}
 		v.Faults[i.Image] = fault
@@ -145,7 +129,7 @@ func (h *Handler) findFaults(ctx context.Context, v *EnvironmentList) {
 // pullFault returns why a client that is not exempt from the pull rules cannot pull an image, or ""
 // if it can.
 func (h *Handler) pullFault(ctx context.Context, reference string) (string, error) {
-	repository, tag, d := splitReference(reference)
+	repository, tag, d := inspect.SplitReference(reference)
 	if cache := h.opt.Mirror.Cache; cache != nil {
 		if _, err := cache.Mirrored(repository); err == nil {
 			return "", nil // The cache fetches a missing image, and enforces no pull rule.
@@ -171,17 +155,17 @@ func (h *Handler) pullFault(ctx context.Context, reference string) (string, erro
 }
 
 // report replaces the list of images that run in an environment with the list in the request.
-func (h *Handler) report(r *request) (any, error) {
-	if err := r.parseBody(reportParameters); err != nil {
+func (h *Handler) report(r *route.Request) (any, error) {
+	if err := r.ParseBody(reportParameters); err != nil {
 		return nil, err
 	}
 	name := r.PostForm.Get("environment")
 	if err := running.CheckName(name); err != nil {
-		return nil, badRequest("%v.", err)
+		return nil, route.BadRequest("%v.", err)
 	}
 	coverage := r.PostForm.Get("coverage")
 	if !slices.Contains([]string{"", "complete", "partial"}, coverage) {
-		return nil, badRequest(`The parameter "coverage" must be "complete" or "partial".`)
+		return nil, route.BadRequest(`The parameter "coverage" must be "complete" or "partial".`)
 	}
 	receipt := &running.Receipt{OtherHosts: []string{}, Denied: []string{}, Missing: []running.Missing{}}
 	pushed, mirrored, err := h.sortReferences(r, receipt)
@@ -189,31 +173,31 @@ func (h *Handler) report(r *request) (any, error) {
 		return nil, err
 	}
 	report := running.Report{
-		Environment: name, Reporter: r.viewer.Name, Images: slices.Concat(pushed, mirrored),
-		Partial: coverage == "partial", Covers: r.viewer.mayReport,
+		Environment: name, Reporter: r.Viewer.Name, Images: slices.Concat(pushed, mirrored),
+		Partial: coverage == "partial", Covers: r.Viewer.MayReport,
 	}
-	change := Change{Action: Report, User: r.viewer.Name, Environment: name}
+	change := route.Change{Action: access.Report, User: r.Viewer.Name, Environment: name}
 	switch {
 	case len(report.Images) == 0 && len(receipt.Denied) > 0:
 		change.Denied = "no rule permits it"
-		r.audit(change)
-		return nil, newProblem(http.StatusForbidden, "A report requires the report permission for its repositories, even from an administrator. "+
+		r.Audit(change)
+		return nil, route.NewProblem(http.StatusForbidden, "A report requires the report permission for its repositories, even from an administrator. "+
 			"Grant it in policy.access. A token must also have been created with the action report, and for these repositories. A read-only registry accepts no reports.")
 	case len(report.Images) == 0:
-		return nil, badRequest("The report has no image of this registry, only of %.300s. If one of these hosts is this registry, add it with --host, or to hosts in the request.",
+		return nil, route.BadRequest("The report has no image of this registry, only of %.300s. If one of these hosts is this registry, add it with --host, or to hosts in the request.",
 			strings.Join(receipt.OtherHosts, ", "))
 	}
 
 	opt := &h.opt.Running
 	switch err := running.Replace(r.Context(), opt.Store, report); {
 	case errors.Is(err, running.ErrInvalid):
-		return nil, badRequest("The report was not stored: %v.", err)
+		return nil, route.BadRequest("The report was not stored: %v.", err)
 	case errors.Is(err, running.ErrOtherReporter), errors.Is(err, running.ErrFull):
-		return nil, newProblem(http.StatusConflict, fmt.Sprintf("The report was not stored: %v.", err))
+		return nil, route.NewProblem(http.StatusConflict, fmt.Sprintf("The report was not stored: %v.", err))
 	case err != nil:
 		return nil, err
 	}
-	r.audit(change)
+	r.Audit(change)
 	list, err := running.Read(r.Context(), opt.Store)
 	if err != nil {
 		return nil, err
@@ -242,10 +226,10 @@ func (h *Handler) report(r *request) (any, error) {
 //
 // It leaves out the images of other registries, and the images for which the viewer lacks the
 // report permission. It records both kinds in receipt, the response to the client.
-func (h *Handler) sortReferences(r *request, receipt *running.Receipt) (pushed, mirrored []running.Image, err error) {
+func (h *Handler) sortReferences(r *route.Request, receipt *running.Receipt) (pushed, mirrored []running.Image, err error) {
 	texts, opt := r.PostForm["images"], &h.opt.Running
 	if len(texts) > workload.MaxReferences || len(r.PostForm["hosts"]) > maxHosts {
-		return nil, nil, badRequest("A report is limited to %d images and %d hosts.", workload.MaxReferences, maxHosts)
+		return nil, nil, route.BadRequest("A report is limited to %d images and %d hosts.", workload.MaxReferences, maxHosts)
 	}
 	own := make(map[string]bool)
 	for _, host := range slices.Concat(opt.Hosts, r.PostForm["hosts"], []string{r.Host}) {
@@ -255,7 +239,7 @@ func (h *Handler) sortReferences(r *request, receipt *running.Receipt) (pushed, 
 	for _, text := range texts {
 		reference, err := workload.ParseReference(text)
 		if err != nil {
-			return nil, nil, badRequest("The report was not stored: %v.", err)
+			return nil, nil, route.BadRequest("The report was not stored: %v.", err)
 		}
 		if seen[reference] {
 			continue
@@ -275,7 +259,7 @@ func (h *Handler) sortReferences(r *request, receipt *running.Receipt) (pushed, 
 		case images.CheckRepository(repository) != nil:
 			receipt.Others++
 			receipt.OtherHosts = append(receipt.OtherHosts, reference.Host)
-		case r.viewer.mayReport(repository):
+		case r.Viewer.MayReport(repository):
 			*list = append(*list, image)
 		default:
 			receipt.Denied = append(receipt.Denied, image.String())
@@ -302,27 +286,27 @@ func withoutPort(host string) string {
 // The handler calls apply (running.Confirm or running.Remove), and records the change in the audit
 // log under the given action name. message formats the environment's name and its number of
 // affected references for a browser.
-func (h *Handler) release(action string, apply func(context.Context, *images.Store, string) (int, error), message string) func(*request) (*page, error) {
-	return func(r *request) (*page, error) {
-		if r.viewer.isVisitor() {
-			return nil, errNoLogin
+func (h *Handler) release(action string, apply func(context.Context, *images.Store, string) (int, error), message string) func(*route.Request) (*route.Page, error) {
+	return func(r *route.Request) (*route.Page, error) {
+		if r.Viewer.IsVisitor() {
+			return nil, route.ErrNoLogin
 		}
 		name := r.PostForm.Get("environment")
 		if err := running.CheckName(name); err != nil {
-			return nil, badRequest("%v.", err)
+			return nil, route.BadRequest("%v.", err)
 		}
-		change := Change{Action: action, User: r.viewer.Name, Environment: name}
-		if err := r.requireAdmin(change); err != nil {
+		change := route.Change{Action: action, User: r.Viewer.Name, Environment: name}
+		if err := r.RequireAdmin(change); err != nil {
 			return nil, err
 		}
 		n, err := apply(r.Context(), h.opt.Running.Store, name)
 		if errors.Is(err, running.ErrUnknown) {
-			return nil, notFound(fmt.Sprintf(`There is no environment %q. The command "running list" shows the names.`, name))
+			return nil, route.NotFound(fmt.Sprintf(`There is no environment %q. The command "running list" shows the names.`, name))
 		}
 		if err != nil {
 			return nil, err
 		}
-		r.audit(change)
+		r.Audit(change)
 		return h.confirmed(r, "running", fmt.Sprintf(message, name, many(n, "reference")), &running.Release{Environment: name, Images: n}), nil
 	}
 }

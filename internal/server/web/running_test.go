@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
 func TestEnvironmentPage(t *testing.T) {
@@ -33,7 +34,7 @@ func TestEnvironmentPage(t *testing.T) {
 	}
 	require.Equal(t, map[string]string{"shop/app:1": "running", "secret/app:1": "unconfirmed"}, states())
 
-	s.people.viewer = Viewer{Name: "robot:k8s", May: func(_, repository string) bool { return repository == "shop/app" }}
+	s.people.viewer = access.Viewer{Name: "robot:k8s", May: func(_, repository string) bool { return repository == "shop/app" }}
 	require.Equal(t, map[string]string{"shop/app:1": "running"}, states())
 	_, html := s.get(path)
 	require.Contains(t, html, "The list omits 1 reference")

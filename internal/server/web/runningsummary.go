@@ -3,6 +3,8 @@ package web
 import (
 	"context"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
 )
 
@@ -13,7 +15,7 @@ const maxSummarized = 50
 type RunningSummary struct {
 	// Scan combines the scans of the images like those of an index. It is nil if the registry has
 	// never scanned any image.
-	Scan *ScanStatus `json:"scan,omitempty"`
+	Scan *inspect.ScanStatus `json:"scan,omitempty"`
 	// Verdict is the status of Violation, or "" if no assessed image violates a pull rule.
 	Verdict   string               `json:"verdict,omitempty"`
 	Violation *pullrules.Violation `json:"-"`
@@ -23,7 +25,7 @@ type RunningSummary struct {
 }
 
 // summarizeRunning returns the summary of a repository's running images, or nil if it has none.
-func (a *assessor) summarizeRunning(ctx context.Context, repository string, notices *Notices) *RunningSummary {
+func (a *assessor) summarizeRunning(ctx context.Context, repository string, notices *display.Notices) *RunningSummary {
 	all := a.running.In(repository)
 	if len(all) == 0 {
 		return nil
@@ -39,14 +41,14 @@ func (a *assessor) summarizeRunning(ctx context.Context, repository string, noti
 			s.Unknown++
 			continue
 		}
-		s.Scan = s.Scan.combine(one.Scan)
+		s.Scan = s.Scan.Combine(one.Scan)
 		if len(one.Violations) > 0 && (s.Violation == nil || one.Blocked()) {
 			s.Violation = &one.Violations[0]
 			s.Verdict = one.Verdict
 		}
 	}
 	if s.Unknown > 0 && s.Scan != nil {
-		s.Scan = s.Scan.combine(&ScanStatus{State: scanMissing})
+		s.Scan = s.Scan.Combine(&inspect.ScanStatus{State: inspect.ScanMissing})
 	}
 	return s
 }

@@ -5,6 +5,9 @@ import (
 	"errors"
 	"strings"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 )
 
@@ -13,8 +16,8 @@ type SearchPage struct {
 	Search string `json:"search"`
 	search.Results
 	// Hits shadows Results.Hits, and adds an assessment to each hit.
-	Hits    []SearchHit `json:"hits"`
-	Notices Notices     `json:"notices,omitempty"`
+	Hits    []SearchHit     `json:"hits"`
+	Notices display.Notices `json:"notices,omitempty"`
 	Paging
 }
 
@@ -28,19 +31,19 @@ type SearchHit struct {
 	Path       string      `json:"-"` // the page of the assessed image, relative to /ui/
 }
 
-func (h *Handler) search(r *request) (*page, error) {
-	v := &SearchPage{Search: strings.TrimSpace(r.query("q"))}
-	p := &page{Title: "Search", Section: "search", template: "search.html", view: v}
-	if v.Search == "" && !r.wantsJSON() {
+func (h *Handler) search(r *route.Request) (*route.Page, error) {
+	v := &SearchPage{Search: strings.TrimSpace(r.Query("q"))}
+	p := &route.Page{Title: "Search", Section: "search", Template: "search.html", View: v}
+	if v.Search == "" && !r.WantsJSON() {
 		return p, nil
 	}
 	q, err := search.ParseQuery(v.Search)
 	if err != nil {
 		return nil, refuseSearch(err)
 	}
-	rows := r.rows(pageSize, 10*pageSize)
-	from := r.pageIndex() * rows
-	results, err := h.opt.Search.Search(searchContext(r), q, r.viewer.mayPull, from, rows)
+	rows := r.Rows(pageSize, 10*pageSize)
+	from := r.PageIndex() * rows
+	results, err := h.opt.Search.Search(searchContext(r), q, r.Viewer.MayPull, from, rows)
 	if errors.Is(err, search.ErrQuery) {
 		return nil, refuseSearch(err)
 	}
@@ -48,22 +51,22 @@ func (h *Handler) search(r *request) (*page, error) {
 		return nil, err
 	}
 	v.Results, v.Paging = *results, pages(r.URL.Query(), from, results.HitCount, rows)
-	p.Unfinished = results.Coverage.PendingRepositories > 0 && !r.wantsFullResult()
-	return p, h.assessHits(r.Context(), r.viewer, v)
+	p.Unfinished = results.Coverage.PendingRepositories > 0 && !r.WantsFullResult()
+	return p, h.assessHits(r.Context(), r.Viewer, v)
 }
 
 // searchContext returns the context for a query of the search index. Unless the request wants the
 // full result, the query waits at most listWait for the index to be updated. The page then warns
 // the viewer if its results are incomplete.
-func searchContext(r *request) context.Context {
-	if r.wantsFullResult() {
+func searchContext(r *route.Request) context.Context {
+	if r.WantsFullResult() {
 		return r.Context()
 	}
 	return search.Interactive(r.Context(), listWait)
 }
 
 // assessHits fills v.Hits with the hits in v.Results.Hits, adding an assessment and a link to each.
-func (h *Handler) assessHits(ctx context.Context, viewer *Viewer, v *SearchPage) error {
+func (h *Handler) assessHits(ctx context.Context, viewer *access.Viewer, v *SearchPage) error {
 	a, err := h.newAssessor(ctx, viewer)
 	if err != nil {
 		return err
@@ -94,5 +97,5 @@ func (h *Handler) assessHits(ctx context.Context, viewer *Viewer, v *SearchPage)
 // text formatted as a sentence.
 func refuseSearch(err error) error {
 	text := err.Error()
-	return badRequest("%s%s.", strings.ToUpper(text[:1]), text[1:])
+	return route.BadRequest("%s%s.", strings.ToUpper(text[:1]), text[1:])
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/reports"
 )
 
 var show = flag.String("show", "", "serve example pages on this `address` until the test is stopped, as in 127.0.0.1:8080")
@@ -105,7 +106,7 @@ func (s *site) scanAndRun() {
 }
 
 // expiring is a fake collector with a retention rule.
-type expiring struct{ Collector }
+type expiring struct{ reports.Collector }
 
 func (expiring) ApplyRetention(_ context.Context, _ bool, found func(gc.Expired)) error {
 	found(gc.Expired{Repository: "shop/checkout", Tag: "1.0.1", Rule: "releases", Why: "not among the newest 20, pushed 94 days ago"})

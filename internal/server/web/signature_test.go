@@ -22,6 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
 )
 
@@ -37,23 +38,23 @@ func TestSignatures(t *testing.T) {
 		annotations                      map[string]string
 		want                             string
 	}{
-		"a bundle":                          {bundleType, bundleType, bundle(cosignPredicate), nil, kindSignature},
-		"a bundle with a message":           {bundleType, bundleType, `{"messageSignature":{"signature":"MEUCIQ=="}}`, nil, kindSignature},
-		"a bundle with provenance":          {bundleType, bundleType, bundle("https://slsa.dev/provenance/v1"), nil, kindAttestation},
-		"an empty bundle":                   {bundleType, bundleType, `{}`, nil, kindArtifact},
-		"an envelope without signature":     {bundleType, bundleType, `{"dsseEnvelope":{"signatures":[]}}`, nil, kindArtifact},
-		"a bundle that is no JSON":          {bundleType, bundleType, "\x00", nil, kindArtifact},
-		"a type alone":                      {bundleType, v1.MediaTypeEmptyJSON, `{}`, nil, kindArtifact},
-		"something with cosign in the type": {"x/cosign", v1.MediaTypeEmptyJSON, `{}`, nil, kindArtifact},
-		"notation, JWS":                     {signatures.TypeNotation, signatures.TypeNotationJWS, jws, nil, kindSignature},
-		"notation, COSE":                    {signatures.TypeNotation, signatures.TypeNotationCOSE, "\xd2\x84\x40\xa0\x40\x41x", nil, kindSignature},
-		"notation, junk":                    {signatures.TypeNotation, signatures.TypeNotationJWS, `[]`, nil, kindArtifact},
-		"notation, junk instead of COSE":    {signatures.TypeNotation, signatures.TypeNotationCOSE, `{}`, nil, kindArtifact},
-		"a JWS that signs something else":   {"application/vnd.example.token", signatures.TypeNotationJWS, jws, nil, kindArtifact},
-		"cosign 1":                          {"application/vnd.dev.cosign.artifact.sig.v1+json", signatures.TypeCosign, payload, signed, kindSignature},
-		"cosign 1 without a signature":      {"application/vnd.dev.cosign.artifact.sig.v1+json", signatures.TypeCosign, payload, nil, kindArtifact},
-		"cosign 1 that names no image":      {"application/vnd.dev.cosign.artifact.sig.v1+json", signatures.TypeCosign, `{}`, signed, kindArtifact},
-		"an SBOM of cosign":                 {"application/vnd.dev.cosign.artifact.sbom.v1+json", "text/spdx+json", `{}`, nil, kindSBOM},
+		"a bundle":                          {bundleType, bundleType, bundle(cosignPredicate), nil, inspect.KindSignature},
+		"a bundle with a message":           {bundleType, bundleType, `{"messageSignature":{"signature":"MEUCIQ=="}}`, nil, inspect.KindSignature},
+		"a bundle with provenance":          {bundleType, bundleType, bundle("https://slsa.dev/provenance/v1"), nil, inspect.KindAttestation},
+		"an empty bundle":                   {bundleType, bundleType, `{}`, nil, inspect.KindArtifact},
+		"an envelope without signature":     {bundleType, bundleType, `{"dsseEnvelope":{"signatures":[]}}`, nil, inspect.KindArtifact},
+		"a bundle that is no JSON":          {bundleType, bundleType, "\x00", nil, inspect.KindArtifact},
+		"a type alone":                      {bundleType, v1.MediaTypeEmptyJSON, `{}`, nil, inspect.KindArtifact},
+		"something with cosign in the type": {"x/cosign", v1.MediaTypeEmptyJSON, `{}`, nil, inspect.KindArtifact},
+		"notation, JWS":                     {signatures.TypeNotation, signatures.TypeNotationJWS, jws, nil, inspect.KindSignature},
+		"notation, COSE":                    {signatures.TypeNotation, signatures.TypeNotationCOSE, "\xd2\x84\x40\xa0\x40\x41x", nil, inspect.KindSignature},
+		"notation, junk":                    {signatures.TypeNotation, signatures.TypeNotationJWS, `[]`, nil, inspect.KindArtifact},
+		"notation, junk instead of COSE":    {signatures.TypeNotation, signatures.TypeNotationCOSE, `{}`, nil, inspect.KindArtifact},
+		"a JWS that signs something else":   {"application/vnd.example.token", signatures.TypeNotationJWS, jws, nil, inspect.KindArtifact},
+		"cosign 1":                          {"application/vnd.dev.cosign.artifact.sig.v1+json", signatures.TypeCosign, payload, signed, inspect.KindSignature},
+		"cosign 1 without a signature":      {"application/vnd.dev.cosign.artifact.sig.v1+json", signatures.TypeCosign, payload, nil, inspect.KindArtifact},
+		"cosign 1 that names no image":      {"application/vnd.dev.cosign.artifact.sig.v1+json", signatures.TypeCosign, `{}`, signed, inspect.KindArtifact},
+		"an SBOM of cosign":                 {"application/vnd.dev.cosign.artifact.sbom.v1+json", "text/spdx+json", `{}`, nil, inspect.KindSBOM},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSite(t)
@@ -87,15 +88,15 @@ func (s *site) requireAttached(repository, kind string) {
 	s.t.Helper()
 	var list RepositoryPage
 	s.view("/ui/repository/"+repository, &list)
-	require.Equal(s.t, kind == kindSignature, list.Images[0].Signed)
+	require.Equal(s.t, kind == inspect.KindSignature, list.Images[0].Signed)
 	_, body := s.get("/ui/repository/" + repository)
-	require.Equal(s.t, kind == kindSignature, strings.Contains(body, "signature, not verified"), body)
+	require.Equal(s.t, kind == inspect.KindSignature, strings.Contains(body, "signature, not verified"), body)
 	var image Image
 	s.view("/ui/image/"+repository+":1", &image)
 	require.Len(s.t, image.Attached, 1)
 	require.Equal(s.t, kind, image.Attached[0].Kind)
 	_, body = s.get("/ui/image/" + repository + ":1")
-	require.Equal(s.t, kind == kindSignature, strings.Contains(body, "<b>Not verified</b>"), body)
+	require.Equal(s.t, kind == inspect.KindSignature, strings.Contains(body, "<b>Not verified</b>"), body)
 	require.NotContains(s.t, body, "Verified</b> with")
 	var itself Image
 	s.view("/ui/image/"+repository+"@"+string(image.Attached[0].Digest), &itself)
@@ -134,14 +135,14 @@ func TestVerified(t *testing.T) {
 	require.Equal(t, []bool{false, true}, []bool{list.Images[0].Verified, list.Images[1].Verified})
 	var v Image
 	s.view("/ui/image/app:1", &v)
-	require.Equal(t, []Signature{{Verified: "release.pub"}}, v.Signatures)
+	require.Equal(t, []inspect.Signature{{Verified: "release.pub"}}, v.Signatures)
 	v = Image{}
 	s.view("/ui/image/app:2", &v)
-	require.Equal(t, []Signature{{Problem: "it signs another image"}}, v.Signatures)
+	require.Equal(t, []inspect.Signature{{Problem: "it signs another image"}}, v.Signatures)
 	s.refer("app", other, bundleType, `{"messageSignature":{"signature":"MEUCIQ=="}}`)
 	v = Image{}
 	s.view("/ui/image/app:2", &v)
-	require.Contains(t, v.Signatures, Signature{Problem: "the bundle holds a blob signature, which cosign does not accept for an image"})
+	require.Contains(t, v.Signatures, inspect.Signature{Problem: "the bundle holds a blob signature, which cosign does not accept for an image"})
 	_, body := s.get("/ui/image/app:1")
 	require.Contains(t, body, "Verified</b> with release.pub")
 	_, body = s.get("/ui/image/app@" + string(attached.Digest))
@@ -174,11 +175,11 @@ func TestSignedImageDoesNotVerifyItsIndex(t *testing.T) {
 	require.Contains(t, view().PlatformSignatures[0].Problem, "would not find it", "under the tag for attestations")
 	attach(images.CosignTags(image.Digest)[0])
 	require.Empty(t, view().Signatures)
-	require.Equal(t, []Signature{{Verified: "release.pub"}}, view().PlatformSignatures)
+	require.Equal(t, []inspect.Signature{{Verified: "release.pub"}}, view().PlatformSignatures)
 	_, body := s.get("/ui/image/app:1")
 	require.Contains(t, body, "The tag is not signed.")
 	attach(images.CosignTags(index.Digest)[0])
-	require.Equal(t, []Signature{{Problem: "it signs another image"}}, view().Signatures)
+	require.Equal(t, []inspect.Signature{{Problem: "it signs another image"}}, view().Signatures)
 }
 
 // A row is never shown as unverified because of a limit, wherever its trusted signature is.

@@ -2,13 +2,16 @@ package web
 
 import (
 	"cmp"
-	"context"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/reports"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
 // SpacePage is the page that shows how much storage space the repositories use. Sizes are per
@@ -20,17 +23,17 @@ type SpacePage struct {
 	// once. Only administrators see this field.
 	Total *SpaceTotal `json:"total,omitempty"`
 	// Quotas are the quotas of the repositories that the viewer may push to, the fullest first.
-	Quotas     []Quota `json:"quotas,omitempty"`
-	MoreQuotas int     `json:"more_quotas,omitempty"`
-	Refreshing bool    `json:"-"` // newer numbers are being calculated
+	Quotas     []reports.Quota `json:"quotas,omitempty"`
+	MoreQuotas int             `json:"more_quotas,omitempty"`
+	Refreshing bool            `json:"-"` // newer numbers are being calculated
 	// Namespaces lists the size of each namespace, largest first. A namespace is the first
 	// component of a repository name. Data that the repositories of a namespace share counts once.
 	Namespaces   []SpaceLine `json:"namespaces"`
 	Repositories []SpaceLine `json:"repositories"`
 	// Expiring lists the images that the retention rules will remove next.
-	Expiring     []gc.Expired `json:"expiring,omitempty"`
-	MoreExpiring int          `json:"more_expiring,omitempty"`
-	Notices      Notices      `json:"notices,omitempty"`
+	Expiring     []gc.Expired    `json:"expiring,omitempty"`
+	MoreExpiring int             `json:"more_expiring,omitempty"`
+	Notices      display.Notices `json:"notices,omitempty"`
 }
 
 // SpaceTotal is the space usage of the entire registry.
@@ -70,16 +73,6 @@ type SpaceLine struct {
 	Share  int64 `json:"-"` // Bytes as a percentage of the largest row in the table
 }
 
-// spaceReport holds the data for the space page.
-type spaceReport struct {
-	shares   *usage.Shares
-	freeBy   time.Time // when all currently unused space will have been freed
-	expiring []gc.Expired
-	// expiringCut is true if the list in expiring is incomplete, because the retention rules would
-	// remove more than maxExpiring images.
-	expiringCut bool
-}
-
 const (
 	// shownSpace limits the rows in each table of sizes on the page, and shownExpiring limits the
 	// rows of images that the retention rules will remove.
@@ -87,70 +80,39 @@ const (
 	shownExpiring = 50
 )
 
-const maxExpiring = 20_000
-
-// readSpace computes the space usage of the entire registry.
-func (c *reportCache) readSpace(ctx context.Context) (r spaceReport, err error) {
-	if r.shares, err = c.opt.Usage.Shares(ctx); err != nil {
-		return r, err
-	}
-	last, err := c.opt.Collector.LastReviewDue(ctx)
-	if err != nil {
-		return r, err
-	}
-	if last.IsZero() {
-		last = time.Now()
-	}
-	r.freeBy = c.opt.Collector.FreeBy(last)
-	ctx, stop := context.WithCancel(ctx)
-	defer stop()
-	err = c.opt.Collector.ApplyRetention(ctx, true, func(e gc.Expired) {
-		r.expiringCut = len(r.expiring) == maxExpiring
-		if r.expiringCut {
-			stop()
-		} else {
-			r.expiring = append(r.expiring, e)
-		}
-	})
-	if r.expiringCut {
-		return r, nil
-	}
-	return r, err
-}
-
-func (h *Handler) spacePage(r *request) (*page, error) {
-	if r.wantsRefresh() {
-		h.reports.space.refresh()
-		h.reports.quotas.refresh()
-		if !r.wantsJSON() { // Redirect, so that reloading the page does not start another refresh.
-			return &page{redirect: "space"}, nil
+func (h *Handler) spacePage(r *route.Request) (*route.Page, error) {
+	if r.WantsRefresh() {
+		h.reports.Space.Refresh()
+		h.reports.Quotas.Refresh()
+		if !r.WantsJSON() { // Redirect, so that reloading the page does not start another refresh.
+			return &route.Page{Redirect: "space"}, nil
 		}
 	}
-	quotas := h.reports.quotas.get(r.Context(), maxWait(r, listWait))
+	quotas := h.reports.Quotas.Get(r.Context(), maxWait(r, listWait))
 	if quotas.Err != nil && quotas.At.IsZero() {
 		return nil, quotas.Err
 	}
-	now := h.reports.space.get(r.Context(), maxWait(r, listWait))
+	now := h.reports.Space.Get(r.Context(), maxWait(r, listWait))
 	if now.Err != nil && now.At.IsZero() {
 		return nil, now.Err
 	}
 	v := &SpacePage{Read: now.At, Namespaces: []SpaceLine{}, Repositories: []SpaceLine{}}
 	v.Refreshing = now.Old || quotas.Old || quotas.At.IsZero()
-	v.Quotas = visibleQuotas(quotas.Value, r.viewer)
+	v.Quotas = reports.VisibleQuotas(quotas.Value, r.Viewer)
 	if len(v.Quotas) > shownSpace {
 		v.Quotas, v.MoreQuotas = v.Quotas[:shownSpace], len(v.Quotas)-shownSpace
 	}
-	if shares := now.Value.shares; shares != nil {
-		v.Namespaces, v.Repositories = spaceLines(shares, r.viewer, &v.Notices)
+	if shares := now.Value.Shares; shares != nil {
+		v.Namespaces, v.Repositories = spaceLines(shares, r.Viewer, &v.Notices)
 		for i, q := range v.Quotas {
-			v.Quotas[i].Untagged = withUntagged(shares, q.Repositories, r.viewer)
+			v.Quotas[i].Untagged = withUntagged(shares, q.Repositories, r.Viewer)
 		}
-		if r.viewer.Admin {
-			v.Total = &SpaceTotal{Bytes: shares.Total.Bytes, Unused: shares.Total.Unused, FreeBy: now.Value.freeBy}
+		if r.Viewer.Admin {
+			v.Total = &SpaceTotal{Bytes: shares.Total.Bytes, Unused: shares.Total.Unused, FreeBy: now.Value.FreeBy}
 			v.Total.Untagged = shares.Total.Untagged
 			v.Total.UntaggedImages = shares.Total.UntaggedImages
 			if shares.Total.Estimated {
-				v.Notices.add("The total is an estimate, because so many blobs belong to no image. The command du --json counts them all.")
+				v.Notices.Add("The total is an estimate, because so many blobs belong to no image. The command du --json counts them all.")
 			}
 			if h.opt.Bucket != nil {
 				v.Total.Evicted = h.opt.Bucket().EvictedBytes
@@ -161,27 +123,27 @@ func (h *Handler) spacePage(r *request) (*page, error) {
 			}
 		}
 	}
-	for _, e := range now.Value.expiring {
+	for _, e := range now.Value.Expiring {
 		switch {
-		case !r.viewer.mayPull(e.Repository):
+		case !r.Viewer.MayPull(e.Repository):
 		case len(v.Expiring) < shownExpiring:
 			v.Expiring = append(v.Expiring, e)
 		default:
 			v.MoreExpiring++
 		}
 	}
-	if now.Value.expiringCut {
-		v.Notices.add("The preview of the retention rules is incomplete, because they delete so many images. The command garbage-collect --dry-run lists all.")
+	if now.Value.ExpiringCut {
+		v.Notices.Add("The preview of the retention rules is incomplete, because they delete so many images. The command garbage-collect --dry-run lists all.")
 	}
-	return &page{Title: "Space", Section: "space", template: "space.html", view: v}, nil
+	return &route.Page{Title: "Space", Section: "space", Template: "space.html", View: v}, nil
 }
 
 // withUntagged returns those of the repositories that have untagged images and that the viewer may
 // pull, with the most bytes first.
-func withUntagged(shares *usage.Shares, repositories []string, viewer *Viewer) (list []usage.Space) {
+func withUntagged(shares *usage.Shares, repositories []string, viewer *access.Viewer) (list []usage.Space) {
 	for _, name := range repositories {
 		i, found := slices.BinarySearchFunc(shares.List, name, func(s usage.Space, name string) int { return strings.Compare(s.Repository, name) })
-		if found && shares.List[i].Untagged > 0 && viewer.mayPull(name) {
+		if found && shares.List[i].Untagged > 0 && viewer.MayPull(name) {
 			list = append(list, shares.List[i])
 		}
 	}
@@ -189,34 +151,21 @@ func withUntagged(shares *usage.Shares, repositories []string, viewer *Viewer) (
 	return list
 }
 
-// refresh invalidates the cached value, so that the next call of get computes it again. Any viewer
-// can request a refresh, so refreshes are rate-limited: refresh does nothing while the value is
-// being computed, and during a cooldown afterwards. The cooldown lasts as long as the computation
-// took.
-func (s *snapshot[T]) refresh() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	// The computation began at s.at. It lasted s.took, and so does the cooldown.
-	if s.reading == nil && s.now().Sub(s.at) >= 2*s.took {
-		s.changes++
-	}
-}
-
 // spaceLines returns the sizes of the largest namespaces and repositories. It counts only the
 // repositories that the viewer may pull, so that the sizes reveal nothing about other repositories.
 // Administrators see all repositories, even those that nobody may pull any more.
-func spaceLines(shares *usage.Shares, viewer *Viewer, notices *Notices) (namespaces, repositories []SpaceLine) {
+func spaceLines(shares *usage.Shares, viewer *access.Viewer, notices *display.Notices) (namespaces, repositories []SpaceLine) {
 	namespaces, repositories = []SpaceLine{}, []SpaceLine{}
 	folderOf, repositoryOf := make([]int, len(shares.List)), make([]int, len(shares.List))
 	for i, s := range shares.List {
 		folderOf[i] = -1
 		repositoryOf[i] = -1
-		if !viewer.Admin && !viewer.mayPull(s.Repository) {
+		if !viewer.Admin && !viewer.MayPull(s.Repository) {
 			continue
 		}
 		repositoryOf[i] = len(repositories)
 		repositories = append(repositories, SpaceLine{
-			Name: s.Repository, Bytes: s.Bytes, Unique: -1, Hidden: !viewer.mayPull(s.Repository),
+			Name: s.Repository, Bytes: s.Bytes, Unique: -1, Hidden: !viewer.MayPull(s.Repository),
 			Untagged: s.Untagged, UntaggedImages: s.UntaggedImages,
 		})
 		folder, _, ok := strings.Cut(s.Repository, "/")
@@ -230,7 +179,7 @@ func spaceLines(shares *usage.Shares, viewer *Viewer, notices *Notices) (namespa
 		namespaces[folderOf[i]].Repositories++
 	}
 	if !shares.Complete {
-		notices.add("The repositories share layers in too many combinations to calculate namespaces and unique sizes.")
+		notices.Add("The repositories share layers in too many combinations to calculate namespaces and unique sizes.")
 		return []SpaceLine{}, largest(repositories, "repositories", notices)
 	}
 	for i, size := range shares.By(repositoryOf, len(repositories)) {
@@ -246,11 +195,11 @@ func spaceLines(shares *usage.Shares, viewer *Viewer, notices *Notices) (namespa
 // largest returns the largest rows, at most shownSpace of them, in descending order of size. It
 // sets their field Share. If it omits rows, it adds a notice such as "Only 100 of the 250
 // repositories are shown", where "repositories" is the given noun.
-func largest(list []SpaceLine, noun string, notices *Notices) []SpaceLine {
+func largest(list []SpaceLine, noun string, notices *display.Notices) []SpaceLine {
 	slices.SortFunc(list, func(a, b SpaceLine) int {
 		return cmp.Or(cmp.Compare(b.Bytes, a.Bytes), strings.Compare(a.Name, b.Name))
 	})
-	list = firstRows(list, shownSpace, noun, notices)
+	list = display.FirstRows(list, shownSpace, noun, notices)
 	for i := range list {
 		list[i].Share = 100 * list[i].Bytes / max(list[0].Bytes, 1)
 	}

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
 // Hidden repositories affect none of the displayed sizes. Otherwise a user could guess a layer and
@@ -18,7 +20,7 @@ func TestSpaceTellsNothingHidden(t *testing.T) {
 	s.image("home/bob/guess", "bob", amd64, run, layer("q"), "1")
 	s.image("home/bob/other", "bob", amd64, run, layer("z"), "1")
 	s.image("home/bob/third", "bob", amd64, run, layer("z"), "1")
-	s.people.viewer = Viewer{Name: "bob", May: func(_, repository string) bool { return strings.HasPrefix(repository, "home/bob/") }}
+	s.people.viewer = access.Viewer{Name: "bob", May: func(_, repository string) bool { return strings.HasPrefix(repository, "home/bob/") }}
 	var before, after SpacePage
 	s.view("/ui/space", &before)
 	require.Len(t, before.Repositories, 3)
@@ -31,7 +33,7 @@ func TestSpaceTellsNothingHidden(t *testing.T) {
 
 	s.image("a/secret", "carol", amd64, run, layer("q"), "1")
 	s.image("secret/plan", "carol", amd64, run, layer("q"), "1")
-	s.handler.reports.space.changed()
+	s.handler.reports.Space.Changed()
 	s.view("/ui/space", &after)
 	require.True(t, after.Read.After(before.Read))
 	after.Read = before.Read
@@ -49,7 +51,7 @@ func TestSharingTellsNothingHidden(t *testing.T) {
 	for i := range 10*maxSharing + 1 {
 		s.blob("hidden/"+strconv.Itoa(i), layers[0], "")
 	}
-	s.people.viewer = Viewer{Name: "bob", May: func(_, repository string) bool { return strings.HasPrefix(repository, "shop/") }}
+	s.people.viewer = access.Viewer{Name: "bob", May: func(_, repository string) bool { return strings.HasPrefix(repository, "shop/") }}
 	var v Image
 	s.view("/ui/image/shop/a:1", &v)
 	require.Equal(t, []string{"shop/b"}, v.Layers[0].Repositories)

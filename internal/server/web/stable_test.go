@@ -11,6 +11,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/plan"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/adminapi"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 )
 
@@ -18,8 +21,8 @@ import (
 var documentTypes = map[string]any{
 	"/ui/": Repositories{}, "/ui/repository": RepositoryPage{}, "/ui/image": Image{}, "/ui/deleted": Deleted{}, "/ui/space": SpacePage{},
 	"/ui/cluster": Cluster{}, "/ui/access": Access{}, "/ui/delete": Deletion{}, "/ui/login": Login{}, "/ui/undelete": Move{}, "/ui/packages": Packages{}, "/ui/compare": Comparison{},
-	"/ui/search": SearchPage{}, "/ui/findings": FindingsPage{}, "/ui/scans": search.DueImages{}, "POST /ui/scans": ScanStatus{},
-	"/ui/free": FreePlan{}, "POST /ui/free": Freed{}, "an error": Problem{}, "something deleted": Gone{},
+	"/ui/search": SearchPage{}, "/ui/findings": FindingsPage{}, "/ui/scans": search.DueImages{}, "POST /ui/scans": inspect.ScanStatus{},
+	"/ui/free": FreePlan{}, "POST /ui/free": Freed{}, "an error": route.Problem{}, "something deleted": Gone{},
 	"/ui/status":              problem.Status{},
 	"POST /ui/plan":           plan.Plan{},
 	"/ui/vulnerabilities":     VulnerabilitiesPage{},
@@ -35,7 +38,7 @@ var documentTypes = map[string]any{
 
 	"/ui/commands/name": imageadmin.ResolvedName{}, "/ui/commands/ls": imageadmin.ListPage{}, "/ui/commands/history": imageadmin.History{},
 	"/ui/commands/du": imageadmin.SpaceReport{}, "POST /ui/commands/rm": imageadmin.Removals{}, "POST /ui/commands/free": imageadmin.FreedQuota{},
-	"POST /ui/commands/repository-rm": imageadmin.RemovedRepository{}, "POST /ui/commands/undelete": imageadmin.Restoration{}, "POST /ui/dismiss": Dismissal{},
+	"POST /ui/commands/repository-rm": imageadmin.RemovedRepository{}, "POST /ui/commands/undelete": imageadmin.Restoration{}, "POST /ui/dismiss": adminapi.Dismissal{},
 
 	"/ui/blocked": BlockedImages{}, "POST /ui/mirror/block": mirroradmin.BlockResult{}, "POST /ui/mirror/unblock": mirroradmin.BlockEntry{}, "POST /ui/mirror/release": mirroradmin.ReleasedImage{},
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
 type statusPage struct {
@@ -37,27 +38,27 @@ func problemPage(code string) *menuEntry {
 
 // status lists the problems of the registry. Only administrators may see the page, because a
 // problem can name any repository, token, or machine.
-func (h *Handler) status(r *request) (*page, error) {
+func (h *Handler) status(r *route.Request) (*route.Page, error) {
 	switch {
 	case h.opt.Status == nil:
-		return nil, notFound("There is no such page.")
-	case !r.viewer.Admin && r.viewer.Name == "" && r.Header.Get("Authorization") == "":
-		return nil, newProblem(http.StatusForbidden, "This page requires the admin permission. The request has no login.")
-	case !r.viewer.Admin:
-		return nil, newProblem(http.StatusForbidden, "This page requires the admin permission.")
+		return nil, route.NotFound("There is no such page.")
+	case !r.Viewer.Admin && r.Viewer.Name == "" && r.Header.Get("Authorization") == "":
+		return nil, route.NewProblem(http.StatusForbidden, "This page requires the admin permission. The request has no login.")
+	case !r.Viewer.Admin:
+		return nil, route.NewProblem(http.StatusForbidden, "This page requires the admin permission.")
 	}
 	// The checks continue after the timeout, and the status names those that have not finished.
 	timeout := 2 * listWait
-	if r.wantsFullResult() {
-		timeout = pageTimeout
+	if r.WantsFullResult() {
+		timeout = route.Timeout
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), timeout)
 	defer cancel()
 	status := h.opt.Status(ctx)
 	unfinished := ctx.Err() != nil && slices.ContainsFunc(status.Problems, func(p problem.Problem) bool { return p.Code == problem.Incomplete.Code })
 	v := &statusPage{Status: status}
-	if h.opt.Cluster != nil && !r.wantsJSON() {
+	if h.opt.Cluster != nil && !r.WantsJSON() {
 		v.Storage = new(h.opt.Cluster(r.Context()))
 	}
-	return &page{Title: "Status", Section: "status", template: "status.html", view: v, Unfinished: unfinished}, nil
+	return &route.Page{Title: "Status", Section: "status", Template: "status.html", View: v, Unfinished: unfinished}, nil
 }

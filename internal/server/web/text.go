@@ -10,7 +10,9 @@ import (
 	"time"
 
 	"github.com/dustin/go-humanize"
-	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 )
 
 // functions are available to the templates.
@@ -27,15 +29,15 @@ var functions = template.FuncMap{
 	"imagePath": imagePath,
 	"iso":       func(t time.Time) string { return t.UTC().Format(time.RFC3339) },
 	"clock":     func(t time.Time) string { return t.UTC().Format("2 January 2006, 15:04:05 UTC") },
-	"short":     func(v any) string { return short(fmt.Sprint(v)) },
+	"short":     func(v any) string { return display.Short(fmt.Sprint(v)) },
 	"parent":    func(name string) string { return name[:strings.LastIndexByte(name, '/')+1] },
 	"last":      func(name string) string { return name[strings.LastIndexByte(name, '/')+1:] },
 	"link":      link,
 	// Omit the prefix "linux/", because nearly all images are for Linux.
 	"platform":    func(s string) string { return strings.TrimPrefix(s, "linux/") },
-	"kind":        kindOf,
+	"kind":        inspect.KindOf,
 	"join":        func(list []string) string { return strings.Join(list, ", ") },
-	"isLink":      isWebURL,
+	"isLink":      inspect.IsWebURL,
 	"problemPage": problemPage,
 	"many":        many,
 	"author":      author,
@@ -62,13 +64,6 @@ func few(limit int, slice any, cut ...bool) excerpt {
 func breakable(name string) template.HTML {
 	return template.HTML(strings.ReplaceAll(template.HTMLEscapeString(name), "/", "/<wbr>"))
 }
-
-// bidiControls escapes the characters that reorder the text after them, with which a pushed name
-// could pose as another. The escapes are visible in HTML, and mean the same character in JSON.
-var bidiControls = strings.NewReplacer(
-	"\u202a", `\u202a`, "\u202b", `\u202b`, "\u202c", `\u202c`, "\u202d", `\u202d`, "\u202e", `\u202e`,
-	"\u2066", `\u2066`, "\u2067", `\u2067`, "\u2068", `\u2068`, "\u2069", `\u2069`,
-)
 
 // link returns base followed by the concatenated parts. It URL-escapes the parts, but keeps their
 // slashes.
@@ -107,14 +102,6 @@ func author(user string) string {
 		return "restored"
 	}
 	return user
-}
-
-// short abbreviates a digest, and returns any other text unchanged.
-func short[T ~string](s T) string {
-	if d := digest.Digest(s); d.Validate() == nil {
-		return d.Encoded()[:12]
-	}
-	return string(s)
 }
 
 // ago formats the time since t, such as "3 hours ago".

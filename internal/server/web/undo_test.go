@@ -15,6 +15,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 )
 
 var (
@@ -70,12 +72,12 @@ func TestMoveBack(t *testing.T) {
 	status, question := s.press(page, "Restore")
 	require.Equal(t, http.StatusOK, status)
 	require.Contains(t, question, "Move latest back?")
-	require.Contains(t, question, short(first.Digest))
+	require.Contains(t, question, display.Short(first.Digest))
 	s.requireTag("app", "latest", second.Digest)
 
 	status, page = s.press(question, "Move back")
 	require.Equal(t, http.StatusOK, status, page)
-	require.Contains(t, page, "latest points to "+short(first.Digest)+" now.")
+	require.Contains(t, page, "latest points to "+display.Short(first.Digest)+" now.")
 	s.requireTag("app", "latest", first.Digest)
 	_, again := s.press(page, "Undo")
 	s.requireTag("app", "latest", second.Digest)
@@ -97,7 +99,7 @@ func TestMoveBack(t *testing.T) {
 	}
 	status, _ = s.get("/ui/undelete?repository=app&tag=none&version=" + string(first.Digest))
 	require.Equal(t, http.StatusNotFound, status)
-	s.people.viewer.May = func(action, _ string) bool { return action == Pull }
+	s.people.viewer.May = func(action, _ string) bool { return action == access.Pull }
 	status, _ = s.get("/ui/undelete?repository=app&tag=latest&version=" + string(first.Digest))
 	require.Equal(t, http.StatusForbidden, status)
 }
@@ -156,7 +158,7 @@ func TestDeletedImagePage(t *testing.T) {
 				require.NoError(t, s.images.DeleteManifest(t.Context(), "app", d, "bob"))
 			}
 		}
-		s.handler.reports.deleted.changed()
+		s.handler.reports.Deleted.Changed()
 		s.view("/ui/deleted", new(Deleted)) // waits until the list of deleted images is loaded
 		status, page := s.get("/ui/image/" + path)
 		require.Equal(t, http.StatusNotFound, status)
@@ -183,7 +185,7 @@ func TestDeletedImagePage(t *testing.T) {
 	require.Contains(t, page, "It can no longer be restored.")
 	require.NotContains(t, page, ">Restore<")
 
-	s.people.viewer.May = func(action, _ string) bool { return action != Push }
+	s.people.viewer.May = func(action, _ string) bool { return action != access.Push }
 	for _, path := range []string{"app:1", "app:never", "app@" + string(tagged.Digest)} {
 		status, page := s.get("/ui/image/"+path, "Accept", "application/json")
 		require.Equal(t, http.StatusNotFound, status)

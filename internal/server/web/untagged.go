@@ -9,14 +9,17 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/untagged"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/reports"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
 // UntaggedPage is one page of a repository's untagged images, and the preview of their cleanup.
 type UntaggedPage struct {
 	untagged.Listing
 	Paging
-	MayDelete bool    `json:"may_delete"`
-	Quotas    []Quota `json:"-"`
+	MayDelete bool            `json:"may_delete"`
+	Quotas    []reports.Quota `json:"-"`
 }
 
 // Spared returns the number of images that a cleanup keeps.
@@ -45,65 +48,65 @@ const (
 )
 
 func (h *Handler) addUntaggedRoutes() {
-	accepted := parameters{"repository": textField.required(), "cleanup": textField, "done": {formOnly: true}}
-	h.router.page("GET /ui/untagged/{name...}", h.untaggedImages)
-	h.router.action("/ui/untagged/delete", accepted, h.deleteUntagged)
-	h.router.action("/ui/untagged/restore", accepted, h.restoreUntagged)
+	accepted := route.Parameters{"repository": route.TextField.Required(), "cleanup": route.TextField, "done": {FormOnly: true}}
+	h.router.Page("GET /ui/untagged/{name...}", h.untaggedImages)
+	h.router.Action("/ui/untagged/delete", accepted, h.deleteUntagged)
+	h.router.Action("/ui/untagged/restore", accepted, h.restoreUntagged)
 }
 
 // checkPull returns an error unless the viewer may see a repository.
-func checkPull(r *request, repository string) error {
-	if images.CheckRepository(repository) != nil || !r.viewer.mayPull(repository) {
-		return notFound("There is no repository of this name, or you may not see it.")
+func checkPull(r *route.Request, repository string) error {
+	if images.CheckRepository(repository) != nil || !r.Viewer.MayPull(repository) {
+		return route.NotFound("There is no repository of this name, or you may not see it.")
 	}
 	return nil
 }
 
-func (h *Handler) untaggedImages(r *request) (*page, error) {
+func (h *Handler) untaggedImages(r *route.Request) (*route.Page, error) {
 	name := r.PathValue("name")
 	if err := checkPull(r, name); err != nil {
 		return nil, err
 	}
 	v, err := h.readUntagged(r, name)
-	return &page{Title: "Untagged images of " + name, Section: "repositories", template: "untagged.html", view: v}, err
+	return &route.Page{Title: "Untagged images of " + name, Section: "repositories", Template: "untagged.html", View: v}, err
 }
 
-func (h *Handler) readUntagged(r *request, repository string) (*UntaggedPage, error) {
-	l, err := withReader(r.Context(), h.readers.untaggedLists, 1, func() (*untagged.Listing, error) {
+func (h *Handler) readUntagged(r *route.Request, repository string) (*UntaggedPage, error) {
+	l, err := route.WithSemaphore(r.Context(), h.readers.untaggedLists, 1, func() (*untagged.Listing, error) {
 		return untagged.List(r.Context(), h.opt.Running.Store, repository)
 	})
 	if err != nil {
 		return nil, err
 	}
-	rows := r.rows(pageSize, maxRows)
-	from := r.pageIndex() * rows
+	rows := r.Rows(pageSize, maxRows)
+	from := r.PageIndex() * rows
 	v := &UntaggedPage{Listing: *l, Paging: pages(r.URL.Query(), from, len(l.Images), rows)}
 	v.Images = l.Images[min(from, len(l.Images)):min(from+rows, len(l.Images))]
-	v.MayDelete = r.viewer.mayDelete(repository) && l.Refused == ""
-	if r.viewer.isVisitor() && !v.MayDelete {
+	v.MayDelete = r.Viewer.MayDelete(repository) && l.Refused == ""
+	if r.Viewer.IsVisitor() && !v.MayDelete {
 		v.omitPreview()
 	}
-	if r.wantsJSON() || !r.viewer.May(Push, repository) {
+	if r.WantsJSON() || !r.Viewer.May(access.Push, repository) {
 		return v, nil
 	}
 	quotas, err := h.opt.Usage.QuotasOf(r.Context(), repository)
-	v.Quotas = visibleQuotas(quotas, r.viewer)
+	v.Quotas = reports.VisibleQuotas(quotas, r.Viewer)
 	return v, err
 }
 
-func (h *Handler) deleteUntagged(r *request) (*page, error) {
+func (h *Handler) deleteUntagged(r *route.Request) (*route.Page, error) {
 	repository := r.PostForm.Get("repository")
 	if err := checkPull(r, repository); err != nil {
 		return nil, err
 	}
-	if !r.viewer.mayDelete(repository) {
-		err := forbidden(r, "delete from "+repository)
-		h.denied(r, Delete, err)
+	if !r.Viewer.MayDelete(repository) {
+		err := route.Forbidden(r, "delete from "+repository)
+		h.denied(r, access.Delete, err)
 		return nil, err
 	}
-	v, err := h.runCleanupStep(r, Delete, untagged.Delete)
-	if err != nil || v.Left > 0 || r.wantsJSON() {
-		return &page{Title: "Deleting untagged images", Section: "repositories", template: "progress.html", view: v}, err
+	v, err := h.runCleanupStep(r, access.Delete, untagged.Delete)
+	if err != nil || v.Left > 0 || r.WantsJSON() {
+		return &route.Page{Title: "Deleting untagged images", Section: "repositories", Template: "progress.html", View: v}, err
 	}
 	next := link("untagged/", repository)
 	if _, err := h.opt.Images.Overview(r.Context(), repository); err != nil {
@@ -116,7 +119,7 @@ func (h *Handler) deleteUntagged(r *request) (*page, error) {
 	return h.redirect(r.Context(), next, url.Values{"done": {doneCleaned}, "text": {message}, "repository": {repository}, "cleanup": {v.Cleanup}}), nil
 }
 
-func (h *Handler) restoreUntagged(r *request) (*page, error) {
+func (h *Handler) restoreUntagged(r *route.Request) (*route.Page, error) {
 	repository := r.PostForm.Get("repository")
 	if err := checkRestore(r, repository); err != nil {
 		h.denied(r, "undelete", err)
@@ -124,33 +127,33 @@ func (h *Handler) restoreUntagged(r *request) (*page, error) {
 	}
 	v, err := h.runCleanupStep(r, "undelete", untagged.Restore)
 	if err != nil || v.Left > 0 {
-		return &page{Title: "Restoring untagged images", Section: "repositories", template: "progress.html", view: v}, err
+		return &route.Page{Title: "Restoring untagged images", Section: "repositories", Template: "progress.html", View: v}, err
 	}
 	return h.confirmed(r, link("untagged/", repository), "Restored "+many(v.Done, "untagged image")+".", v), nil
 }
 
 // runCleanupStep deletes or restores up to cleanupStep images, and records each in the audit log.
 func (h *Handler) runCleanupStep(
-	r *request, action string, step func(context.Context, *images.Store, untagged.Request) (untagged.Result, error),
+	r *route.Request, action string, step func(context.Context, *images.Store, untagged.Request) (untagged.Result, error),
 ) (*CleanupResult, error) {
-	r.extendTimeout(cleanupTimeout)
+	r.ExtendTimeout(cleanupTimeout)
 	ctx := r.Context()
 	repository := r.PostForm.Get("repository")
-	result, err := withReader(ctx, h.readers.cleanups, 1, func() (untagged.Result, error) {
+	result, err := route.WithSemaphore(ctx, h.readers.cleanups, 1, func() (untagged.Result, error) {
 		return step(ctx, h.opt.Running.Store, untagged.Request{
-			Repository: repository, Cleanup: r.PostForm.Get("cleanup"), By: images.Author(r.viewer.Name), Limit: cleanupStep,
+			Repository: repository, Cleanup: r.PostForm.Get("cleanup"), By: images.Author(r.Viewer.Name), Limit: cleanupStep,
 		})
 	})
 	if errors.Is(err, untagged.ErrInvalidID) {
-		return nil, badRequest(`The parameter "cleanup" must be the ID from the list of untagged images.`)
+		return nil, route.BadRequest(`The parameter "cleanup" must be the ID from the list of untagged images.`)
 	}
 	for _, d := range result.Digests {
-		r.audit(Change{Action: action, User: r.viewer.Name, Repository: repository, Digest: d})
+		r.Audit(route.Change{Action: action, User: r.Viewer.Name, Repository: repository, Digest: d})
 	}
 	h.Changed(repository)
-	h.reports.deletionsChanged()
-	h.reports.space.changed()
-	h.reports.quotas.changed()
+	h.reports.DeletionsChanged()
+	h.reports.Space.Changed()
+	h.reports.Quotas.Changed()
 	earlier, _ := strconv.Atoi(r.PostForm.Get("done")) // The first step has none.
 	done := earlier + len(result.Digests)
 	return &CleanupResult{Result: result, Done: done, Total: done + result.Left}, err

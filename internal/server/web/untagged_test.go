@@ -16,6 +16,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
 // overwrite pushes n+1 images with the tag latest, and returns the n that have lost it.
@@ -37,7 +39,7 @@ func TestUntaggedImagesAreListedInPagesAndCleanedUpInSteps(t *testing.T) {
 	}
 	audited := make(map[string][]digest.Digest)
 	c := newAPIClient(t, func(o *Options) {
-		o.Done = func(_ *http.Request, c Change) { audited[c.Action] = append(audited[c.Action], c.Digest) }
+		o.Done = func(_ *http.Request, c route.Change) { audited[c.Action] = append(audited[c.Action], c.Digest) }
 	})
 	old := c.overwrite("app", cleanupStep+2)
 	var last UntaggedPage
@@ -63,7 +65,7 @@ func TestUntaggedImagesAreListedInPagesAndCleanedUpInSteps(t *testing.T) {
 func TestUntaggedRoutesCheckPermissions(t *testing.T) {
 	denials := 0
 	c := newAPIClient(t, func(o *Options) {
-		o.Done = func(_ *http.Request, c Change) {
+		o.Done = func(_ *http.Request, c route.Change) {
 			if c.Denied != "" {
 				denials++
 			}
@@ -74,12 +76,12 @@ func TestUntaggedRoutesCheckPermissions(t *testing.T) {
 		actions               []string
 		list, delete, restore int
 	}{
-		{[]string{Push, Delete}, 404, 404, 404},
-		{[]string{Pull, Push}, 200, 403, 403},
-		{[]string{Pull, Delete}, 200, 200, 403},
-		{[]string{Pull, Push, Delete}, 200, 200, 200},
+		{[]string{access.Push, access.Delete}, 404, 404, 404},
+		{[]string{access.Pull, access.Push}, 200, 403, 403},
+		{[]string{access.Pull, access.Delete}, 200, 200, 403},
+		{[]string{access.Pull, access.Push, access.Delete}, 200, 200, 200},
 	} {
-		c.people.viewer = Viewer{Name: "bob", Users: true, May: func(action, _ string) bool { return slices.Contains(test.actions, action) }}
+		c.people.viewer = access.Viewer{Name: "bob", Users: true, May: func(action, _ string) bool { return slices.Contains(test.actions, action) }}
 		c.call(test.list, "/ui/untagged/app", "")
 		c.call(test.delete, "/ui/untagged/delete", `{"repository": "app"}`)
 		c.call(test.restore, "/ui/untagged/restore", `{"repository": "app"}`)
@@ -95,17 +97,17 @@ func TestVisitorsDoNotLearnWhichUntaggedImagesRun(t *testing.T) {
 	c := newAPIClient(t)
 	old := c.overwrite("app", 2)
 	list := func(user string, actions ...string) (v UntaggedPage) {
-		c.people.viewer = Viewer{Name: user, Users: true, May: func(action, _ string) bool { return slices.Contains(actions, action) }}
+		c.people.viewer = access.Viewer{Name: user, Users: true, May: func(action, _ string) bool { return slices.Contains(actions, action) }}
 		c.view("/ui/untagged/app", &v)
 		v.Cleanup = ""
 		return v
 	}
-	before := list("", Pull)
+	before := list("", access.Pull)
 	report := running.Report{Environment: "production", Images: []running.Image{{Repository: "app", Reference: string(old[0])}}}
 	require.NoError(t, running.Replace(t.Context(), c.images, report))
-	require.Equal(t, before, list("", Pull))
-	require.Equal(t, 1, list("bob", Pull).Deletable.Images)
-	require.Equal(t, 1, list("", Pull, Delete).Deletable.Images, "the preview of a cleanup is complete")
+	require.Equal(t, before, list("", access.Pull))
+	require.Equal(t, 1, list("bob", access.Pull).Deletable.Images)
+	require.Equal(t, 1, list("", access.Pull, access.Delete).Deletable.Images, "the preview of a cleanup is complete")
 }
 
 func TestRepositoryWithoutTagsShowsItsImages(t *testing.T) {

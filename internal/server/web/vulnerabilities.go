@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 )
@@ -18,7 +20,7 @@ type VulnerabilitiesPage struct {
 	Counts          scan.Counts     `json:"counts"`
 	Total           int             `json:"total"` // the number of rows on all pages
 	Vulnerabilities []Vulnerability `json:"vulnerabilities"`
-	Notices         Notices         `json:"notices,omitempty"`
+	Notices         display.Notices `json:"notices,omitempty"`
 	search.Overview
 	Paging
 }
@@ -49,14 +51,14 @@ type VulnerabilityException struct {
 // maxRepositoriesPerRow limits how many affected repositories are listed for one vulnerability.
 const maxRepositoriesPerRow = 10
 
-func (h *Handler) vulnerabilities(r *request) (*page, error) {
-	v := &VulnerabilitiesPage{Severity: r.choice("severity", "", "critical", "high", "medium", "low", "unknown"), Vulnerabilities: []Vulnerability{}}
-	a, err := h.newAssessor(r.Context(), r.viewer)
+func (h *Handler) vulnerabilities(r *route.Request) (*route.Page, error) {
+	v := &VulnerabilitiesPage{Severity: r.Choice("severity", "", "critical", "high", "medium", "low", "unknown"), Vulnerabilities: []Vulnerability{}}
+	a, err := h.newAssessor(r.Context(), r.Viewer)
 	if err != nil {
 		return nil, err
 	}
 	a.noteHiddenRunning(&v.Notices)
-	overview, err := h.opt.Search.Overview(searchContext(r), r.viewer.mayPull, a.running)
+	overview, err := h.opt.Search.Overview(searchContext(r), r.Viewer.MayPull, a.running)
 	if err != nil {
 		return nil, err
 	}
@@ -65,8 +67,8 @@ func (h *Handler) vulnerabilities(r *request) (*page, error) {
 		return nil, err
 	}
 	v.Overview = *overview
-	rows := r.rows(pageSize, largePage)
-	from := r.pageIndex() * rows
+	rows := r.Rows(pageSize, largePage)
+	from := r.PageIndex() * rows
 	for _, found := range overview.List {
 		v.Counts.Add(found.Severity)
 		if v.Severity != "" && found.Severity.String() != v.Severity {
@@ -78,8 +80,8 @@ func (h *Handler) vulnerabilities(r *request) (*page, error) {
 		v.Total++
 	}
 	v.Paging = pages(r.URL.Query(), from, v.Total, rows)
-	unfinished := v.Coverage.PendingRepositories > 0 && !r.wantsFullResult()
-	return &page{Title: "Vulnerabilities", Section: "vulnerabilities", template: "vulnerabilities.html", view: v, Unfinished: unfinished}, nil
+	unfinished := v.Coverage.PendingRepositories > 0 && !r.WantsFullResult()
+	return &route.Page{Title: "Vulnerabilities", Section: "vulnerabilities", Template: "vulnerabilities.html", View: v, Unfinished: unfinished}, nil
 }
 
 func describeVulnerability(found *search.Vulnerability, rules *pullrules.Effective) Vulnerability {

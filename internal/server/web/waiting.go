@@ -4,33 +4,35 @@ import (
 	"slices"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
 // WaitingImages lists new upstream images that the pull-through cache does not serve yet. An
 // upstream tag has moved to each of these images, but the cache follows such a move only after a
 // configured delay.
 type WaitingImages struct {
-	Images  []delay.Image `json:"images"`
-	Notices Notices       `json:"notices,omitempty"`
+	Images  []delay.Image   `json:"images"`
+	Notices display.Notices `json:"notices,omitempty"`
 	// Base is the path of /ui/ for the buttons, or "" if the viewer may not use them.
 	Base string `json:"-"`
 }
 
-func (h *Handler) waiting(r *request) (*page, error) {
+func (h *Handler) waiting(r *route.Request) (*route.Page, error) {
 	if h.opt.Waiting == nil {
-		return nil, notFound("This registry delays no tags. The setting delay in mirror.registries does that.")
+		return nil, route.NotFound("This registry delays no tags. The setting delay in mirror.registries does that.")
 	}
 	v, err := h.waitingIn(r, "")
 	if err != nil {
 		return nil, err
 	}
-	return &page{Title: "Delayed tags", Section: "waiting", template: "waiting.html", view: v}, nil
+	return &route.Page{Title: "Delayed tags", Section: "waiting", Template: "waiting.html", View: v}, nil
 }
 
 // waitingIn returns the images of a repository that wait for the pull-through cache's delay to pass
 // (see WaitingImages). If repository is "", it covers all repositories. The result includes only
 // images that the viewer may pull.
-func (h *Handler) waitingIn(r *request, repository string) (v WaitingImages, err error) {
+func (h *Handler) waitingIn(r *route.Request, repository string) (v WaitingImages, err error) {
 	if h.opt.Waiting == nil {
 		return v, nil
 	}
@@ -38,17 +40,17 @@ func (h *Handler) waitingIn(r *request, repository string) (v WaitingImages, err
 	if err != nil {
 		return v, err
 	}
-	v.Images = slices.DeleteFunc(all, func(i delay.Image) bool { return !r.viewer.mayPull(i.Repository) })
-	if hidden := len(all) - len(v.Images); hidden > 0 && r.viewer.Admin {
-		v.Notices.add("The list omits %s that you may not pull.", many(hidden, "waiting image"))
+	v.Images = slices.DeleteFunc(all, func(i delay.Image) bool { return !r.Viewer.MayPull(i.Repository) })
+	if hidden := len(all) - len(v.Images); hidden > 0 && r.Viewer.Admin {
+		v.Notices.Add("The list omits %s that you may not pull.", many(hidden, "waiting image"))
 	}
 	undelayed, err := h.opt.Mirror.Undelayed(r.Context(), v.Images)
-	v.Notices.merge(undelayed)
-	if r.viewer.MayAdminister() {
+	v.Notices.Merge(undelayed)
+	if r.Viewer.MayAdminister() {
 		v.Base = h.Base(r.Request)
 	}
-	if !r.wantsJSON() {
-		v.Images = firstRows(v.Images, maxRows, "waiting images", &v.Notices)
+	if !r.WantsJSON() {
+		v.Images = display.FirstRows(v.Images, maxRows, "waiting images", &v.Notices)
 	}
 	return v, err
 }

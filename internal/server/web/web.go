@@ -1,19 +1,14 @@
 package web
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"embed"
-	"encoding/json"
-	"errors"
 	"html/template"
 	"io"
 	"log/slog"
 	"net/http"
 	"path"
 	"regexp"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -28,15 +23,17 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirrorcache"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/plan"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/adminapi"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/reports"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
@@ -44,7 +41,7 @@ import (
 
 // Images is the part of images.Store that the pages use.
 type Images interface {
-	catalogStore
+	reports.Images
 	signatures.Images
 	TagList(ctx context.Context, repository string) ([]images.TagEntry, error)
 	Immutable(repository, tag string) bool
@@ -58,33 +55,12 @@ type Images interface {
 	SharedSecret(ctx context.Context) ([]byte, error)
 }
 
-// Usage is the part of usage.Reporter that the pages use.
-type Usage interface {
-	Deleted(ctx context.Context, limit int) ([]usage.DeletedImage, error)
-	Shares(ctx context.Context) (*usage.Shares, error)
-	Quotas(ctx context.Context, within string) ([]usage.QuotaUsage, error)
-	QuotasOf(ctx context.Context, repository string) ([]usage.QuotaUsage, error)
-}
-
-// Collector is the part of gc.Collector that the pages use.
-type Collector interface {
-	FreeQuota(ctx context.Context, repositories []string) (gc.Result, error)
-	// LastReviewDue returns the time at which the last of the pending garbage collection reviews is
-	// due.
-	LastReviewDue(ctx context.Context) (time.Time, error)
-	// FreeBy returns the time by which garbage collection will have freed the space of all deleted
-	// objects, given the result of LastReviewDue.
-	FreeBy(due time.Time) time.Time
-	// ApplyRetention is called as a dry run, to preview the retention rules.
-	ApplyRetention(ctx context.Context, dry bool, found func(gc.Expired)) error
-}
-
 // Options configure a Handler. Images, Collector, Usage, Scans, Search, Sessions, and Running are
 // required.
 type Options struct {
 	Images    Images
-	Collector Collector
-	Usage     Usage
+	Collector reports.Collector
+	Usage     reports.Usage
 	Scans     *scans.Store
 	Search    *search.Index // closed by Handler.Close
 	Sessions  Sessions
@@ -140,7 +116,7 @@ type Options struct {
 	SharedStorage bool
 	// Done is called to write the audit log, both after a change and after a request for a change
 	// has been denied. It may be nil.
-	Done func(r *http.Request, done Change)
+	Done func(r *http.Request, done route.Change)
 	// FoundCritical is called when a scan has found critical vulnerabilities that the image's
 	// previous scan did not have. It may be nil.
 	FoundCritical func(r *http.Request, user, repository string, d digest.Digest, findings []scan.Finding)
@@ -150,35 +126,12 @@ type Options struct {
 	Now func() time.Time
 }
 
-// Change describes an action of a user for the audit log, such as a deletion, a restore, or the
-// upload of a scan result.
-type Change struct {
-	Action     string // such as "delete", "undelete", "purge", or "scan"
-	User       string
-	Repository string
-	Tag        string        // "" for none
-	Digest     digest.Digest // "" for a whole repository, or for a tag regardless of its digest
-	Denied     string        // the reason for the denial, or ""
-	Failure    string        // why a scan has no result, or ""
-	Problem    string        // the ID of the problem that is dismissed, or ""
-	// Environment names the environment whose list of running images the action changes, or is "".
-	Environment string
-	// Exception is the exception to a pull rule that the action approves or withdraws, or nil.
-	Exception *exceptions.Exception
-}
-
-// pageTimeout is the timeout for handling one request for a page.
-const pageTimeout = 20 * time.Second
-
-// downloadTimeout bounds the download of a file.
-const downloadTimeout = 10 * time.Minute
-
 // Handler serves the pages below /ui/. It is safe for concurrent use.
 type Handler struct {
 	opt       Options
-	router    *router
-	inspector *inspector
-	reports   *reportCache
+	router    *route.Router
+	inspector *inspect.Inspector
+	reports   *reports.Cache
 	readers   readers
 	// freeing is held while deleted images are permanently removed to make room in a quota.
 	freeing ctxlock.Mutex
@@ -195,7 +148,7 @@ func New(opt Options) *Handler {
 		opt.Logger = slog.New(slog.DiscardHandler)
 	}
 	if opt.Done == nil {
-		opt.Done = func(*http.Request, Change) {}
+		opt.Done = func(*http.Request, route.Change) {}
 	}
 	if opt.Trust == nil {
 		opt.Trust = func() *signature.TrustStore { return nil }
@@ -213,63 +166,65 @@ func New(opt Options) *Handler {
 		opt.PublicPath = func(*http.Request) string { return "" }
 	}
 	h := &Handler{opt: opt, readers: newReaders(), freeing: ctxlock.New()}
-	h.router = newRouter(routerOptions{
+	h.router = route.New(route.Options{
 		Viewer: opt.Sessions.Viewer, Base: h.Base, Render: h.render, BodyRules: bodyRules, Audit: opt.Done, Logger: opt.Logger,
 	})
-	h.inspector = newInspector(inspectorOptions{Images: opt.Images, Scans: opt.Scans, Trust: opt.Trust, Now: opt.Now, Logger: opt.Logger})
-	h.reports = newReportCache(reportOptions{
+	h.inspector = inspect.New(inspect.Options{Images: opt.Images, Scans: opt.Scans, Trust: opt.Trust, Now: opt.Now, Logger: opt.Logger})
+	h.reports = reports.New(reports.Options{
 		Images: opt.Images, Usage: opt.Usage, Collector: opt.Collector, Forecast: opt.PullRules.Forecast, Now: opt.Now,
 	})
-	commands := &commandRoutes{Operator: h.operator, Reports: h.reports, Freeing: &h.freeing, SetDismissed: opt.SetDismissed, Plan: opt.Plan}
-	commands.register(h.router)
-	scanner := &scannerRoutes{Scans: opt.Scans, Search: opt.Search, Stored: func() { h.seenScans.Store(true) }, FoundCritical: opt.FoundCritical}
-	scanner.register(h.router)
+	commands := &adminapi.Commands{Operator: h.operator, Reports: h.reports, Freeing: &h.freeing, SetDismissed: opt.SetDismissed, Plan: opt.Plan}
+	commands.Register(h.router)
+	scanner := &adminapi.Scanner{Scans: opt.Scans, Search: opt.Search, Stored: func() { h.seenScans.Store(true) }, FoundCritical: opt.FoundCritical}
+	scanner.Register(h.router)
 
-	h.router.page("GET /ui/{$}", h.repositories)
-	h.router.page("GET /ui/repository/{name...}", limited(h.readers.imagePages, h.repository))
-	h.router.page("GET /ui/image/{reference...}", limited(h.readers.imagePages, h.image))
-	h.router.page("GET /ui/packages/{reference...}", limited(h.readers.sbomPages, h.packages))
-	h.router.page("GET /ui/compare", limited(h.readers.sbomPages, h.compare))
-	h.router.page("GET /ui/file/{reference...}", h.file)
-	h.router.page("GET /ui/search", limited(h.readers.searches, h.search))
-	h.router.page("GET /ui/vulnerabilities", limited(h.readers.searches, h.vulnerabilities))
-	h.router.page("GET /ui/findings/{reference...}", limited(h.readers.sbomPages, h.findings))
+	h.router.Page("GET /ui/{$}", h.repositories)
+	h.router.Page("GET /ui/repository/{name...}", route.Limited(h.readers.imagePages, h.repository))
+	h.router.Page("GET /ui/image/{reference...}", route.Limited(h.readers.imagePages, h.image))
+	h.router.Page("GET /ui/packages/{reference...}", route.Limited(h.readers.sbomPages, h.packages))
+	h.router.Page("GET /ui/compare", route.Limited(h.readers.sbomPages, h.compare))
+	h.router.Page("GET /ui/file/{reference...}", h.file)
+	h.router.Page("GET /ui/search", route.Limited(h.readers.searches, h.search))
+	h.router.Page("GET /ui/vulnerabilities", route.Limited(h.readers.searches, h.vulnerabilities))
+	h.router.Page("GET /ui/findings/{reference...}", route.Limited(h.readers.sbomPages, h.findings))
 	h.addRunningRoutes()
 	h.addUntaggedRoutes()
-	h.router.page("GET /ui/deleted", h.deletedImages)
-	h.router.page("GET /ui/refusals", h.refusals)
+	h.router.Page("GET /ui/deleted", h.deletedImages)
+	h.router.Page("GET /ui/refusals", h.refusals)
 	h.addExceptionRoutes()
-	h.router.page("GET /ui/waiting", h.waiting)
+	h.router.Page("GET /ui/waiting", h.waiting)
 	h.addMirrorRoutes()
-	h.router.page("GET /ui/space", h.spacePage)
-	h.router.page("GET /ui/free", h.confirmFree)
-	h.router.action("/ui/free", parameters{"repository": listField}, h.free)
-	h.router.page("GET /ui/cluster", h.cluster)
-	h.router.page("GET /ui/status", h.status)
-	h.router.page("GET /ui/delete", h.confirmDelete)
-	h.router.action("/ui/delete", parameters{"repository": textField.required(), "tag": listField, "untag": listField, "digest": listField}, h.deleteImages)
-	h.router.page("GET /ui/undelete", h.confirmMove)
-	h.router.action("/ui/undelete", parameters{"repository": textField.required(), "tag": listField, "digest": listField, "version": textField, "now": textField}, h.undelete)
-	h.router.page("GET /ui/access", h.access)
-	h.router.action("/ui/tokens/create", tokenParameters, h.createToken)
-	h.router.action("/ui/tokens/revoke", parameters{"id": textField.required()}, h.revokeToken)
-	h.router.page("GET /ui/login", h.loginPage)
-	h.router.action("/ui/login", parameters{"name": textField.orBlank().required(), "password": textField.orBlank().required(), "next": pageField}, h.login)
-	h.router.action("/ui/logout", parameters{}, h.logout)
-	h.router.static("GET /ui/assets/{file}", h.asset)
-	h.router.static("GET /ui/openapi.yaml", serveOpenAPI)
+	h.router.Page("GET /ui/space", h.spacePage)
+	h.router.Page("GET /ui/free", h.confirmFree)
+	h.router.Action("/ui/free", route.Parameters{"repository": route.ListField}, h.free)
+	h.router.Page("GET /ui/cluster", h.cluster)
+	h.router.Page("GET /ui/status", h.status)
+	h.router.Page("GET /ui/delete", h.confirmDelete)
+	h.router.Action("/ui/delete", route.Parameters{"repository": route.TextField.Required(), "tag": route.ListField, "untag": route.ListField, "digest": route.ListField}, h.deleteImages)
+	h.router.Page("GET /ui/undelete", h.confirmMove)
+	h.router.Action("/ui/undelete", route.Parameters{
+		"repository": route.TextField.Required(), "tag": route.ListField, "digest": route.ListField, "version": route.TextField, "now": route.TextField,
+	}, h.undelete)
+	h.router.Page("GET /ui/access", h.access)
+	h.router.Action("/ui/tokens/create", tokenParameters, h.createToken)
+	h.router.Action("/ui/tokens/revoke", route.Parameters{"id": route.TextField.Required()}, h.revokeToken)
+	h.router.Page("GET /ui/login", h.loginPage)
+	h.router.Action("/ui/login", route.Parameters{"name": route.TextField.OrBlank().Required(), "password": route.TextField.OrBlank().Required(), "next": route.PageField}, h.login)
+	h.router.Action("/ui/logout", route.Parameters{}, h.logout)
+	h.router.Static("GET /ui/assets/{file}", h.asset)
+	h.router.Static("GET /ui/openapi.yaml", serveOpenAPI)
 	return h
 }
 
 // Close stops the background refreshes.
 func (h *Handler) Close() {
-	h.reports.close()
+	h.reports.Close()
 	h.opt.Search.Close()
 }
 
 // Changed invalidates the cached summary of a repository, which the list of repositories shows.
 // Call it after a push, pull, or deletion.
-func (h *Handler) Changed(repository string) { h.reports.catalog.changed(repository) }
+func (h *Handler) Changed(repository string) { h.reports.Catalog.Changed(repository) }
 
 // ServeHTTP serves the paths below /ui/. The caller strips any path prefix.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -281,246 +236,15 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.router.ServeHTTP(w, r)
 }
 
-// request is one request for a page.
-type request struct {
-	*http.Request
-	w      http.ResponseWriter
-	viewer *Viewer
-	used   sync.Map // the names of the query parameters that had an effect
-	// untimed is the request's context without pageTimeout, for work that has its own timeout.
-	untimed context.Context
-	router  *router
-}
-
-// explain converts an error into a message for the viewer, and logs unexpected errors.
-func (r *request) explain(err error) *Problem { return r.router.explain(r.Request, err) }
-
-// audit records a change, or its denial, in the audit log.
-func (r *request) audit(change Change) { r.router.opt.Audit(r.Request, change) }
-
-// maxWait returns how long a page waits for a value that is slow to compute. A browser waits only
-// for the given duration, because it can reload the page. A JSON client waits as long as possible,
-// because a script would mistake a result that is not ready for one that is empty.
-func maxWait(r *request, browser time.Duration) time.Duration {
-	if r.wantsJSON() {
-		return pageTimeout
-	}
-	return browser
-}
-
-// wantsFullResult reports whether the request should wait for slow work, such as the status checks
-// or an update of the search index. JSON clients always wait.
-//
-// A browser first gets a quick page that may be incomplete. An incomplete page reloads itself once
-// with "?wait=1", and that request waits. Reloading without waiting might never complete the page,
-// because each request starts the slow work again.
-func (r *request) wantsFullResult() bool { return r.choice("wait", "", "1") != "" || r.wantsJSON() }
-
-// page is a view model with the template that shows it.
-type page struct {
-	Title   string
-	Section string // the highlighted menu entry
-	// template is the name of the HTML template that renders the page. If it is empty, the browser
-	// is instead redirected to the path in the field redirect.
-	template string
-	// Unfinished is true if the page lacks a part that is still being computed.
-	Unfinished bool
-	view       any          // the page's view model; for a redirect, the action's result for JSON clients
-	status     int          // default: 200
-	file       *images.Blob // if not nil, the response is a download of this file
-	redirect   string       // the path to redirect to, relative to /ui/
-}
-
-// withResult sets the document that a JSON client gets for an action that redirects.
-func (p *page) withResult(view any) *page {
-	p.view = view
-	return p
-}
-
-// Problem is an error whose message is shown to the viewer.
-type Problem struct {
-	Status  int    `json:"-"`
-	Message string `json:"error"`
-}
-
-// newProblem returns a Problem with an HTTP status.
-func newProblem(status int, message string) *Problem {
-	return &Problem{Status: status, Message: message}
-}
-
-func (p *Problem) Error() string { return p.Message }
-
-// notFound returns a Problem with the status 404.
-func notFound(message string) error { return newProblem(http.StatusNotFound, message) }
-
-// routerOptions configure a Router. All fields are required.
-type routerOptions struct {
-	Viewer    func(*http.Request) *Viewer
-	Base      func(*http.Request) string             // returns the path of /ui/ in the browser's URL
-	Render    func(io.Writer, *request, *page) error // writes a page as HTML
-	BodyRules map[string]bodyRule                    // by ServeMux pattern; other routes accept only small bodies
-	Audit     func(*http.Request, Change)
-	Logger    *slog.Logger
-}
-
-// router authenticates the requests below /ui/, calls their handlers, and sends the results.
-type router struct {
-	// routes holds the accepted body parameters of each route, by ServeMux pattern.
-	routes map[string]parameters
-
-	opt     routerOptions
-	mux     *http.ServeMux
-	guarded http.Handler
-}
-
-// newRouter returns a Router without routes.
-func newRouter(opt routerOptions) *router {
-	rt := &router{routes: make(map[string]parameters), opt: opt, mux: http.NewServeMux()}
-	rt.mux.Handle("/ui/", rt.failure(http.StatusNotFound, "There is no such page."))
-	// Protect changes, sign-in, and sign-out from cross-site request forgery.
-	protection := http.NewCrossOriginProtection()
-	protection.SetDenyHandler(rt.failure(http.StatusForbidden, "The request came from another site, and was refused."))
-	rt.guarded = protection.Handler(rt.mux)
-	return rt
-}
-
-func (rt *router) ServeHTTP(w http.ResponseWriter, r *http.Request) { rt.guarded.ServeHTTP(w, r) }
-
-// static registers a handler for public files.
-func (rt *router) static(pattern string, serve http.HandlerFunc) { rt.mux.Handle(pattern, serve) }
-
-// upload registers a handler that reads the body itself, so that it can check the login first.
-func (rt *router) upload(pattern string, accepted parameters, serve func(*request) (*page, error)) {
-	rt.page(pattern, serve)
-	rt.routes[pattern] = accepted
-}
-
-// page registers a handler that returns a page or an error.
-func (rt *router) page(pattern string, serve func(*request) (*page, error)) {
-	rt.routes[pattern] = nil
-	rt.mux.Handle(pattern, rt.handler(serve))
-}
-
-// failure returns a handler that responds with an error.
-func (rt *router) failure(status int, message string) http.Handler {
-	return rt.handler(func(*request) (*page, error) { return nil, newProblem(status, message) })
-}
-
-// handler authenticates a request, and sends the page or the error that serve returns.
-func (rt *router) handler(serve func(*request) (*page, error)) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
-		defer cancel()
-		r.Body = http.MaxBytesReader(w, r.Body, rt.opt.BodyRules[r.Pattern].maxBytes())
-		q := &request{Request: r.WithContext(ctx), w: w, viewer: rt.opt.Viewer(r), untimed: r.Context(), router: rt}
-		var p *page
-		var err error
-		if q.viewer.Refused != "" && q.wantsJSON() { // A script must not silently get the anonymous view.
-			err = newProblem(http.StatusUnauthorized, q.viewer.Refused)
-		} else {
-			p, err = serve(q)
-		}
-		if err != nil {
-			failed := rt.explain(r, err)
-			p = &page{Title: http.StatusText(failed.Status), template: "error.html", view: failed, status: failed.Status}
-		} else if q.wantsJSON() {
-			q.warnOfIgnoredQuery()
-		}
-		if p.file != nil {
-			rt.download(w, r, p.file)
-			return
-		}
-		if p.template == "" && !q.sentJSON() {
-			if !q.wantsJSON() {
-				http.Redirect(w, r, rt.opt.Base(r)+p.redirect, http.StatusSeeOther)
-				return
-			}
-			// If a client posts a form and asks for JSON, send the JSON body with the status 303
-			// instead of 200, because existing scripts treat 303 as success.
-			w.Header().Set("Location", rt.opt.Base(r)+p.redirect)
-			p.status = http.StatusSeeOther
-		}
-		rt.send(q, p)
-	})
-}
-
-// download sends a file. Content-Length lets the browser detect a truncated download.
-func (rt *router) download(w http.ResponseWriter, r *http.Request, file *images.Blob) {
-	ctx, cancel := context.WithTimeout(r.Context(), downloadTimeout)
-	defer cancel()
-	control := http.NewResponseController(w)
-	// Ignore the error: the response writers in tests do not support deadlines.
-	_ = control.SetWriteDeadline(time.Now().Add(downloadTimeout))
-	defer func() { _ = control.SetWriteDeadline(time.Time{}) }()
-	w.Header().Set("Content-Type", "application/octet-stream")
-	// The header needs no file name, because the page's download link supplies one.
-	w.Header().Set("Content-Disposition", "attachment")
-	w.Header().Set("Content-Length", strconv.FormatInt(file.Size, 10))
-	content := file.Reader(ctx, 0, -1)
-	if _, err := io.Copy(w, content); err != nil {
-		rt.opt.Logger.Warn("download interrupted", "path", r.URL.Path, "error", err)
-	}
-	_ = content.Close()
-}
-
-// explain converts an error into a message for the viewer, and logs unexpected errors.
-func (rt *router) explain(r *http.Request, err error) *Problem {
-	var known *Problem
-	var policy *images.PolicyError
-	var used *images.InUseError
-	switch {
-	case errors.As(err, &known):
-		return known
-	case errors.Is(err, images.ErrNameUnknown), errors.Is(err, images.ErrTagUnknown), errors.Is(err, images.ErrManifestUnknown),
-		errors.Is(err, images.ErrNameInvalid), errors.Is(err, images.ErrTagInvalid), errors.Is(err, images.ErrDigestInvalid):
-		return newProblem(http.StatusNotFound, "This name does not exist, or you do not have permission to see it.")
-	case errors.As(err, &policy), errors.As(err, &used):
-		return newProblem(http.StatusConflict, err.Error())
-	case errors.Is(err, images.ErrTooLate), errors.Is(err, images.ErrNotDeleted), errors.Is(err, images.ErrPrecondition):
-		return newProblem(http.StatusConflict, err.Error())
-	case r.Context().Err() != nil:
-		return newProblem(http.StatusServiceUnavailable, "The request was canceled.")
-	}
-	rt.opt.Logger.Error("cannot render a page", "path", r.URL.Path, "error", err)
-	return newProblem(http.StatusServiceUnavailable, "The storage is unavailable or failed. Try again in a moment; the registry's log has the reason.")
-}
-
-// send writes a page as HTML or JSON.
-func (rt *router) send(r *request, p *page) {
-	status := cmp.Or(p.status, http.StatusOK)
-	header := r.w.Header()
-	header.Set("Vary", "Accept, Cookie")
-	var body bytes.Buffer
-	if r.wantsJSON() {
-		header.Set("Content-Type", "application/json")
-		e := json.NewEncoder(&body)
-		e.SetIndent("", "  ")
-		if err := e.Encode(p.view); err != nil {
-			rt.opt.Logger.Error("a page could not be encoded", "path", r.URL.Path, "error", err)
-			status = http.StatusInternalServerError
-		}
-	} else {
-		header.Set("Content-Type", "text/html; charset=utf-8")
-		if err := rt.opt.Render(&body, r, p); err != nil {
-			rt.opt.Logger.Error("a page could not be rendered", "path", r.URL.Path, "error", err)
-			status = http.StatusInternalServerError
-			body.Reset()
-			body.WriteString("This page could not be rendered. The registry's log has the reason.")
-		}
-	}
-	r.w.WriteHeader(status)
-	_, _ = bidiControls.WriteString(r.w, body.String())
-}
-
 // frame is the data that is passed to a template. It holds the page itself, and the values for the
 // header and the footer that all pages share.
 type frame struct {
-	*page
+	*route.Page
 	View      any
 	Base      string // the path of /ui/ in the browser's URL, such as "/registry/ui/"
 	Host      string
 	Version   string
-	Viewer    *Viewer
+	Viewer    *access.Viewer
 	Path      string          // this page's path, to return to after signing in
 	SignIn    bool            // offer to sign in, because the viewer is anonymous and the registry has authentication
 	Condition string          // the storage's condition, such as "degraded"; empty if Status is set
@@ -538,19 +262,19 @@ func (f *frame) With(view any) *frame {
 	return &inner
 }
 
-func (h *Handler) render(w io.Writer, r *request, p *page) error {
-	return templates().ExecuteTemplate(w, p.template, h.frame(r, p))
+func (h *Handler) render(w io.Writer, r *route.Request, p *route.Page) error {
+	return templates().ExecuteTemplate(w, p.Template, h.frame(r, p))
 }
 
-func (h *Handler) frame(r *request, p *page) *frame {
+func (h *Handler) frame(r *route.Request, p *route.Page) *frame {
 	f := &frame{
-		page: p, View: p.view, Base: h.Base(r.Request), Host: h.host(r.Request), Version: h.opt.Version,
-		Viewer: r.viewer, Path: h.opt.PublicPath(r.Request) + r.URL.RequestURI(), SignIn: h.canSignIn(r), Assets: assetsVersion(),
-		Menu: h.menu(r.viewer, p.Section), Mirror: h.opt.Mirror.Cache,
+		Page: p, View: p.View, Base: h.Base(r.Request), Host: h.host(r.Request), Version: h.opt.Version,
+		Viewer: r.Viewer, Path: h.opt.PublicPath(r.Request) + r.URL.RequestURI(), SignIn: h.canSignIn(r), Assets: assetsVersion(),
+		Menu: h.menu(r.Viewer, p.Section), Mirror: h.opt.Mirror.Cache,
 	}
 	f.Note = h.note(r.Context(), r.URL.Query())
 	switch {
-	case r.viewer.Admin && h.opt.RecentStatus != nil:
+	case r.Viewer.Admin && h.opt.RecentStatus != nil:
 		f.Status = new(h.opt.RecentStatus(r.Context()))
 	case h.opt.Cluster != nil:
 		f.Condition = h.opt.Cluster(r.Context()).Status

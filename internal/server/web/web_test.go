@@ -23,6 +23,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/reports"
 )
 
 // post submits a form as a browser does, and returns the response and its redirect target.
@@ -74,7 +76,7 @@ func TestDeletedSpace(t *testing.T) {
 }
 
 // delayedUsage takes ten seconds for each report.
-type delayedUsage struct{ Usage }
+type delayedUsage struct{ reports.Usage }
 
 func (u delayedUsage) Shares(ctx context.Context) (*usage.Shares, error) {
 	time.Sleep(10 * time.Second)
@@ -134,7 +136,7 @@ func TestNothingIsRevealed(t *testing.T) {
 	s.image("secret/app", "ci", amd64, []string{"RUN"}, layer, "1", "2")
 	_, err := s.images.RemoveImage(t.Context(), images.RemoveImage{Repository: "secret/app", Tag: "2", By: "bob"})
 	require.NoError(t, err)
-	s.people.viewer = Viewer{Name: "carol", May: func(_, repository string) bool { return strings.HasPrefix(repository, "public/") }}
+	s.people.viewer = access.Viewer{Name: "carol", May: func(_, repository string) bool { return strings.HasPrefix(repository, "public/") }}
 	for _, path := range []string{"/ui/", "/ui/?q=secret", "/ui/?in=secret/", "/ui/repository/public/app", "/ui/image/public/app:1", "/ui/deleted", "/ui/space"} {
 		status, body := s.get(path, "Accept", "application/json")
 		require.Equal(t, http.StatusOK, status, path)
@@ -242,10 +244,10 @@ func TestOnlyThoseWhoMay(t *testing.T) {
 	may := func(actions ...string) func(string, string) bool {
 		return func(action, _ string) bool { return slices.Contains(actions, action) }
 	}
-	for name, viewer := range map[string]Viewer{
-		"a reader":                         {Name: "r", May: may(Pull)},
-		"somebody who has not signed in":   {May: may(Pull)},
-		"somebody on a read-only registry": {Name: "x", May: may(Pull, Push, Delete), Why: "This registry is read-only."},
+	for name, viewer := range map[string]access.Viewer{
+		"a reader":                         {Name: "r", May: may(access.Pull)},
+		"somebody who has not signed in":   {May: may(access.Pull)},
+		"somebody on a read-only registry": {Name: "x", May: may(access.Pull, access.Push, access.Delete), Why: "This registry is read-only."},
 	} {
 		s.people.viewer = viewer
 		for _, path := range []string{"/ui/delete", "/ui/undelete"} {
@@ -255,7 +257,7 @@ func TestOnlyThoseWhoMay(t *testing.T) {
 		_, body := s.get("/ui/repository/app")
 		require.NotContains(t, body, "Delete selected", name)
 	}
-	s.people.viewer = Viewer{Name: "w", May: may(Pull, Delete)}
+	s.people.viewer = access.Viewer{Name: "w", May: may(access.Pull, access.Delete)}
 	status, _, _ := s.post("/ui/undelete", form)
 	require.Equal(t, http.StatusForbidden, status, "restoring needs push and delete")
 	_, err := s.images.Tag(t.Context(), "app", "1")
@@ -277,7 +279,7 @@ func TestOtherSites(t *testing.T) {
 
 func TestLogin(t *testing.T) {
 	s := newSite(t, func(o *Options) { o.PublicPath = func(*http.Request) string { return "/registry" } })
-	s.people.viewer = Viewer{May: func(string, string) bool { return false }}
+	s.people.viewer = access.Viewer{May: func(string, string) bool { return false }}
 	status, _, body := s.post("/ui/login", url.Values{"name": {"alice"}, "password": {"wrong"}})
 	require.Equal(t, http.StatusOK, status)
 	require.Contains(t, body, "the name or the password is wrong")

@@ -1,4 +1,4 @@
-package web
+package inspect
 
 import (
 	"cmp"
@@ -9,17 +9,17 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
-// ollamaLayer is the prefix of Ollama's layer types. The configuration of an Ollama model has the
+// OllamaLayer is the prefix of Ollama's layer types. The configuration of an Ollama model has the
 // media type of a Docker image, so only the layers identify a model.
-const ollamaLayer = "application/vnd.ollama.image."
+const OllamaLayer = "application/vnd.ollama.image."
 
-func isOllamaModel(m *manifest) bool {
-	return slices.ContainsFunc(m.Layers, func(l v1.Descriptor) bool { return strings.HasPrefix(l.MediaType, ollamaLayer) })
+func isOllamaModel(m *Manifest) bool {
+	return slices.ContainsFunc(m.Layers, func(l v1.Descriptor) bool { return strings.HasPrefix(l.MediaType, OllamaLayer) })
 }
 
-// modelFields reads the configuration of an AI model in the format of CNCF ModelPack, Docker, or
+// ModelFields reads the configuration of an AI model in the format of CNCF ModelPack, Docker, or
 // Ollama.
-func (in *inspector) modelFields(ctx context.Context, repository string, config *v1.Descriptor) ([]Field, error) {
+func (in *Inspector) ModelFields(ctx context.Context, repository string, config *v1.Descriptor) ([]Field, error) {
 	var doc struct {
 		Config struct {
 			Architecture string `json:"architecture"`

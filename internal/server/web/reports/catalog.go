@@ -1,4 +1,4 @@
-package web
+package reports
 
 import (
 	"context"
@@ -11,29 +11,29 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// catalogStore is the part of images.Store that the catalog uses.
-type catalogStore interface {
+// Images is the part of images.Store that the catalog uses.
+type Images interface {
 	Repositories(ctx context.Context, after string, n int) (page []string, more bool, err error)
 	Overview(ctx context.Context, repository string) (images.Overview, error)
 	Usage(ctx context.Context, repository string, limit int) (images.Usage, error)
 }
 
-// catalog caches a summary of each repository, so that a page can sort repositories by time and
+// Catalog caches a summary of each repository, so that a page can sort repositories by time and
 // show their sizes without reading all of them. Changes made by this process appear immediately,
 // and changes made by other registry processes appear within catalogAge.
-type catalog struct {
-	images catalogStore
-	names  *snapshot[[]string]
+type Catalog struct {
+	images Images
+	Names  *Snapshot[[]string]
 
 	mu    sync.Mutex
-	lines map[string]*line
+	lines map[string]*Line
 }
 
-// line is one repository's row in the list of repositories.
-type line struct {
+// Line is one repository's row in the list of repositories.
+type Line struct {
 	images.Overview
-	bytes   int64 // -1 if not computed yet
-	partial bool  // bytes is a lower bound, because the repository has too many manifests to read
+	Bytes   int64 // -1 if not computed yet
+	Partial bool  // bytes is a lower bound, because the repository has too many manifests to read
 	changed bool  // the repository has changed, so the line must be read again
 }
 
@@ -44,21 +44,21 @@ const (
 	maxLines = 200_000
 	// maxSized limits how many manifests of a repository are read to compute its size.
 	maxSized = 2000
-	// readsAtOnce is how many repositories are read at the same time.
-	readsAtOnce = 8
+	// ReadsAtOnce is how many repositories are read at the same time.
+	ReadsAtOnce = 8
 )
 
-func newCatalog(store catalogStore, now func() time.Time) *catalog {
-	c := &catalog{images: store, lines: make(map[string]*line)}
-	c.names = newSnapshot(now, catalogAge, c.refresh)
+func newCatalog(store Images, now func() time.Time) *Catalog {
+	c := &Catalog{images: store, lines: make(map[string]*Line)}
+	c.Names = newSnapshot(now, catalogAge, c.refresh)
 	return c
 }
 
-func (c *catalog) close() { c.names.close() }
+func (c *Catalog) close() { c.Names.close() }
 
-// changed marks the cached row of a repository as outdated, so that the row is read again before it
+// Changed marks the cached row of a repository as outdated, so that the row is read again before it
 // is shown.
-func (c *catalog) changed(repository string) {
+func (c *Catalog) Changed(repository string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if l := c.lines[repository]; l != nil {
@@ -66,8 +66,8 @@ func (c *catalog) changed(repository string) {
 	}
 }
 
-// all returns the names of all repositories.
-func (c *catalog) all(ctx context.Context) (names []string, err error) {
+// All returns the names of all repositories.
+func (c *Catalog) All(ctx context.Context) (names []string, err error) {
 	const page = 10_000
 	for after, more := "", true; more; after = names[len(names)-1] {
 		var next []string
@@ -84,14 +84,14 @@ func (c *catalog) all(ctx context.Context) (names []string, err error) {
 
 // refresh updates the cached rows of all repositories, and returns their names. It computes a
 // repository's size only if no size is cached, or if the repository has changed.
-func (c *catalog) refresh(ctx context.Context) ([]string, error) {
-	names, err := c.all(ctx)
+func (c *Catalog) refresh(ctx context.Context) ([]string, error) {
+	names, err := c.All(ctx)
 	if err != nil {
 		return nil, err
 	}
 	there := make(map[string]bool, len(names))
 	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(readsAtOnce)
+	g.SetLimit(ReadsAtOnce)
 	for _, name := range names {
 		there[name] = true
 		g.Go(func() error { return c.read(gctx, name, true) })
@@ -111,7 +111,7 @@ func (c *catalog) refresh(ctx context.Context) ([]string, error) {
 
 // read updates the cached row of a repository. It keeps the cached size if the repository has not
 // changed, and computes a missing size only if withSize is true.
-func (c *catalog) read(ctx context.Context, name string, withSize bool) error {
+func (c *Catalog) read(ctx context.Context, name string, withSize bool) error {
 	o, err := c.images.Overview(ctx, name)
 	if errors.Is(err, images.ErrNameUnknown) {
 		return nil
@@ -119,16 +119,16 @@ func (c *catalog) read(ctx context.Context, name string, withSize bool) error {
 	if err != nil {
 		return err
 	}
-	now := &line{Overview: o, bytes: -1}
-	if old, ok := c.line(name); ok && old.Tags == o.Tags && old.Manifests == o.Manifests && old.Pushed.Equal(o.Pushed) {
-		now.bytes, now.partial = old.bytes, old.partial
+	now := &Line{Overview: o, Bytes: -1}
+	if old, ok := c.Line(name); ok && old.Tags == o.Tags && old.Manifests == o.Manifests && old.Pushed.Equal(o.Pushed) {
+		now.Bytes, now.Partial = old.Bytes, old.Partial
 	}
-	if withSize && now.bytes < 0 {
+	if withSize && now.Bytes < 0 {
 		usage, err := c.images.Usage(ctx, name, maxSized)
 		if err != nil {
 			return err
 		}
-		now.bytes, now.partial = usage.Bytes, usage.Partial
+		now.Bytes, now.Partial = usage.Bytes, usage.Partial
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -138,24 +138,24 @@ func (c *catalog) read(ctx context.Context, name string, withSize bool) error {
 	return nil
 }
 
-// line returns the cached row of a repository, and reports whether the row was in the cache.
-func (c *catalog) line(name string) (line, bool) {
+// Line returns the cached row of a repository, and reports whether the row was in the cache.
+func (c *Catalog) Line(name string) (Line, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if l := c.lines[name]; l != nil {
 		return *l, true
 	}
-	return line{bytes: -1}, false
+	return Line{Bytes: -1}, false
 }
 
-// current returns the rows of the given repositories. It first reads the rows that are missing from
+// Current returns the rows of the given repositories. It first reads the rows that are missing from
 // the cache or outdated, so it is meant for only a few repositories at a time.
-func (c *catalog) current(ctx context.Context, names []string) ([]line, error) {
-	lines := make([]line, len(names))
+func (c *Catalog) Current(ctx context.Context, names []string) ([]Line, error) {
+	lines := make([]Line, len(names))
 	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(readsAtOnce)
+	g.SetLimit(ReadsAtOnce)
 	for i, name := range names {
-		l, known := c.line(name)
+		l, known := c.Line(name)
 		lines[i] = l
 		if known && !l.changed {
 			continue
@@ -164,7 +164,7 @@ func (c *catalog) current(ctx context.Context, names []string) ([]line, error) {
 			if err := c.read(gctx, name, false); err != nil {
 				return err
 			}
-			lines[i], _ = c.line(name)
+			lines[i], _ = c.Line(name)
 			return nil
 		})
 	}

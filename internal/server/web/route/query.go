@@ -1,4 +1,4 @@
-package web
+package route
 
 import (
 	"fmt"
@@ -14,15 +14,15 @@ import (
 // A GET is not refused for an unknown parameter, as a POST would be. A GET changes nothing, and
 // links and scripts often carry extra parameters.
 
-// query returns the value of the named query parameter, without validating it. If the parameter is
+// Query returns the value of the named query parameter, without validating it. If the parameter is
 // repeated, query returns its first value.
-func (r *request) query(name string) string {
-	return r.queryIf(name, func(string) bool { return true })
+func (r *Request) Query(name string) string {
+	return r.QueryIf(name, func(string) bool { return true })
 }
 
-// queryIf returns the value of the named query parameter. It returns "" if the parameter is
+// QueryIf returns the value of the named query parameter. It returns "" if the parameter is
 // missing, or if the function valid rejects its value.
-func (r *request) queryIf(name string, valid func(string) bool) string {
+func (r *Request) QueryIf(name string, valid func(string) bool) string {
 	values := r.URL.Query()[name]
 	if len(values) == 0 || values[0] != "" && !valid(values[0]) {
 		return ""
@@ -33,20 +33,20 @@ func (r *request) queryIf(name string, valid func(string) bool) string {
 	return values[0]
 }
 
-// choice returns the value of the named query parameter if it is one of the given values. Otherwise
+// Choice returns the value of the named query parameter if it is one of the given values. Otherwise
 // it returns values[0], which is the default.
-func (r *request) choice(name string, values ...string) string {
-	value := r.queryIf(name, func(s string) bool { return slices.Contains(values, s) })
+func (r *Request) Choice(name string, values ...string) string {
+	value := r.QueryIf(name, func(s string) bool { return slices.Contains(values, s) })
 	if value == "" {
 		return values[0]
 	}
 	return value
 }
 
-// rows returns the number of rows per page. The viewer chooses between two sizes, standard and
+// Rows returns the number of rows per page. The viewer chooses between two sizes, standard and
 // large, with the query parameter "n". Any other value of "n" selects standard.
-func (r *request) rows(standard, large int) int {
-	if r.choice("n", strconv.Itoa(standard), strconv.Itoa(large)) == strconv.Itoa(large) {
+func (r *Request) Rows(standard, large int) int {
+	if r.Choice("n", strconv.Itoa(standard), strconv.Itoa(large)) == strconv.Itoa(large) {
 		return large
 	}
 	return standard
@@ -55,18 +55,18 @@ func (r *request) rows(standard, large int) int {
 // maxPage limits the query parameter "page", so that the offset of a row cannot overflow.
 const maxPage = 1_000_000
 
-// pageIndex returns the page of a list that the request selects, counted from 0.
-func (r *request) pageIndex() int {
-	n, _ := strconv.Atoi(r.queryIf("page", func(s string) bool {
+// PageIndex returns the page of a list that the request selects, counted from 0.
+func (r *Request) PageIndex() int {
+	n, _ := strconv.Atoi(r.QueryIf("page", func(s string) bool {
 		n, err := strconv.Atoi(s)
 		return err == nil && n >= 1 && n <= maxPage
 	}))
 	return max(n-1, 0)
 }
 
-// queryLists returns all values of each of the named query parameters. It is for parameters that
+// QueryLists returns all values of each of the named query parameters. It is for parameters that
 // may be repeated.
-func (r *request) queryLists(names ...string) url.Values {
+func (r *Request) QueryLists(names ...string) url.Values {
 	query, lists := r.URL.Query(), make(url.Values)
 	for _, name := range names {
 		r.used.Store(name, true)
@@ -79,8 +79,8 @@ func (r *request) queryLists(names ...string) url.Values {
 const maxWarnings = 10
 
 // warnOfIgnoredQuery adds a Warning header for each query parameter that had no effect.
-func (r *request) warnOfIgnoredQuery() {
-	header := r.w.Header()
+func (r *Request) warnOfIgnoredQuery() {
+	header := r.Writer.Header()
 	query, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
 		header.Add("Warning", `299 - "a malformed part of the query was ignored; escape semicolons and percent signs"`)
@@ -92,9 +92,9 @@ func (r *request) warnOfIgnoredQuery() {
 	}
 }
 
-// wantsRefresh reports whether the query parameter "refresh" asks for new values instead of cached
+// WantsRefresh reports whether the query parameter "refresh" asks for new values instead of cached
 // ones. For compatibility, any non-empty value counts, but values other than "1" and "true" cause a
 // Warning header.
-func (r *request) wantsRefresh() bool {
-	return r.choice("refresh", "", "1", "true") != "" || r.URL.Query().Get("refresh") != ""
+func (r *Request) WantsRefresh() bool {
+	return r.Choice("refresh", "", "1", "true") != "" || r.URL.Query().Get("refresh") != ""
 }

@@ -1,4 +1,4 @@
-package web
+package inspect
 
 import (
 	"cmp"
@@ -9,6 +9,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
 )
 
@@ -26,23 +27,23 @@ type Signature struct {
 }
 
 // readSignatures verifies the signatures in a manifest, and stores the results in the artifact.
-func (in *inspector) readSignatures(ctx context.Context, repository string, m *images.Manifest, parsed *manifest, a *artifact) {
-	a.Artifact = in.verifier.Read(ctx, in.opt.Trust(), repository, m, parsed.Layers)
+func (in *Inspector) readSignatures(ctx context.Context, repository string, m *images.Manifest, parsed *Manifest, a *Artifact) {
+	a.Artifact = in.Verifier.Read(ctx, in.opt.Trust(), repository, m, parsed.Layers)
 	if a.Skipped > 0 {
-		a.notices.add("Only %d of the %d signatures in %s were checked.", signatures.MaxPerArtifact, len(parsed.Layers), short(m.Digest))
+		a.Notices.Add("Only %d of the %d signatures in %s were checked.", signatures.MaxPerArtifact, len(parsed.Layers), display.Short(m.Digest))
 	}
 	for i := range a.Signatures {
 		if s := &a.Signatures[i]; s.Err != nil {
-			in.logStorageFailure(s.Err, repository, s.Layer)
-			s.Problem = "it was not checked, because " + whyUnreadable(s.Err)
+			in.LogStorageFailure(s.Err, repository, s.Layer)
+			s.Problem = "it was not checked, because " + WhyUnreadable(s.Err)
 		}
 	}
 }
 
-// verdicts reports, for each signature in the artifact, whether it validly signs subject at the
+// VerdictsOn reports, for each signature in the artifact, whether it validly signs subject at the
 // given time. The Location says how the artifact is attached to subject: as a referrer, or by a
 // cosign tag.
-func (a *artifact) verdicts(now time.Time, subject digest.Digest, where signatures.Location) (list []Signature) {
+func (a *Artifact) VerdictsOn(now time.Time, subject digest.Digest, where signatures.Location) (list []Signature) {
 	for _, s := range a.Verdicts(now, subject, where) {
 		verdict := Signature{Identity: s.Identity, Issuer: s.Issuer, Verified: s.Verified, Problem: s.Problem}
 		if s.Verified != "" {
@@ -53,11 +54,11 @@ func (a *artifact) verdicts(now time.Time, subject digest.Digest, where signatur
 	return list
 }
 
-// signaturesOn returns the distinct verification results of the signatures that are attached to
+// SignaturesOn returns the distinct verification results of the signatures that are attached to
 // subject, with the verified signatures first.
-func signaturesOn(subject digest.Digest, attached []Attached) (list []Signature) {
+func SignaturesOn(subject digest.Digest, attached []Attached) (list []Signature) {
 	for _, a := range attached {
-		if a.Kind == kindSignature && a.Subject == subject {
+		if a.Kind == KindSignature && a.Subject == subject {
 			list = append(list, a.Signatures...)
 		}
 	}
@@ -68,20 +69,4 @@ func signaturesOn(subject digest.Digest, attached []Attached) (list []Signature)
 	// Remove duplicates. A reproducible build produces the same digest on every run, so a pipeline
 	// may sign that digest many times.
 	return slices.Compact(list)
-}
-
-// maxRowSignatures limits the signature artifacts that are verified for one row of a list.
-const maxRowSignatures = 16
-
-// markSigned searches for the signatures of an image, and sets v.Signed, v.Verified, and
-// v.Unchecked. If the caller knows that the image has no cosign signature tag (sha256-HEX.sig), it
-// passes false for mayHaveTag, which saves a read.
-func (h *Handler) markSigned(ctx context.Context, image imageRef, v *Assessment, mayHaveTag bool) error {
-	found, err := h.inspector.verifier.Search(ctx, signatures.Query{
-		Trust: h.opt.Trust(), Repository: image.repository, Subject: image.digest, NoTag: !mayHaveTag, MaxReferrers: maxAttached, MaxReads: maxRowSignatures,
-	})
-	v.Signed = found.Found
-	v.Verified = found.Verified
-	v.Unchecked = found.Incomplete != nil
-	return err
 }

@@ -1,8 +1,9 @@
-package web
+package access
 
 import (
-	"net/http"
 	"slices"
+
+	"github.com/dustin/go-humanize/english"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 )
@@ -55,38 +56,55 @@ type Viewer struct {
 	Refused string
 }
 
-func (v *Viewer) mayPull(repository string) bool { return v.May(Pull, repository) }
+// MayPull reports whether the viewer may see a repository.
+func (v *Viewer) MayPull(repository string) bool { return v.May(Pull, repository) }
 
-// mayManage reports whether the viewer may see, create, and revoke the tokens of a user or robot.
-func (v *Viewer) mayManage(owner string) bool {
+// MayManage reports whether the viewer may see, create, and revoke the tokens of a user or robot.
+func (v *Viewer) MayManage(owner string) bool {
 	return v.Admin || owner == v.Name || slices.ContainsFunc(v.Manages, func(r policy.RobotRule) bool { return r.Covers(owner) })
 }
 
-func (v *Viewer) mayScan(repository string) bool { return v.May(Scan, repository) }
+// MayScan reports whether the viewer may store scan results.
+func (v *Viewer) MayScan(repository string) bool { return v.May(Scan, repository) }
 
-func (v *Viewer) mayReport(repository string) bool { return v.May(Report, repository) }
+// MayReport reports whether the viewer may report running images.
+func (v *Viewer) MayReport(repository string) bool { return v.May(Report, repository) }
 
-// mayDelete reports whether the viewer may delete images.
-func (v *Viewer) mayDelete(repository string) bool {
+// MayDelete reports whether the viewer may delete images.
+func (v *Viewer) MayDelete(repository string) bool {
 	return v.Why == "" && v.May(Delete, repository)
 }
 
-// mayRestore reports whether the viewer may see and restore deleted images.
-func (v *Viewer) mayRestore(repository string) bool {
+// MayRestore reports whether the viewer may see and restore deleted images.
+func (v *Viewer) MayRestore(repository string) bool {
 	return v.Why == "" && v.May(Push, repository) && v.May(Delete, repository)
 }
 
-// Sessions authenticates viewers. The session cookie is valid only below /ui/.
-type Sessions interface {
-	// Viewer returns the user who has sent a request. If authentication fails, it returns an
-	// anonymous viewer.
-	Viewer(r *http.Request) *Viewer
-	// Providers returns the OIDC issuers with which users can sign in.
-	Providers(r *http.Request) []Provider
-	// Login checks a name and a password, and sets the cookie. Its error is shown to the user.
-	Login(w http.ResponseWriter, r *http.Request, name, password string) error
-	// Logout ends the session and removes the cookie.
-	Logout(w http.ResponseWriter, r *http.Request) error
+// MayAdminister reports whether the viewer may change environments, blocks, and delayed tags.
+func (v *Viewer) MayAdminister() bool { return v.Admin && v.WhyNoRelease == "" }
+
+// IsVisitor reports whether the viewer is anonymous although the registry has logins.
+func (v *Viewer) IsVisitor() bool { return v.Users && v.Name == "" }
+
+// Mask hides the names of environments from a visitor, who must still be warned before deleting a
+// running image.
+func (v *Viewer) Mask(environments []string) []string {
+	if v.IsVisitor() && len(environments) > 0 {
+		return []string{english.Plural(len(environments), "environment", "")}
+	}
+	return environments
+}
+
+// MayApprove reports whether the viewer may approve an exception to a rule, which may be nil, in a
+// repository or in exceptions.AllRepositories.
+func (v *Viewer) MayApprove(rule *policy.PullRule, repository string) bool {
+	return rule != nil && v.Approves != nil && v.Approves(rule, repository)
+}
+
+// MayFree reports whether the viewer may permanently remove the deleted images of a repository.
+// This requires the same permissions as restoring them.
+func (v *Viewer) MayFree(repository string) bool {
+	return v.MayPull(repository) && v.MayRestore(repository)
 }
 
 // Provider is an OIDC issuer with the URL that starts a sign-in.

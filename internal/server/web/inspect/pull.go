@@ -1,4 +1,4 @@
-package web
+package inspect
 
 import (
 	"path"
@@ -16,9 +16,9 @@ type PullCommand struct {
 	Command string `json:"command"`
 }
 
-// pullCommands lists the commands for a kind of artifact, with the most common command first. The
+// PullCommands lists the commands for a kind of artifact, with the most common command first. The
 // tag may be "".
-func pullCommands(kind string, m *manifest, hostAndRepository, tag string, d digest.Digest) (list []PullCommand) {
+func PullCommands(kind string, m *Manifest, hostAndRepository, tag string, d digest.Digest) (list []PullCommand) {
 	add := func(get, rest string) {
 		client, _, _ := strings.Cut(get, " ")
 		if tag != "" {
@@ -27,18 +27,18 @@ func pullCommands(kind string, m *manifest, hostAndRepository, tag string, d dig
 		list = append(list, PullCommand{client, "digest", get + "@" + string(d) + rest})
 	}
 	switch kind {
-	case kindImage:
+	case KindImage:
 		add("docker pull "+hostAndRepository, "")
 		add("podman pull "+hostAndRepository, "")
 		return list
-	case kindChart:
+	case KindChart:
 		if tag != "" {
 			// A tag cannot contain "+", so Helm replaces it with "_" in the tag of a chart version.
 			// Convert the tag back to the version.
 			list = append(list, PullCommand{"helm", "tag", "helm pull oci://" + hostAndRepository + " --version " + strings.ReplaceAll(tag, "_", "+")})
 		}
 		list = append(list, PullCommand{"helm", "digest", "helm pull oci://" + hostAndRepository + "@" + string(d)})
-	case kindModel:
+	case KindModel:
 		// The clients for AI models cannot pull by digest, so they get commands only for a tag.
 		switch {
 		case tag == "" || m.Config == nil:

@@ -1,4 +1,4 @@
-package web
+package inspect
 
 import (
 	"cmp"
@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
 )
 
@@ -35,18 +36,18 @@ type Attached struct {
 	location signatures.Location
 }
 
-// maxAttached limits how many referrers of one manifest are read.
-const maxAttached = 100
+// MaxAttached limits how many referrers of one manifest are read.
+const MaxAttached = 100
 
-// attachments reads the artifacts that are attached to the manifest t, such as signatures and
+// Attachments reads the artifacts that are attached to the manifest t, such as signatures and
 // SBOMs, newest first. If t is an index, the result also includes the artifacts that are attached
 // to the image of the selected platform.
-func (in *inspector) attachments(ctx context.Context, t *target) ([]Attached, Notices, error) {
+func (in *Inspector) Attachments(ctx context.Context, t *Target) ([]Attached, display.Notices, error) {
 	list, notices, err := in.findAttachments(ctx, t)
 	if err != nil {
 		return nil, nil, err
 	}
-	omissions := make([]Notices, len(list))
+	omissions := make([]display.Notices, len(list))
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(16)
 	for i := range list {
@@ -54,13 +55,13 @@ func (in *inspector) attachments(ctx context.Context, t *target) ([]Attached, No
 		// The annotation can be any text. If it is not a valid time, At stays zero.
 		item.At, _ = time.Parse(time.RFC3339, item.Created)
 		g.Go(func() error {
-			a, err := in.artifact(ctx, t.repository, item.Digest)
-			item.Kind = cmp.Or(a.kind, kindArtifact)
+			a, err := in.Artifact(ctx, t.Repository, item.Digest)
+			item.Kind = cmp.Or(a.Kind, KindArtifact)
 			item.Documents = a.documents
-			omissions[i] = a.notices
-			item.Signatures = a.verdicts(in.opt.Now(), item.Subject, item.location)
+			omissions[i] = a.Notices
+			item.Signatures = a.VerdictsOn(in.opt.Now(), item.Subject, item.location)
 			if errors.Is(err, images.ErrManifestUnknown) {
-				omissions[i].add("The attachment %s was not read, because it is not stored in this registry.", short(item.Digest))
+				omissions[i].Add("The attachment %s was not read, because it is not stored in this registry.", display.Short(item.Digest))
 				return nil
 			}
 			return err
@@ -69,7 +70,7 @@ func (in *inspector) attachments(ctx context.Context, t *target) ([]Attached, No
 	if err := g.Wait(); err != nil {
 		return nil, nil, err
 	}
-	notices.merge(slices.Concat(omissions...))
+	notices.Merge(slices.Concat(omissions...))
 	slices.SortStableFunc(list, func(a, b Attached) int { return b.At.Compare(a.At) })
 	return list, notices, nil
 }
@@ -77,7 +78,7 @@ func (in *inspector) attachments(ctx context.Context, t *target) ([]Attached, No
 // findAttachments lists the artifacts that are attached to t. It looks in the three places that
 // tools use: the entries of the index (BuildKit), the referrers, and cosign's tags, such as
 // sha256-HEX.sig.
-func (in *inspector) findAttachments(ctx context.Context, t *target) (list []Attached, notices Notices, err error) {
+func (in *Inspector) findAttachments(ctx context.Context, t *Target) (list []Attached, notices display.Notices, err error) {
 	add := func(a Attached) {
 		if i := slices.IndexFunc(list, func(b Attached) bool { return a.Digest == b.Digest && a.Subject == b.Subject }); i >= 0 {
 			list[i].location |= a.location
@@ -86,23 +87,23 @@ func (in *inspector) findAttachments(ctx context.Context, t *target) (list []Att
 		}
 	}
 	cut := false
-	isPlatform := platformTest(t.parsed.Manifests)
-	for i := range t.parsed.Manifests {
-		e := &t.parsed.Manifests[i]
-		if isPlatform(e) || t.shown == "" || e.Annotations["vnd.docker.reference.digest"] != string(t.shown) {
+	isPlatform := PlatformTest(t.Parsed.Manifests)
+	for i := range t.Parsed.Manifests {
+		e := &t.Parsed.Manifests[i]
+		if isPlatform(e) || t.Shown == "" || e.Annotations["vnd.docker.reference.digest"] != string(t.Shown) {
 			continue
 		}
-		cut = len(list) == maxAttached
+		cut = len(list) == MaxAttached
 		if cut {
 			break
 		}
-		add(Attached{Digest: e.Digest, Subject: t.shown, ArtifactType: "BuildKit", Bytes: e.Size})
+		add(Attached{Digest: e.Digest, Subject: t.Shown, ArtifactType: "BuildKit", Bytes: e.Size})
 	}
-	for _, subject := range slices.Compact([]digest.Digest{t.digest, t.shown}) {
+	for _, subject := range slices.Compact([]digest.Digest{t.Digest, t.Shown}) {
 		if subject == "" {
 			continue
 		}
-		referrers, more, err := in.opt.Images.Referrers(ctx, t.repository, subject, "", "", maxAttached)
+		referrers, more, err := in.opt.Images.Referrers(ctx, t.Repository, subject, "", "", MaxAttached)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -111,7 +112,7 @@ func (in *inspector) findAttachments(ctx context.Context, t *target) (list []Att
 			add(Attached{Digest: x.Digest, Subject: subject, ArtifactType: x.ArtifactType, Bytes: x.Size, Created: x.Annotations[v1.AnnotationCreated], location: signatures.InReferrers})
 		}
 		for _, name := range images.CosignTags(subject) {
-			tag, err := in.opt.Images.Tag(ctx, t.repository, name)
+			tag, err := in.opt.Images.Tag(ctx, t.Repository, name)
 			if errors.Is(err, images.ErrTagUnknown) {
 				continue
 			}
@@ -122,7 +123,7 @@ func (in *inspector) findAttachments(ctx context.Context, t *target) (list []Att
 		}
 	}
 	if cut {
-		notices.add("Only %d attachments were read. The others may contain signatures, SBOMs, or provenance.", maxAttached)
+		notices.Add("Only %d attachments were read. The others may contain signatures, SBOMs, or provenance.", MaxAttached)
 	}
 	return list, notices, nil
 }

@@ -1,4 +1,4 @@
-package web
+package reports
 
 import (
 	"context"
@@ -20,19 +20,19 @@ func TestSnapshotHasTheLastChange(t *testing.T) {
 			return read, nil
 		})
 		defer s.close()
-		require.Equal(t, 1, s.get(t.Context(), time.Minute).Value)
+		require.Equal(t, 1, s.Get(t.Context(), time.Minute).Value)
 
 		value = 2
-		s.changed()
-		go s.get(t.Context(), time.Minute)
+		s.Changed()
+		go s.Get(t.Context(), time.Minute)
 		synctest.Wait() // wait until the other request is reading
-		require.Equal(t, 2, s.get(t.Context(), time.Minute).Value)
+		require.Equal(t, 2, s.Get(t.Context(), time.Minute).Value)
 
-		s.changed()
-		go s.get(t.Context(), time.Minute)
+		s.Changed()
+		go s.Get(t.Context(), time.Minute)
 		synctest.Wait()
 		value = 3
-		s.changed()
-		require.Equal(t, 3, s.get(t.Context(), time.Minute).Value)
+		s.Changed()
+		require.Equal(t, 3, s.Get(t.Context(), time.Minute).Value)
 	})
 }

@@ -1,4 +1,4 @@
-package web
+package inspect
 
 import (
 	"context"
@@ -12,10 +12,10 @@ var chartSuffixes = map[string]string{
 	"application/vnd.cncf.helm.chart.provenance.v1.prov":  ".tgz.prov",
 }
 
-// chartFields reads the metadata of a Helm chart. Helm stores no file names in the annotations of
-// its layers, so chartFields also labels each layer with the file name that "helm pull" would give
+// ChartFields reads the metadata of a Helm chart. Helm stores no file names in the annotations of
+// its layers, so ChartFields also labels each layer with the file name that "helm pull" would give
 // it.
-func (in *inspector) chartFields(ctx context.Context, repository string, config *v1.Descriptor, layers []Layer) ([]Field, error) {
+func (in *Inspector) ChartFields(ctx context.Context, repository string, config *v1.Descriptor, layers []Layer) ([]Field, error) {
 	var chart struct {
 		Name       string `json:"name"`
 		Version    string `json:"version"`

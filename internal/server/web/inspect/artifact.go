@@ -1,4 +1,4 @@
-package web
+package inspect
 
 import (
 	"context"
@@ -13,75 +13,77 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
 )
 
 // These are the kinds of artifacts, with the names that the pages show.
 const (
-	kindImage       = "image"
-	kindChart       = "Helm chart"
-	kindSignature   = "signature"
-	kindSBOM        = "SBOM"
-	kindAttestation = "attestation"
-	kindProvenance  = "provenance"
-	kindModule      = "Wasm module"
-	kindModel       = "AI model"
-	kindArtifact    = "artifact"
+	KindImage       = "image"
+	KindChart       = "Helm chart"
+	KindSignature   = "signature"
+	KindSBOM        = "SBOM"
+	KindAttestation = "attestation"
+	KindProvenance  = "provenance"
+	KindModule      = "Wasm module"
+	KindModel       = "AI model"
+	KindArtifact    = "artifact"
 )
 
-// kindOf returns the kind of artifact that an artifact type or a configuration's media type
-// declares. kindOf trusts that declaration, whereas classify also checks the manifest's content.
-func kindOf(artifactType string) string {
+// KindOf returns the kind of artifact that an artifact type or a configuration's media type
+// declares. KindOf trusts that declaration, whereas classify also checks the manifest's content.
+func KindOf(artifactType string) string {
 	switch t := strings.ToLower(artifactType); {
 	case t == "", t == v1.MediaTypeImageConfig, t == "application/vnd.docker.container.image.v1+json":
-		return kindImage
+		return KindImage
 	case strings.HasPrefix(t, "application/vnd.cncf.helm."):
-		return kindChart
+		return KindChart
 	case sbom.IsType(t):
-		return kindSBOM
+		return KindSBOM
 	case strings.Contains(t, "in-toto"), strings.Contains(t, "attestation"), strings.Contains(t, "dsse"):
-		return kindAttestation
+		return KindAttestation
 	case strings.Contains(t, "sigstore.bundle"), strings.Contains(t, "cosign"), strings.Contains(t, "notary.signature"):
-		return kindSignature
+		return KindSignature
 	case strings.Contains(t, "wasm"):
-		return kindModule
+		return KindModule
 	case strings.Contains(t, ".cncf.model."), strings.Contains(t, ".ai.model."):
-		return kindModel
+		return KindModel
 	}
-	return kindArtifact
+	return KindArtifact
 }
 
-// manifest has the fields of images, artifacts, and indexes that the pages show.
-type manifest struct {
+// Manifest has the fields of images, artifacts, and indexes that the pages show.
+type Manifest struct {
 	Config      *v1.Descriptor
 	Layers      []v1.Descriptor
 	Manifests   []v1.Descriptor
 	Annotations map[string]string
 
 	isIndex bool
-	problem error // why the manifest's JSON could not be decoded completely, or nil
+	Problem error // why the manifest's JSON could not be decoded completely, or nil
 }
 
 // readManifest reads and decodes a manifest.
-func (in *inspector) readManifest(ctx context.Context, repository string, d digest.Digest) (*images.Manifest, *manifest, error) {
+func (in *Inspector) readManifest(ctx context.Context, repository string, d digest.Digest) (*images.Manifest, *Manifest, error) {
 	m, err := in.opt.Images.Manifest(ctx, repository, d)
 	if err != nil {
 		return nil, nil, err
 	}
-	parsed, err := withReader(ctx, in.manifests, 1, func() (*manifest, error) { return parse(m), nil })
+	parsed, err := route.WithSemaphore(ctx, in.manifests, 1, func() (*Manifest, error) { return parse(m), nil })
 	return m, parsed, err
 }
 
-func parse(m *images.Manifest) *manifest {
-	parsed := &manifest{isIndex: db.IsIndex(m.MediaType)}
-	// Decode into an empty struct first, only to enforce maxManifestEntries.
-	parsed.problem = decodeJSON(m.Content, new(struct{}), maxManifestEntries)
-	if parsed.problem != nil {
+func parse(m *images.Manifest) *Manifest {
+	parsed := &Manifest{isIndex: db.IsIndex(m.MediaType)}
+	// Decode into an empty struct first, only to enforce MaxManifestEntries.
+	parsed.Problem = decodeJSON(m.Content, new(struct{}), MaxManifestEntries)
+	if parsed.Problem != nil {
 		return parsed
 	}
 	doc, err := db.ParseDocument(m.Content, m.MediaType)
 	if err != nil {
-		parsed.problem = contentError("one of its fields has an invalid value")
+		parsed.Problem = contentError("one of its fields has an invalid value")
 		return parsed
 	}
 	// Copy only the fields that clients use, so that the pages show what a client would pull. In an
@@ -96,12 +98,12 @@ func parse(m *images.Manifest) *manifest {
 	return parsed
 }
 
-// platformTest returns a function that reports whether an entry of an index counts as a platform.
+// PlatformTest returns a function that reports whether an entry of an index counts as a platform.
 //
 // If the index contains container images, only those images count, which excludes artifacts such as
 // SOCI (lazy loading) indexes. Otherwise the index's artifacts count, because there may be one for
 // each platform. BuildKit attestations never count.
-func platformTest(entries []v1.Descriptor) func(*v1.Descriptor) bool {
+func PlatformTest(entries []v1.Descriptor) func(*v1.Descriptor) bool {
 	isAttestation := func(d *v1.Descriptor) bool {
 		return d.Annotations["vnd.docker.reference.type"] != "" || d.Platform != nil && d.Platform.OS == "unknown"
 	}
@@ -114,8 +116,8 @@ func platformTest(entries []v1.Descriptor) func(*v1.Descriptor) bool {
 	return func(d *v1.Descriptor) bool { return !isAttestation(d) }
 }
 
-// platformName returns a name such as "linux/arm64", or "".
-func platformName(p *v1.Platform) string {
+// PlatformName returns a name such as "linux/arm64", or "".
+func PlatformName(p *v1.Platform) string {
 	if p == nil || p.OS == "" {
 		return ""
 	}
@@ -129,8 +131,8 @@ func platformName(p *v1.Platform) string {
 // maxPlatform limits the length of a platform name in bytes, because the names are kept in a cache.
 const maxPlatform = 100
 
-// size returns the total size of the distinct blobs that a manifest references.
-func (m *manifest) size() (bytes int64) {
+// Size returns the total size of the distinct blobs that a manifest references.
+func (m *Manifest) Size() (bytes int64) {
 	seen := make(map[digest.Digest]bool)
 	list := m.Layers
 	if m.Config != nil {
@@ -145,22 +147,22 @@ func (m *manifest) size() (bytes int64) {
 	return bytes
 }
 
-// artifact is the cacheable summary of a manifest.
-type artifact struct {
-	kind      string
-	platforms []string
-	bytes     int64 // the bytes that a pull transfers; for an index, the size of its largest image
-	partial   bool  // platforms and bytes cover only the first maxChildren entries of an index
+// Artifact is the cacheable summary of a manifest.
+type Artifact struct {
+	Kind      string
+	Platforms []string
+	Bytes     int64 // the bytes that a pull transfers; for an index, the size of its largest image
+	Partial   bool  // platforms and bytes cover only the first maxChildren entries of an index
 	documents []Document
-	scannable scannable
-	notices   Notices // messages about the signatures and documents that could not be read
+	Scannable Scannable
+	Notices   display.Notices // messages about the signatures and documents that could not be read
 
 	signatures.Artifact // empty unless the manifest is a signature or an attestation
 }
 
 // weight estimates the memory of an artifact, in units of about a kilobyte.
-func (a *artifact) weight() int {
-	return a.Weight() + len(a.documents)/4 + (len(a.platforms)+len(a.scannable.digests)+len(a.scannable.absent))/8
+func (a *Artifact) weight() int {
+	return a.Weight() + len(a.documents)/4 + (len(a.Platforms)+len(a.Scannable.digests)+len(a.Scannable.absent))/8
 }
 
 // artifactKey is the key in the cache of manifest summaries. It includes the trust store, so that
@@ -178,13 +180,13 @@ const maxArtifacts = 30_000
 // maxChildren limits how many images of an index are read to summarize the index.
 const maxChildren = 32
 
-// artifact returns the summary of a manifest, from the cache if possible.
-func (in *inspector) artifact(ctx context.Context, repository string, d digest.Digest) (artifact, error) {
+// Artifact returns the summary of a manifest, from the cache if possible.
+func (in *Inspector) Artifact(ctx context.Context, repository string, d digest.Digest) (Artifact, error) {
 	key := artifactKey{in.opt.Trust(), repository, d}
 	if a, ok := in.artifacts.Get(key); ok {
 		return a, nil
 	}
-	return withReader(ctx, in.summaries, 1, func() (artifact, error) {
+	return route.WithSemaphore(ctx, in.summaries, 1, func() (Artifact, error) {
 		a, final, err := in.summarize(ctx, repository, d)
 		if err == nil && final {
 			in.artifacts.Put(key, a, a.weight())
@@ -195,14 +197,14 @@ func (in *inspector) artifact(ctx context.Context, repository string, d digest.D
 
 // summarize reads a manifest and the blobs that describe it, and returns a summary. The result
 // final is false if a blob was unavailable. A later call may then return a more complete summary.
-func (in *inspector) summarize(ctx context.Context, repository string, d digest.Digest) (a artifact, final bool, err error) {
+func (in *Inspector) summarize(ctx context.Context, repository string, d digest.Digest) (a Artifact, final bool, err error) {
 	m, parsed, err := in.readManifest(ctx, repository, d)
 	if err != nil {
-		return artifact{}, false, err
+		return Artifact{}, false, err
 	}
-	a = artifact{bytes: parsed.size()}
-	if parsed.problem != nil {
-		a.notices.add(unreadManifest, short(d), parsed.problem)
+	a = Artifact{Bytes: parsed.Size()}
+	if parsed.Problem != nil {
+		a.Notices.Add(unreadManifest, display.Short(d), parsed.Problem)
 	}
 	final = true
 	claimsSignature := len(parsed.Layers) > 0 && signatures.FormatOf(m.ArtifactType, &parsed.Layers[0]) != 0
@@ -210,39 +212,39 @@ func (in *inspector) summarize(ctx context.Context, repository string, d digest.
 		in.readSignatures(ctx, repository, m, parsed, &a)
 		final = a.IsFinal()
 	}
-	a.kind = classify(m.ArtifactType, parsed, claimsSignature, a.Signatures)
+	a.Kind = classify(m.ArtifactType, parsed, claimsSignature, a.Signatures)
 	a.listDocuments(m, parsed)
 
-	addPlatform := func(name string, image *manifest) {
+	addPlatform := func(name string, image *Manifest) {
 		if name == "" && image != nil {
-			config, err := in.readConfig(ctx, repository, image)
-			name, final = platformName(&config.Platform), final && (err == nil || isPermanent(err))
+			config, err := in.ReadConfig(ctx, repository, image)
+			name, final = PlatformName(&config.Platform), final && (err == nil || isPermanent(err))
 		}
 		if name != "" {
-			a.platforms = append(a.platforms, name)
+			a.Platforms = append(a.Platforms, name)
 		}
 	}
 	if !parsed.isIndex {
 		addPlatform("", parsed)
-		a.scannable.add(d, parsed)
+		a.Scannable.add(d, parsed)
 	}
-	a.partial = len(parsed.Manifests) > maxChildren
-	a.scannable.partial = a.partial
-	isPlatform := platformTest(parsed.Manifests)
+	a.Partial = len(parsed.Manifests) > maxChildren
+	a.Scannable.partial = a.Partial
+	isPlatform := PlatformTest(parsed.Manifests)
 	for i := range parsed.Manifests[:min(len(parsed.Manifests), maxChildren)] {
 		child := &parsed.Manifests[i]
 		_, image, err := in.readManifest(ctx, repository, child.Digest)
 		switch {
 		case err == nil:
-			a.bytes = max(a.bytes, image.size())
-			a.scannable.add(child.Digest, image)
+			a.Bytes = max(a.Bytes, image.Size())
+			a.Scannable.add(child.Digest, image)
 		case errors.Is(err, images.ErrManifestUnknown): // An index may name images that are pushed or mirrored later.
-			a.scannable.absent = append(a.scannable.absent, child.Digest)
+			a.Scannable.absent = append(a.Scannable.absent, child.Digest)
 		default:
-			return artifact{}, false, err
+			return Artifact{}, false, err
 		}
 		if isPlatform(child) {
-			addPlatform(platformName(child.Platform), image)
+			addPlatform(PlatformName(child.Platform), image)
 		}
 	}
 	return a, final, nil
@@ -254,24 +256,24 @@ const unreadManifest = "The manifest %s was not read completely, because %s."
 
 // classify returns the kind of a manifest. A manifest is classified as a signature only if it
 // really contains one, whatever its media types claim.
-func classify(artifactType string, m *manifest, claimsSignature bool, found []signatures.Signature) string {
-	kind := kindOf(artifactType)
+func classify(artifactType string, m *Manifest, claimsSignature bool, found []signatures.Signature) string {
+	kind := KindOf(artifactType)
 	switch {
 	case len(found) > 0 && found[0].Statement != "":
-		return kindAttestation
+		return KindAttestation
 	case len(found) > 0:
-		return kindSignature
-	case claimsSignature, kind == kindSignature:
-		return kindArtifact
-	case kind != kindImage || len(m.Layers) == 0:
+		return KindSignature
+	case claimsSignature, kind == KindSignature:
+		return KindArtifact
+	case kind != KindImage || len(m.Layers) == 0:
 		return kind
 	case isOllamaModel(m):
-		return kindModel
+		return KindModel
 	}
 	// Also check the type of the first layer, because cosign's legacy SBOMs and attestations have
 	// the same configuration type as an image.
-	if inner := kindOf(m.Layers[0].MediaType); inner == kindSBOM || inner == kindAttestation {
+	if inner := KindOf(m.Layers[0].MediaType); inner == KindSBOM || inner == KindAttestation {
 		return inner
 	}
-	return kindImage
+	return KindImage
 }

@@ -1,0 +1,2 @@
+// Package display holds the notices and abbreviations that pages show.
+package display

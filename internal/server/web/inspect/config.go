@@ -1,0 +1,178 @@
+package inspect
+
+import (
+	"cmp"
+	"context"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+)
+
+// Layer is a layer of an image, or a file of an artifact.
+type Layer struct {
+	Digest    digest.Digest `json:"digest"`
+	MediaType string        `json:"media_type,omitempty"`
+	Bytes     int64         `json:"bytes"`
+	Command   string        `json:"command,omitempty"` // the layer's build command; in an artifact, the file name
+	// Images is the number of other images in this repository that have the layer. Repositories
+	// lists the other repositories with the layer, limited to those that the viewer may pull.
+	Images       int      `json:"images"`
+	Repositories []string `json:"repositories,omitempty"`
+	// More is true if the count in Images or the list in Repositories was truncated, so that
+	// further images or repositories may share the layer.
+	More   bool  `json:"more,omitempty"`
+	Share  int64 `json:"-"` // the layer's size as a percentage of the image's size
+	IsFile bool  `json:"-"` // the layer can be downloaded as a file
+}
+
+// Field is a name with a value.
+type Field struct {
+	Name  string `json:"name"`
+	Value string `json:"value"`
+	Link  string `json:"-"` // the URL that the value links to, or "" if the value is shown as plain text
+}
+
+// LayersOf lists the layers of an image with their build commands, or the files of an artifact with
+// their names.
+func LayersOf(m *Manifest, config *v1.Image) []Layer {
+	commands := commands(config.History, len(m.Layers))
+	list := make([]Layer, len(m.Layers))
+	for i, l := range m.Layers {
+		list[i] = Layer{Digest: l.Digest, MediaType: l.MediaType, Bytes: l.Size, Command: cmp.Or(l.Annotations[v1.AnnotationTitle], l.Annotations["org.cncf.model.filepath"], commands[i])}
+		if part, ok := strings.CutPrefix(l.MediaType, OllamaLayer); ok && list[i].Command == "" {
+			list[i].Command = part
+		}
+	}
+	return list
+}
+
+// HasImageConfig reports whether the manifest's configuration blob describes a container image.
+func (m *Manifest) HasImageConfig() bool {
+	return m.Config != nil && KindOf(m.Config.MediaType) == KindImage && !isOllamaModel(m)
+}
+
+// ReadConfig reads the configuration of a container image. The result is never nil. It is empty if
+// the manifest is not a container image, and it is empty or only partly filled after an error.
+func (in *Inspector) ReadConfig(ctx context.Context, repository string, m *Manifest) (*v1.Image, error) {
+	config := new(v1.Image)
+	if !m.HasImageConfig() {
+		return config, nil
+	}
+	return config, in.decodeBlob(ctx, repository, m.Config.Digest, config)
+}
+
+// commands returns the build command of each layer, taken from the image's history. It skips the
+// history entries that changed only the configuration, because they created no layer.
+func commands(history []v1.History, layers int) []string {
+	list := make([]string, layers)
+	i := 0
+	for _, step := range history {
+		if step.EmptyLayer {
+			continue
+		}
+		if i == layers {
+			return make([]string, layers) // The history does not match the layers.
+		}
+		list[i] = dockerfileCommand(step.CreatedBy)
+		i++
+	}
+	return list
+}
+
+// dockerfileCommand approximates the Dockerfile line of a history entry.
+func dockerfileCommand(s string) string {
+	s = strings.TrimSuffix(strings.TrimSpace(s), " # buildkit")
+	if rest, ok := strings.CutPrefix(s, "/bin/sh -c #(nop) "); ok {
+		return strings.TrimSpace(rest)
+	}
+	if rest, ok := strings.CutPrefix(s, "/bin/sh -c "); ok {
+		return "RUN " + strings.TrimSpace(rest)
+	}
+	if rest, ok := strings.CutPrefix(s, "RUN /bin/sh -c "); ok {
+		return "RUN " + strings.TrimSpace(rest)
+	}
+	return s
+}
+
+// ConfigFields lists the settings in an image's configuration for display, such as the defaults for
+// its containers and its build time.
+func ConfigFields(config *v1.Image) (list []Field) {
+	add := func(name string, values ...string) {
+		if value := strings.Join(values, " "); value != "" {
+			list = append(list, Field{Name: name, Value: value})
+		}
+	}
+	names := func(m map[string]struct{}) []string {
+		keys := make([]string, 0, len(m))
+		for k := range m {
+			keys = append(keys, k)
+		}
+		slices.Sort(keys)
+		return keys
+	}
+	c := &config.Config
+	add("Entrypoint", quoted(c.Entrypoint)...)
+	add("Command", quoted(c.Cmd)...)
+	add("Working directory", c.WorkingDir)
+	add("User", c.User)
+	add("Ports", names(c.ExposedPorts)...)
+	add("Volumes", names(c.Volumes)...)
+	add("Stop signal", c.StopSignal)
+	for _, e := range c.Env {
+		name, value, _ := strings.Cut(e, "=")
+		list = append(list, Field{Name: "$" + name, Value: value})
+	}
+	// Ignore dates before Docker existed, which are placeholders from reproducible builds.
+	if config.Created != nil && config.Created.Year() >= 2013 {
+		add("Built", config.Created.UTC().Format("2 January 2006, 15:04 UTC"))
+	}
+	return list
+}
+
+// quoted quotes the arguments that are empty or contain white space.
+func quoted(args []string) []string {
+	list := slices.Clone(args)
+	for i, a := range list {
+		if a == "" || strings.ContainsAny(a, " \t\n") {
+			list[i] = `"` + a + `"`
+		}
+	}
+	return list
+}
+
+// Annotate merges maps of annotations or labels into one list, sorted by name. If several maps
+// contain the same name, the value from the earliest map is used.
+func Annotate(maps ...map[string]string) (list []Field) {
+	seen := make(map[string]bool)
+	for _, m := range maps {
+		for name, value := range m {
+			if !seen[name] {
+				seen[name] = true
+				list = append(list, Field{name, value, PageLink(name, value)})
+			}
+		}
+	}
+	slices.SortFunc(list, func(a, b Field) int { return strings.Compare(a.Name, b.Name) })
+	return list
+}
+
+// PageLink returns the value of an annotation as a link target. It returns "" unless the OCI
+// specification defines the annotation as a URL and the value is a web URL.
+func PageLink(name, value string) string {
+	switch name {
+	case v1.AnnotationSource, v1.AnnotationURL, v1.AnnotationDocumentation:
+		if IsWebURL(value) {
+			return value
+		}
+	}
+	return ""
+}
+
+// IsWebURL reports whether text is an HTTP or HTTPS URL, which is safe to link to.
+func IsWebURL(text string) bool {
+	u, err := url.Parse(text)
+	return err == nil && (u.Scheme == "https" || u.Scheme == "http") && u.Host != ""
+}

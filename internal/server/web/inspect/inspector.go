@@ -1,0 +1,49 @@
+package inspect
+
+import (
+	"log/slog"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/memo"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
+	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
+)
+
+// Options configure an Inspector. All fields are required.
+type Options struct {
+	Images signatures.Images
+	Scans  *scans.Store
+	Trust  func() *signature.TrustStore // returns the current keys and CAs, or nil
+	Now    func() time.Time
+	Logger *slog.Logger
+}
+
+// Inspector reads pushed content within limits on memory. It is safe for concurrent use.
+type Inspector struct {
+	Verifier *signatures.Verifier
+
+	opt       Options
+	artifacts memo.Cache[artifactKey, Artifact]
+	abouts    memo.Cache[string, About] // by REPOSITORY@DIGEST
+
+	// To rule out deadlocks, a goroutine must acquire these semaphores in the order of the fields.
+	summaries *semaphore.Weighted // limits how many manifests are summarized at once
+	documents *semaphore.Weighted // limits how many SBOMs and provenance files are parsed at once
+	blobBytes *semaphore.Weighted // limits the bytes of configuration blobs in memory
+	manifests *semaphore.Weighted // limits how many manifests are decoded at once
+}
+
+// New returns an Inspector with empty caches.
+func New(opt Options) *Inspector {
+	in := &Inspector{
+		Verifier: signatures.NewVerifier(opt.Images, opt.Now), opt: opt,
+		summaries: semaphore.NewWeighted(16), documents: semaphore.NewWeighted(2),
+		blobBytes: semaphore.NewWeighted(4 * MaxBlob), manifests: semaphore.NewWeighted(2),
+	}
+	in.artifacts.Capacity = maxArtifacts
+	in.abouts.Capacity = maxAbouts
+	return in
+}

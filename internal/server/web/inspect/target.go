@@ -1,0 +1,145 @@
+package inspect
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
+)
+
+// Target is the image or artifact that a page shows.
+type Target struct {
+	Repository, Tag string
+	Digest          digest.Digest // the digest of the requested manifest, which may be an index
+	Manifest        *images.Manifest
+	Parsed          *Manifest
+	Platforms       []Platform // an index's platforms, with the selected one marked
+	// Image is the manifest whose layers the page shows. If the target is an index, image is the
+	// selected platform's manifest. Otherwise it equals the field parsed.
+	Image *Manifest
+	// Shown is the digest of the manifest in the field image. It is "" if the index lists no
+	// platform, or if the selected platform's manifest was never pushed.
+	Shown   digest.Digest
+	Notices display.Notices
+}
+
+// Reference returns REPOSITORY:TAG or REPOSITORY@DIGEST.
+func (t *Target) Reference() string {
+	if t.Tag != "" {
+		return t.Repository + ":" + t.Tag
+	}
+	return t.Repository + "@" + string(t.Digest)
+}
+
+// SplitReference splits REPOSITORY:TAG and REPOSITORY@DIGEST.
+func SplitReference(s string) (repository, tag string, d digest.Digest) {
+	if name, hash, ok := strings.Cut(s, "@"); ok {
+		return name, "", digest.Digest(hash)
+	}
+	repository, tag, _ = strings.Cut(s, ":")
+	return repository, tag, ""
+}
+
+// Resolve reads REPOSITORY:TAG or REPOSITORY@DIGEST, and selects a platform's image in an index.
+// Even after an error, t holds the parsed reference, so that the caller can look for a deletion.
+func (in *Inspector) Resolve(ctx context.Context, reference, platform string) (t *Target, err error) {
+	t = new(Target)
+	t.Repository, t.Tag, t.Digest = SplitReference(reference)
+	if t.Tag != "" {
+		now, err := in.opt.Images.Tag(ctx, t.Repository, t.Tag)
+		if err != nil {
+			return t, err
+		}
+		t.Digest = now.Digest
+	}
+	if t.Manifest, t.Parsed, err = in.readManifest(ctx, t.Repository, t.Digest); err != nil {
+		return t, err
+	}
+	t.Image, t.Shown = t.Parsed, t.Digest
+	if t.Parsed.Problem != nil {
+		t.Notices.Add(unreadManifest, display.Short(t.Digest), t.Parsed.Problem)
+	}
+	if t.Parsed.isIndex {
+		err = in.selectImage(ctx, t, platform)
+	} else if platform != "" {
+		t.Notices.Add("%s is not a multi-platform image, so the requested platform was ignored.", t.Reference())
+	}
+	return t, err
+}
+
+// ImageWasRead reports whether t.image is an image manifest that was read completely.
+func (t *Target) ImageWasRead() bool {
+	return t.Shown != "" && !t.Image.isIndex && t.Image.Problem == nil
+}
+
+// MaxPlatforms limits how many images of an index a page links to.
+const MaxPlatforms = 100
+
+// selectImage lists the platforms of the index t, and reads the image of one of them into t.image.
+// It selects the wanted platform, which is given by name or by digest. If the index lacks that
+// platform, it falls back to linux/amd64, and then to the first platform.
+func (in *Inspector) selectImage(ctx context.Context, t *Target, wanted string) error {
+	t.Image, t.Shown = new(Manifest), ""
+	var list []Platform
+	isPlatform := PlatformTest(t.Parsed.Manifests)
+	for i := range t.Parsed.Manifests {
+		if e := &t.Parsed.Manifests[i]; isPlatform(e) {
+			list = append(list, Platform{Name: cmp.Or(PlatformName(e.Platform), display.Short(e.Digest)), Digest: e.Digest})
+		}
+	}
+	if len(list) == 0 {
+		return nil
+	}
+	at := slices.IndexFunc(list, func(p Platform) bool { return p.Name == wanted || string(p.Digest) == wanted })
+	if at < 0 {
+		at = max(slices.IndexFunc(list, func(p Platform) bool { return p.Name == "linux/amd64" }), 0)
+		if wanted != "" {
+			t.Notices.Add("%s has no image for the requested platform, so %s is shown.", t.Reference(), list[at].Name)
+		}
+	}
+	if last := MaxPlatforms - 1; at > last {
+		// The list is about to be truncated, so move the selected image to the last position that
+		// is kept.
+		list[last], at = list[at], last
+	}
+	t.Platforms = display.FirstRows(list, MaxPlatforms, "platforms", &t.Notices)
+	selected := &t.Platforms[at]
+	selected.Selected = true
+	_, image, err := in.readManifest(ctx, t.Repository, selected.Digest)
+	switch {
+	case errors.Is(err, images.ErrManifestUnknown):
+		selected.Missing = true
+		t.Notices.Add("The image of %s for %s was not pushed to this repository.", t.Reference(), selected.Name)
+		return nil
+	case err != nil:
+		return err
+	case image.Problem != nil:
+		t.Notices.Add(unreadManifest, display.Short(selected.Digest), image.Problem)
+	case image.isIndex:
+		t.Notices.Add("The entry %s is another index, whose images were not read. Open it by its digest, %s.", selected.Name, selected.Digest)
+	}
+	t.Image, t.Shown = image, selected.Digest
+	return nil
+}
+
+// SelectedName returns the name of the selected platform, or "" if none is selected.
+func SelectedName(list []Platform) string {
+	if i := slices.IndexFunc(list, func(p Platform) bool { return p.Selected }); i >= 0 {
+		return list[i].Name
+	}
+	return ""
+}
+
+// Platform is an entry of an index: the image for one platform, such as linux/arm64.
+type Platform struct {
+	Name     string        `json:"name"`
+	Digest   digest.Digest `json:"digest"`
+	Missing  bool          `json:"missing,omitempty"` // the image was never pushed
+	Selected bool          `json:"selected,omitempty"`
+}

@@ -1,0 +1,93 @@
+package web
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/sbom"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
+)
+
+// Packages is the page that lists the packages in an SBOM of an image or, without one, in its scan.
+type Packages struct {
+	Repository string             `json:"repository"`
+	Tag        string             `json:"tag,omitempty"`
+	Digest     digest.Digest      `json:"digest"`             // for an index, the digest of the selected platform's image
+	Platform   string             `json:"platform,omitempty"` // the selected platform of an index, or ""
+	Platforms  []inspect.Platform `json:"platforms,omitempty"`
+	// SBOMs are all SBOMs of the image, and Selected is the one that is shown.
+	SBOMs    []inspect.Document `json:"sboms"`
+	Selected digest.Digest      `json:"selected,omitempty"`
+	Format   string             `json:"format,omitempty"`  // such as "SPDX 2.3"; "" if no SBOM was read
+	Scanner  string             `json:"scanner,omitempty"` // set if the packages come from a scan
+	Search   string             `json:"search,omitempty"`
+	// Packages are the packages that match Search, sorted by name.
+	Packages []sbom.Package `json:"packages"`
+	// Problem is the reason why the SBOM could not be read at all, and Incomplete is the reason why
+	// only a part of it was read.
+	Problem    string          `json:"problem,omitempty"`
+	Incomplete string          `json:"incomplete,omitempty"`
+	Notices    display.Notices `json:"notices,omitempty"`
+}
+
+// Reference returns the image's name for use in links.
+func (p *Packages) Reference() string {
+	return (&inspect.Target{Repository: p.Repository, Tag: p.Tag, Digest: p.Digest}).Reference()
+}
+
+// Shown returns the packages for the HTML page. The HTML page shows a limited number, whereas the
+// JSON document has all packages.
+func (p *Packages) Shown() []sbom.Package { return p.Packages[:min(len(p.Packages), maxRows)] }
+
+func (h *Handler) packages(r *route.Request) (*route.Page, error) {
+	t, err := h.target(r, r.PathValue("reference"), r.Query("platform"))
+	if err != nil {
+		return nil, err
+	}
+	v := &Packages{
+		Repository: t.Repository, Tag: t.Tag, Digest: cmp.Or(t.Shown, t.Digest), Platforms: t.Platforms, Platform: inspect.SelectedName(t.Platforms),
+		Search: strings.ToLower(strings.TrimSpace(r.Query("q"))), Packages: []sbom.Package{}, Notices: t.Notices,
+	}
+	words, err := searchWords(v.Search)
+	if err != nil {
+		return nil, err
+	}
+	if v.SBOMs, err = h.inspector.SBOMs(r.Context(), t, &v.Notices); err != nil {
+		return nil, err
+	}
+	wanted := digest.Digest(r.Query("sbom"))
+	for _, d := range v.SBOMs {
+		if v.Selected == "" || d.Digest == wanted {
+			v.Selected = d.Digest
+		}
+	}
+	if wanted != "" && wanted != v.Selected {
+		v.Notices.Add("The requested SBOM is not attached to this image.")
+	}
+	var doc *sbom.Document
+	if v.Selected != "" {
+		if doc, v.Problem, err = h.inspector.ReadSBOM(r.Context(), t.Repository, v.Selected); err != nil {
+			return nil, err
+		}
+	}
+	if v.Selected == "" {
+		if doc, v.Scanner, err = h.inspector.ScannedPackages(r.Context(), t); err != nil {
+			return nil, err
+		}
+	}
+	if doc != nil {
+		v.Format, v.Incomplete = doc.Format, doc.Incomplete
+		for _, p := range doc.Packages {
+			line := strings.ToLower(strings.Join([]string{p.Name, p.Version, p.Type, p.License}, " "))
+			if !slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(line, w) }) {
+				v.Packages = append(v.Packages, p)
+			}
+		}
+	}
+	return &route.Page{Title: "Packages of " + t.Reference(), Section: "repositories", Template: "packages.html", View: v}, nil
+}

@@ -1,0 +1,58 @@
+package route
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+)
+
+// Problem is an error whose message is shown to the viewer.
+type Problem struct {
+	Status  int    `json:"-"`
+	Message string `json:"error"`
+}
+
+// NewProblem returns a Problem with an HTTP status.
+func NewProblem(status int, message string) *Problem {
+	return &Problem{Status: status, Message: message}
+}
+
+func (p *Problem) Error() string { return p.Message }
+
+// BadRequest returns a Problem with the status 400.
+func BadRequest(format string, args ...any) error {
+	return NewProblem(http.StatusBadRequest, fmt.Sprintf(format, args...))
+}
+
+// NotFound returns a Problem with the status 404.
+func NotFound(message string) error { return NewProblem(http.StatusNotFound, message) }
+
+// ErrNoLogin refuses an anonymous request.
+var ErrNoLogin = NewProblem(http.StatusUnauthorized, "This route requires a login.")
+
+// Explain converts an error into a message for the viewer, and logs unexpected errors.
+func (r *Request) Explain(err error) *Problem { return r.router.explain(r.Request, err) }
+
+// explain converts an error into a message for the viewer, and logs unexpected errors.
+func (rt *Router) explain(r *http.Request, err error) *Problem {
+	var known *Problem
+	var policy *images.PolicyError
+	var used *images.InUseError
+	switch {
+	case errors.As(err, &known):
+		return known
+	case errors.Is(err, images.ErrNameUnknown), errors.Is(err, images.ErrTagUnknown), errors.Is(err, images.ErrManifestUnknown),
+		errors.Is(err, images.ErrNameInvalid), errors.Is(err, images.ErrTagInvalid), errors.Is(err, images.ErrDigestInvalid):
+		return NewProblem(http.StatusNotFound, "This name does not exist, or you do not have permission to see it.")
+	case errors.As(err, &policy), errors.As(err, &used):
+		return NewProblem(http.StatusConflict, err.Error())
+	case errors.Is(err, images.ErrTooLate), errors.Is(err, images.ErrNotDeleted), errors.Is(err, images.ErrPrecondition):
+		return NewProblem(http.StatusConflict, err.Error())
+	case r.Context().Err() != nil:
+		return NewProblem(http.StatusServiceUnavailable, "The request was canceled.")
+	}
+	rt.opt.Logger.Error("cannot render a page", "path", r.URL.Path, "error", err)
+	return NewProblem(http.StatusServiceUnavailable, "The storage is unavailable or failed. Try again in a moment; the registry's log has the reason.")
+}

@@ -1,0 +1,76 @@
+package route
+
+import (
+	"context"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+)
+
+// Request is one request for a page.
+type Request struct {
+	*http.Request
+	Writer http.ResponseWriter
+	Viewer *access.Viewer
+	used   sync.Map // the names of the query parameters that had an effect
+	// Untimed is the request's context without Timeout, for work that has its own timeout.
+	Untimed context.Context
+	router  *Router
+}
+
+// ExtendTimeout replaces Timeout for the rest of the request, including its response.
+func (r *Request) ExtendTimeout(timeout time.Duration) {
+	ctx, cancel := context.WithTimeout(r.Untimed, timeout)
+	context.AfterFunc(r.Untimed, cancel)
+	r.Request = r.WithContext(ctx)
+}
+
+// WantsFullResult reports whether the request should wait for slow work, such as the status checks
+// or an update of the search index. JSON clients always wait.
+//
+// A browser first gets a quick page that may be incomplete. An incomplete page reloads itself once
+// with "?wait=1", and that request waits. Reloading without waiting might never complete the page,
+// because each request starts the slow work again.
+func (r *Request) WantsFullResult() bool { return r.Choice("wait", "", "1") != "" || r.WantsJSON() }
+
+// Page is a view model with the template that shows it.
+type Page struct {
+	Title   string
+	Section string // the highlighted menu entry
+	// Template is the name of the HTML template that renders the page. If it is empty, the browser
+	// is instead redirected to the path in the field redirect.
+	Template string
+	// Unfinished is true if the page lacks a part that is still being computed.
+	Unfinished bool
+	View       any          // the page's view model; for a redirect, the action's result for JSON clients
+	Status     int          // default: 200
+	File       *images.Blob // if not nil, the response is a download of this file
+	Redirect   string       // the path to redirect to, relative to /ui/
+}
+
+// JSONOnly takes the place of a template name for a response that exists only as JSON.
+const JSONOnly = "(JSON only)"
+
+// WithResult sets the document that a JSON client gets for an action that redirects.
+func (p *Page) WithResult(view any) *Page {
+	p.View = view
+	return p
+}
+
+// OnlyJSON wraps a handler so that it refuses requests for HTML. If the registry has
+// authentication, the wrapper also refuses anonymous clients.
+func OnlyJSON(serve func(*Request) (any, error)) func(*Request) (*Page, error) {
+	return func(r *Request) (*Page, error) {
+		switch {
+		case !r.WantsJSON():
+			return nil, NewProblem(http.StatusNotAcceptable, "This route is available only as JSON.")
+		case r.Viewer.IsVisitor():
+			return nil, ErrNoLogin
+		}
+		view, err := serve(r)
+		return &Page{Template: JSONOnly, View: view}, err
+	}
+}

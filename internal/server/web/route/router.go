@@ -1,0 +1,181 @@
+package route
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"io"
+	"log/slog"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+)
+
+// Timeout is the timeout for handling one request for a page.
+const Timeout = 20 * time.Second
+
+// downloadTimeout bounds the download of a file.
+const downloadTimeout = 10 * time.Minute
+
+// ReportPath is the path to which clients report running images.
+const ReportPath = "/ui/running/report"
+
+// Options configure a Router. All fields are required.
+type Options struct {
+	Viewer    func(*http.Request) *access.Viewer
+	Base      func(*http.Request) string             // returns the path of /ui/ in the browser's URL
+	Render    func(io.Writer, *Request, *Page) error // writes a page as HTML
+	BodyRules map[string]BodyRule                    // by ServeMux pattern; other routes accept only small bodies
+	Audit     func(*http.Request, Change)
+	Logger    *slog.Logger
+}
+
+// Router authenticates the requests below /ui/, calls their handlers, and sends the results.
+type Router struct {
+	// Routes holds the accepted body parameters of each route, by ServeMux pattern.
+	Routes map[string]Parameters
+
+	opt     Options
+	mux     *http.ServeMux
+	guarded http.Handler
+}
+
+// New returns a Router without routes.
+func New(opt Options) *Router {
+	rt := &Router{Routes: make(map[string]Parameters), opt: opt, mux: http.NewServeMux()}
+	rt.mux.Handle("/ui/", rt.failure(http.StatusNotFound, "There is no such page."))
+	// Protect changes, sign-in, and sign-out from cross-site request forgery.
+	protection := http.NewCrossOriginProtection()
+	protection.SetDenyHandler(rt.failure(http.StatusForbidden, "The request came from another site, and was refused."))
+	rt.guarded = protection.Handler(rt.mux)
+	return rt
+}
+
+func (rt *Router) ServeHTTP(w http.ResponseWriter, r *http.Request) { rt.guarded.ServeHTTP(w, r) }
+
+// Static registers a handler for public files.
+func (rt *Router) Static(pattern string, serve http.HandlerFunc) { rt.mux.Handle(pattern, serve) }
+
+// Page registers a handler that returns a page or an error.
+func (rt *Router) Page(pattern string, serve func(*Request) (*Page, error)) {
+	rt.Routes[pattern] = nil
+	rt.mux.Handle(pattern, rt.handler(serve))
+}
+
+// Upload registers a handler that reads the body itself, so that it can check the login first.
+func (rt *Router) Upload(pattern string, accepted Parameters, serve func(*Request) (*Page, error)) {
+	rt.Page(pattern, serve)
+	rt.Routes[pattern] = accepted
+}
+
+// Action registers a handler for POST requests. The handler finds its parameters in PostForm,
+// whether the client sent a form or a JSON object.
+func (rt *Router) Action(path string, accepted Parameters, serve func(*Request) (*Page, error)) {
+	rt.Upload(http.MethodPost+" "+path, accepted, func(r *Request) (*Page, error) {
+		if err := r.ParseBody(accepted); err != nil {
+			return nil, err
+		}
+		return serve(r)
+	})
+}
+
+// failure returns a handler that responds with an error.
+func (rt *Router) failure(status int, message string) http.Handler {
+	return rt.handler(func(*Request) (*Page, error) { return nil, NewProblem(status, message) })
+}
+
+// handler authenticates a request, and sends the page or the error that serve returns.
+func (rt *Router) handler(serve func(*Request) (*Page, error)) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		ctx, cancel := context.WithTimeout(r.Context(), Timeout)
+		defer cancel()
+		r.Body = http.MaxBytesReader(w, r.Body, rt.opt.BodyRules[r.Pattern].MaxBytes())
+		q := &Request{Request: r.WithContext(ctx), Writer: w, Viewer: rt.opt.Viewer(r), Untimed: r.Context(), router: rt}
+		var p *Page
+		var err error
+		if q.Viewer.Refused != "" && q.WantsJSON() { // A script must not silently get the anonymous view.
+			err = NewProblem(http.StatusUnauthorized, q.Viewer.Refused)
+		} else {
+			p, err = serve(q)
+		}
+		if err != nil {
+			failed := rt.explain(r, err)
+			p = &Page{Title: http.StatusText(failed.Status), Template: "error.html", View: failed, Status: failed.Status}
+		} else if q.WantsJSON() {
+			q.warnOfIgnoredQuery()
+		}
+		if p.File != nil {
+			rt.download(w, r, p.File)
+			return
+		}
+		if p.Template == "" && !q.SentJSON() {
+			if !q.WantsJSON() {
+				http.Redirect(w, r, rt.opt.Base(r)+p.Redirect, http.StatusSeeOther)
+				return
+			}
+			// If a client posts a form and asks for JSON, send the JSON body with the status 303
+			// instead of 200, because existing scripts treat 303 as success.
+			w.Header().Set("Location", rt.opt.Base(r)+p.Redirect)
+			p.Status = http.StatusSeeOther
+		}
+		rt.send(q, p)
+	})
+}
+
+// download sends a file. Content-Length lets the browser detect a truncated download.
+func (rt *Router) download(w http.ResponseWriter, r *http.Request, file *images.Blob) {
+	ctx, cancel := context.WithTimeout(r.Context(), downloadTimeout)
+	defer cancel()
+	control := http.NewResponseController(w)
+	// Ignore the error: the response writers in tests do not support deadlines.
+	_ = control.SetWriteDeadline(time.Now().Add(downloadTimeout))
+	defer func() { _ = control.SetWriteDeadline(time.Time{}) }()
+	w.Header().Set("Content-Type", "application/octet-stream")
+	// The header needs no file name, because the page's download link supplies one.
+	w.Header().Set("Content-Disposition", "attachment")
+	w.Header().Set("Content-Length", strconv.FormatInt(file.Size, 10))
+	content := file.Reader(ctx, 0, -1)
+	if _, err := io.Copy(w, content); err != nil {
+		rt.opt.Logger.Warn("download interrupted", "path", r.URL.Path, "error", err)
+	}
+	_ = content.Close()
+}
+
+// send writes a page as HTML or JSON.
+func (rt *Router) send(r *Request, p *Page) {
+	status := cmp.Or(p.Status, http.StatusOK)
+	header := r.Writer.Header()
+	header.Set("Vary", "Accept, Cookie")
+	var body bytes.Buffer
+	if r.WantsJSON() {
+		header.Set("Content-Type", "application/json")
+		e := json.NewEncoder(&body)
+		e.SetIndent("", "  ")
+		if err := e.Encode(p.View); err != nil {
+			rt.opt.Logger.Error("a page could not be encoded", "path", r.URL.Path, "error", err)
+			status = http.StatusInternalServerError
+		}
+	} else {
+		header.Set("Content-Type", "text/html; charset=utf-8")
+		if err := rt.opt.Render(&body, r, p); err != nil {
+			rt.opt.Logger.Error("a page could not be rendered", "path", r.URL.Path, "error", err)
+			status = http.StatusInternalServerError
+			body.Reset()
+			body.WriteString("This page could not be rendered. The registry's log has the reason.")
+		}
+	}
+	r.Writer.WriteHeader(status)
+	_, _ = bidiControls.WriteString(r.Writer, body.String())
+}
+
+// bidiControls escapes the characters that reorder the text after them, with which a pushed name
+// could pose as another. The escapes are visible in HTML, and mean the same character in JSON.
+var bidiControls = strings.NewReplacer(
+	"\u202a", `\u202a`, "\u202b", `\u202b`, "\u202c", `\u202c`, "\u202d", `\u202d`, "\u202e", `\u202e`,
+	"\u2066", `\u2066`, "\u2067", `\u2067`, "\u2068", `\u2068`, "\u2069", `\u2069`,
+)
