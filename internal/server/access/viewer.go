@@ -5,6 +5,7 @@ import (
 
 	"github.com/dustin/go-humanize/english"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/apicode"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 )
 
@@ -53,7 +54,8 @@ type Viewer struct {
 	// DeletionDisabled is true if the configuration lets nobody delete or restore images.
 	DeletionDisabled bool
 	// Refused is the reason why the Authorization header was rejected, or "".
-	Refused string
+	Refused     string
+	RefusedCode apicode.Code // default: apicode.Unauthorized
 }
 
 // MayPull reports whether the viewer may see a repository.

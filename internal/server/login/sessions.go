@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/apicode"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
@@ -59,6 +60,9 @@ func (s *Sessions) Viewer(r *http.Request) *access.Viewer {
 	switch {
 	case v.Users:
 		id, v.Refused = s.identify(r)
+		if v.Refused == loginUnchecked {
+			v.RefusedCode = apicode.LoginUnchecked
+		}
 		v.Name = id.Name
 		v.ByToken = id.Limits != nil || strings.HasPrefix(id.Credential, tokens.CredentialPrefix)
 		v.Manages = s.authorizer.Manages(id)
@@ -90,6 +94,8 @@ func (s *Sessions) Viewer(r *http.Request) *access.Viewer {
 	return v
 }
 
+const loginUnchecked = "the login cannot be checked now: try again later"
+
 // identify authenticates a request by its session cookie or its Authorization header. If the header
 // is rejected, identify returns the reason.
 func (s *Sessions) identify(r *http.Request) (id access.Identity, refused string) {
@@ -108,7 +114,7 @@ func (s *Sessions) identify(r *http.Request) (id access.Identity, refused string
 		return id, refusal.Message
 	case err != nil:
 		s.log.Error("cannot check a login", "error", err)
-		return id, "the login cannot be checked now: try again later"
+		return id, loginUnchecked
 	}
 	return id, ""
 }

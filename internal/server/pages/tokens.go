@@ -51,7 +51,7 @@ func (p *tokenPage) List(ctx context.Context, selected func(owner string) bool) 
 
 func (p *tokenPage) Create(r *http.Request, t web.Token, creator *access.Viewer) (web.NewToken, error) {
 	if strings.Contains(t.For, ":") && !tokens.IsRobot(t.For) {
-		return web.NewToken{}, &route.Problem{Status: http.StatusBadRequest, Message: "Names of robots can only have letters, digits, and . _ - /, such as shop-ci."}
+		return web.NewToken{}, route.NewProblem(http.StatusBadRequest, "Names of robots can only have letters, digits, and . _ - /, such as shop-ci.")
 	}
 	request := tokens.Request{Name: t.Name, For: t.For, By: creator.Name, Expires: t.Expires, Repositories: t.Repositories, Actions: t.Actions}
 	rules := p.rules()
@@ -64,7 +64,7 @@ func (p *tokenPage) Create(r *http.Request, t web.Token, creator *access.Viewer)
 	}
 	if key := rules.Privilege(policy.User{Name: t.For}); key != "" && request.Creator == tokens.Manager {
 		message := fmt.Sprintf("Only an administrator can create a token for %s, because a rule lists it under %s.", t.For, key)
-		return web.NewToken{}, &route.Problem{Status: http.StatusForbidden, Message: message}
+		return web.NewToken{}, route.NewProblem(http.StatusForbidden, message)
 	}
 	if p.passwords != nil && !tokens.IsRobot(t.For) {
 		var err error
@@ -78,7 +78,7 @@ func (p *tokenPage) Create(r *http.Request, t web.Token, creator *access.Viewer)
 		made, secret, err = p.store.Create(r.Context(), made)
 	}
 	if errors.Is(err, tokens.ErrInvalid) {
-		return web.NewToken{}, &route.Problem{Status: http.StatusBadRequest, Message: err.Error()}
+		return web.NewToken{}, route.NewProblem(http.StatusBadRequest, err.Error())
 	}
 	if err != nil {
 		return web.NewToken{}, err

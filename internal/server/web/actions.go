@@ -14,6 +14,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/apicode"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
@@ -55,8 +56,9 @@ type DeleteResult struct {
 	Missing []string `json:"missing,omitempty"`
 	// Error is set if the deletion stopped early, or if none of the selected tags and images
 	// existed. Left is the number of selected tags and images that remain after an early stop.
-	Error string `json:"error,omitempty"`
-	Left  int    `json:"left,omitempty"`
+	Error string       `json:"error,omitempty"`
+	Code  apicode.Code `json:"code,omitempty"`
+	Left  int          `json:"left,omitempty"`
 	// Running lists the environments in which the deleted tags and images are running.
 	Running []string `json:"running,omitempty"`
 }
@@ -260,6 +262,9 @@ func (h *Handler) deleteImages(r *route.Request) (*route.Page, error) {
 	}
 	p := h.redirect(r.Context(), next, note).WithResult(v)
 	p.Status = status
+	if v.Error != "" {
+		v.Code = apicode.ForStatus(status)
+	}
 	return p, nil
 }
 

@@ -108,7 +108,7 @@ func (c *Cluster) Summary() string {
 
 func (h *Handler) cluster(r *route.Request) (*route.Page, error) {
 	if h.opt.Cluster == nil {
-		return nil, route.NotFound("There is no such page.")
+		return nil, route.ErrUnknownRoute
 	}
 	if !r.Viewer.Admin {
 		return nil, route.NewProblem(http.StatusForbidden, "This page requires the admin permission.")

@@ -169,3 +169,14 @@ func TestJSONActionsAreGuardedLikeForms(t *testing.T) {
 	require.Empty(t, tokens.created)
 	require.Empty(t, tokens.revoked)
 }
+
+func TestErrorsWithOneStatusHaveDifferentCodes(t *testing.T) {
+	c := newAPIClient(t)
+	require.Contains(t, c.call(404, "/ui/nothing", ""), `"unknown_route"`)
+	require.Contains(t, c.call(404, "/ui/waiting", ""), `"no_delay"`)
+	require.Contains(t, c.call(404, "/ui/repository/app", ""), `"not_found"`)
+	require.Contains(t, c.call(400, "/ui/delete", `{}`), `"invalid"`)
+	for _, path := range []string{"/ui/delete", "/ui/scans/app@" + digest.FromString("").String()} {
+		require.Contains(t, c.call(400, path, `{"future": "1"}`), `"unknown_parameter"`)
+	}
+}

@@ -16,13 +16,13 @@ import (
 // Gone is the page that replaces the page of a deleted tag or image. Only viewers with permission
 // to restore images see it.
 type Gone struct {
-	Message    string       `json:"error"`
+	route.Problem
 	Deleted    DeletedImage `json:"deleted"`
 	MayRestore bool         `json:"may_restore"` // the tag or image can still be restored
 }
 
 func gonePage(title string, deleted *DeletedImage, mayRestore bool) *route.Page {
-	v := &Gone{Message: title + " was deleted.", Deleted: *deleted, MayRestore: mayRestore}
+	v := &Gone{Problem: *route.NotFound(title + " was deleted."), Deleted: *deleted, MayRestore: mayRestore}
 	return &route.Page{Title: title, Section: "repositories", Template: "gone.html", View: v, Status: http.StatusNotFound}
 }
 

@@ -882,18 +882,24 @@ components:
     SignOutRequest:
       type: object
       additionalProperties: false
+    ErrorCode:
+      description: The cause of an error. Existing codes never change, but later versions may add more.
+      type: string
+      examples: [invalid, unknown_parameter, unauthorized, login_unchecked, forbidden, no_login, not_found, unknown_route, no_delay, conflict, unavailable, internal]
     Problem:
       description: An error.
       type: object
       required: [error]
       properties:
         error: {type: string, description: A sentence for people. Its wording can change.}
+        code: {$ref: "#/components/schemas/ErrorCode"}
     Gone:
       description: A deleted tag or image. Only users who may restore it get this document.
       type: object
       required: [error, deleted, may_restore]
       properties:
         error: {type: string}
+        code: {$ref: "#/components/schemas/ErrorCode"}
         deleted: {$ref: "#/components/schemas/DeletedImage"}
         may_restore: {type: boolean, description: The restore period has not ended.}
     Repositories:
@@ -1190,6 +1196,7 @@ components:
       required: [error]
       properties:
         error: {type: string}
+        code: {$ref: "#/components/schemas/ErrorCode"}
         result: {type: [object, "null"], description: "The finished part of the work, in the format of a successful response."}
     RemoveImagesRequest:
       type: object
@@ -2321,6 +2328,7 @@ components:
         digests: {type: array, items: {type: string}, description: The selected digests that were deleted.}
         missing: {type: array, items: {type: string}, description: The selected tags and digests that did not exist.}
         error: {type: string, description: "Set if the deletion stopped early, or if nothing existed."}
+        code: {$ref: "#/components/schemas/ErrorCode"}
         left: {type: integer, description: The number of selected entries that remain because the deletion stopped.}
         running: {type: array, items: {type: string}, description: The environments that run a deleted tag or image.}
     Move:

@@ -105,6 +105,9 @@ func (c *apiClient) call(status int, target, body string, header ...string) stri
 	require.Equal(c.t, "application/json", w.Header().Get("Content-Type"))
 	require.Equal(c.t, status == http.StatusSeeOther, w.Header().Get("Location") != "")
 	require.Empty(c.t, w.Header()["Warning"], target)
+	if status >= 400 {
+		require.Regexp(c.t, `"code": "\w+"`, w.Body.String(), target)
+	}
 	if status < 400 && r.Header.Get("Content-Type") == route.FormType { // The file does not describe forms.
 		return w.Body.String()
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/apicode"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
@@ -41,9 +42,9 @@ func problemPage(code string) *menuEntry {
 func (h *Handler) status(r *route.Request) (*route.Page, error) {
 	switch {
 	case h.opt.Status == nil:
-		return nil, route.NotFound("There is no such page.")
+		return nil, route.ErrUnknownRoute
 	case !r.Viewer.Admin && r.Viewer.Name == "" && r.Header.Get("Authorization") == "":
-		return nil, route.NewProblem(http.StatusForbidden, "This page requires the admin permission. The request has no login.")
+		return nil, route.NewProblem(http.StatusForbidden, "This page requires the admin permission. The request has no login.").WithCode(apicode.NoLogin)
 	case !r.Viewer.Admin:
 		return nil, route.NewProblem(http.StatusForbidden, "This page requires the admin permission.")
 	}

@@ -3,6 +3,7 @@ package web
 import (
 	"slices"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/apicode"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
@@ -20,7 +21,7 @@ type WaitingImages struct {
 
 func (h *Handler) waiting(r *route.Request) (*route.Page, error) {
 	if h.opt.Waiting == nil {
-		return nil, route.NotFound("This registry delays no tags. The setting delay in mirror.registries does that.")
+		return nil, route.NotFound("This registry delays no tags. The setting delay in mirror.registries does that.").WithCode(apicode.NoDelay)
 	}
 	v, err := h.waitingIn(r, "")
 	if err != nil {

@@ -17,7 +17,7 @@ func (c *Commands) plan(r *route.Request) (any, error) {
 		return nil, route.NewProblem(http.StatusForbidden, "A plan requires the admin permission.")
 	}
 	if c.Plan == nil {
-		return nil, route.NotFound("There is no such page.")
+		return nil, route.ErrUnknownRoute
 	}
 	request := plan.Request{Proposal: r.PostForm.Get("configuration"), Files: make(map[string][]byte), MayPull: r.Viewer.MayPull}
 	for _, file := range r.PostForm["files"] {

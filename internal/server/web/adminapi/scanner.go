@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"net/http"
 	"slices"
 	"strconv"
@@ -14,6 +13,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/apicode"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/jsonlimit"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -168,7 +168,12 @@ func readUpload(r *route.Request) (upload scan.Upload, err error) {
 	}
 	switch {
 	case err != nil:
-		return upload, route.BadRequest("The request body is not a valid scan result: %.200s.", strings.TrimPrefix(fmt.Sprint(err), "json: "))
+		cause := strings.TrimPrefix(err.Error(), "json: ")
+		invalid := route.BadRequest("The request body is not a valid scan result: %.200s.", cause)
+		if strings.HasPrefix(cause, "unknown field") { // encoding/json has no type for this error.
+			invalid.Code = apicode.UnknownParameter
+		}
+		return upload, invalid
 	case (upload.Report == nil) == (upload.Failure == ""):
 		return upload, route.BadRequest(`The request body must have either "report" or "failure".`)
 	case upload.Report != nil && (upload.Report.Packages == nil || upload.Report.Findings == nil):

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/apicode"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/workload"
 )
@@ -123,7 +124,7 @@ func (r *Request) ParseBody(accepted Parameters) error {
 }
 
 func (p Parameters) unknown(name string) error {
-	return BadRequest("Unknown parameter %.64q. The parameters of this request are %q.", name, p.Names())
+	return BadRequest("Unknown parameter %.64q. The parameters of this request are %q.", name, p.Names()).WithCode(apicode.UnknownParameter)
 }
 
 func repeated(name string) error { return BadRequest("The parameter %q may be given only once.", name) }

@@ -5,29 +5,39 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/apicode"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
 // Problem is an error whose message is shown to the viewer.
 type Problem struct {
-	Status  int    `json:"-"`
-	Message string `json:"error"`
+	Status  int          `json:"-"`
+	Message string       `json:"error"`
+	Code    apicode.Code `json:"code"`
 }
 
-// NewProblem returns a Problem with an HTTP status.
+// NewProblem returns a Problem with an HTTP status, and with the code for that status.
 func NewProblem(status int, message string) *Problem {
-	return &Problem{Status: status, Message: message}
+	return &Problem{Status: status, Message: message, Code: apicode.ForStatus(status)}
+}
+
+// WithCode returns a copy of p with a more specific code.
+func (p *Problem) WithCode(code apicode.Code) *Problem {
+	return &Problem{p.Status, p.Message, code}
 }
 
 func (p *Problem) Error() string { return p.Message }
 
 // BadRequest returns a Problem with the status 400.
-func BadRequest(format string, args ...any) error {
+func BadRequest(format string, args ...any) *Problem {
 	return NewProblem(http.StatusBadRequest, fmt.Sprintf(format, args...))
 }
 
 // NotFound returns a Problem with the status 404.
-func NotFound(message string) error { return NewProblem(http.StatusNotFound, message) }
+func NotFound(message string) *Problem { return NewProblem(http.StatusNotFound, message) }
+
+// ErrUnknownRoute keeps its wording, because earlier versions of the commands match it.
+var ErrUnknownRoute = NotFound("There is no such page.").WithCode(apicode.UnknownRoute)
 
 // ErrNoLogin refuses an anonymous request.
 var ErrNoLogin = NewProblem(http.StatusUnauthorized, "This route requires a login.")

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/apicode"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
@@ -48,10 +49,10 @@ type Router struct {
 // New returns a Router without routes.
 func New(opt Options) *Router {
 	rt := &Router{Routes: make(map[string]Parameters), opt: opt, mux: http.NewServeMux()}
-	rt.mux.Handle("/ui/", rt.failure(http.StatusNotFound, "There is no such page."))
+	rt.mux.Handle("/ui/", rt.failure(ErrUnknownRoute))
 	// Protect changes, sign-in, and sign-out from cross-site request forgery.
 	protection := http.NewCrossOriginProtection()
-	protection.SetDenyHandler(rt.failure(http.StatusForbidden, "The request came from another site, and was refused."))
+	protection.SetDenyHandler(rt.failure(NewProblem(http.StatusForbidden, "The request came from another site, and was refused.")))
 	rt.guarded = protection.Handler(rt.mux)
 	return rt
 }
@@ -85,8 +86,8 @@ func (rt *Router) Action(path string, accepted Parameters, serve func(*Request) 
 }
 
 // failure returns a handler that responds with an error.
-func (rt *Router) failure(status int, message string) http.Handler {
-	return rt.handler(func(*Request) (*Page, error) { return nil, NewProblem(status, message) })
+func (rt *Router) failure(err error) http.Handler {
+	return rt.handler(func(*Request) (*Page, error) { return nil, err })
 }
 
 // handler authenticates a request, and sends the page or the error that serve returns.
@@ -99,7 +100,7 @@ func (rt *Router) handler(serve func(*Request) (*Page, error)) http.Handler {
 		var p *Page
 		var err error
 		if q.Viewer.Refused != "" && q.WantsJSON() { // A script must not silently get the anonymous view.
-			err = NewProblem(http.StatusUnauthorized, q.Viewer.Refused)
+			err = NewProblem(http.StatusUnauthorized, q.Viewer.Refused).WithCode(cmp.Or(q.Viewer.RefusedCode, apicode.Unauthorized))
 		} else {
 			p, err = serve(q)
 		}
