@@ -9,8 +9,6 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
-	"sync"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -142,27 +140,4 @@ func (f *registryFlags) readPassword(context.Context) (user, password string, er
 		return "", "", fmt.Errorf("--password-file: %w", err)
 	}
 	return f.username, strings.TrimRight(string(text), "\r\n"), nil
-}
-
-// cachedLogin caches credentials, which can expire during a long import. It reads the credentials
-// again after the source registry has refused them, but at most once a minute.
-type cachedLogin struct {
-	read func(context.Context) (user, password string, err error)
-
-	mu             sync.Mutex
-	at             time.Time
-	user, password string
-}
-
-func (l *cachedLogin) get(ctx context.Context, refused bool) (user, password string, err error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.at.IsZero() || refused && time.Since(l.at) > time.Minute {
-		l.at = time.Now()
-		if user, password, err = l.read(ctx); err != nil {
-			return "", "", err
-		}
-		l.user, l.password = user, password
-	}
-	return l.user, l.password, nil
 }

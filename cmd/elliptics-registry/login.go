@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"sync"
 	"time"
 
 	docker "oras.land/oras-go/v2/registry/remote/credentials"
@@ -72,4 +73,27 @@ func storedLogin(ctx context.Context, store docker.Store, address string) (user,
 		}
 	}
 	return "", "", nil
+}
+
+// cachedLogin caches credentials, which can expire during a long import. It reads the credentials
+// again after the source registry has refused them, but at most once a minute.
+type cachedLogin struct {
+	read func(context.Context) (user, password string, err error)
+
+	mu             sync.Mutex
+	at             time.Time
+	user, password string
+}
+
+func (l *cachedLogin) get(ctx context.Context, refused bool) (user, password string, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.at.IsZero() || refused && time.Since(l.at) > time.Minute {
+		l.at = time.Now()
+		if user, password, err = l.read(ctx); err != nil {
+			return "", "", err
+		}
+		l.user, l.password = user, password
+	}
+	return l.user, l.password, nil
 }

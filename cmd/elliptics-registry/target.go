@@ -143,19 +143,6 @@ func (t *registryTarget) runRemotely(cmd *cobra.Command, tool func(apiclient.Com
 	return asProblem(t.api.explain(err))
 }
 
-// asProblem gives exit status 1 to an error that says that an image is missing or protected, and 2
-// to a wrong request. Scripts can thus tell a refusal from a command that could not finish.
-func asProblem(err error) error {
-	switch imageadmin.KindOf(err) {
-	case imageadmin.Invalid:
-		return cli.UsageError{Err: err}
-	case imageadmin.Unknown, imageadmin.Refused:
-		return cli.ProblemsError{Err: err}
-	default:
-		return err
-	}
-}
-
 // showStage starts a stage of the progress display, and returns the function that advances it.
 func showStage(show *cli.Progress, name, unit string) imageadmin.Progress {
 	show.Update(cli.Stage{Name: name})

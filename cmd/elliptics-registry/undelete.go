@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -61,46 +60,6 @@ successful REPOSITORY:TAG moves the tag again. In scripts, add the digest.` + ur
 	cmd.Flags().BoolVar(&onlyUntagged, "untagged", false, "undo the latest removal of the repository's untagged images")
 	return cmd
 }
-
-// withAddress matches an image name that begins with a registry's host and port, such as
-// "localhost:5000/team/app". It captures the rest of the name.
-var withAddress = regexp.MustCompile(`^[^/@]+:[0-9]+/(.+)$`)
-
-// refuseAddress returns an error if an image name begins with a registry's address. Users often
-// copy such names from a "docker push" command.
-func refuseAddress(name string) error {
-	if err := cli.RefuseURL(name); err != nil {
-		return err
-	}
-	if m := withAddress.FindStringSubmatch(name); m != nil {
-		return cli.Usagef("%q: omit the address of the registry: %s", name, m[1])
-	}
-	return nil
-}
-
-// checkRepository returns a usage error if a command-line argument is not a valid repository name.
-func checkRepository(name string) error {
-	if err := refuseAddress(name); err != nil {
-		return err
-	}
-	if err := images.CheckRepository(name); err != nil {
-		return cli.UsageError{Err: err}
-	}
-	return nil
-}
-
-// parseReference parses an argument of the form REPOSITORY[:TAG][@DIGEST]. The digest may be
-// abbreviated.
-func parseReference(s string) (images.ImageRef, error) {
-	if err := refuseAddress(s); err != nil {
-		return images.ImageRef{}, err
-	}
-	image, err := imageadmin.ParseReference(s)
-	return image, asProblem(err)
-}
-
-// namesImage reports whether a reference names more than a repository.
-func namesImage(image images.ImageRef) bool { return image.Tag != "" || image.Digest != "" }
 
 func undelete(cmd *cobra.Command, operator imageOperator, want images.ImageRef, dry bool, flags *cli.ReportFlags) error {
 	show := cli.StartProgress(cmd, flags.Quiet)
