@@ -35,6 +35,8 @@ func likelyCause(step string, err error) string {
 		return "The server has no TLS. Check the scheme of the URL and of http.host."
 	case errors.Is(err, errDowngrade):
 		return "A proxy does not set X-Forwarded-Proto, or http.host has the wrong scheme."
+	case errors.Is(err, errOtherHost):
+		return "Clients send their login only to the host in the image's name. Use that other host, or correct http.host or the proxy's Host header."
 	case errors.Is(err, errNotRegistry):
 		return "Another server answers at this address. Check the URL and the proxy's routes."
 	case errors.Is(err, errTokenRefused):

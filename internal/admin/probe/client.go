@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/httperr"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 )
 
 const (
@@ -23,30 +24,41 @@ const (
 
 var (
 	errDowngrade   = errors.New("the server sends its clients from https to http")
+	errOtherHost   = errors.New("the server sends its clients to another host, which wants a login")
 	errNotRegistry = errors.New("the response is not from a registry")
 )
 
 // Client sends the requests of a probe. It is not safe for concurrent use.
 type Client struct {
-	// Authorization is the Authorization header of all requests, or "".
+	// Authorization is the Authorization header for the registry and its token server, or "".
 	Authorization string
 
-	base *url.URL
-	http *http.Client
+	base             *url.URL
+	http             *http.Client
+	followsRedirects bool
 }
 
 // NewClient returns a Client for the registry at base, which omits /v2/. It follows no redirects.
 func NewClient(base *url.URL, transport http.RoundTripper) *Client {
-	stop := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-	return &Client{base: base, http: &http.Client{Transport: transport, CheckRedirect: stop}}
+	c := &Client{base: base}
+	c.http = &http.Client{Transport: transport, CheckRedirect: c.checkRedirect}
+	return c
 }
 
 // checkRedirect allows the redirects that keep the method and TLS.
 func (c *Client) checkRedirect(next *http.Request, via []*http.Request) error {
-	if next.Method != via[0].Method || len(via) > maxRedirects {
+	if !c.followsRedirects || next.Method != via[0].Method || len(via) > maxRedirects {
 		return http.ErrUseLastResponse
 	}
+	if !c.isOwnHost(next.URL) { // Package http would keep the header for a subdomain or another port.
+		next.Header.Del("Authorization")
+	}
 	return c.checkScheme(next.URL)
+}
+
+// isOwnHost reports whether a URL may get the login, which clients keep for one host and port.
+func (c *Client) isOwnHost(target *url.URL) bool {
+	return remote.HostName(target.Host, target.Scheme) == remote.HostName(c.base.Host, c.base.Scheme)
 }
 
 // checkScheme keeps credentials from being sent in plain text.
@@ -93,7 +105,7 @@ func (c *Client) send(ctx context.Context, method string, target *url.URL, body 
 	if body.mediaType != "" {
 		request.Header.Set("Content-Type", body.mediaType)
 	}
-	if c.Authorization != "" {
+	if c.Authorization != "" && c.isOwnHost(target) {
 		request.Header.Set("Authorization", c.Authorization)
 	}
 	response, err := c.http.Do(request)
@@ -104,6 +116,9 @@ func (c *Client) send(ctx context.Context, method string, target *url.URL, body 
 		return response, nil
 	}
 	defer response.Body.Close()
+	if last := response.Request.URL; response.StatusCode == http.StatusUnauthorized && !c.isOwnHost(last) {
+		return nil, fmt.Errorf("%w: %s", errOtherHost, last.Host)
+	}
 	failure := &ResponseError{Status: response.StatusCode, challenge: response.Header.Get("WWW-Authenticate")}
 	var details struct{ Errors []struct{ Message string } }
 	if json.NewDecoder(io.LimitReader(response.Body, maxDocument)).Decode(&details) == nil && len(details.Errors) > 0 {
@@ -159,7 +174,13 @@ func (c *Client) Token(ctx context.Context, server TokenServer, scopes ...string
 	query.Set("service", server.Service)
 	query["scope"] = scopes
 	target.RawQuery = query.Encode()
-	content, _, err := c.get(ctx, target)
+	if err := c.checkScheme(target); err != nil {
+		return "", err
+	}
+	issuer := NewClient(target, c.http.Transport)
+	issuer.Authorization = c.Authorization
+	issuer.followsRedirects = c.followsRedirects
+	content, _, err := issuer.get(ctx, target)
 	if err != nil {
 		return "", fmt.Errorf("no token from %s: %w", target.Host, err)
 	}

@@ -61,7 +61,7 @@ type run struct {
 // Run probes the registry at base. A step fails if ctx ends.
 func Run(ctx context.Context, base *url.URL, transport http.RoundTripper, opt Options) (report Report) {
 	r := &run{Client: NewClient(base, transport), Options: opt}
-	r.http.CheckRedirect = r.checkRedirect
+	r.followsRedirects = true
 	for _, step := range []struct {
 		name   string
 		run    func(context.Context) error

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -18,12 +19,14 @@ func TestImagesNeverChange(t *testing.T) {
 		[]string{fixedImages().manifests[0].digest.Encoded()[:12], fixedImages().manifests[1].digest.Encoded()[:12]})
 }
 
-func pullFrom(t *testing.T, registry http.HandlerFunc) Report {
+func pullFrom(t *testing.T, registry http.HandlerFunc) Report { return probeServer(t, true, registry) }
+
+func probeServer(t *testing.T, readOnly bool, registry http.HandlerFunc) Report {
 	server := httptest.NewTLSServer(registry)
 	defer server.Close()
 	base, err := url.Parse(server.URL)
 	require.NoError(t, err)
-	return Run(t.Context(), base, server.Client().Transport, Options{Repository: "app", Tag: "1", Password: "s3cr3t", ReadOnly: true})
+	return Run(t.Context(), base, server.Client().Transport, Options{Repository: "app", Tag: "1", Password: "s3cr3t", ReadOnly: readOnly})
 }
 
 func TestEveryDocumentOfAnIndexIsVerified(t *testing.T) {
@@ -58,4 +61,29 @@ func TestPasswordIsNotSentInPlainText(t *testing.T) {
 	}
 	require.Contains(t, pullFrom(t, challenge).Cause, "X-Forwarded-Proto")
 	require.Contains(t, pullFrom(t, http.RedirectHandler(plain.URL, http.StatusFound).ServeHTTP).Cause, "X-Forwarded-Proto")
+}
+
+func TestLoginGoesOnlyToTheRegistryAndItsTokenServer(t *testing.T) {
+	other := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		isTokenRequest := r.URL.Path == "/token"
+		assert.Equal(t, isTokenRequest, r.Header.Get("Authorization") != "", r.URL.Path)
+		if !isTokenRequest {
+			w.WriteHeader(http.StatusUnauthorized)
+		}
+	}))
+	defer other.Close()
+	for step, manifestStatus := range map[string]int{"resolve": http.StatusTemporaryRedirect, "upload": http.StatusNotFound} {
+		report := probeServer(t, false, func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Location", other.URL+r.URL.Path)
+			switch {
+			case r.Header.Get("Authorization") == "":
+				w.Header().Set("WWW-Authenticate", fmt.Sprintf("Bearer realm=%q", other.URL+"/token"))
+				w.WriteHeader(http.StatusUnauthorized)
+			case r.URL.Path == "/v2/app/manifests/1":
+				w.WriteHeader(manifestStatus)
+			}
+		})
+		require.Equal(t, step, report.Failed)
+		require.Contains(t, report.Error, errOtherHost.Error())
+	}
 }
