@@ -1,9 +1,7 @@
 package main
 
 import (
-	"fmt"
 	"io"
-	"net/http"
 
 	"github.com/spf13/cobra"
 
@@ -13,37 +11,29 @@ import (
 
 // callFlags are the flags of a command that sends one request to a registry.
 type callFlags struct {
-	api  apiFlags
+	registryTarget
 	json bool
+}
 
-	// feature names what an older registry lacks, for the error message.
-	feature string
-	// isUnknownRoute reports whether the message of a 404 comes from such a registry.
-	isUnknownRoute func(message string) bool
+func newCallFlags(family commandFamily) callFlags {
+	return callFlags{registryTarget: registryTarget{family: family, needsURL: true}}
 }
 
 func (f *callFlags) add(cmd *cobra.Command) {
-	f.api.add(cmd.Flags())
+	f.attach(cmd)
 	cmd.Flags().BoolVar(&f.json, "json", false, "print JSON instead of text")
 }
 
-// callRegistry sends one request to the registry at address, and prints the result.
-func callRegistry[T any](cmd *cobra.Command, f *callFlags, address string, call func(*apiclient.Client) (T, error), printText func(io.Writer, T) error) error {
-	client, _, err := f.api.connect(cmd.Context(), address)
-	if err != nil {
-		return err
-	}
-	defer client.Close()
-	result, err := call(client)
-	switch status := apiclient.Status(err); {
-	case status == http.StatusNotFound && f.isUnknownRoute(err.Error()):
-		return fmt.Errorf("the registry does not know %s; check the URL, and upgrade all of its machines (%w)", f.feature, err)
-	case status == http.StatusBadRequest, status == http.StatusForbidden, status == http.StatusNotFound, status == http.StatusConflict:
-		return cli.UsageError{Err: err}
-	case err != nil:
-		return f.api.explain(err)
-	case f.json:
-		return (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), result)
-	}
-	return printText(cli.PrintableLines(cmd.OutOrStdout()), result)
+// callAndPrint sends one request to the registry, and prints the result.
+func callAndPrint[T any](cmd *cobra.Command, f *callFlags, request func(*apiclient.Client) (T, error), printText func(io.Writer, T) error) error {
+	return f.call(cmd.Context(), func(c *connection) error {
+		result, err := request(c.Client)
+		switch {
+		case err != nil:
+			return err
+		case f.json:
+			return (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), result)
+		}
+		return printText(cli.PrintableLines(cmd.OutOrStdout()), result)
+	})
 }

@@ -3,10 +3,11 @@ package main
 import (
 	"context"
 	"crypto/tls"
-	"errors"
 	"fmt"
+	"net/http"
 	"net/url"
 	"strings"
+	"time"
 
 	"github.com/spf13/pflag"
 
@@ -18,42 +19,66 @@ import (
 
 // apiFlags are the flags of the commands that are clients of a running registry.
 type apiFlags struct {
-	tokenFile, ca string
-	// dockerOnly makes a command ignore the credentials from "podman login". The commands "scan"
-	// and "search" set it so as not to break existing scripts that run them without a login. Such a
-	// script would fail if the command picked up an outdated Podman login.
-	dockerOnly bool
+	tokenFile, ca    string
+	podmanIsOptional bool // see loginFinder
 }
 
 func (f *apiFlags) add(flags *pflag.FlagSet) {
-	logins := "docker login or podman login"
-	if f.dockerOnly {
-		logins = "docker login"
-	}
-	flags.StringVar(&f.tokenFile, "token-file", "", "`file` with a token from \"token create\" (default: the login from "+logins+")")
+	flags.StringVar(&f.tokenFile, "token-file", "", "`file` with a token from \"token create\" (default: the login from docker login or podman login)")
 	flags.StringVar(&f.ca, "ca", "", "`file` with additional CA certificates for the registry")
 }
 
-// connect returns a client for the JSON API of the registry at address. It also returns options
-// with which the caller can create a client that pulls images with the same credentials. All errors
-// are usage errors.
-func (f *apiFlags) connect(ctx context.Context, address string) (*apiclient.Client, remote.ClientOptions, error) {
-	opt := remote.ClientOptions{URL: address}
-	u, err := url.Parse(address)
+// endpoint is a registry with the CAs and the client certificates for it.
+type endpoint struct {
+	base      *url.URL
+	transport *http.Transport
+}
+
+// newEndpoint reads the certificates for the registry at address. caFile may be "".
+func newEndpoint(address, caFile string) (endpoint, error) {
+	base, err := url.Parse(address)
 	if err != nil || !isAPIAddress(address) {
-		// Omit the address, which may contain a password.
-		return nil, opt, cli.Usagef("the first argument must be the URL of the registry without a login, such as https://registry.example.com")
+		return endpoint{}, errNoURL
 	}
-	if opt.RootCAs, err = trustedCAs(address, f.ca); err != nil {
-		return nil, opt, cli.Usagef("--ca: %v", err)
+	roots, err := trustedCAs(address, caFile)
+	if err != nil {
+		return endpoint{}, cli.Usagef("--ca: %v", err)
 	}
-	login := &cachedLogin{read: func(ctx context.Context) (string, string, error) { return f.readLogin(ctx, address) }}
-	if _, _, err := login.get(ctx, false); err != nil {
-		return nil, opt, cli.UsageError{Err: err}
+	return endpoint{base, &http.Transport{
+		Proxy:           http.ProxyFromEnvironment,
+		TLSClientConfig: &tls.Config{RootCAs: roots, Certificates: clientCertificates(address)},
+		IdleConnTimeout: time.Minute,
+	}}, nil
+}
+
+// errNoURL omits the argument, which may contain a password.
+var errNoURL = cli.Usagef("the first argument must be the URL of the registry without a login, such as https://registry.example.com")
+
+// pullOptions returns the options for a client that pulls images.
+func (e endpoint) pullOptions(login remote.Credentials) remote.ClientOptions {
+	config := e.transport.TLSClientConfig
+	return remote.ClientOptions{URL: e.base.String(), Credentials: login, RootCAs: config.RootCAs, Certificates: config.Certificates, Attempts: importAttempts}
+}
+
+// connection is a client of a registry's JSON API, with what other clients need to log in likewise.
+type connection struct {
+	*apiclient.Client
+	endpoint
+	login remote.Credentials
+}
+
+// connect finds the certificates and the login for the registry at address. All errors are usage
+// errors.
+func (f *apiFlags) connect(ctx context.Context, address string) (*connection, error) {
+	e, err := newEndpoint(address, f.ca)
+	if err != nil {
+		return nil, err
 	}
-	opt.Credentials = login.get
-	opt.Certificates = clientCertificates(address)
-	return apiclient.New(u, login.get, &tls.Config{RootCAs: opt.RootCAs, Certificates: opt.Certificates}), opt, nil
+	login := f.loginFor(e)
+	if _, _, err := login(ctx, false); err != nil {
+		return nil, cli.UsageError{Err: err}
+	}
+	return &connection{apiclient.New(e.base, login, e.transport), e, login}, nil
 }
 
 // isAPIAddress reports whether an address can be the URL of a registry, without a login.
@@ -62,16 +87,15 @@ func isAPIAddress(address string) bool {
 	return err == nil && (u.Scheme == "https" || u.Scheme == "http") && u.Host != "" && u.RawQuery == "" && u.User == nil
 }
 
-func (f *apiFlags) readLogin(ctx context.Context, address string) (user, password string, err error) {
+func (f *apiFlags) loginFor(e endpoint) remote.Credentials {
+	login := &cachedLogin{read: f.readToken}
 	if f.tokenFile == "" {
-		if user, password, err = dockerLogin(ctx, address); err != nil {
-			return "", "", fmt.Errorf("cannot read the credentials of \"docker login\": %w; use --token-file instead", errors.Unwrap(err))
-		}
-		if password == "" && !f.dockerOnly {
-			user, password = podmanLogin(ctx, address)
-		}
-		return user, password, nil
+		login.read = loginFinder{endpoint: e, podmanIsOptional: f.podmanIsOptional, instead: "--token-file"}.find
 	}
+	return login.get
+}
+
+func (f *apiFlags) readToken(context.Context) (user, password string, err error) {
 	text, err := credentials.ReadText(f.tokenFile)
 	if err != nil {
 		return "", "", fmt.Errorf("--token-file: %w", err)

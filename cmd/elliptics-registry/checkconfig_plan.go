@@ -77,13 +77,9 @@ func (f *checkConfigFlags) requestPlan(ctx context.Context, proposal *config.Pro
 	if err != nil {
 		return nil, cli.UsageError{Err: err}
 	}
-	client, _, err := f.api.connect(ctx, f.plan)
-	if err != nil {
-		return nil, err
-	}
-	defer client.Close()
 	result := new(plan.Plan)
-	err = client.Plan(ctx, proposal.Text, files, plan.Timeout+time.Minute, result)
+	target := registryTarget{family: statusFamily, url: f.plan, api: f.api}
+	err = target.call(ctx, func(c *connection) error { return c.Plan(ctx, proposal.Text, files, plan.Timeout+time.Minute, result) })
 	var refusal *apiclient.Error
 	switch status := apiclient.Status(err); {
 	case err == nil && result.Changes == nil, status == http.StatusNotFound, status == http.StatusMethodNotAllowed:
@@ -101,7 +97,7 @@ func (f *checkConfigFlags) requestPlan(ctx context.Context, proposal *config.Pro
 		}
 		return nil, cli.UsageError{Err: errors.Join(mistakes...)}
 	}
-	return result, f.api.explain(err)
+	return result, err
 }
 
 // readPublicKeys returns the public keys and certificates of a proposal, by configuration key. It

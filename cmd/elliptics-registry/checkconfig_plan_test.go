@@ -154,7 +154,7 @@ func TestPlan(t *testing.T) {
 	}))
 	defer older.Close()
 	s.base = older.URL
-	require.Contains(t, s.plan(cli.StatusIncomplete, currentPolicy).message(t), "upgrade the registry")
+	require.Contains(t, s.plan(cli.StatusIncomplete, currentPolicy).message(t), "upgrade all of its machines")
 
 	s.stop()
 	editFile(t, filepath.Join(s.dir, "registry.yml"), "storage: {", "storage: {maintenance: {readonly: {enabled: true}}, ")

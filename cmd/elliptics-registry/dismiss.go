@@ -6,7 +6,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
@@ -33,7 +32,7 @@ the same problem ends and returns, so "status" lists the dismissals that match n
 				return cli.Usagef(`%q is not the ID of a problem; copy the ID from the remedy that "status" shows`, id)
 			}
 			if target.url != "" {
-				return target.runRemotely(cmd, func(remote apiclient.Commands) error { return dismiss(cmd, remote, id, undo) })
+				return target.call(cmd.Context(), func(c *connection) error { return dismiss(cmd, c.Commands(), id, undo) })
 			}
 			settings, err := target.settings.loadWithoutURL()
 			if err != nil {

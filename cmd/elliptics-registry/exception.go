@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -31,19 +30,13 @@ const exceptionExitHelp = `
 Exit status: 0 success, 2 wrong usage, or the request or the login was refused, 3 the
 registry was unreachable or failed.`
 
-// newExceptionFlags returns the flags of a subcommand of "exception".
-func newExceptionFlags() callFlags {
-	isUnknownRoute := func(message string) bool { return strings.Contains(message, "no such page") }
-	return callFlags{feature: "approved exceptions", isUnknownRoute: isUnknownRoute}
-}
-
 type exceptionAddFlags struct {
 	callFlags
 	rule, vulnerability, reason, expires string
 }
 
 func exceptionAddCommand() *cobra.Command {
-	f := exceptionAddFlags{callFlags: newExceptionFlags()}
+	f := exceptionAddFlags{callFlags: newCallFlags(exceptionFamily)}
 	cmd := &cobra.Command{
 		Use:   "add URL {IMAGE | REPOSITORY --vulnerability ID} --rule NAME --expires DURATION --reason TEXT",
 		Short: "Approve an exception to a pull rule",
@@ -55,7 +48,7 @@ which can be '**' for all repositories of the rule. Otherwise, the rule tolerate
 of one image, even a missing signature. A tag stands for the image that it points to now.` + exceptionExitHelp,
 		Example: `  elliptics-registry exception add https://registry.example.com prod/shop --vulnerability CVE-2026-1234 \
     --rule production --expires 7d --reason "the parser is not reachable"`,
-		Args: cobra.ExactArgs(2),
+		Args: cobra.ExactArgs(1),
 		RunE: cli.WithExitStatus(f.run),
 	}
 	f.add(cmd)
@@ -74,11 +67,11 @@ func (f *exceptionAddFlags) run(cmd *cobra.Command, args []string) error {
 	if !ok {
 		return cli.Usagef("--expires: bad value %q; expected a duration, such as 12h or 7d", f.expires)
 	}
-	image, err := f.parseImage(args[1])
+	image, err := f.parseImage(args[0])
 	if err != nil {
 		return err
 	}
-	err = callRegistry(cmd, &f.callFlags, args[0], func(client *apiclient.Client) (*exceptions.Exception, error) {
+	err = callAndPrint(cmd, &f.callFlags, func(client *apiclient.Client) (*exceptions.Exception, error) {
 		target, err := f.target(cmd.Context(), client, image)
 		if err != nil {
 			return nil, err
@@ -130,16 +123,16 @@ func printException(format string) func(io.Writer, *exceptions.Exception) error 
 }
 
 func exceptionListCommand() *cobra.Command {
-	flags := newExceptionFlags()
+	flags := newCallFlags(exceptionFamily)
 	cmd := &cobra.Command{
 		Use:     "list URL",
 		Aliases: []string{"ls"},
 		Short:   "List the approved exceptions",
 		Long: `List the approved exceptions that the login may withdraw, and those for repositories that
 it may pull. Exceptions in the configuration file are not listed.` + exceptionExitHelp,
-		Args: cobra.ExactArgs(1),
-		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
-			return callRegistry(cmd, &flags, args[0], func(client *apiclient.Client) (*exceptions.ExceptionList, error) {
+		Args: cobra.NoArgs,
+		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
+			return callAndPrint(cmd, &flags, func(client *apiclient.Client) (*exceptions.ExceptionList, error) {
 				return client.Exceptions(cmd.Context())
 			}, printExceptions)
 		}),
@@ -161,17 +154,17 @@ func printExceptions(w io.Writer, list *exceptions.ExceptionList) error {
 }
 
 func exceptionWithdrawCommand() *cobra.Command {
-	flags := newExceptionFlags()
+	flags := newCallFlags(exceptionFamily)
 	cmd := &cobra.Command{
 		Use:     "withdraw URL ID",
 		Aliases: []string{"rm"},
 		Short:   "End an approved exception",
 		Long: `End an approved exception permanently. "exception list" shows the IDs. The login must be
 an approver of the rule, or have the admin permission.` + exceptionExitHelp,
-		Args: cobra.ExactArgs(2),
+		Args: cobra.ExactArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
-			return callRegistry(cmd, &flags, args[0], func(client *apiclient.Client) (*exceptions.Exception, error) {
-				withdrawn, err := client.WithdrawException(cmd.Context(), args[1])
+			return callAndPrint(cmd, &flags, func(client *apiclient.Client) (*exceptions.Exception, error) {
+				withdrawn, err := client.WithdrawException(cmd.Context(), args[0])
 				if err == nil {
 					warnOfOtherExceptions(cmd, client, withdrawn)
 				}

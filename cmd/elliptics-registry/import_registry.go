@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"net/http"
@@ -37,7 +36,7 @@ type registryFlags struct {
 
 func (f *registryFlags) add(cmd *cobra.Command) {
 	f.set = pflag.NewFlagSet("registry", pflag.ContinueOnError)
-	f.set.StringVar(&f.username, "username", "", "`name` to log in to a registry with (default: from docker login)")
+	f.set.StringVar(&f.username, "username", "", "`name` to log in to a registry with (default: from docker login or podman login)")
 	f.set.StringVar(&f.passwordFile, "password-file", "", "`file` with the password or token for --username")
 	f.set.StringVar(&f.ca, "ca", "", "`file` with additional CA certificates for a registry")
 	f.set.StringArrayVar((*[]string)(&f.filter.Tags), "tags", nil, "import only a registry's tags that match this `pattern`, such as 'v*'; can be repeated")
@@ -114,23 +113,20 @@ func (f *registryFlags) client(ctx context.Context, address string) (*remote.Cli
 			return nil, fmt.Errorf("--exclude %q: %w", pattern, err)
 		}
 	}
-	opt := remote.ClientOptions{URL: address, Attempts: importAttempts, LoginHint: `no login was found; use "docker login", or --username and --password-file`}
-	if f.ca != "" {
-		if opt.RootCAs, err = x509.SystemCertPool(); err != nil {
-			opt.RootCAs = x509.NewCertPool()
-		}
-		if err := credentials.AddCertificates(opt.RootCAs, f.ca); err != nil {
-			return nil, fmt.Errorf("--ca: %w", err)
-		}
+	source, err := newEndpoint(address, f.ca)
+	if err != nil {
+		return nil, err
 	}
+	defer source.transport.CloseIdleConnections()
 	login := &cachedLogin{read: f.readPassword}
 	if f.username == "" {
-		login.read = func(ctx context.Context) (string, string, error) { return dockerLogin(ctx, address) }
+		login.read = loginFinder{endpoint: source, podmanIsOptional: true, instead: "--username and --password-file"}.find
 	}
 	if _, _, err := login.get(ctx, false); err != nil {
 		return nil, err
 	}
-	opt.Credentials = login.get
+	opt := source.pullOptions(login.get)
+	opt.LoginHint = `no login was found; use "docker login", or --username and --password-file`
 	return remote.NewClient(opt)
 }
 

@@ -134,12 +134,12 @@ func TestMirrorURLMistakes(t *testing.T) {
 		status int
 		want   string
 	}{
-		{"block URL docker.io/app", cli.StatusIncomplete, `too old for "mirror block URL"`},
-		{"blocked URL", cli.StatusIncomplete, `too old for "mirror blocked URL"`},
-		{"unblock URL", cli.StatusUsage, "name the image after the URL"},
+		{"block URL docker.io/app", cli.StatusIncomplete, "too old"},
+		{"blocked URL", cli.StatusIncomplete, "too old"},
+		{"unblock URL", cli.StatusUsage, "[URL] IMAGE"},
 		{"release docker.io/app:1", cli.StatusUsage, "need the registry's URL"},
 		{"waiting URL --data dir", cli.StatusUsage, "cannot be combined"},
-		{"block mirror.example.com docker.io/app", cli.StatusUsage, "must be the URL"},
+		{"block mirror.example.com docker.io/app", cli.StatusUsage, "https://"},
 	} {
 		r := runCommand(t, append(strings.Fields("mirror "+strings.Replace(c.args, "URL", older.URL, 1)), "--token-file", token)...)
 		require.Equal(t, c.status, r.status, c.args)

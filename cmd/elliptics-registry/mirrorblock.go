@@ -32,12 +32,12 @@ here. Blocking a cached index also blocks its images. "mirror unblock" ends it.
 If a delayed tag serves the blocked image, the tag moves to its waiting image without a
 delay. Check that image first; "mirror waiting" lists it.
 
-Clients that then ask the upstream registry itself, as Docker and containerd may do, are
-not stopped: block their way to it.` + adminURLHelp + cli.ExitHelp,
+Docker and containerd may then ask the upstream registry directly, so block it in your
+firewall too.` + adminURLHelp + cli.ExitHelp,
 		Example: `  elliptics-registry mirror block https://mirror.example.com docker.io/library/alpine:3.19 --reason CVE-2026-1234`,
-		Args:    cobra.RangeArgs(1, 2),
+		Args:    cobra.ExactArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
-			address, image, err := splitImage(args)
+			image, err := parseMirrored(args[0])
 			switch {
 			case err != nil:
 				return err
@@ -46,7 +46,7 @@ not stopped: block their way to it.` + adminURLHelp + cli.ExitHelp,
 			case !utf8.ValidString(reason):
 				return cli.Usagef("--reason: it is not valid UTF-8")
 			}
-			return target.run(cmd, address, func(operator mirrorOperator) error {
+			return target.run(cmd, func(operator mirrorOperator) error {
 				done, err := operator.Block(cmd.Context(), image, reason)
 				if done != nil {
 					warnOfNotices(cmd, done.Notices)
@@ -93,13 +93,13 @@ func mirrorUnblockCommand() *cobra.Command {
 		Short: "Let a blocked image be fetched again",
 		Long: `Allow a blocked image again. Use the name that "mirror blocked" prints. All registries of
 a cluster follow within seconds.` + adminURLHelp + cli.ExitHelp,
-		Args: cobra.RangeArgs(1, 2),
+		Args: cobra.ExactArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
-			address, image, err := splitImage(args)
+			image, err := parseMirrored(args[0])
 			if err != nil {
 				return err
 			}
-			return target.run(cmd, address, func(operator mirrorOperator) error {
+			return target.run(cmd, func(operator mirrorOperator) error {
 				done, err := operator.Unblock(cmd.Context(), image)
 				if err != nil {
 					return err
@@ -121,9 +121,9 @@ func mirrorBlockedCommand() *cobra.Command {
 		Use:   "blocked [URL]",
 		Short: "List blocked images",
 		Long:  `List the images that "mirror block" has blocked.` + mirrorListHelp + cli.ExitHelp,
-		Args:  cobra.MaximumNArgs(1),
-		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
-			return target.run(cmd, args, func(operator mirrorOperator) error {
+		Args:  cobra.NoArgs,
+		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
+			return target.run(cmd, func(operator mirrorOperator) error {
 				list, err := operator.Blocked(cmd.Context())
 				if err != nil {
 					return err

@@ -19,9 +19,9 @@ func mirrorWaitingCommand() *cobra.Command {
 		Short: "List the images that delayed tags do not serve yet",
 		Long: `List the images that wait because their tag has moved in an upstream registry with a
 delay. Until an image has waited, clients get the tag's previous image.` + mirrorListHelp + cli.ExitHelp,
-		Args: cobra.MaximumNArgs(1),
-		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
-			return target.run(cmd, args, func(operator mirrorOperator) error {
+		Args: cobra.NoArgs,
+		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
+			return target.run(cmd, func(operator mirrorOperator) error {
 				list, err := operator.Waiting(cmd.Context())
 				if err != nil {
 					return err
@@ -58,13 +58,13 @@ images that wait for the same tag are skipped.
 REPOSITORY:TAG releases the image that the tag points to upstream now. To release only
 the image that you have checked, write REPOSITORY:TAG@DIGEST.` + adminURLHelp + cli.ExitHelp,
 		Example: `  elliptics-registry mirror release https://mirror.example.com docker.io/library/alpine:3`,
-		Args:    cobra.RangeArgs(1, 2),
+		Args:    cobra.ExactArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
-			address, image, err := splitImage(args)
+			image, err := parseMirrored(args[0])
 			if err != nil {
 				return err
 			}
-			return target.run(cmd, address, func(operator mirrorOperator) error {
+			return target.run(cmd, func(operator mirrorOperator) error {
 				done, err := operator.Release(cmd.Context(), image)
 				if err != nil {
 					return err

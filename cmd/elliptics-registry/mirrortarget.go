@@ -4,13 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
-	"net/url"
-	"strings"
 
 	"github.com/spf13/cobra"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
@@ -33,9 +29,8 @@ type mirrorTarget struct {
 	action      string // the action in the audit log; "" if the command changes nothing
 	onlyStorage bool   // the command also works in a registry that is not a mirror
 
-	settings settingsFlags
-	api      apiFlags
-	json     bool
+	registryTarget
+	json bool
 }
 
 const (
@@ -44,35 +39,23 @@ const (
 )
 
 func (t *mirrorTarget) addFlags(cmd *cobra.Command, jsonUsage string) {
-	t.settings.addWithLookup(cmd)
-	t.api.add(cmd.Flags())
+	t.family = mirrorFamily
+	t.attach(cmd)
 	cmd.Flags().BoolVar(&t.json, "json", false, jsonUsage)
 }
 
-// splitImage parses the arguments "[URL] IMAGE". It returns the arguments before the image.
-func splitImage(args []string) (address []string, image images.ImageRef, err error) {
-	last := len(args) - 1
-	if u, err := url.Parse(args[last]); err == nil && last == 0 && u.Host != "" && strings.Trim(u.Path, "/") == "" {
-		return nil, image, cli.Usagef("name the image after the URL")
+func parseMirrored(argument string) (images.ImageRef, error) {
+	image, err := mirror.ParseImage(argument)
+	if err != nil {
+		return image, cli.UsageError{Err: err}
 	}
-	if image, err = mirror.ParseImage(args[last]); err != nil {
-		return nil, image, cli.UsageError{Err: err}
-	}
-	return args[:last], image, nil
+	return image, nil
 }
 
-// run calls tool with the registry at address[0], or with the local one if address is empty.
-func (t *mirrorTarget) run(cmd *cobra.Command, address []string, tool func(mirrorOperator) error) error {
-	if err := checkTarget(cmd, len(address) > 0); err != nil {
-		return err
-	}
-	if len(address) > 0 {
-		client, _, err := t.api.connect(cmd.Context(), address[0])
-		if err != nil {
-			return err
-		}
-		defer client.Close()
-		return t.explainRemote(cmd, tool(client.Mirror()))
+// run calls tool with the registry's operator, and gives its error an exit status.
+func (t *mirrorTarget) run(cmd *cobra.Command, tool func(mirrorOperator) error) error {
+	if t.url != "" {
+		return t.call(cmd.Context(), func(c *connection) error { return tool(c.Mirror()) })
 	}
 	settings, err := t.settings.loadWithoutURL()
 	if err != nil {
@@ -114,29 +97,6 @@ func explainLocal(err error) error {
 		return cli.ProblemsError{Err: err}
 	}
 	return asProblem(err)
-}
-
-// explainRemote gives an error response the message and the exit status of the local command.
-func (t *mirrorTarget) explainRemote(cmd *cobra.Command, err error) error {
-	response, ok := errors.AsType[*apiclient.Error](err)
-	if !ok {
-		return t.api.explain(err)
-	}
-	refusal := fmt.Errorf("%.1000s", cli.Printable(response.Message))
-	switch status := response.Status; {
-	case status == http.StatusBadRequest:
-		return cli.UsageError{Err: refusal}
-	case status == http.StatusConflict:
-		return cli.ProblemsError{Err: refusal}
-	case status == http.StatusForbidden:
-		return cli.Usagef("%s; use an administrator's login and a registry that accepts changes, or run the command on the server with --config",
-			strings.TrimSuffix(refusal.Error(), "."))
-	case status == http.StatusNotFound && strings.Contains(response.Message, "delays no tags"):
-		return cli.UsageError{Err: mirroradmin.ErrNoDelay}
-	case status == http.StatusNotFound:
-		return fmt.Errorf("the URL is wrong, or the registry is too old for \"mirror %s URL\"; upgrade it, or run the command on the server with --config (%w)", cmd.Name(), err)
-	}
-	return t.api.explain(err)
 }
 
 // write prints a result in JSON if --json was given, and otherwise calls printText.

@@ -3,11 +3,8 @@ package main
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"fmt"
 	"io"
-	"net/http"
-	"net/url"
 	"strings"
 	"time"
 
@@ -29,7 +26,7 @@ Probes that can run at the same time need different tags.
 Exit status: 0 all steps passed, 1 a step failed, 2 wrong usage.`
 
 func probeCommand() *cobra.Command {
-	var api apiFlags
+	target := registryTarget{needsURL: true}
 	var opt probe.Options
 	var timeout time.Duration
 	var asJSON bool
@@ -39,9 +36,9 @@ func probeCommand() *cobra.Command {
 		Long:  probeHelp,
 		Example: `  elliptics-registry probe https://registry.example.com monitoring/probe
   elliptics-registry probe https://cache.example.com docker.io/library/alpine:3 --read-only`,
-		Args: cobra.ExactArgs(2),
+		Args: cobra.ExactArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
-			opt.Repository, opt.Tag, _ = strings.Cut(args[1], ":")
+			opt.Repository, opt.Tag, _ = strings.Cut(args[0], ":")
 			opt.Tag = cmp.Or(opt.Tag, "probe")
 			if images.CheckRepository(opt.Repository) != nil || images.CheckTag(opt.Tag) != nil {
 				return cli.Usagef("the second argument must be REPOSITORY or REPOSITORY:TAG, such as monitoring/probe")
@@ -51,7 +48,7 @@ func probeCommand() *cobra.Command {
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
 			defer cancel()
-			report, err := runProbe(ctx, &api, args[0], opt)
+			report, err := runProbe(ctx, &target, opt)
 			if err != nil {
 				return err
 			}
@@ -66,32 +63,22 @@ func probeCommand() *cobra.Command {
 			return err
 		}),
 	}
-	api.add(cmd.Flags())
+	target.attach(cmd)
 	cmd.Flags().BoolVar(&opt.ReadOnly, "read-only", false, "push nothing, and pull whichever image has the tag")
 	cmd.Flags().DurationVar(&timeout, "timeout", time.Minute, "how long all steps together may take")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return cmd
 }
 
-func runProbe(ctx context.Context, api *apiFlags, address string, opt probe.Options) (probe.Report, error) {
-	_, connection, err := api.connect(ctx, address)
-	if err != nil {
-		return probe.Report{}, err
-	}
-	base, err := url.Parse(connection.URL)
-	if err != nil {
-		return probe.Report{}, err
-	}
-	opt.User, opt.Password, err = connection.Credentials(ctx, false)
-	if err != nil {
-		return probe.Report{}, err
-	}
-	transport := &http.Transport{
-		Proxy:           http.ProxyFromEnvironment,
-		TLSClientConfig: &tls.Config{RootCAs: connection.RootCAs, Certificates: connection.Certificates},
-	}
-	defer transport.CloseIdleConnections()
-	return probe.Run(ctx, base, transport, opt), nil
+func runProbe(ctx context.Context, target *registryTarget, opt probe.Options) (report probe.Report, err error) {
+	err = target.call(ctx, func(c *connection) (err error) {
+		opt.User, opt.Password, err = c.login(ctx, false)
+		if err == nil {
+			report = probe.Run(ctx, c.base, c.transport, opt)
+		}
+		return err
+	})
+	return report, err
 }
 
 func printProbe(out io.Writer, report probe.Report) {

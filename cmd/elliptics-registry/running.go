@@ -31,14 +31,8 @@ func runningCommand() *cobra.Command {
 	return cmd
 }
 
-// newRunningFlags returns the flags of a subcommand of "running".
-func newRunningFlags() callFlags {
-	isUnknownRoute := func(message string) bool { return !strings.Contains(message, "environment") }
-	return callFlags{feature: "lists of running images", isUnknownRoute: isUnknownRoute}
-}
-
 func runningReportCommand() *cobra.Command {
-	flags := newRunningFlags()
+	flags := newCallFlags(runningFamily)
 	var file string
 	var hosts []string
 	cmd := &cobra.Command{
@@ -54,12 +48,12 @@ Exit status: 0 the list was stored, even if images are missing, 2 wrong usage, o
 input or the login was refused, 3 the registry was unreachable or failed.`,
 		Example: `  kubectl get pods,deployments,replicasets,statefulsets,daemonsets,jobs,cronjobs -A -o json > list.json &&
     elliptics-registry running report https://registry.example.com production --file list.json`,
-		Args: cobra.ExactArgs(2),
+		Args: cobra.ExactArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
-			if err := running.CheckName(args[1]); err != nil {
+			if err := running.CheckName(args[0]); err != nil {
 				return cli.UsageError{Err: err}
 			}
-			return callRegistry(cmd, &flags, args[0], func(client *apiclient.Client) (*running.Receipt, error) {
+			return callAndPrint(cmd, &flags, func(client *apiclient.Client) (*running.Receipt, error) {
 				list, err := readWorkloads(cmd, file)
 				if err != nil {
 					return nil, cli.UsageError{Err: err}
@@ -70,7 +64,7 @@ input or the login was refused, 3 the registry was unreachable or failed.`,
 				if list.Partial {
 					fmt.Fprintln(cmd.ErrOrStderr(), `warning: the input is only one page of a longer list (see metadata.continue); use "kubectl get -o json", which reads all pages`)
 				}
-				receipt, err := client.ReportRunning(cmd.Context(), args[1], list, hosts)
+				receipt, err := client.ReportRunning(cmd.Context(), args[0], list, hosts)
 				receipt.Missing = slices.DeleteFunc(receipt.Missing, func(m running.Missing) bool { return isWrongGuess(m, list) })
 				return receipt, err
 			}, printReceipt)
@@ -148,7 +142,7 @@ func printReceipt(w io.Writer, r *running.Receipt) error {
 }
 
 func runningListCommand() *cobra.Command {
-	flags := newRunningFlags()
+	flags := newCallFlags(runningFamily)
 	cmd := &cobra.Command{
 		Use:     "list URL",
 		Aliases: []string{"ls"},
@@ -157,9 +151,9 @@ func runningListCommand() *cobra.Command {
 
 The columns count tags and digests. RUNNING were in the last report. DEPARTED have left
 the list, and are kept for a rollback. UNCONFIRMED are kept until "running confirm".` + cli.ExitHelp,
-		Args: cobra.ExactArgs(1),
-		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
-			return callRegistry(cmd, &flags, args[0], func(client *apiclient.Client) (*running.EnvironmentList, error) {
+		Args: cobra.NoArgs,
+		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
+			return callAndPrint(cmd, &flags, func(client *apiclient.Client) (*running.EnvironmentList, error) {
 				return client.Environments(cmd.Context())
 			}, printEnvironments)
 		}),
@@ -209,17 +203,17 @@ can use its name again. The login needs the admin permission.` + cli.ExitHelp,
 // The function release sends the API request. message is the format string for the command's
 // output. Its arguments are the environment's name and a count such as "3 references".
 func withRelease(cmd *cobra.Command, release func(*apiclient.Client, context.Context, string) (*running.Release, error), message string) *cobra.Command {
-	flags := newRunningFlags()
-	flags.add(cmd)
-	cmd.Args = cobra.ExactArgs(2)
+	flags := newCallFlags(runningFamily)
+	cmd.Args = cobra.ExactArgs(1)
 	cmd.RunE = cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
-		return callRegistry(cmd, &flags, args[0], func(client *apiclient.Client) (*running.Release, error) {
-			return release(client, cmd.Context(), args[1])
+		return callAndPrint(cmd, &flags, func(client *apiclient.Client) (*running.Release, error) {
+			return release(client, cmd.Context(), args[0])
 		}, func(w io.Writer, r *running.Release) error {
 			_, err := fmt.Fprintf(w, message, r.Environment, cli.Plural(r.Images, "reference"))
 			return err
 		})
 	})
+	flags.add(cmd)
 	return cmd
 }
 

@@ -20,7 +20,7 @@ import (
 )
 
 type scanFlags struct {
-	api            apiFlags
+	target         registryTarget
 	with           string
 	vex            []string
 	every, timeout time.Duration
@@ -28,7 +28,7 @@ type scanFlags struct {
 }
 
 func scanCommand() *cobra.Command {
-	var f scanFlags
+	f := scanFlags{target: registryTarget{family: scanFamily, needsURL: true, api: apiFlags{podmanIsOptional: true}}}
 	cmd := &cobra.Command{
 		Use:   "scan URL --with SCANNER",
 		Short: "Scan a running registry's images with Trivy or Grype",
@@ -44,11 +44,10 @@ images are scanned again when the documents change. Statements that are attached
 are never used.
 
 Findings do not affect the exit status, but a failed scan counts as a problem.` + cli.ExitHelp,
-		Args: cobra.ExactArgs(1),
+		Args: cobra.NoArgs,
 		RunE: cli.WithExitStatus(f.run),
 	}
-	f.api.dockerOnly = true
-	f.api.add(cmd.Flags())
+	f.target.attach(cmd)
 	cmd.Flags().StringVar(&f.with, "with", "", "the `scanner`: grype, trivy, or the path of either program")
 	cmd.Flags().StringArrayVar(&f.vex, "vex", nil, "a `file` with VEX statements for the scanner, such as OpenVEX; can be repeated")
 	cmd.Flags().DurationVar(&f.every, "every", 0, "keep running, and check for due images at this `interval`, such as 10s")
@@ -58,7 +57,7 @@ Findings do not affect the exit status, but a failed scan counts as a problem.` 
 	return cmd
 }
 
-func (f *scanFlags) run(cmd *cobra.Command, args []string) error {
+func (f *scanFlags) run(cmd *cobra.Command, _ []string) error {
 	switch {
 	case f.with == "":
 		return cli.Usagef("--with is required; give grype or trivy")
@@ -79,19 +78,19 @@ func (f *scanFlags) run(cmd *cobra.Command, args []string) error {
 	if _, err := scanner.ReadVEX(f.vex); err != nil {
 		return cli.Usagef("--vex: %v", err)
 	}
-	api, opt, err := f.api.connect(cmd.Context(), args[0])
-	if err != nil {
-		return err
-	}
-	defer api.Close()
-	opt.Attempts, opt.Header = importAttempts, http.Header{scans.Header: {"1"}}
+	return f.target.call(cmd.Context(), func(c *connection) error { return f.scan(cmd, c, tool) })
+}
+
+func (f *scanFlags) scan(cmd *cobra.Command, c *connection, tool *scanner.Tool) error {
+	opt := c.pullOptions(c.login)
+	opt.Header = http.Header{scans.Header: {"1"}}
 	source, err := remote.NewClient(opt)
 	if err != nil {
 		return cli.UsageError{Err: err}
 	}
 	defer source.Close()
 	scanned, failed := 0, 0
-	s := &scanner.Scanner{Tool: tool, Registry: api, Source: source, VEXFiles: f.vex, Timeout: f.timeout, Done: func(o scanner.Outcome) {
+	s := &scanner.Scanner{Tool: tool, Registry: c.Client, Source: source, VEXFiles: f.vex, Timeout: f.timeout, Done: func(o scanner.Outcome) {
 		scanned++
 		if o.Failure != "" {
 			failed++
@@ -106,7 +105,7 @@ func (f *scanFlags) run(cmd *cobra.Command, args []string) error {
 	case errors.Is(err, scanner.ErrNoRepositories):
 		return cli.ProblemsError{Err: err}
 	case err != nil:
-		return f.api.explain(err)
+		return err
 	case failed > 0:
 		return cli.ProblemsError{Err: fmt.Errorf("%d of %s failed", failed, cli.Plural(scanned, "scan"))}
 	case scanned == 0 && !f.json:
@@ -122,7 +121,7 @@ func (f *scanFlags) repeat(cmd *cobra.Command, s *scanner.Scanner) error {
 	for {
 		pause, message := f.every, ""
 		if err := s.Run(ctx, false); err != nil && !errors.Is(ctx.Err(), context.Canceled) {
-			pause, message = max(f.every, scanErrorPause), f.api.explain(err).Error()
+			pause, message = max(f.every, scanErrorPause), f.target.explain(err).Error()
 		}
 		if message != "" && message != previous {
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s; trying again every %s\n", cli.Printable(message), pause)

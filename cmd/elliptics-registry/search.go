@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -17,7 +16,7 @@ import (
 )
 
 func searchCommand() *cobra.Command {
-	api := apiFlags{dockerOnly: true}
+	target := registryTarget{family: searchFamily, needsURL: true, api: apiFlags{podmanIsOptional: true}}
 	var table cli.DigestTable
 	var json bool
 	cmd := &cobra.Command{
@@ -34,36 +33,33 @@ Exit status: 0 the search finished, with or without results, 2 wrong usage, or a
 cannot be evaluated, 3 the search failed, or the registry has not finished indexing.`,
 		Example: `  elliptics-registry search https://registry.example.com CVE-2021-44228 CVE-2021-45046
   elliptics-registry search https://registry.example.com 'log4j-core >=2.0 <2.15'`,
-		Args: cobra.MinimumNArgs(2),
+		Args: cobra.MinimumNArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
-			query := strings.Join(args[1:], " ")
+			query := strings.Join(args, " ")
 			if _, err := search.ParseQuery(query); err != nil {
 				return cli.UsageError{Err: err}
 			}
-			client, _, err := api.connect(cmd.Context(), args[0])
-			if err != nil {
+			return target.call(cmd.Context(), func(c *connection) error {
+				results, err := searchAllPages(cmd.Context(), c.Client, query)
+				if err != nil {
+					return err
+				}
+				if _, password, _ := c.login(cmd.Context(), false); password == "" {
+					cmd.PrintErrln(`note: no valid login was found, so only public images were searched; use "docker login" or --token-file`)
+				}
+				if json {
+					err = (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), results)
+				} else {
+					err = printResults(cmd.OutOrStdout(), results, &table)
+				}
+				if err == nil && !results.Coverage.IsComplete() {
+					err = errors.New("the results are incomplete, because the registry has not indexed all images; try again later")
+				}
 				return err
-			}
-			defer client.Close()
-			results, err := searchAllPages(cmd.Context(), client, query)
-			if apiclient.Status(err) == http.StatusBadRequest {
-				return cli.UsageError{Err: err}
-			}
-			if err != nil {
-				return api.explain(err)
-			}
-			if json {
-				err = (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), results)
-			} else {
-				err = printResults(cmd.OutOrStdout(), results, &table)
-			}
-			if err == nil && !results.Coverage.IsComplete() {
-				err = errors.New("the results are incomplete, because the registry has not indexed all images; try again later")
-			}
-			return err
+			})
 		}),
 	}
-	api.add(cmd.Flags())
+	target.attach(cmd)
 	table.AddFlags(cmd.Flags())
 	cmd.Flags().BoolVar(&json, "json", false, "print JSON instead of a table")
 	return cmd

@@ -17,6 +17,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/apicode"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
@@ -36,25 +37,19 @@ its data directory. A registry without a data directory needs a login.
 Exit status: 0 no problems, 1 problems, 2 wrong usage or login, 3 the registry did not answer.`
 
 func statusCommand() *cobra.Command {
-	var flags settingsFlags
-	var api apiFlags
+	target := registryTarget{family: statusFamily}
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "status [URL]",
 		Short: "List the problems of a running registry, and their remedies",
 		Long:  statusHelp,
-		Args:  cobra.MaximumNArgs(1),
-		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) (err error) {
+		Args:  cobra.NoArgs,
+		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) (err error) {
 			var status problem.Status
-			switch {
-			case len(args) == 0 && api.ca != "":
-				return cli.Usagef("--ca needs a URL")
-			case len(args) == 0:
-				status, err = localStatus(cmd.Context(), &flags, &api)
-			case flags.given("config") || flags.given("data"):
-				return cli.Usagef("a URL cannot be combined with --config or --data")
-			default:
-				status, err = remoteStatus(cmd.Context(), &api, args[0])
+			if target.url == "" {
+				status, err = localStatus(cmd.Context(), &target)
+			} else {
+				status, err = remoteStatus(cmd.Context(), &target)
 			}
 			if err != nil {
 				return err
@@ -73,29 +68,27 @@ func statusCommand() *cobra.Command {
 			return err
 		}),
 	}
-	flags.addWithLookup(cmd)
-	api.add(cmd.Flags())
+	target.attach(cmd)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return cmd
 }
 
 var errNoAdmin = cli.Usagef(`the status requires the permission admin; give an administrator's token with --token-file, or use "docker login"`)
 
-func remoteStatus(ctx context.Context, api *apiFlags, address string) (problem.Status, error) {
-	client, _, err := api.connect(ctx, address)
-	if err != nil {
-		return problem.Status{}, err
-	}
-	defer client.Close()
-	status, err := client.Problems(ctx)
-	status, err = completeStatus(ctx, api, client, status, err, `Read its log, or run "status" without a URL on its machine.`)
-	if err != nil {
-		return status, explainSilence(err, "")
-	}
-	return certs.WithServedCertificate(status, client.Certificate()), nil
+func remoteStatus(ctx context.Context, target *registryTarget) (status problem.Status, err error) {
+	err = target.call(ctx, func(c *connection) (err error) {
+		status, err = c.Problems(ctx)
+		status, err = completeStatus(ctx, c.Client, status, err, `Read its log, or run "status" without a URL on its machine.`)
+		if err == nil {
+			status = certs.WithServedCertificate(status, c.Certificate())
+		}
+		return err
+	})
+	return status, explainSilence(err, "")
 }
 
-func localStatus(ctx context.Context, flags *settingsFlags, api *apiFlags) (status problem.Status, err error) {
+func localStatus(ctx context.Context, target *registryTarget) (status problem.Status, err error) {
+	flags := &target.settings
 	flags.findInstalled()
 	settings, err := flags.load()
 	if err != nil && flags.config != "" && !flags.given("data") {
@@ -108,13 +101,13 @@ func localStatus(ctx context.Context, flags *settingsFlags, api *apiFlags) (stat
 	if err != nil {
 		return status, err
 	}
-	status, err = requestLocalStatus(ctx, settings, api, key)
+	status, err = requestLocalStatus(ctx, settings, target, key)
 	next, keyErr := statusKey(settings)
 	if keyErr != nil && err != nil {
 		return status, keyErr // The registry has stopped meanwhile.
 	}
 	if next != key && next != "" { // A starting registry has written its key while the request waited.
-		return requestLocalStatus(ctx, settings, api, next)
+		return requestLocalStatus(ctx, settings, target, next)
 	}
 	if dir := settings.Storage.Embedded; errors.Is(err, errNoAdmin) && key == "" && dir != "" {
 		err = fmt.Errorf("%s has no status.key, so %w", dir, err)
@@ -123,7 +116,7 @@ func localStatus(ctx context.Context, flags *settingsFlags, api *apiFlags) (stat
 }
 
 // requestLocalStatus asks the registry on this machine for its status. Without a key, it logs in.
-func requestLocalStatus(ctx context.Context, settings *config.Settings, api *apiFlags, key string) (status problem.Status, err error) {
+func requestLocalStatus(ctx context.Context, settings *config.Settings, target *registryTarget, key string) (status problem.Status, err error) {
 	if running, ok := withRunningAddress(settings); ok {
 		settings = running
 	}
@@ -136,13 +129,16 @@ func requestLocalStatus(ctx context.Context, settings *config.Settings, api *api
 		return status, err
 	}
 	base.Path = settings.Config.HTTP.Prefix
-	public := cmp.Or(settings.Config.HTTP.Host, base.String())
-	client := apiclient.NewLocal(base, func(ctx context.Context, _ bool) (user, password string, err error) {
-		if key != "" {
-			return "status", key, nil
-		}
-		return api.readLogin(ctx, public)
-	}, apiclient.LocalTransport(network, address, clientCertificates(public)))
+	public, err := url.Parse(cmp.Or(settings.Config.HTTP.Host, base.String()))
+	if err != nil {
+		public = base
+	}
+	transport := apiclient.LocalTransport(network, address, clientCertificates(public.String()))
+	login := target.api.loginFor(endpoint{public, transport})
+	if key != "" {
+		login = func(context.Context, bool) (user, password string, err error) { return "status", key, nil }
+	}
+	client := apiclient.New(base, login, transport)
 	defer client.Close()
 	if key != "" {
 		limited, cancel := context.WithTimeout(ctx, localStatusTimeout)
@@ -151,8 +147,8 @@ func requestLocalStatus(ctx context.Context, settings *config.Settings, api *api
 	} else {
 		status, err = client.Problems(ctx)
 	}
-	status, err = completeStatus(ctx, api, client, status, err, "Read its log.")
-	return status, explainSilence(err, settings.Storage.Embedded)
+	status, err = completeStatus(ctx, client, status, err, "Read its log.")
+	return status, explainSilence(target.explain(err), settings.Storage.Embedded)
 }
 
 // statusKey reads the secret that a running registry stores in its data directory. With that
@@ -181,12 +177,12 @@ func statusKey(settings *config.Settings) (string, error) {
 // needs no login and may explain the failure. If /readyz says that the registry is unavailable, the
 // returned status reports that as a problem, with remedy as the advice for the user. It does the
 // same if the registry cannot check the login, as without a quorum.
-func completeStatus(ctx context.Context, api *apiFlags, client *apiclient.Client, status problem.Status, err error, remedy string) (problem.Status, error) {
+func completeStatus(ctx context.Context, client *apiclient.Client, status problem.Status, err error, remedy string) (problem.Status, error) {
 	switch code := apiclient.Status(err); {
 	case err == nil && status.Verdict == "":
 		return status, errors.New("the response is not a status; check the URL")
 	case code == 0:
-		return status, api.explain(err)
+		return status, err
 	case apiclient.IsLoginLost(err):
 		return status, cli.Usagef("the login was sent, but did not reach the registry; make the proxy in front of it forward the Authorization header")
 	case code == http.StatusForbidden:
@@ -197,13 +193,13 @@ func completeStatus(ctx context.Context, api *apiFlags, client *apiclient.Client
 	switch {
 	case readyErr == nil && !ready && len(reasons) > 0:
 		p = serverstatus.Unavailable.New("The registry is unavailable: "+strings.Join(reasons, "; "), remedy)
-	case apiclient.IsLoginUnchecked(err):
+	case apiclient.Code(err) == apicode.LoginUnchecked:
 		p = serverstatus.Unavailable.New("The registry cannot check the login: "+cmp.Or(strings.Join(reasons, "; "), "its storage, password file, or issuer fails"), remedy)
 	case readyErr == nil && ready && apiclient.Status(err) == http.StatusNotFound:
 		p = problem.Incomplete.New("The registry has no status at this URL. Its health check reports: "+cmp.Or(strings.Join(reasons, "; "), "ok"),
 			"If it runs an earlier version, upgrade it. If it has an http.prefix, add that to the URL.")
 	default:
-		return status, api.explain(err)
+		return status, err
 	}
 	return problem.NewStatus([]problem.Problem{p}, []problem.Machine{{}}), nil
 }

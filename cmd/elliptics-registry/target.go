@@ -4,14 +4,12 @@ import (
 	"context"
 	"errors"
 	"io/fs"
-	"net/http"
 	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
@@ -36,9 +34,12 @@ type imageOperator interface {
 	Free(ctx context.Context, repository string) (imageadmin.FreedQuota, error)
 }
 
-// registryTarget is the registry of a daily command: the one at a leading URL, or else the local
-// one. No environment variable sets the URL, because it could redirect an existing script.
+// registryTarget is the registry of a command: the one at a leading URL, or else the local one. No
+// environment variable sets the URL, because it could redirect an existing script.
 type registryTarget struct {
+	family   commandFamily
+	needsURL bool // the command cannot open the local storage
+
 	url      string
 	settings settingsFlags
 	api      apiFlags
@@ -46,30 +47,49 @@ type registryTarget struct {
 
 const urlHelp = "\n\nWith a URL, the command works from any machine, with the permissions of its login."
 
-// attach defines the flags, and lets the command take a URL before its own arguments.
+// attach defines the flags, and lets the command take a URL before its own arguments. The command's
+// Args and RunE do not see that URL.
 func (t *registryTarget) attach(cmd *cobra.Command) {
-	t.settings.addWithLookup(cmd)
-	t.api.add(cmd.Flags())
-	check := cmd.Args
-	cmd.Args = func(cmd *cobra.Command, args []string) error {
-		_, args = cutURL(args)
-		return check(cmd, args)
+	if !t.needsURL {
+		t.settings.addWithLookup(cmd)
 	}
-	run := cmd.RunE
+	t.api.add(cmd.Flags())
+	check, run := cmd.Args, cmd.RunE
+	cmd.Args = cobra.ArbitraryArgs
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		t.url, args = cutURL(args)
-		if slices.ContainsFunc(args, cli.IsURL) {
-			return cli.Usagef("the registry's URL must be the first argument")
+		err := t.check(cmd, args, func(args []string) bool { return check(cmd, args) == nil })
+		if err == nil {
+			err = run(cmd, args)
 		}
-		if err := checkTarget(cmd, t.url != ""); err != nil {
-			return err
-		}
-		err := run(cmd, args)
 		if t.url == "" && len(args) > 0 {
 			return suggestScheme(err, args[0])
 		}
 		return err
 	}
+}
+
+// check returns a usage error if the arguments after the URL do not fit the command, or if it mixes
+// the two ways to reach a registry.
+func (t *registryTarget) check(cmd *cobra.Command, args []string, fit func([]string) bool) error {
+	given := cmd.Flags().Changed
+	hasLocalFlag := given("config") || given("data")
+	needsToken := given("token-file") && t.family != statusFamily // A local status may need a login.
+	hasRemoteFlag := needsToken || given("ca")
+	lacksURL := t.url == "" && t.needsURL
+	switch {
+	case lacksURL && len(args) > 0:
+		return errNoURL
+	case lacksURL || !fit(args):
+		return cli.WrongArguments(cmd)
+	case t.family == dailyFamily && slices.ContainsFunc(args, cli.IsURL):
+		return cli.Usagef("the registry's URL must be the first argument")
+	case t.url != "" && hasLocalFlag:
+		return cli.Usagef("a URL cannot be combined with --config or --data")
+	case t.url == "" && hasRemoteFlag:
+		return cli.Usagef("--token-file and --ca need the registry's URL as the first argument")
+	}
+	return nil
 }
 
 // bareAddress matches a registry's address as "docker login" takes it.
@@ -85,16 +105,27 @@ func suggestScheme(err error, first string) error {
 }
 
 func cutURL(args []string) (address string, rest []string) {
-	if len(args) > 0 && cli.IsURL(args[0]) {
+	if len(args) > 0 && cli.IsURL(strings.ToLower(args[0])) {
 		return args[0], args[1:]
 	}
 	return "", args
 }
 
+// call connects to the registry at the URL, calls tool, and gives its error a remedy and an exit
+// status.
+func (t *registryTarget) call(ctx context.Context, tool func(*connection) error) error {
+	c, err := t.api.connect(ctx, t.url)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	return t.explain(tool(c))
+}
+
 // run calls tool with the registry's operator, and gives its error an exit status.
 func (t *registryTarget) run(cmd *cobra.Command, tool func(imageOperator) error) error {
 	if t.url != "" {
-		return t.runRemotely(cmd, func(remote apiclient.Commands) error { return tool(remote) })
+		return t.call(cmd.Context(), func(c *connection) error { return asProblem(tool(c.Commands())) })
 	}
 	settings, err := t.settings.loadWithoutURL()
 	if err != nil {
@@ -130,37 +161,12 @@ func (t *registryTarget) runOn(cmd *cobra.Command, image *images.ImageRef, tool 
 	})
 }
 
-func (t *registryTarget) runRemotely(cmd *cobra.Command, tool func(apiclient.Commands) error) error {
-	client, _, err := t.api.connect(cmd.Context(), t.url)
-	if err != nil {
-		return err
-	}
-	defer client.Close()
-	err = tool(client.Commands())
-	if apiclient.Status(err) == http.StatusForbidden {
-		return cli.UsageError{Err: err}
-	}
-	return asProblem(t.api.explain(err))
-}
-
 // showStage starts a stage of the progress display, and returns the function that advances it.
 func showStage(show *cli.Progress, name, unit string) imageadmin.Progress {
 	show.Update(cli.Stage{Name: name})
 	return func(done, total int) {
 		show.Update(cli.Stage{Name: name, Done: int64(done), Total: int64(total), Unit: unit})
 	}
-}
-
-// checkTarget returns a usage error if a command mixes the two ways to reach a registry: --config
-// and --data cannot be used with a URL, and --token-file and --ca require a URL.
-func checkTarget(cmd *cobra.Command, hasURL bool) error {
-	switch given := cmd.Flags().Changed; {
-	case hasURL && (given("config") || given("data")):
-		return cli.Usagef("a URL cannot be combined with --config or --data")
-	case !hasURL && (given("token-file") || given("ca")):
-		return cli.Usagef("--token-file and --ca need the registry's URL as the first argument")
-	}
-	return nil
 }
 
 // loadWithoutURL loads the settings of an existing local registry for a command that also takes a

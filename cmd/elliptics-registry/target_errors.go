@@ -10,8 +10,88 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/apicode"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
+
+// commandFamily selects a row of exitStatuses.
+type commandFamily int
+
+const (
+	dailyFamily commandFamily = iota // the commands for images, "dismiss", and "token create"
+	mirrorFamily
+	runningFamily
+	exceptionFamily
+	searchFamily
+	statusFamily // also "check-config --plan"
+	tokenFamily
+	scanFamily
+)
+
+// exitStatuses gives the exit status for each kind of refusal. The rows differ only because scripts
+// rely on them, so a new command belongs to dailyFamily.
+var exitStatuses = [...]struct{ invalid, misunderstood, forbidden, notFound, wrongURL, conflict int }{
+	dailyFamily:     {2, 3, 2, 1, 3, 1},
+	mirrorFamily:    {2, 2, 2, 3, 3, 1},
+	runningFamily:   {2, 2, 2, 2, 3, 2},
+	exceptionFamily: {2, 2, 2, 2, 2, 2},
+	searchFamily:    {2, 2, 3, 3, 3, 3},
+	statusFamily:    {3, 3, 2, 3, 3, 3},
+	tokenFamily:     {3, 3, 3, 3, 3, 3},
+	scanFamily:      {3, 3, 3, 3, 3, 3},
+}
+
+func (f commandFamily) exitStatus(e *apiclient.Error) int {
+	row := exitStatuses[f]
+	switch {
+	case e.Code == apicode.UnknownRoute, e.Code == apicode.LoginUnchecked:
+		return cli.StatusIncomplete
+	case e.Status == http.StatusUnauthorized, e.Code == apicode.NoDelay:
+		return cli.StatusUsage
+	case e.Status == http.StatusBadRequest && e.Code == apicode.Invalid:
+		return row.invalid
+	case e.Status == http.StatusBadRequest: // from an older registry, or from another server
+		return row.misunderstood
+	case e.Status == http.StatusForbidden:
+		return row.forbidden
+	case e.Code == apicode.NotFound:
+		return row.notFound
+	case e.Status == http.StatusNotFound:
+		return row.wrongURL
+	case e.Status == http.StatusConflict:
+		return row.conflict
+	}
+	return cli.StatusIncomplete
+}
+
+// explain gives the error of a request to the registry its remedy and its exit status.
+func (t *registryTarget) explain(err error) error {
+	response, ok := errors.AsType[*apiclient.Error](err)
+	if !ok {
+		return t.api.explainTLS(err)
+	}
+	if remedy := t.remedy(response); remedy != "" {
+		err = fmt.Errorf("%s; %s", strings.TrimSuffix(err.Error(), "."), remedy)
+	}
+	return cli.WithStatus(t.family.exitStatus(response), err)
+}
+
+func (t *registryTarget) remedy(e *apiclient.Error) string {
+	isUnsupported := e.Code == apicode.UnknownRoute || e.Code == apicode.UnknownParameter
+	switch {
+	case isUnsupported && strings.Contains(t.url+"/", "/ui/"):
+		return "omit /ui/ and the page from the URL"
+	case isUnsupported:
+		return "the registry is too old for this command, so upgrade all of its machines"
+	case e.Status == http.StatusUnauthorized && e.Code != apicode.LoginUnchecked:
+		return `give a valid token with --token-file, or use "docker login"`
+	case e.Status == http.StatusForbidden && t.family == mirrorFamily:
+		return "use an administrator's login and a registry that accepts changes, or run the command on the server with --config"
+	case e.Status == http.StatusNotFound && e.Code == "" && t.family == dailyFamily:
+		return "a repository is a separate argument after the URL"
+	}
+	return ""
+}
 
 // asProblem gives exit status 1 to an error that says that an image is missing or protected, and 2
 // to a wrong request. Scripts can thus tell a refusal from a command that could not finish.
@@ -26,9 +106,8 @@ func asProblem(err error) error {
 	}
 }
 
-// explain appends a suggested fix to TLS and authentication errors from the API client. It returns
-// other errors unchanged.
-func (f *apiFlags) explain(err error) error {
+// explainTLS appends a remedy to the error of a TLS handshake. It returns other errors unchanged.
+func (f *apiFlags) explainTLS(err error) error {
 	var untrusted *tls.CertificateVerificationError
 	var invalid x509.CertificateInvalidError
 	var wrongName x509.HostnameError
@@ -45,8 +124,6 @@ func (f *apiFlags) explain(err error) error {
 		return fmt.Errorf("%w; put a valid client certificate into ~/.docker/certs.d/HOST[:PORT]/, as client.cert and client.key", err)
 	case errors.Is(err, http.ErrSchemeMismatch):
 		return fmt.Errorf("%w; if the registry has no TLS, begin the URL with http://", err)
-	case apiclient.Status(err) == http.StatusUnauthorized && !apiclient.IsLoginUnchecked(err):
-		return cli.Usagef("%s; give a valid token with --token-file, or use \"docker login\"", strings.TrimSuffix(err.Error(), "."))
 	}
 	return err
 }

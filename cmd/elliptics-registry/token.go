@@ -12,7 +12,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
@@ -201,9 +200,9 @@ owner must be that user, or a robot that the user manages.` + cli.ExitHelp,
 			if target.url == "" {
 				return createLocalToken(cmd, &target.settings, request, asJSON)
 			}
-			return target.runRemotely(cmd, func(remote apiclient.Commands) error {
+			return target.call(cmd.Context(), func(c *connection) error {
 				var made newToken
-				if err := remote.CreateToken(cmd.Context(), remoteTokenRequest{owner, name, expires, repositories, actions}, &made); err != nil {
+				if err := c.Commands().CreateToken(cmd.Context(), remoteTokenRequest{owner, name, expires, repositories, actions}, &made); err != nil {
 					return err
 				}
 				return made.print(cmd, asJSON)
@@ -268,8 +267,7 @@ func (t newToken) print(cmd *cobra.Command, asJSON bool) error {
 }
 
 func tokenListCommand() *cobra.Command {
-	var api apiFlags
-	var flags settingsFlags
+	target := registryTarget{family: tokenFamily}
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:     "list [URL]",
@@ -284,15 +282,18 @@ password. A warning follows for each token that expires within 14 days, or that 
 agree with the access rules.
 
 With a URL, list the tokens that the login manages in that registry.` + cli.ExitHelp,
-		Args: cobra.MaximumNArgs(1),
-		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
-			if err := checkTarget(cmd, len(args) == 1); err != nil {
-				return err
+		Args: cobra.NoArgs,
+		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
+			if target.url != "" {
+				return target.call(cmd.Context(), func(c *connection) error {
+					list, err := listRemoteTokens(cmd.Context(), c.Client)
+					if err != nil {
+						return err
+					}
+					return list.print(cmd, asJSON)
+				})
 			}
-			if len(args) == 1 {
-				return withRemoteTokens(cmd.Context(), &api, args[0], func(_ *apiclient.Client, list *tokenList) error { return list.print(cmd, asJSON) })
-			}
-			settings, err := flags.loadWithoutURL()
+			settings, err := target.settings.loadWithoutURL()
 			if err != nil {
 				return err
 			}
@@ -306,8 +307,7 @@ With a URL, list the tokens that the login manages in that registry.` + cli.Exit
 			})
 		}),
 	}
-	flags.addWithLookup(cmd)
-	api.add(cmd.Flags())
+	target.attach(cmd)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the list in JSON")
 	return cmd
 }
@@ -372,8 +372,7 @@ func (l *tokenList) rows() [][]string {
 }
 
 func tokenRevokeCommand() *cobra.Command {
-	var api apiFlags
-	var flags settingsFlags
+	target := registryTarget{family: tokenFamily}
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:     "revoke [URL] ID|SECRET",
@@ -384,19 +383,12 @@ leak. All registries refuse the token within ten seconds.
 
 With a URL, revoke the token in that registry, from any machine. The login can be a password of
 somebody who manages the token, or a token with the permission admin.` + cli.ExitHelp,
-		Args: cobra.RangeArgs(1, 2),
+		Args: cobra.ExactArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
-			if err := checkTarget(cmd, len(args) == 2); err != nil {
-				return err
+			if target.url != "" {
+				return target.call(cmd.Context(), func(c *connection) error { return revokeRemoteToken(cmd, c.Client, args[0], asJSON) })
 			}
-			if len(args) == 2 {
-				gone, err := revokeRemoteToken(cmd.Context(), &api, args[0], args[1])
-				if err != nil {
-					return err
-				}
-				return printRevoked(cmd, gone, asJSON)
-			}
-			settings, err := flags.loadWithoutURL()
+			settings, err := target.settings.loadWithoutURL()
 			if err != nil {
 				return err
 			}
@@ -411,8 +403,7 @@ somebody who manages the token, or a token with the permission admin.` + cli.Exi
 			})
 		}),
 	}
-	flags.addWithLookup(cmd)
-	api.add(cmd.Flags())
+	target.attach(cmd)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the token in JSON")
 	return cmd
 }

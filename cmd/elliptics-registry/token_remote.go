@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/spf13/cobra"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
@@ -20,35 +22,30 @@ type remoteTokenRequest struct {
 	Actions      []string `json:"actions,omitempty"`
 }
 
-// withRemoteTokens connects to the registry at address, and calls tool with the list of tokens that
-// the logged-in user may manage.
-func withRemoteTokens(ctx context.Context, api *apiFlags, address string, tool func(*apiclient.Client, *tokenList) error) error {
-	client, _, err := api.connect(ctx, address)
-	if err != nil {
-		return err
-	}
-	defer client.Close()
-	list := tokenList{Tokens: []tokenEntry{}}
-	if err := client.Tokens(ctx, &list); err != nil {
-		return api.explain(err)
-	}
+// listRemoteTokens returns the tokens that the login may manage.
+func listRemoteTokens(ctx context.Context, client *apiclient.Client) (*tokenList, error) {
+	list := &tokenList{Tokens: []tokenEntry{}}
+	err := client.Tokens(ctx, list)
 	for i, t := range list.Tokens {
 		list.Tokens[i].Used, _, _ = strings.Cut(t.Used, "T") // The API sends the day as a timestamp.
 	}
-	return api.explain(tool(client, &list))
+	return list, err
 }
 
-// revokeRemoteToken revokes a token in the registry at a URL. It never sends the token's secret.
-func revokeRemoteToken(ctx context.Context, api *apiFlags, address, idOrSecret string) (gone tokenEntry, err error) {
-	err = withRemoteTokens(ctx, api, address, func(client *apiclient.Client, list *tokenList) error {
-		id := tokens.IDOf(idOrSecret)
-		i := slices.IndexFunc(list.Tokens, func(t tokenEntry) bool { return t.ID == id })
-		if i < 0 {
-			return cli.ProblemsError{Err: fmt.Errorf("%w; it was already revoked, or it belongs to someone else and this login lacks the permission admin", tokens.ErrTokenUnknown)}
-		}
-		gone = list.Tokens[i]
-		gone.Ended = true
-		return client.RevokeToken(ctx, id)
-	})
-	return gone, err
+// revokeRemoteToken never sends the token's secret.
+func revokeRemoteToken(cmd *cobra.Command, client *apiclient.Client, idOrSecret string, asJSON bool) error {
+	list, err := listRemoteTokens(cmd.Context(), client)
+	if err != nil {
+		return err
+	}
+	id := tokens.IDOf(idOrSecret)
+	i := slices.IndexFunc(list.Tokens, func(t tokenEntry) bool { return t.ID == id })
+	if i < 0 {
+		return cli.ProblemsError{Err: fmt.Errorf("%w; it was already revoked, or it belongs to someone else and this login lacks the permission admin", tokens.ErrTokenUnknown)}
+	}
+	if err := client.RevokeToken(cmd.Context(), id); err != nil {
+		return err
+	}
+	list.Tokens[i].Ended = true
+	return printRevoked(cmd, list.Tokens[i], asJSON)
 }

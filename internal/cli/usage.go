@@ -68,6 +68,17 @@ func ExitStatus(err error) int {
 	return StatusProblems
 }
 
+// WithStatus returns an error for which a command that uses WithExitStatus exits with status.
+func WithStatus(status int, err error) error {
+	switch status {
+	case StatusProblems:
+		return ProblemsError{Err: err}
+	case StatusUsage:
+		return UsageError{Err: err}
+	}
+	return IncompleteError{Err: err}
+}
+
 // WithExitStatus wraps the RunE of a command whose exit status distinguishes "found problems" from
 // "did not finish". It turns every error other than a UsageError or a ProblemsError into an
 // IncompleteError. It also prefixes every error except a UsageError with the command's name.
@@ -109,7 +120,7 @@ func CheckUsage(root *cobra.Command) {
 				if len(args) > 0 && IsURL(args[0]) && cmd.Flag("config") != nil && cmd.Flag("ca") == nil {
 					return RefuseURL(args[0])
 				}
-				return Usagef("wrong number of arguments: expected %q %s", strings.TrimSuffix(cmd.UseLine(), " [flags]"), SeeHelp(cmd))
+				return WrongArguments(cmd)
 			}
 			return nil
 		}
@@ -126,6 +137,11 @@ func CheckUsage(root *cobra.Command) {
 		}
 	}
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error { return noEmptyValues(cmd.Flags()) }
+}
+
+// WrongArguments returns the error for a wrong number of arguments.
+func WrongArguments(cmd *cobra.Command) error {
+	return Usagef("wrong number of arguments: expected %q %s", strings.TrimSuffix(cmd.UseLine(), " [flags]"), SeeHelp(cmd))
 }
 
 // IsURL reports whether an argument is meant to be the URL of a registry.

@@ -12,6 +12,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/apicode"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/untagged"
 )
@@ -26,8 +27,8 @@ func (c Commands) Untagged(ctx context.Context, repository string, onlyTotals bo
 			Pages     int  `json:"pages"`
 			MayDelete bool `json:"may_delete"`
 		}
-		err := c.get(ctx, "untagged/"+repository, url.Values{"n": {"1000"}, "page": {strconv.Itoa(n)}}, &page)
-		if imageadmin.KindOf(err) == imageadmin.Unknown {
+		err := c.client.call(ctx, "untagged/"+repository, url.Values{"n": {"1000"}, "page": {strconv.Itoa(n)}}, nil, &page)
+		if Code(err) == apicode.NotFound {
 			return nil, fmt.Errorf("%s: %w", repository, images.ErrNameUnknown)
 		}
 		if err != nil {

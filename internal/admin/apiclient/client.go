@@ -4,7 +4,6 @@ package apiclient
 import (
 	"bytes"
 	"context"
-	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
 	"errors"
@@ -13,11 +12,13 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/apicode"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
@@ -36,13 +37,12 @@ type Client struct {
 	certificate atomic.Pointer[x509.Certificate] // the certificate of the last response
 }
 
-// New returns a Client for the registry whose URL is base. If config is nil, the Client trusts the
-// system's CAs, and has no certificate. If the credentials have no password, the Client sends
-// anonymous requests. New does no I/O.
-func New(base *url.URL, credentials remote.Credentials, config *tls.Config) *Client {
+// New returns a Client for the registry whose URL is base. If the credentials have no password, the
+// Client sends anonymous requests. New does no I/O.
+func New(base *url.URL, credentials remote.Credentials, transport *http.Transport) *Client {
 	return &Client{base: base, credentials: credentials, http: &http.Client{
 		Timeout:   requestTimeout,
-		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: config, IdleConnTimeout: requestTimeout},
+		Transport: transport,
 		// The API never redirects, and following a redirect would turn a POST into a GET.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}
@@ -53,9 +53,11 @@ func (c *Client) Close() { c.http.CloseIdleConnections() }
 
 // Error is an error response of the registry.
 type Error struct {
-	Status  int      `json:"-"`
-	Message string   `json:"error"`
-	Reasons []string `json:"reasons"` // why the registry is not ready; only /readyz sets this field
+	Status int `json:"-"`
+	// Code is "" if the response is not from the JSON API.
+	Code    apicode.Code `json:"code"`
+	Message string       `json:"error"`
+	Reasons []string     `json:"reasons"` // why the registry is not ready; only /readyz sets this field
 
 	// Result is the finished part of the work of a command.
 	Result json.RawMessage `json:"result"`
@@ -64,6 +66,10 @@ type Error struct {
 }
 
 func (e *Error) Error() string {
+	switch e.Code {
+	case apicode.Invalid, apicode.NotFound, apicode.Conflict:
+		return e.Message // A local command has the same message.
+	}
 	return fmt.Sprintf("the registry responded with status %d: %.500s", e.Status, e.Message)
 }
 
@@ -76,6 +82,14 @@ func Status(err error) int {
 		return response.Status
 	}
 	return 0
+}
+
+// Code returns the code of an *Error, and "" for any other error.
+func Code(err error) apicode.Code {
+	if response, ok := errors.AsType[*Error](err); ok {
+		return response.Code
+	}
+	return ""
 }
 
 // SearchPage is one page of the results of a search.
@@ -178,8 +192,30 @@ func decodeError(status int, decoder *json.Decoder) *Error {
 	if status == http.StatusServiceUnavailable && len(body.Errors) > 0 {
 		body.Message = body.Errors[0].Message
 	}
-	if err != nil || body.Message == "" {
+	switch {
+	case err != nil || body.Message == "":
+		body.Code = ""
 		body.Message = notTheAPI
+	case body.Code == "":
+		body.Code = legacyCode(status, body.Message)
 	}
 	return &body.Error
+}
+
+// legacyCode derives the code for a registry that is too old to send one. Nothing else may depend
+// on the wording of a message.
+func legacyCode(status int, message string) apicode.Code {
+	switch {
+	case message == "There is no such page.":
+		return apicode.UnknownRoute
+	case strings.HasPrefix(message, "Unknown parameter"), strings.Contains(message, `unknown field "`):
+		return apicode.UnknownParameter
+	case strings.HasPrefix(message, "the login cannot be checked now"):
+		return apicode.LoginUnchecked
+	case strings.HasSuffix(message, "The request has no login."):
+		return apicode.NoLogin
+	case strings.HasPrefix(message, "This registry delays no tags."):
+		return apicode.NoDelay
+	}
+	return apicode.ForStatus(status)
 }

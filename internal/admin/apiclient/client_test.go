@@ -16,6 +16,6 @@ func TestUnavailableRegistryGivesItsReason(t *testing.T) {
 		`<h1>Service Unavailable</h1>`:                                   notTheAPI,
 	} {
 		got := decodeError(http.StatusServiceUnavailable, json.NewDecoder(strings.NewReader(body)))
-		require.Equal(t, &Error{Status: http.StatusServiceUnavailable, Message: want}, got)
+		require.Equal(t, want, got.Message)
 	}
 }

@@ -4,8 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
-	"strings"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/apicode"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/workload"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 )
@@ -22,7 +22,7 @@ func (c *Client) ReportRunning(ctx context.Context, environment string, list *wo
 	if list.Partial {
 		request["coverage"] = "partial"
 		err := c.callRetrying(ctx, "running/report", request, result)
-		if Status(err) != http.StatusBadRequest || !strings.Contains(err.Error(), `Unknown parameter "coverage"`) {
+		if Code(err) != apicode.UnknownParameter {
 			return result, err
 		}
 		delete(request, "coverage")

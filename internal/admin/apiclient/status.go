@@ -8,19 +8,10 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"strings"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/apicode"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
-	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 )
-
-// NewLocal returns a Client that sends all requests through a result of LocalTransport, whatever
-// the host in base is.
-func NewLocal(base *url.URL, credentials remote.Credentials, transport *http.Transport) *Client {
-	c := New(base, credentials, nil)
-	c.http.Transport = transport
-	return c
-}
 
 // LocalTransport returns a transport that sends all requests to the given address on this machine.
 // It does not verify the server's certificate, because the certificate is issued for the registry's
@@ -40,16 +31,9 @@ func LocalTransport(network, address string, certificates []tls.Certificate) *ht
 // older machine that lacks the requested route.
 const statusAttempts = 8
 
-// Problems returns the status of the registry, including its current problems. It retries a 404
-// response on a new connection, because during a rolling upgrade a load balancer may choose an
-// older machine that lacks the route.
+// Problems returns the status of the registry, including its current problems.
 func (c *Client) Problems(ctx context.Context) (s problem.Status, err error) {
-	for range statusAttempts {
-		if err = c.call(ctx, "status", nil, nil, &s); Status(err) != http.StatusNotFound {
-			break
-		}
-		c.Close()
-	}
+	err = c.callRetrying(ctx, "status", nil, &s)
 	return s, err
 }
 
@@ -57,17 +41,10 @@ func (c *Client) Problems(ctx context.Context) (s problem.Status, err error) {
 // to a proxy if one terminates TLS.
 func (c *Client) Certificate() *x509.Certificate { return c.certificate.Load() }
 
-// IsLoginUnchecked reports whether err means that the registry could not check the login, which may
-// well be valid. The JSON API responds with 401 in that case too, so only the message tells.
-func IsLoginUnchecked(err error) bool {
-	refusal, ok := errors.AsType[*Error](err)
-	return ok && strings.HasPrefix(refusal.Message, "the login cannot be checked now")
-}
-
 // IsLoginLost reports whether a request for the status had a login that did not reach the registry.
 func IsLoginLost(err error) bool {
 	refusal, ok := errors.AsType[*Error](err)
-	return ok && refusal.sentLogin && strings.HasSuffix(refusal.Message, "The request has no login.")
+	return ok && refusal.sentLogin && refusal.Code == apicode.NoLogin
 }
 
 // GetRoot sends a GET request and decodes the JSON response into result. The path, such as /readyz,

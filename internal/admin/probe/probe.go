@@ -92,6 +92,13 @@ func Run(ctx context.Context, base *url.URL, transport http.RoundTripper, opt Op
 	return report
 }
 
+// IsLoginRefused reports whether the registry at base answers a login, as "docker login" sends it,
+// with status 401.
+func IsLoginRefused(ctx context.Context, base *url.URL, transport http.RoundTripper, user, password string) bool {
+	r := &run{Client: NewClient(base, transport), Options: Options{User: user, Password: password}}
+	return r.connect(ctx) == nil && StatusOf(r.authorize(ctx)) == http.StatusUnauthorized
+}
+
 func (r *run) url(kind, reference string) *url.URL {
 	return r.base.JoinPath("v2", r.Repository, kind, reference)
 }
@@ -106,17 +113,21 @@ func (r *run) connect(ctx context.Context) error {
 }
 
 func (r *run) logIn(ctx context.Context) error {
+	scope := "repository:" + r.Repository + ":pull"
+	if !r.ReadOnly {
+		scope += ",push"
+	}
+	return r.authorize(ctx, scope)
+}
+
+func (r *run) authorize(ctx context.Context, scopes ...string) error {
 	if r.Password != "" {
 		r.Authorization = "Basic " + base64.StdEncoding.EncodeToString([]byte(r.User+":"+r.Password))
 	}
 	if r.tokenServer == nil {
 		return r.Ping(ctx)
 	}
-	scope := "repository:" + r.Repository + ":pull"
-	if !r.ReadOnly {
-		scope += ",push"
-	}
-	token, err := r.Token(ctx, *r.tokenServer, scope)
+	token, err := r.Token(ctx, *r.tokenServer, scopes...)
 	if err != nil {
 		return err
 	}

@@ -9,12 +9,12 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/apicode"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/ocilayout"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
@@ -207,7 +207,7 @@ func (s *Scanner) warnAbout(vex VEX) {
 // packages and the facts about VEX documents.
 func (s *Scanner) storeReport(ctx context.Context, image search.DueImage, report *scan.Report) error {
 	err := s.Registry.StoreScan(ctx, image.Repository, image.Digest, scan.Upload{Report: report})
-	if apiclient.Status(err) != http.StatusBadRequest || !strings.Contains(err.Error(), `unknown field "`) {
+	if apiclient.Code(err) != apicode.UnknownParameter {
 		return err
 	}
 	report.VEX = ""

@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/apicode"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/sbom"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -89,7 +90,7 @@ func TestEarlierRegistryGetsNoSourcePackages(t *testing.T) {
 	s, r := newScanner(t, "trivy", "")
 	r.refuse = func(upload scan.Upload) error {
 		if upload.Report != nil && upload.Report.Packages[2].SourcePackage != "" {
-			return &apiclient.Error{Status: http.StatusBadRequest, Message: `The request body is not a valid scan result: unknown field "source_package".`}
+			return &apiclient.Error{Status: http.StatusBadRequest, Code: apicode.UnknownParameter}
 		}
 		return nil
 	}
@@ -119,7 +120,7 @@ func TestVEXDocumentsAreReadForEachRun(t *testing.T) {
 
 	r.refuse = func(upload scan.Upload) error {
 		if upload.Report != nil && upload.Report.VEX != "" {
-			return &apiclient.Error{Status: http.StatusBadRequest, Message: `The request body is not a valid scan result: unknown field "vex".`}
+			return &apiclient.Error{Status: http.StatusBadRequest, Code: apicode.UnknownParameter}
 		}
 		return nil
 	}
