@@ -58,7 +58,7 @@ bucket.` + cli.ExitHelp,
 				if err != nil {
 					return err
 				}
-				return errors.Join(printSpace(report.Text(cmd.OutOrStdout()), space, unique), report.Write(cmd.OutOrStdout(), space))
+				return errors.Join(printSpace(report.Text(cmd.OutOrStdout()), space, unique, &target), report.Write(cmd.OutOrStdout(), space))
 			})
 		}),
 	}
@@ -68,7 +68,7 @@ bucket.` + cli.ExitHelp,
 	return cmd
 }
 
-func printSpace(w io.Writer, r *imageadmin.SpaceReport, unique bool) error {
+func printSpace(w io.Writer, r *imageadmin.SpaceReport, unique bool, target *registryTarget) error {
 	table := bufio.NewWriter(w) // The tabwriter would otherwise make a system call for each cell.
 	t := tabwriter.NewWriter(table, 0, 0, 2, ' ', 0)
 	row := func(bytes, own, manifests, tags any, name string) {
@@ -91,7 +91,7 @@ func printSpace(w io.Writer, r *imageadmin.SpaceReport, unique bool) error {
 	if err := errors.Join(t.Flush(), table.Flush()); err != nil {
 		return err
 	}
-	printUntaggedSpace(w, r)
+	printUntaggedSpace(w, r, target)
 	if r.Estimated {
 		fmt.Fprintln(w, "the size of unreferenced blobs is estimated from a sample; du --json counts them all")
 	}

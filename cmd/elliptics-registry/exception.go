@@ -107,7 +107,8 @@ func (f *exceptionAddFlags) target(ctx context.Context, client *apiclient.Client
 	case f.vulnerability != "":
 		return f.vulnerability, nil
 	case image.Digest != "":
-		return string(image.Digest), nil
+		d, err := expandFromTags(ctx, client.Commands(), image)
+		return string(d), err
 	}
 	d, err := client.TaggedDigest(ctx, image.Repository, image.Tag)
 	return string(d), err

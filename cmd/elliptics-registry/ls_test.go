@@ -67,10 +67,10 @@ func TestListAndRemove(t *testing.T) {
 		status int
 		want   string
 	}{
-		{"rm shop/app:1.0 shop/app", cli.StatusUsage, "to remove the entire repository, use repository rm shop/app"},
+		{"rm shop/app:1.0 shop/app", cli.StatusUsage, "to remove the entire repository: elliptics-registry repository rm shop/app"},
 		{"ls shop/none", cli.StatusProblems, "unknown repository"},
 		{"ls shop/app:none", cli.StatusProblems, "unknown tag"},
-		{"rm shop/app", cli.StatusUsage, "to remove the entire repository, use repository rm shop/app"},
+		{"rm shop/app", cli.StatusUsage, "to remove the entire repository: elliptics-registry repository rm shop/app"},
 		{"rm shop/app:none", cli.StatusProblems, "unknown tag"},
 		{"rm shop/app@sha256:0123456789ab", cli.StatusUsage, "no known digest has this prefix"},
 		{"rm shop/app@" + string(app.Digest), cli.StatusProblems, "is used by manifest " + string(index.Digest)},

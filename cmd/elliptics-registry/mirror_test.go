@@ -71,7 +71,7 @@ func TestMirror(t *testing.T) {
 	require.Equal(t, "docker.io/app: "+string(app)+", 1 manifest, 9 B\n", run("mirror pull docker.io/app"))
 	require.Contains(t, run("ls docker.io/library/app"), "latest")
 	require.Contains(t, run("history docker.io/app:latest"), string(app))
-	require.Contains(t, run("rm docker.io/app:latest"), "\nit is mirrored, so the next pull fetches it again; to keep it out: mirror block docker.io/library/app:latest\n")
+	require.Contains(t, run("rm docker.io/app:latest"), "\nit is mirrored, so the next pull fetches it again; to keep it out: elliptics-registry mirror block docker.io/library/app:latest --config ")
 	run("undelete docker.io/app:latest")
 	var pulled mirrorPullReport
 	require.NoError(t, json.Unmarshal([]byte(run("mirror pull --json --platform linux/amd64,linux/arm64 docker.io/app:1.0 docker.io/team/app:1.0")), &pulled))
@@ -90,7 +90,7 @@ func TestMirror(t *testing.T) {
 	for _, name := range []string{"docker.io/app:1.0", "docker.io/app:latest", "docker.io/app@" + string(app)} {
 		r := runIn(t, dir, "undelete", name)
 		require.Equal(t, cli.StatusProblems, r.status, name)
-		require.Contains(t, r.message(t), "docker.io/library/app:1.0 is blocked in this registry: CVE-2026-1234 (to allow it: mirror unblock docker.io/library/app:1.0)")
+		require.Contains(t, r.message(t), "docker.io/library/app:1.0 is blocked in this registry: CVE-2026-1234 (to allow it: elliptics-registry mirror unblock docker.io/library/app:1.0 --config ")
 	}
 	for _, name := range []string{"docker.io/app:1.0", "docker.io/library/app:latest", "docker.io/app@" + string(app)} {
 		r := runIn(t, dir, "mirror", "pull", name)
@@ -167,7 +167,7 @@ func TestMirrorRelease(t *testing.T) {
 
 	require.Contains(t, run(cli.StatusUsage, "mirror release docker.io/app"), "name the tag")
 	require.Contains(t, run(cli.StatusUsage, "mirror release shop/app:1"), "is not mirrored")
-	require.Contains(t, run(0, "mirror release docker.io/app:1"), "docker.io/library/app:1 now serves "+fix+"\n")
+	require.Contains(t, run(0, "mirror release docker.io/app:1@"+fix[7:19]), "docker.io/library/app:1 now serves "+fix+"\n")
 	require.Contains(t, run(0, "mirror release --json docker.io/app:1@"+fix), fix)
 	require.Contains(t, run(0, "ls --json docker.io/library/app"), fix)
 	require.JSONEq(t, `{"images": []}`, run(0, "mirror waiting --json"))

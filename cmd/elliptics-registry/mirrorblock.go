@@ -37,7 +37,7 @@ firewall too.` + adminURLHelp + cli.ExitHelp,
 		Example: `  elliptics-registry mirror block https://mirror.example.com docker.io/library/alpine:3.19 --reason CVE-2026-1234`,
 		Args:    cobra.ExactArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
-			image, err := parseMirrored(args[0])
+			image, err := target.parseImage(cmd, args[0])
 			switch {
 			case err != nil:
 				return err
@@ -95,7 +95,7 @@ func mirrorUnblockCommand() *cobra.Command {
 a cluster follow within seconds.` + adminURLHelp + cli.ExitHelp,
 		Args: cobra.ExactArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
-			image, err := parseMirrored(args[0])
+			image, err := target.parseImage(cmd, args[0])
 			if err != nil {
 				return err
 			}

@@ -60,7 +60,7 @@ the image that you have checked, write REPOSITORY:TAG@DIGEST.` + adminURLHelp + 
 		Example: `  elliptics-registry mirror release https://mirror.example.com docker.io/library/alpine:3`,
 		Args:    cobra.ExactArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
-			image, err := parseMirrored(args[0])
+			image, err := target.parseImage(cmd, args[0])
 			if err != nil {
 				return err
 			}

@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/opencontainers/go-digest"
 	"github.com/spf13/cobra"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
@@ -44,12 +46,39 @@ func (t *mirrorTarget) addFlags(cmd *cobra.Command, jsonUsage string) {
 	cmd.Flags().BoolVar(&t.json, "json", false, jsonUsage)
 }
 
-func parseMirrored(argument string) (images.ImageRef, error) {
-	image, err := mirror.ParseImage(argument)
-	if err != nil {
+// parseImage parses the name of a mirrored image.
+func (t *mirrorTarget) parseImage(cmd *cobra.Command, argument string) (images.ImageRef, error) {
+	image, err := imageadmin.ParseReference(argument)
+	if err == nil && imageadmin.IsShort(image.Digest) {
+		return t.expandDigest(cmd, image)
+	}
+	if err == nil {
+		argument = image.String() // with "sha256:"
+	}
+	if image, err = mirror.ParseImage(argument); err != nil {
 		return image, cli.UsageError{Err: err}
 	}
 	return image, nil
+}
+
+// expandDigest completes a digest that "ls" or "mirror waiting" has abbreviated.
+func (t *mirrorTarget) expandDigest(cmd *cobra.Command, image images.ImageRef) (images.ImageRef, error) {
+	var waiting []digest.Digest
+	_ = t.run(cmd, func(operator mirrorOperator) error { // This fails if no tag is delayed.
+		list, err := operator.Waiting(cmd.Context())
+		if err != nil {
+			return err
+		}
+		for _, i := range list.Images {
+			waiting = append(waiting, i.Digest)
+		}
+		return nil
+	})
+	err := t.registryTarget.run(cmd, func(operator imageOperator) (err error) {
+		image.Digest, err = expandFromTags(cmd.Context(), operator, image, waiting...)
+		return err
+	})
+	return image, err
 }
 
 // run calls tool with the registry's operator, and gives its error an exit status.

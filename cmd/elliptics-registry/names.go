@@ -1,7 +1,10 @@
 package main
 
 import (
+	"context"
 	"regexp"
+
+	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
@@ -47,3 +50,19 @@ func parseReference(s string) (images.ImageRef, error) {
 
 // namesImage reports whether a reference names more than a repository.
 func namesImage(image images.ImageRef) bool { return image.Tag != "" || image.Digest != "" }
+
+// expandFromTags completes an abbreviated digest from the tags of its repository, and from known.
+func expandFromTags(ctx context.Context, operator imageOperator, image images.ImageRef, known ...digest.Digest) (digest.Digest, error) {
+	if !imageadmin.IsShort(image.Digest) {
+		return image.Digest, nil
+	}
+	list, err := listImages(ctx, operator, images.ImageRef{Repository: image.Repository})
+	if err != nil {
+		return "", err
+	}
+	for _, tag := range list.Tags {
+		known = append(known, tag.Digest)
+	}
+	d, err := imageadmin.Expand(image.Digest, known)
+	return d, asProblem(err)
+}

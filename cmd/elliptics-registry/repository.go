@@ -44,7 +44,9 @@ If the repository has an immutable tag, nothing is removed. Registries can keep 
 			if err := report.Check(); err != nil {
 				return err
 			}
-			return target.run(cmd, func(operator imageOperator) error { return removeRepository(cmd, operator, args[0], dry, &report) })
+			return target.run(cmd, func(operator imageOperator) error {
+				return removeRepository(cmd, &target, operator, args[0], dry, &report)
+			})
 		}),
 	}
 	target.attach(cmd)
@@ -53,7 +55,7 @@ If the repository has an immutable tag, nothing is removed. Registries can keep 
 	return cmd
 }
 
-func removeRepository(cmd *cobra.Command, operator imageOperator, repository string, dry bool, flags *cli.ReportFlags) error {
+func removeRepository(cmd *cobra.Command, target *registryTarget, operator imageOperator, repository string, dry bool, flags *cli.ReportFlags) error {
 	name, err := operator.Resolve(cmd.Context(), repository)
 	if err != nil {
 		return err
@@ -75,7 +77,7 @@ func removeRepository(cmd *cobra.Command, operator imageOperator, repository str
 		}
 		fmt.Fprintf(text, "%s %s and %s of %s\n", verb, cli.Plural(removed.Manifests, "manifest"), cli.Plural(removed.Tags, "tag"), name.Repository)
 		if removed.Until != nil {
-			fmt.Fprintf(text, "to restore them until %s: undelete %s\n", removed.Until.Format(time.RFC3339), name.Repository)
+			fmt.Fprintf(text, "to restore them until %s: %s\n", removed.Until.Format(time.RFC3339), target.suggest("undelete", name.Repository))
 		}
 	}
 	warnOfEnvironments(cmd, name.Repository, removed.Running, nil)
@@ -83,7 +85,7 @@ func removeRepository(cmd *cobra.Command, operator imageOperator, repository str
 		cmd.PrintErrln(runningUnknownWarning)
 	}
 	if err == nil && name.Mirrored {
-		fmt.Fprintln(text, "it is mirrored, so the next pull fetches its images again; to keep them out: mirror block", name.Repository)
+		fmt.Fprintln(text, "it is mirrored, so the next pull fetches its images again; to keep them out:", target.suggest("mirror block", name.Repository))
 	}
 	return errors.Join(explainFull(err), flags.Write(cmd.OutOrStdout(), removed.RepositoryRemoval))
 }

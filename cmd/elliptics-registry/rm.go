@@ -65,6 +65,9 @@ func (f *rmFlags) run(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	return f.target.run(cmd, func(operator imageOperator) error {
+		if err := f.refuseBareAddress(cmd.Context(), operator, wanted); err != nil {
+			return err
+		}
 		names, err := resolveAll(cmd.Context(), operator, wanted)
 		if err != nil {
 			return err
@@ -87,11 +90,34 @@ func (f *rmFlags) parse(args []string) (wanted []images.ImageRef, err error) {
 		case f.untagged && namesImage(image):
 			return nil, cli.Usagef("--untagged needs a REPOSITORY without a tag or digest")
 		case !f.untagged && !f.free && !namesImage(image):
-			return nil, cli.Usagef("%q names no image; expected REPOSITORY:TAG or REPOSITORY@DIGEST; to remove the entire repository, use repository rm %s", arg, arg)
+			return nil, f.explainMissingTag(arg)
 		}
 		wanted = append(wanted, image)
 	}
 	return wanted, f.report.Check()
+}
+
+func (f *rmFlags) explainMissingTag(repository string) error {
+	err := cli.Usagef("%q names no image; expected REPOSITORY:TAG or REPOSITORY@DIGEST", repository)
+	if bareAddress.MatchString(repository) {
+		return err
+	}
+	dryRun := givenFlags(f.target.cmd, func(name string) bool { return name == "dry-run" })
+	return fmt.Errorf("%w; to remove the entire repository: %s", err, f.target.suggest("repository rm", append(dryRun, repository)...))
+}
+
+// refuseBareAddress keeps "rm HOST:PORT IMAGE" from removing IMAGE from the local registry.
+func (f *rmFlags) refuseBareAddress(ctx context.Context, operator imageOperator, wanted []images.ImageRef) error {
+	if f.target.url != "" || len(wanted) == 1 || !bareAddress.MatchString(wanted[0].String()) {
+		return nil
+	}
+	first := images.ImageRef{Repository: wanted[0].Repository}
+	page, err := operator.List(ctx, first, "")
+	isOnlyPrefix := err == nil && page.Repository == ""
+	if isOnlyPrefix || errors.Is(err, images.ErrNameUnknown) {
+		return fmt.Errorf("%s: %w, so nothing was removed", first, images.ErrNameUnknown)
+	}
+	return err
 }
 
 // resolveAll replaces the repositories in wanted with their stored names, and returns each once.
@@ -190,9 +216,10 @@ func (r *rmRun) printRemoval(report imageadmin.ImageRemoval) {
 		fmt.Fprintf(r.text, "%s tag %s\n", verb, tag)
 	}
 	image, _ := imageadmin.ParseReference(report.Reference) // It comes from a valid argument.
-	restorable := report.Reference
+	// Without the digest, a repeated undo would move the tag to an older image.
+	restorable := images.ImageRef{Repository: image.Repository, Tag: image.Tag, Digest: report.Digest}
 	if report.Removed {
-		restorable = images.Name(image.Repository, "", report.Digest)
+		restorable.Tag = ""
 		fmt.Fprintf(r.text, "%s image %s\n", verb, report.Digest)
 	} else {
 		user := report.NeededBy
@@ -202,10 +229,10 @@ func (r *rmRun) printRemoval(report imageadmin.ImageRemoval) {
 		fmt.Fprintf(r.text, "image %s %s: %s uses it\n", report.Digest, stays, user)
 	}
 	if report.Until != nil && !r.dry && !r.free {
-		fmt.Fprintf(r.text, "to restore it until %s: undelete %s\n", report.Until.Format(time.RFC3339), restorable)
+		fmt.Fprintf(r.text, "to restore it until %s: %s\n", report.Until.Format(time.RFC3339), r.target.suggest("undelete", restorable.String()))
 	}
 	if slices.ContainsFunc(r.names, func(n imageadmin.ResolvedName) bool { return n.Mirrored && n.Repository == image.Repository }) {
-		fmt.Fprintln(r.text, "it is mirrored, so the next pull fetches it again; to keep it out: mirror block", image)
+		fmt.Fprintln(r.text, "it is mirrored, so the next pull fetches it again; to keep it out:", r.target.suggest("mirror block", image.String()))
 	}
 }
 

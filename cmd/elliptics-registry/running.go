@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/workload"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -67,7 +68,7 @@ input or the login was refused, 3 the registry was unreachable or failed.`,
 				receipt, err := client.ReportRunning(cmd.Context(), args[0], list, hosts)
 				receipt.Missing = slices.DeleteFunc(receipt.Missing, func(m running.Missing) bool { return isWrongGuess(m, list) })
 				return receipt, err
-			}, printReceipt)
+			}, flags.printReceipt)
 		}),
 	}
 	flags.add(cmd)
@@ -112,7 +113,7 @@ func warnOfIgnored(w io.Writer, what string, items []string) {
 	}
 }
 
-func printReceipt(w io.Writer, r *running.Receipt) error {
+func (f *callFlags) printReceipt(w io.Writer, r *running.Receipt) error {
 	e := r.Environment
 	fmt.Fprintf(w, "%s: %s of this registry, and %d of other registries", e.Name, cli.Plural(e.Images, "reference"), r.Others)
 	if r.Others > 0 {
@@ -128,7 +129,10 @@ func printReceipt(w io.Writer, r *running.Receipt) error {
 	for _, m := range r.Missing {
 		switch {
 		case !m.Until.IsZero():
-			fmt.Fprintf(w, "missing: %s was deleted %s; \"undelete %[1]s\" works until %[3]s\n", m.Image, humanize.Time(m.Deleted), m.Until.Format(time.RFC3339))
+			image, _ := imageadmin.ParseReference(m.Image)
+			image.Digest = cmp.Or(m.Digest, image.Digest)
+			fmt.Fprintf(w, "missing: %s was deleted %s; to restore it until %s: %s\n",
+				m.Image, humanize.Time(m.Deleted), m.Until.Format(time.RFC3339), f.suggest("undelete", image.String()))
 		case !m.Deleted.IsZero():
 			fmt.Fprintf(w, "missing: %s was deleted %s; push it again\n", m.Image, humanize.Time(m.Deleted))
 		default:

@@ -146,7 +146,7 @@ warning: ignored local image IDs, which name no repository: 0123456789ab
 	require.Contains(t, runIn(t, s.dir, "rm", "prod/app:1").errOut, "warning: prod/app:1 runs in production")
 	status.Rehearse(t, "running-image-deleted", func(p problem.Problem) {
 		require.Contains(t, p.Cause, "prod/app:1 (restorable until")
-		require.Contains(t, s.report(0, "k8s", all, "--host", "alias.test"), `"undelete prod/app:1" works until`)
+		require.Regexp(t, `undelete http\S+ prod/app:1@sha256:`, s.report(0, "k8s", all, "--host", "alias.test"))
 		s.run(0, "undelete prod/app:1")
 	})
 

@@ -60,7 +60,7 @@ func statusCommand() *cobra.Command {
 			if asJSON {
 				err = (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), status)
 			} else {
-				err = printStatus(cmd.OutOrStdout(), status)
+				err = printStatus(cmd.OutOrStdout(), status, &target)
 			}
 			if err == nil && status.Verdict != problem.OK {
 				err = cli.ProblemsError{Err: errors.New("the registry needs attention")}
@@ -207,7 +207,7 @@ func completeStatus(ctx context.Context, client *apiclient.Client, status proble
 // maxNotices limits how many notices with the same code are printed.
 const maxNotices = 5
 
-func printStatus(out io.Writer, status problem.Status) error {
+func printStatus(out io.Writer, status problem.Status, target *registryTarget) error {
 	t := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(t, status.Summary())
 	notices := make(map[string]int)
@@ -226,7 +226,7 @@ func printStatus(out io.Writer, status problem.Status) error {
 			cause = "On " + strings.Join(p.Machines, ", ") + ": " + cause
 		}
 		fmt.Fprintf(t, "%s\t%s\t%s\n", cli.Printable(string(p.Severity)), cli.Printable(p.Code), cli.Printable(cause))
-		fmt.Fprintf(t, "\t\t%s\n", cli.Printable(p.Remedy))
+		fmt.Fprintf(t, "\t\t%s\n", cli.Printable(target.completeAdvice(p.Remedy)))
 	}
 	fmt.Fprintln(t, "Version:", cli.Printable(describeVersions(status.Machines)))
 	return t.Flush()

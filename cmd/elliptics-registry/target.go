@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io/fs"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -30,7 +29,7 @@ type imageOperator interface {
 	Undelete(ctx context.Context, image images.ImageRef, dryRun bool) (*imageadmin.Restoration, error)
 	Untagged(ctx context.Context, repository string, onlyTotals bool) (*untagged.Listing, error)
 	RemoveUntagged(ctx context.Context, preview *untagged.Listing, progress imageadmin.Progress) (untagged.Result, error)
-	RestoreUntagged(ctx context.Context, repository string, dryRun bool, progress imageadmin.Progress) (untagged.Result, error)
+	RestoreUntagged(ctx context.Context, repository, cleanup string, dryRun bool, progress imageadmin.Progress) (untagged.Result, error)
 	Free(ctx context.Context, repository string) (imageadmin.FreedQuota, error)
 }
 
@@ -40,7 +39,11 @@ type registryTarget struct {
 	family   commandFamily
 	needsURL bool // the command cannot open the local storage
 
+	cmd       *cobra.Command
+	checkArgs cobra.PositionalArgs
+
 	url      string
+	local    *config.Settings // set once run has opened the local registry
 	settings settingsFlags
 	api      apiFlags
 }
@@ -54,37 +57,36 @@ func (t *registryTarget) attach(cmd *cobra.Command) {
 		t.settings.addWithLookup(cmd)
 	}
 	t.api.add(cmd.Flags())
-	check, run := cmd.Args, cmd.RunE
+	t.cmd = cmd
+	t.checkArgs = cmd.Args
+	run := cmd.RunE
 	cmd.Args = cobra.ArbitraryArgs
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		t.url, args = cutURL(args)
-		err := t.check(cmd, args, func(args []string) bool { return check(cmd, args) == nil })
+		args = t.acceptPasted(args)
+		err := t.check(args)
 		if err == nil {
 			err = run(cmd, args)
 		}
-		if t.url == "" && len(args) > 0 {
-			return suggestScheme(err, args[0])
-		}
-		return err
+		return t.suggestCorrection(t.completeError(err), args)
 	}
 }
 
 // check returns a usage error if the arguments after the URL do not fit the command, or if it mixes
 // the two ways to reach a registry.
-func (t *registryTarget) check(cmd *cobra.Command, args []string, fit func([]string) bool) error {
-	given := cmd.Flags().Changed
-	hasLocalFlag := given("config") || given("data")
+func (t *registryTarget) check(args []string) error {
+	given := t.cmd.Flags().Changed
 	needsToken := given("token-file") && t.family != statusFamily // A local status may need a login.
 	hasRemoteFlag := needsToken || given("ca")
 	lacksURL := t.url == "" && t.needsURL
 	switch {
 	case lacksURL && len(args) > 0:
 		return errNoURL
-	case lacksURL || !fit(args):
-		return cli.WrongArguments(cmd)
+	case lacksURL || !t.fits(args):
+		return cli.WrongArguments(t.cmd)
 	case t.family == dailyFamily && slices.ContainsFunc(args, cli.IsURL):
 		return cli.Usagef("the registry's URL must be the first argument")
-	case t.url != "" && hasLocalFlag:
+	case t.url != "" && t.hasLocalFlag():
 		return cli.Usagef("a URL cannot be combined with --config or --data")
 	case t.url == "" && hasRemoteFlag:
 		return cli.Usagef("--token-file and --ca need the registry's URL as the first argument")
@@ -92,16 +94,10 @@ func (t *registryTarget) check(cmd *cobra.Command, args []string, fit func([]str
 	return nil
 }
 
-// bareAddress matches a registry's address as "docker login" takes it.
-var bareAddress = regexp.MustCompile(`^(localhost|[\w-]+(\.[\w-]+)+)(:[0-9]+)?$`)
+func (t *registryTarget) fits(args []string) bool { return t.checkArgs(t.cmd, args) == nil }
 
-// suggestScheme adds a hint to a usage error if the first argument looks like a URL without its
-// scheme. Such an argument is also a valid image name, so it cannot be refused in advance.
-func suggestScheme(err error, first string) error {
-	if !errors.As(err, new(cli.UsageError)) || !bareAddress.MatchString(first) {
-		return err
-	}
-	return cli.Usagef("%w; if %s is the registry, put https:// or http:// before it", err, first)
+func (t *registryTarget) hasLocalFlag() bool {
+	return t.cmd.Flags().Changed("config") || t.cmd.Flags().Changed("data")
 }
 
 func cutURL(args []string) (address string, rest []string) {
@@ -131,6 +127,7 @@ func (t *registryTarget) run(cmd *cobra.Command, tool func(imageOperator) error)
 	if err != nil {
 		return err
 	}
+	t.local = settings
 	return withImages(cmd, settings, func(_ *backend.Storage, store *images.Store) error {
 		operator := imageadmin.Operator{
 			Store:       store,

@@ -80,7 +80,7 @@ func (t *registryTarget) remedy(e *apiclient.Error) string {
 	isUnsupported := e.Code == apicode.UnknownRoute || e.Code == apicode.UnknownParameter
 	switch {
 	case isUnsupported && strings.Contains(t.url+"/", "/ui/"):
-		return "omit /ui/ and the page from the URL"
+		return "the URL must end before /ui/"
 	case isUnsupported:
 		return "the registry is too old for this command, so upgrade all of its machines"
 	case e.Status == http.StatusUnauthorized && e.Code != apicode.LoginUnchecked:

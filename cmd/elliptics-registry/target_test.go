@@ -123,7 +123,7 @@ func (s *dailySite) fill(store *images.Store) {
 }
 
 func (s *dailySite) args(line, address string) []string {
-	return strings.Fields(strings.NewReplacer("URL", address, "FULL", string(s.overwritten), "SHORT", cli.ShortDigest(s.overwritten)).Replace(line))
+	return strings.Fields(strings.NewReplacer("URL", address, "FULL", string(s.overwritten), "HEX", s.overwritten.Encoded()[:12], "SHORT", cli.ShortDigest(s.overwritten)).Replace(line))
 }
 
 func (s *dailySite) locally(line string) result {
@@ -143,6 +143,7 @@ var incidental = regexp.MustCompile(`\d{4}-\d\d-\d\dT[\d:.]+Z|\((rm|undelete|rep
 
 func essence(r result) string {
 	text := incidental.ReplaceAllString(fmt.Sprintf("%d\n%s\n%s", r.status, r.out, r.errOut), "X")
+	text = regexp.MustCompile(` (--config |http://)\S+`).ReplaceAllString(text, "") // in suggested commands
 	return regexp.MustCompile(` +`).ReplaceAllString(text, " ")
 }
 
@@ -174,7 +175,7 @@ var dailySteps = []struct {
 	{"undelete URL shop/app:a", 0, "restored tag a"},
 	{"history URL shop/app:a", 0, "(deleted)"},
 	{"rm URL shop/app@SHORT", 0, "removed image"},
-	{"undelete URL shop/app@FULL --json", 0, "until"},
+	{"undelete URL shop/app@HEX --json", 0, "until"},
 	{"undelete URL shop/app@FULL --json", 1, "nothing to restore"},
 	{"undelete URL public/base:1 --dry-run", 0, "would move back"},
 	{"undelete URL public/base:1", 0, "moved back"},

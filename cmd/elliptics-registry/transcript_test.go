@@ -228,7 +228,7 @@ func TestUndeleteRefuses(t *testing.T) {
 		{cli.StatusUsage, "purge localhost:5321/shop/app@sha256:12", "omit the address of the registry: shop/app@sha256:12"},
 		{cli.StatusUsage, "repository rm localhost:5321/app", "omit the address of the registry: app"},
 		{cli.StatusUsage, "du localhost:5321/shop", "omit the address of the registry: shop"},
-		{cli.StatusUsage, "rm localhost:5321 shop/app --untagged", "if localhost:5321 is the registry, put https://"},
+		{cli.StatusUsage, "rm localhost:5321 shop/app --untagged", "if localhost:5321 is the registry, run: elliptics-registry rm https://localhost:5321 shop/app --untagged"},
 		{cli.StatusProblems, "undelete shop/app:1.0", "the tag has never pointed to another image"},
 		{cli.StatusProblems, "undelete shop/app:2.0", "unknown tag"},
 		{cli.StatusProblems, "undelete shop/app", "the repository was not removed"},

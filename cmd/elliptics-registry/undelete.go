@@ -17,6 +17,7 @@ func undeleteCommand() *cobra.Command {
 	var target registryTarget
 	var report cli.ReportFlags
 	var dry, onlyUntagged bool
+	var cleanup string
 	cmd := &cobra.Command{
 		Use:   "undelete [URL] REPOSITORY[:TAG|@DIGEST]",
 		Short: "Restore deleted or overwritten images",
@@ -43,12 +44,15 @@ successful REPOSITORY:TAG moves the tag again. In scripts, add the digest.` + ur
 			if onlyUntagged && namesImage(want) {
 				return cli.Usagef("--untagged needs a REPOSITORY without a tag or digest")
 			}
+			if cleanup != "" && !onlyUntagged {
+				return cli.Usagef("--cleanup needs --untagged")
+			}
 			if err := report.Check(); err != nil {
 				return err
 			}
 			return target.runOn(cmd, &want, func(operator imageOperator) error {
 				if onlyUntagged {
-					return restoreUntagged(cmd, operator, want.Repository, dry, &report)
+					return restoreUntagged(cmd, operator, want.Repository, cleanup, dry, &report)
 				}
 				return undelete(cmd, operator, want, dry, &report)
 			})
@@ -58,6 +62,7 @@ successful REPOSITORY:TAG moves the tag again. In scripts, add the digest.` + ur
 	report.AddFlags(cmd, "print nothing")
 	cmd.Flags().BoolVarP(&dry, "dry-run", "d", false, "only list what would be restored, and how long that is possible")
 	cmd.Flags().BoolVar(&onlyUntagged, "untagged", false, "undo the latest removal of the repository's untagged images")
+	cmd.Flags().StringVar(&cleanup, "cleanup", "", "with --untagged, undo only the removal with this `ID`, which \"rm --untagged\" prints")
 	return cmd
 }
 

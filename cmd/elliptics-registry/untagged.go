@@ -97,7 +97,8 @@ func (r *rmRun) removeUntagged(repository string) error {
 		fmt.Fprintf(r.text, "kept %s; --dry-run says why\n", cli.Plural(report.Spared, "untagged image"))
 	}
 	if len(report.Digests) > 0 && !r.free {
-		fmt.Fprintf(r.text, "to restore them until %s: undelete %s --untagged\n", report.Until.Format(time.RFC3339), repository)
+		undo := r.target.suggest("undelete", repository, "--untagged", "--cleanup", result.Cleanup)
+		fmt.Fprintf(r.text, "to restore them until %s: %s\n", report.Until.Format(time.RFC3339), undo)
 	}
 	return err
 }
@@ -126,9 +127,9 @@ func (r *rmRun) previewCleanup(l *untagged.Listing, report cleanupReport) error 
 	return nil
 }
 
-func restoreUntagged(cmd *cobra.Command, operator imageOperator, repository string, dry bool, flags *cli.ReportFlags) error {
+func restoreUntagged(cmd *cobra.Command, operator imageOperator, repository, cleanup string, dry bool, flags *cli.ReportFlags) error {
 	show := cli.StartProgress(cmd, flags.Quiet)
-	result, err := operator.RestoreUntagged(cmd.Context(), repository, dry, showStage(show, "restoring", "images"))
+	result, err := operator.RestoreUntagged(cmd.Context(), repository, cleanup, dry, showStage(show, "restoring", "images"))
 	show.End()
 	verb := "restored"
 	if dry {
@@ -144,13 +145,14 @@ func restoreUntagged(cmd *cobra.Command, operator imageOperator, repository stri
 // maxPrintedUntagged limits the repositories that "du" names for their untagged images.
 const maxPrintedUntagged = 10
 
-func printUntaggedSpace(w io.Writer, r *imageadmin.SpaceReport) {
-	if r.Total.UntaggedImages == 0 {
-		return
-	}
-	fmt.Fprintf(w, "untagged images: %d, %s; to list them: ls [URL] REPOSITORY --untagged\n", r.Total.UntaggedImages, cli.Size(r.Total.Untagged))
+func printUntaggedSpace(w io.Writer, r *imageadmin.SpaceReport, target *registryTarget) {
 	list := slices.DeleteFunc(slices.Clone(r.Repositories), func(s usage.Space) bool { return s.UntaggedImages == 0 })
 	slices.SortStableFunc(list, func(a, b usage.Space) int { return cmp.Compare(b.Untagged, a.Untagged) })
+	if len(list) == 0 {
+		return
+	}
+	fmt.Fprintf(w, "untagged images: %d, %s; to list those of a repository: %s\n",
+		r.Total.UntaggedImages, cli.Size(r.Total.Untagged), target.suggest("ls", list[0].Repository, "--untagged"))
 	for i, s := range list {
 		if i == maxPrintedUntagged {
 			fmt.Fprintf(w, "  and %d more; --json lists all\n", len(list)-i)

@@ -55,13 +55,17 @@ func (c Commands) RemoveUntagged(ctx context.Context, preview *untagged.Listing,
 	return c.runSteps(ctx, "untagged/delete", map[string]any{"repository": preview.Repository, "cleanup": preview.Cleanup}, progress)
 }
 
-// RestoreUntagged undoes the latest cleanup of a repository. It supports no dry run.
-func (c Commands) RestoreUntagged(ctx context.Context, repository string, dryRun bool, progress imageadmin.Progress) (untagged.Result, error) {
+// RestoreUntagged undoes a cleanup, or the latest one for "". It supports no dry run.
+func (c Commands) RestoreUntagged(ctx context.Context, repository, cleanup string, dryRun bool, progress imageadmin.Progress) (untagged.Result, error) {
 	if dryRun {
 		err := errors.New("--untagged --dry-run does not work with a URL; the web page Deleted lists the cleanups")
 		return untagged.Result{}, imageadmin.Error{Kind: imageadmin.Invalid, Err: err}
 	}
-	return c.runSteps(ctx, "untagged/restore", map[string]any{"repository": repository}, progress)
+	request := map[string]any{"repository": repository}
+	if cleanup != "" {
+		request["cleanup"] = cleanup
+	}
+	return c.runSteps(ctx, "untagged/restore", request, progress)
 }
 
 // runSteps repeats a request until no images are left, and returns the sum of the results.

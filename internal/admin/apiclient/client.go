@@ -18,6 +18,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/apicode"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
@@ -69,6 +70,8 @@ func (e *Error) Error() string {
 	switch e.Code {
 	case apicode.Invalid, apicode.NotFound, apicode.Conflict:
 		return e.Message // A local command has the same message.
+	case apicode.NoDelay:
+		return mirroradmin.ErrNoDelay.Error()
 	}
 	return fmt.Sprintf("the registry responded with status %d: %.500s", e.Status, e.Message)
 }

@@ -66,3 +66,20 @@ func (c *Client) Readiness(ctx context.Context) (ready bool, reasons []string, e
 	}
 	return condition.Status != "", condition.Reasons, err
 }
+
+// IsAbsent reports whether a server says that it has no JSON API below base. It sends no login.
+func IsAbsent(ctx context.Context, base *url.URL, transport *http.Transport) bool {
+	c := New(base, nil, transport)
+	defer c.Close()
+	request, err := http.NewRequestWithContext(ctx, http.MethodHead, base.JoinPath("ui/openapi.yaml").String(), nil)
+	if err != nil {
+		return false
+	}
+	request.Header.Set("Accept", "application/json")
+	response, err := c.http.Do(request)
+	if err != nil {
+		return false
+	}
+	defer response.Body.Close()
+	return response.StatusCode == http.StatusNotFound
+}

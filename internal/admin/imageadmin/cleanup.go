@@ -27,10 +27,10 @@ func (o Operator) RemoveUntagged(ctx context.Context, preview *untagged.Listing,
 	return result, err
 }
 
-// RestoreUntagged undoes the latest cleanup of a repository.
-func (o Operator) RestoreUntagged(ctx context.Context, repository string, dryRun bool, progress Progress) (result untagged.Result, err error) {
+// RestoreUntagged undoes a cleanup, or the latest one for "".
+func (o Operator) RestoreUntagged(ctx context.Context, repository, cleanup string, dryRun bool, progress Progress) (result untagged.Result, err error) {
 	err = o.withDryRun(dryRun, func(o Operator) (err error) {
-		result, err = untagged.Restore(ctx, o.Store, untagged.Request{Repository: repository, By: o.By, Progress: progress})
+		result, err = untagged.Restore(ctx, o.Store, untagged.Request{Repository: repository, Cleanup: cleanup, By: o.By, Progress: progress})
 		o.auditEach(ActionUndelete, result)
 		return err
 	})

@@ -9,26 +9,35 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/untagged"
 )
 
-var shortDigest = regexp.MustCompile(`^[a-z0-9]+:[0-9a-f]{7,31}$`)
+var (
+	shortDigest = regexp.MustCompile(`^[a-z0-9]+:[0-9a-f]{7,31}$`)
+	bareDigest  = regexp.MustCompile(`^[0-9a-f]+$`)
+)
 
-func isShort(d digest.Digest) bool { return shortDigest.MatchString(string(d)) }
+// IsShort reports whether a digest is abbreviated.
+func IsShort(d digest.Digest) bool { return shortDigest.MatchString(string(d)) }
 
-// ParseReference parses REPOSITORY[:TAG][@DIGEST]. The digest may be abbreviated, and the methods
-// of Operator complete it. Errors have the kind Invalid.
+// ParseReference parses REPOSITORY[:TAG][@DIGEST]. The digest may omit "sha256:". It may also be
+// abbreviated, and the methods of Operator complete it. Errors have the kind Invalid.
 func ParseReference(s string) (images.ImageRef, error) {
 	name, d, hasDigest := strings.Cut(s, "@")
 	name, tag, hasTag := strings.Cut(name, ":")
 	image := images.ImageRef{Repository: name, Tag: tag, Digest: digest.Digest(d)}
+	if bareDigest.MatchString(d) {
+		image.Digest = digest.NewDigestFromEncoded(digest.SHA256, d)
+	}
 	if err := images.CheckRepository(name); err != nil {
 		return image, Error{Invalid, err}
 	}
 	if err := images.CheckTag(tag); hasTag && err != nil {
 		return image, Error{Invalid, err}
 	}
-	if err := image.Digest.Validate(); hasDigest && !isShort(image.Digest) && err != nil {
+	if err := image.Digest.Validate(); hasDigest && !IsShort(image.Digest) && err != nil {
 		return image, errorf(Invalid, "%w: %.200q", err, d)
 	}
 	return image, nil
@@ -36,8 +45,8 @@ func ParseReference(s string) (images.ImageRef, error) {
 
 var errNoMatch = errors.New("no known digest has this prefix; give the full digest")
 
-// expand returns the only known digest that begins with an abbreviation.
-func expand(short digest.Digest, known []digest.Digest) (match digest.Digest, err error) {
+// Expand returns the only known digest that begins with an abbreviation.
+func Expand(short digest.Digest, known []digest.Digest) (match digest.Digest, err error) {
 	for _, d := range known {
 		if !strings.HasPrefix(string(d), string(short)) {
 			continue
@@ -53,28 +62,45 @@ func expand(short digest.Digest, known []digest.Digest) (match digest.Digest, er
 	return match, nil
 }
 
-// expandFromHistory completes an image's digest from the history of its tag.
+// expandFromHistory completes an image's digest from the history of its tag, or without a tag, from
+// the deleted images.
 func (o Operator) expandFromHistory(ctx context.Context, image images.ImageRef) (digest.Digest, error) {
-	if !isShort(image.Digest) {
+	if !IsShort(image.Digest) {
 		return image.Digest, nil
 	}
-	var known []digest.Digest
-	if image.Tag != "" {
-		versions, err := o.Store.History(ctx, image.Repository, image.Tag)
-		if err != nil {
-			return "", err
-		}
-		for _, v := range versions {
-			known = append(known, v.Digest)
-		}
+	if image.Tag == "" {
+		return o.expandFromDeleted(ctx, image)
 	}
-	return expand(image.Digest, known)
+	versions, err := o.Store.History(ctx, image.Repository, image.Tag)
+	if err != nil {
+		return "", err
+	}
+	var known []digest.Digest
+	for _, v := range versions {
+		known = append(known, v.Digest)
+	}
+	return Expand(image.Digest, known)
+}
+
+// expandFromDeleted relies on the pending review that every restorable manifest has.
+func (o Operator) expandFromDeleted(ctx context.Context, image images.ImageRef) (digest.Digest, error) {
+	var known []digest.Digest
+	err := gc.New(o.Store, gc.Options{}).EachPendingReview(ctx, []db.ReviewKind{db.ReviewManifest}, func(review db.Review) error {
+		if review.Repository == image.Repository {
+			known = append(known, review.Digest)
+		}
+		return nil
+	})
+	if err != nil {
+		return "", err
+	}
+	return Expand(image.Digest, known)
 }
 
 // expandFromRepository completes an image's digest from the tagged images, or else from the
 // untagged ones.
 func (o Operator) expandFromRepository(ctx context.Context, image images.ImageRef) (digest.Digest, error) {
-	if !isShort(image.Digest) {
+	if !IsShort(image.Digest) {
 		return image.Digest, nil
 	}
 	var known []digest.Digest
@@ -89,7 +115,7 @@ func (o Operator) expandFromRepository(ctx context.Context, image images.ImageRe
 		after = next
 		more = next != ""
 	}
-	if d, err := expand(image.Digest, known); !errors.Is(err, errNoMatch) {
+	if d, err := Expand(image.Digest, known); !errors.Is(err, errNoMatch) {
 		return d, err
 	}
 	listing, err := untagged.List(ctx, o.Store, image.Repository)
@@ -98,6 +124,9 @@ func (o Operator) expandFromRepository(ctx context.Context, image images.ImageRe
 	}
 	for _, listed := range listing.Images {
 		known = append(known, listed.Digest)
+		for _, part := range listed.Parts {
+			known = append(known, part.Digest)
+		}
 	}
-	return expand(image.Digest, known)
+	return Expand(image.Digest, known)
 }

@@ -29,6 +29,8 @@ func (l *List) running(prefix string) (all []Image) {
 // Missing is an image that runs, but cannot be pulled because this registry lacks it.
 type Missing struct {
 	Image string `json:"image"` // REPOSITORY:TAG or REPOSITORY@DIGEST
+	// Digest is the image to which a missing tag last pointed, if that is known.
+	Digest digest.Digest `json:"digest,omitempty"`
 	// Deleted is when the image was deleted, or zero if that is unknown.
 	Deleted time.Time `json:"deleted,omitzero"`
 	// Until is the time until which "undelete" works, or zero if the image cannot be restored.
@@ -78,6 +80,7 @@ func (l *List) checkImage(ctx context.Context, image Image) (*Missing, digest.Di
 		if manifest == "" {
 			return m, "", nil
 		}
+		m.Digest = manifest
 		m.Deleted = t.Set
 		m.Existed = true
 	}

@@ -2310,6 +2310,7 @@ components:
       required: [image]
       properties:
         image: {type: string}
+        digest: {type: string, description: The image to which a missing tag last pointed.}
         deleted: {type: string, format: date-time}
         until: {type: string, format: date-time, description: The end of the restore period. It is absent if that has passed.}
     Release:

@@ -1,0 +1,167 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/url"
+	"os"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/apicode"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
+)
+
+// People paste names from Docker and from the browser, which join the registry and the image. The
+// name of a cached repository begins with a host too, and a URL's path can be an http.prefix. So
+// only commands that read may guess, and the others suggest a corrected command.
+
+var (
+	// bareAddress matches a registry's address as "docker login" takes it. A name without dots
+	// needs a usual port, because "app:1" is an image.
+	bareAddress = regexp.MustCompile(`^((localhost|[\w-]+(\.[\w-]+)+|\[[0-9a-f:]+\])(:[0-9]+)?|[\w-]+:(443|5000))$`)
+	// webPage matches the path of a web page, up to the name that the page shows.
+	webPage = regexp.MustCompile(`^ui(/repository/|/image/|/status$|$)`)
+)
+
+// cutHost splits HOST[:PORT][/NAME].
+func cutHost(arg string) (host, name string, ok bool) {
+	host, name, _ = strings.Cut(strings.TrimSuffix(arg, "/"), "/")
+	return host, name, bareAddress.MatchString(host)
+}
+
+// splitURL returns the scheme and host of a URL, and its path without outer slashes.
+func splitURL(address string) (origin, path string) {
+	u, err := url.Parse(address)
+	if err != nil || !isAPIAddress(address) {
+		return address, ""
+	}
+	return u.Scheme + "://" + u.Host, strings.Trim(u.Path, "/")
+}
+
+func (t *registryTarget) onlyReads() bool {
+	return onlyReads(t.cmd) || slices.Contains([]string{"list", "search", "status", "waiting"}, t.cmd.Name())
+}
+
+// withName puts a name, which may be "", before the arguments, and reports whether they then fit.
+func (t *registryTarget) withName(name string, args []string) ([]string, bool) {
+	if name == "" {
+		return args, t.fits(args)
+	}
+	args = slices.Concat([]string{name}, args)
+	takesImages := t.family == dailyFamily || t.family == exceptionFamily
+	return args, takesImages && t.fits(args)
+}
+
+// hasLocalRegistry reports whether this machine has any store or configuration, even a broken one.
+func (t *registryTarget) hasLocalRegistry() bool {
+	if t.hasLocalFlag() || findConfig() != "" || os.Getenv(directoryVariable) != "" {
+		return true
+	}
+	settings, err := config.Default("")
+	return err != nil || !errors.Is(checkStore(settings.Storage), fs.ErrNotExist)
+}
+
+// acceptPasted moves a registry from the first argument to t.url, or a name from t.url to the
+// arguments, where that is safe.
+func (t *registryTarget) acceptPasted(args []string) []string {
+	origin, name := splitURL(t.url)
+	endsInVersion := strings.ContainsAny(path.Base(name), ":@")
+	switch {
+	case t.url == "" && len(args) > 0 && t.onlyReads():
+		return t.acceptHost(args)
+	case name != "" && t.onlyReads():
+		return t.findPrefix(args)
+	case endsInVersion && len(args) == 0:
+		if named, ok := t.withName(name, args); ok {
+			t.url = origin
+			return named
+		}
+	}
+	return args
+}
+
+// acceptHost takes the registry from a name without a scheme. A guessed host gets only HTTPS and
+// its own stored login, never the token in --token-file.
+func (t *registryTarget) acceptHost(args []string) []string {
+	host, name, isHost := cutHost(args[0])
+	named, fits := t.withName(name, args[1:])
+	if !isHost || !fits || t.api.tokenFile != "" || t.hasLocalRegistry() {
+		return args
+	}
+	t.url = "https://" + host
+	return named
+}
+
+// findPrefix divides the URL's path into the registry's http.prefix and a name. The longest prefix
+// that has the API wins, so a correct URL keeps its meaning.
+func (t *registryTarget) findPrefix(args []string) []string {
+	origin, whole := splitURL(t.url)
+	parts := strings.Split(whole, "/")
+	for n := len(parts); n >= 0; n-- {
+		address := strings.Join(slices.Concat([]string{origin}, parts[:n]), "/")
+		name := webPage.ReplaceAllString(strings.Join(parts[n:], "/"), "")
+		if named, ok := t.withName(name, args); ok && !t.lacksAPI(address) {
+			t.url = address
+			return named
+		}
+	}
+	return args
+}
+
+func (t *registryTarget) lacksAPI(address string) bool {
+	e, err := newEndpoint(address, t.api.ca)
+	return err == nil && apiclient.IsAbsent(t.cmd.Context(), e.base, e.transport)
+}
+
+// suggestCorrection adds the corrected command to an error that a pasted name may have caused.
+func (t *registryTarget) suggestCorrection(err error, args []string) error {
+	isUnknown := imageadmin.KindOf(err) == imageadmin.Unknown || apiclient.Code(err) == apicode.NotFound
+	isMistake := isUnknown || cli.ExitStatus(err) == cli.StatusUsage
+	if !isMistake || t.family == tokenFamily { // The argument of "token revoke" can be a secret.
+		return err
+	}
+	address, name, rest := t.intendedRegistry(args, isUnknown)
+	origin, _ := splitURL(address)
+	_, host, _ := strings.Cut(origin, "://")
+	corrected, fits := t.withName(name, slices.Clone(rest))
+	for i, arg := range corrected {
+		corrected[i] = strings.TrimPrefix(strings.TrimPrefix(arg, origin+"/"), host+"/")
+	}
+	isSame := address == t.url && slices.Equal(corrected, args)
+	if !fits || isSame || !isAPIAddress(address) || slices.ContainsFunc(corrected, cli.IsURL) {
+		return err
+	}
+	flags := givenFlags(t.cmd, func(name string) bool { return name != "config" && name != "data" })
+	words := slices.Concat(strings.Fields(t.cmd.CommandPath())[1:], []string{address}, corrected, flags)
+	return fmt.Errorf("%w; if %s is the registry, run: %s", err, host, commandLine(words))
+}
+
+// intendedRegistry returns the URL that the user may have meant, or "". It also returns the name
+// that was joined to the URL, and the remaining arguments.
+func (t *registryTarget) intendedRegistry(args []string, isUnknown bool) (address, name string, rest []string) {
+	if t.url != "" && t.fits(args) && !slices.ContainsFunc(args, cli.IsURL) {
+		return t.url, "", args
+	}
+	if t.url != "" || len(args) == 0 {
+		address, name = splitURL(t.url)
+		return address, webPage.ReplaceAllString(name, ""), args
+	}
+	host, name, isHost := cutHost(args[0])
+	mayBeCached := name != "" && !strings.Contains(host, ":") && t.hasLocalRegistry()
+	if mayBeCached && isUnknown && t.local != nil {
+		image, _ := imageadmin.ParseReference(args[0])
+		_, mayBeCached = options.FullName(t.local, image.Repository)
+	}
+	if !isHost || mayBeCached {
+		return "", "", args
+	}
+	return "https://" + host, name, args[1:]
+}

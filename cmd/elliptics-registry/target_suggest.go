@@ -1,0 +1,79 @@
+package main
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+)
+
+// suggest returns a line that runs another command on the same registry, with the same login.
+func (t *registryTarget) suggest(command string, args ...string) string {
+	words := strings.Fields(command)
+	inherited := []string{"config", "data"}
+	if t.url != "" {
+		words = append(words, t.url)
+		inherited = []string{"token-file", "ca"}
+	}
+	flags := givenFlags(t.cmd, func(name string) bool { return slices.Contains(inherited, name) })
+	return commandLine(slices.Concat(words, args, flags))
+}
+
+// advisedCommand matches a command in a message of the registry, which cannot know how the user
+// reaches it.
+var advisedCommand = regexp.MustCompile(`(run "|to allow it: )(dismiss|mirror release|mirror unblock) ((?:--undo )?\w[\w.:/@-]*)`)
+
+// completeAdvice rewrites the commands in a message as suggest prints them.
+func (t *registryTarget) completeAdvice(message string) string {
+	return advisedCommand.ReplaceAllStringFunc(message, func(advice string) string {
+		m := advisedCommand.FindStringSubmatch(advice)
+		return m[1] + t.suggest(m[2], strings.Fields(m[3])...)
+	})
+}
+
+func (t *registryTarget) completeError(err error) error {
+	if err == nil || !advisedCommand.MatchString(err.Error()) {
+		return err
+	}
+	return cli.WithStatus(cli.ExitStatus(err), errors.New(t.completeAdvice(err.Error())))
+}
+
+// givenFlags returns the arguments that repeat the selected flags of a command.
+func givenFlags(cmd *cobra.Command, selected func(name string) bool) (words []string) {
+	cmd.Flags().Visit(func(f *pflag.Flag) {
+		list, isList := f.Value.(pflag.SliceValue)
+		switch value := f.Value.String(); {
+		case !selected(f.Name):
+		case isList:
+			for _, item := range list.GetSlice() {
+				words = append(words, "--"+f.Name, item)
+			}
+		case f.NoOptDefVal == "":
+			words = append(words, "--"+f.Name, value)
+		case value == f.NoOptDefVal:
+			words = append(words, "--"+f.Name)
+		}
+	})
+	return words
+}
+
+// commandLine returns the line for a POSIX shell that runs this program with args.
+func commandLine(args []string) string {
+	program := "elliptics-registry"
+	if _, err := exec.LookPath(program); err != nil && filepath.Base(os.Args[0]) == program {
+		program = os.Args[0]
+	}
+	words := slices.Concat([]string{program}, args)
+	for i, word := range words {
+		words[i] = shellWord(word)
+	}
+	return strings.Join(words, " ")
+}

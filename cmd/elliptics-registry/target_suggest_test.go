@@ -1,0 +1,70 @@
+package main
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+)
+
+// paste runs the command that ends a line of the output, as a shell would split it.
+func paste(t *testing.T, printed result, command string) result {
+	t.Helper()
+	line := regexp.MustCompile(`[ "]elliptics-registry (` + command + ` [^")\n]*)`).FindStringSubmatch(printed.out + printed.errOut)
+	require.NotNil(t, line, "%+v suggests no %q", printed, command)
+	words, err := exec.CommandContext(t.Context(), "sh", "-c", `printf '%s\n' `+line[1]).Output()
+	require.NoError(t, err)
+	return runCommand(t, strings.Split(strings.TrimSpace(string(words)), "\n")...)
+}
+
+func TestPrintedCommandsWork(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	for _, way := range []string{"locally", "by URL"} {
+		t.Run(way, func(t *testing.T) {
+			s := newDailySite(t, 1)
+			run := s.locally
+			if way == "by URL" {
+				token := filepath.Join(s.dir, "root's $token")
+				require.NoError(t, os.WriteFile(token, []byte(s.locally("token create --for root").out), 0o600))
+				run = func(line string) result { return runCommand(t, append(s.args(line, s.base), "--token-file", token)...) }
+			}
+			follow := func(printed result, command string) result {
+				r := paste(t, printed, command)
+				require.Zero(t, r.status, "%+v after %+v", r, printed)
+				return r
+			}
+			require.Contains(t, follow(run("du URL"), "ls").out, "FORMER TAG")
+			require.Contains(t, follow(run("rm URL shop/web --dry-run"), "repository rm").out, "would remove")
+
+			// An undo must not continue with this earlier cleanup.
+			require.Zero(t, run("rm URL private/app --untagged").status)
+			withImageStore(t, s.data, time.Now, nil, func(store *images.Store) {
+				(&pusher{t: t, store: store}).image("private/app", "1", "anna", "newest", nil)
+			})
+			before := s.stored()
+			for _, line := range []string{
+				"rm URL shop/app:latest", "rm URL public/base:1", "rm URL shop/app@HEX", "rm URL private/app --untagged", "repository rm URL shop/web",
+			} {
+				removal := run(line)
+				require.NotEqual(t, before, s.stored(), line)
+				follow(removal, "undelete")
+				require.Contains(t, paste(t, removal, "undelete").errOut, "nothing to restore", line)
+				require.Equal(t, before, s.stored(), line)
+			}
+
+			removal := run("rm URL docker.io/alpine:3")
+			follow(removal, "mirror block")
+			follow(run("undelete URL docker.io/alpine:3"), "mirror unblock")
+			follow(removal, "undelete")
+		})
+	}
+}
