@@ -1,0 +1,42 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+// People upgrade their own program and the registry at different times.
+func TestReleasesCallEachOther(t *testing.T) {
+	t.Parallel()
+	earlier, later := buildRelease(t, *oldCommit), buildRelease(t, *newCommit)
+	s := fillReleaseStore(t, earlier)
+	observe := func(client, server release) behavior {
+		dir := s.copyWith(t, releasePasswords+releaseRules)
+		p := server.serve(t, dir)
+		defer p.stop()
+		s.awaitBackgroundWork(t, p, "alice")
+		admin, _ := server.run(t, dir, "token", "create", "--for", "alice", "--config", "config.yml")
+		require.NoError(t, os.WriteFile(filepath.Join(dir, "admin"), admin, 0o600))
+		require.NoError(t, os.WriteFile(filepath.Join(dir, "robot"), []byte(s.token), 0o600))
+		b := make(behavior)
+		for _, login := range []string{"", " --token-file robot", " --token-file admin"} {
+			for _, line := range inputLines(t, "remote.txt") {
+				args := strings.ReplaceAll(s.names.Replace(line+login), "URL", p.url(""))
+				b.addCommand(t, line+login, client, dir, strings.Fields(args)...)
+			}
+		}
+		return b
+	}
+	before := observe(earlier, earlier)
+	require.Equal(t, "exit status 0", before["rm URL shop/app:a --json --token-file admin"])
+	assert.Empty(t, before.differences(observe(later, earlier)), "the later program")
+	assert.Empty(t, before.differences(observe(earlier, later)), "the later registry")
+	assert.Empty(t, before.differences(observe(later, later)), "both")
+}
