@@ -26,9 +26,8 @@ const (
 	// bytes.
 	lifeRate  = 3 << 20
 	lifeBytes = 1 << 30
-	// goneTime limits how long garbage collection may take. It removes a manifest, then the
-	// repository's link to a blob, and then the blob, and each step waits for two grace periods.
-	// The test adds its own duration, because a backlog builds up while nodes are down.
+	// goneTime limits how long garbage collection may take. The test adds its own duration,
+	// because a backlog builds up while nodes are down.
 	goneTime = 5 * time.Minute
 )
 

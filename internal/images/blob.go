@@ -73,27 +73,12 @@ func (s *Store) Blob(ctx context.Context, repository string, d digest.Digest) (*
 // found implements the method Blob for a caller that has already read the two records: the link and
 // the blob's own record.
 func (s *Store) found(ctx context.Context, repository string, d digest.Digest, link, blob *format.Record) (*Blob, error) {
-	there, err := s.used(link, func() (db.Uses, error) {
-		u, err := s.db.ManifestUses(ctx, repository, d)
-		if err != nil || u.Current != "" {
-			return u, err
-		}
-		links, err := s.records.List(ctx, db.BlobBackrefList(d))
-		if e, ok := links.Get(repository); ok && !e.Dropped() && s.db.MayArrive(e.Timestamp) {
-			// The link is marked for deletion, but the blob has a recent back-reference to this
-			// repository. A client has therefore pushed the blob again, and that push may have
-			// raced with the marking. Treat the link as in use.
-			u.Current = repository
-		}
-		return u, err
-	})
-	if there && err == nil {
-		there, err = s.used(blob, func() (db.Uses, error) { return s.db.LinkUses(ctx, d) })
-	}
+	served, err := s.isServed(ctx, repository, d, link)
 	if err != nil {
 		return nil, err
 	}
-	if !there {
+	intact := db.Visible(blob) || db.Revivable(blob) // a condemned blob stays while it has a link
+	if !served || !intact {
 		return nil, fmt.Errorf("%s: %w %s", d, ErrBlobUnknown, repository)
 	}
 	s.links.set(db.LinkKey(repository, d), true)
@@ -102,19 +87,22 @@ func (s *Store) found(ctx context.Context, repository string, d digest.Digest, l
 	return b, nil
 }
 
-// used reports whether rec allows a blob to be served. rec is either the blob's record or its link
-// to a repository.
+// isServed reports whether a link allows its blob to be served.
 //
-// The special case is a condemned record, which stays for at least one grace period. For the first
-// half of that period, the blob is still served. After that, it is served only if find reports that
-// something refers to it. Even then, the record stays marked, because only a push that has added
-// its back-reference may clear the mark.
-func (s *Store) used(rec *format.Record, find func() (db.Uses, error)) (bool, error) {
-	if !db.Revivable(rec) || rec.Mtime.Time().Add(s.opt.Grace/2).After(s.opt.Now()) {
-		return db.Visible(rec) || db.Revivable(rec), nil
+// The special case is a condemned link, which stays for at least one grace period. For the first
+// half of that period, the blob is still served. After that, it is served only if a manifest refers
+// to it, or if it was uploaded recently. Even then, the link stays marked, because only a push that
+// has added its back-reference may clear the mark.
+func (s *Store) isServed(ctx context.Context, repository string, d digest.Digest, link *format.Record) (bool, error) {
+	if !db.Revivable(link) || link.Mtime.Time().Add(s.opt.Grace/2).After(s.opt.Now()) {
+		return db.Visible(link) || db.Revivable(link), nil
 	}
-	u, err := find()
-	return u.Current != "", err
+	if u, err := s.db.ManifestUses(ctx, repository, d); err != nil || u.Current != "" {
+		return err == nil, err
+	}
+	backrefs, err := s.records.List(ctx, db.BlobBackrefList(d))
+	upload, ok := backrefs.Get(repository)
+	return ok && !upload.Dropped() && s.db.MayArrive(upload.Timestamp), err
 }
 
 // commitBlob performs the final writes of a blob push, after DB.Announce has added the

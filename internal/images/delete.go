@@ -354,15 +354,13 @@ func (s *Store) unlistEntries(ctx context.Context, repository string, d digest.D
 	if a.Subject != "" {
 		lists = append(lists, store.Entries{List: db.ReferrersList(repository, a.Subject), Entries: gone})
 	}
-	if len(reviews) > 0 {
-		lists = append(lists, s.db.ReviewEntries(s.records.Now(), reviews...))
-	}
-	return lists, nil
+	return append(lists, reviews...), nil
 }
 
-// referenceReviews returns a review for each blob and child of the manifest rec. After the manifest
-// is deleted, the reviews remove the objects that nothing else uses.
-func (s *Store) referenceReviews(ctx context.Context, repository string, rec *format.Record, mediaType string) (reviews []db.Review, err error) {
+// referenceReviews returns the list entries that schedule a review of each blob and child of the
+// deleted manifest rec. The links are reviewed at once, so that their wait overlaps the restore
+// period. The children stay until that period has ended.
+func (s *Store) referenceReviews(ctx context.Context, repository string, rec *format.Record, mediaType string) (lists []store.Entries, err error) {
 	content, err := s.db.Content(ctx, rec)
 	if quorum.LostEverywhere(err) {
 		// The manifest's content is lost, so its blobs and children are unknown. fsck finds those
@@ -381,11 +379,18 @@ func (s *Store) referenceReviews(ctx context.Context, repository string, rec *fo
 	if err != nil {
 		return nil, err
 	}
+	var links, children []db.Review
 	for _, r := range doc.References {
 		if r.Child {
-			reviews = append(reviews, db.Review{Kind: db.ReviewManifest, Repository: repository, Digest: r.Digest})
+			children = append(children, db.Review{Kind: db.ReviewManifest, Repository: repository, Digest: r.Digest})
 		}
-		reviews = append(reviews, db.Review{Kind: db.ReviewLink, Repository: repository, Digest: r.Digest})
+		links = append(links, db.Review{Kind: db.ReviewLink, Repository: repository, Digest: r.Digest})
 	}
-	return reviews, nil
+	if len(links) > 0 {
+		lists = append(lists, db.ReviewEntriesDueIn(s.db.ReviewHourAfter(s.opt.Now()), s.records.Now(), links...))
+	}
+	if len(children) > 0 {
+		lists = append(lists, s.db.ReviewEntries(s.records.Now(), children...))
+	}
+	return lists, nil
 }

@@ -64,14 +64,14 @@
 // blob marks its link as condemned (to be deleted), reads the back-references, and then replaces
 // the link with a tombstone.
 //
-// Garbage collection (gc/run.go) runs a review when it is due, after a grace period of 24 hours.
+// Garbage collection (gc/run.go) runs a review when it is due, usually after a grace period.
 // The review reads the object's back-references, and looks for one that names an existing record.
-// References that were announced or deleted within the grace period also count. The review reads
-// from all groups, because a majority may lack a back-reference if one group was replaced while
-// another is down.
+// References that were announced or deleted within the grace period also prevent a removal. The
+// review reads from all groups, because a majority may lack a back-reference if one group was
+// replaced while another is down.
 //
-// If nothing refers to the object, its record is condemned, reviewed again a grace period later,
-// and then removed. Until then, a push can revive the record. The removal requires the condemned
+// If nothing refers to a link or a blob, its record is condemned, checked again, and then removed
+// (gc/blobs.go). Until then, a push can revive the record. The removal requires the condemned
 // version in every group, so it fails if a revival has reached even one group.
 //
 // The target of an immutable tag (rules.go, db/rules.go) is chosen with Paxos, in which each group

@@ -15,7 +15,7 @@ import (
 // collect simulates several days in which nothing but garbage collection runs. It then checks that
 // all garbage is gone and all live data remains.
 func (m *model) collect() {
-	for range 10 { // a manifest, a link, and a blob take two grace periods each, and the trash a few hours
+	for range 10 { // enough for nested manifests, postponed reviews, and the trash
 		time.Sleep(m.grace + 2*time.Hour)
 		for _, k := range []*kind{review, emptyTrash} {
 			m.only(request{kind: k, must: true})

@@ -130,7 +130,9 @@ func enterMount(m *model, c *call) {
 			// deleted from that repository. In that case the mount fails, and the client falls back
 			// to an upload.
 			chosen := c.from == "" && m.during(c, func(o *call) bool { return o.kind == deleteBlob && o.layer == c.layer })
-			return chosen || m.hides(c, deleteBlob, repo, c.layer.digest)
+			// Nor does the registry pick a condemned link.
+			condemned := c.from == "" && m.shortJumps && m.begunBefore(c, func(o *call) bool { return o.kind == review })
+			return chosen || condemned || m.hides(c, deleteBlob, repo, c.layer.digest)
 		})
 	}
 }
@@ -244,7 +246,7 @@ func (m *model) judgeMissing(c *call, missing *images.MissingError) {
 		}
 		for _, l := range c.artifact.layers {
 			if l.digest == d {
-				m.lacked(c, blobPath(c.repo, l), func() bool { return m.hides(c, deleteBlob, c.repo, d) })
+				m.lacked(c, blobPath(c.repo, l), func() bool { return m.hides(c, deleteBlob, c.repo, d) && !m.maySkip(c, l) })
 			}
 		}
 		for _, a := range c.artifact.children {
@@ -253,6 +255,16 @@ func (m *model) judgeMissing(c *call, missing *images.MissingError) {
 			}
 		}
 	}
+}
+
+// maySkip reports whether the push c may rely on a layer, because the layer was served less than
+// half a grace period earlier.
+func (m *model) maySkip(c *call, l *layer) bool {
+	return m.begunBefore(c, func(o *call) bool {
+		content, _ := o.result.([]byte)
+		served := o.kind == getBlob && o.repo == c.repo && o.layer == l && content != nil
+		return served && o.end < c.begin && c.ended.Sub(o.started) < m.grace/2-10*time.Minute
+	})
 }
 
 func enterPull(m *model, c *call) {

@@ -54,6 +54,8 @@ type model struct {
 	sound    bool    // audits must find no problems
 	draining bool    // no request may begin, so that time can advance
 	rules    *policy.Rules
+	// shortJumps lets time advance by less than a grace period, which condemns links early.
+	shortJumps bool
 }
 
 type registry struct {
@@ -119,6 +121,7 @@ func newModel(seed uint64) *model {
 	m.reviews = m.hours > 0 && rng.IntN(2) == 0
 	if other := rand.New(rand.NewPCG(seed, 3)); other.IntN(6) == 0 {
 		m.garbage, m.reviews, m.hours = true, true, 0.02
+		m.shortJumps = other.IntN(2) == 0
 	}
 	m.makeGoods()
 	for _, g := range m.sim.Groups { // otherwise 40 days of trash are scanned
@@ -366,6 +369,9 @@ func (m *model) passHours() {
 	d := 3 * time.Hour
 	if s.Chance(0.5) {
 		d = 5 * time.Hour
+	}
+	if m.shortJumps {
+		d = d * 2 / 5
 	}
 	s.Logf("%s pass", d)
 	time.Sleep(d)

@@ -296,14 +296,13 @@ func (m oneGroupWritten) Write(ctx context.Context, g uint32, key string, w kv.W
 // The model must find every planted bug. The following bugs are not planted, because they are
 // harmless or too rare in the model:
 //
-//   - A revival overwrites a deleted record. Its references stay for another grace period, and the
-//     record is read again before the trash is emptied.
+//   - A revival overwrites a deleted record. The record is read again before the trash is emptied.
 //   - A removal ignores the current version. A push adds back-references before it reads, and
 //     garbage collection reads them after it marks an object. TestRemovalOrRevival finds this bug.
 //   - A repository leaves the catalog without a fence. A push would have to write its entry at
 //     exactly that moment.
 //   - A review treats a recently deleted object as removed, or drops its references early.
-//     Condemned objects stay for a grace period, after which nothing can be undeleted, and a
+//     Condemned links stay for a grace period, after which nothing can be undeleted, and a
 //     deletion schedules new reviews.
 //   - The grace period starts when a minority has condemned an object. Pushing it again rewrites
 //     the record: see TestLayerCondemnedByMinority.
@@ -338,7 +337,7 @@ func TestModelFindsPlantedBugs(t *testing.T) {
 		{"condemning has a timestamp of now", 1524, func(m *mutant) kv.Store { return freshCondemned{m} }},
 		{"reviews are scheduled after the change", 1345, func(m *mutant) kv.Store { return notesLate{m} }},
 		{"a review schedules no further reviews", 9, func(m *mutant) kv.Store { return noNewNotes{m} }},
-		{"a review takes an unreachable group for an empty one", 3379, func(m *mutant) kv.Store { return unreachableIsEmpty{m} }},
+		{"a review takes an unreachable group for an empty one", 3637, func(m *mutant) kv.Store { return unreachableIsEmpty{m} }},
 		{"a review does not ask who has a blob", 62, func(m *mutant) kv.Store { return noMembers{m} }},
 		{"content is discarded because another writer has added a back-reference", 71, func(m *mutant) kv.Store { return announcedIsIn{m} }},
 		{"content is sent before the trash knows of it", 1018, func(m *mutant) kv.Store { return notSentYet{m} }},

@@ -38,7 +38,7 @@ func (s *Store) findOrphans(ctx context.Context, repository string, manifests, t
 	}
 	orphans := make(map[digest.Digest]bool)
 	for ; len(queue) > 0; queue = queue[1:] {
-		dependents, err := s.dependents(ctx, repository, queue[0], tags)
+		dependents, err := s.Dependents(ctx, repository, queue[0], tags)
 		if err != nil {
 			return nil, err
 		}
@@ -136,9 +136,9 @@ func (s *Store) childrenOfErased(
 	return children, nil
 }
 
-// dependents lists the children and the attachments of a manifest that is deleted, or that belongs
-// only to deleted images.
-func (s *Store) dependents(ctx context.Context, repository string, d digest.Digest, tags *store.List) (list []digest.Digest, err error) {
+// Dependents lists the children and the attachments of a manifest that is deleted, or that belongs
+// only to deleted images. tags is the repository's tag list.
+func (s *Store) Dependents(ctx context.Context, repository string, d digest.Digest, tags *store.List) (list []digest.Digest, err error) {
 	rec, err := s.records.Read(ctx, db.ManifestKey(repository, d))
 	if err != nil || rec == nil {
 		return nil, err

@@ -65,7 +65,7 @@ const (
 	AttrManifest   = "manifest"
 	AttrHash       = "hash:" // on an upload: the saved state of its hash; the algorithm's name follows the colon
 	AttrStarted    = "started"
-	AttrPurged     = "purged"   // on a tombstone: who removed the record without a grace period
+	AttrPurged     = "purged"   // on a tombstone: who removed the record beyond the reach of an undelete
 	AttrRefused    = "refused"  // on a manifest's tombstone: its push was refused, so it never existed
 	AttrMirrored   = "mirrored" // on a manifest's tombstone: it was mirrored from an upstream registry
 	attrExpired    = "expired"  // on a deleted manifest: a retention rule deleted it

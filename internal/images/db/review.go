@@ -101,13 +101,18 @@ func (db *DB) ScheduleReviews(ctx context.Context, ts format.Timestamp, reviews 
 // ReviewEntries returns the list entries that schedule one or more reviews, so that the caller can
 // write them together with other entries.
 func (db *DB) ReviewEntries(ts format.Timestamp, reviews ...Review) store.Entries {
+	return ReviewEntriesDueIn(db.NextReviewHour(), ts, reviews...)
+}
+
+// ReviewEntriesDueIn is like DB.ReviewEntries, for an hour that DB.ReviewHourAfter has returned.
+func ReviewEntriesDueIn(hour int64, ts format.Timestamp, reviews ...Review) store.Entries {
 	entries := make([]format.ListEntry, 0, len(reviews))
 	for i := range reviews {
 		entries = append(entries, format.Add(reviews[i].Encode(), ts))
 	}
 	h := fnv.New32a()
 	_, _ = h.Write([]byte(entries[0].Name))
-	return store.Entries{List: ReviewList(db.NextReviewHour(), int(h.Sum32()%ReviewShards)), Entries: entries}
+	return store.Entries{List: ReviewList(hour, int(h.Sum32()%ReviewShards)), Entries: entries}
 }
 
 // HourOf returns the number of hours from 1970 to t.
@@ -117,6 +122,16 @@ func HourOf(t time.Time) int64 { return format.TrashHour(format.Timestamp(t.Unix
 // first full hour after the grace period has passed. Hours are counted from the Unix epoch.
 func (db *DB) NextReviewHour() int64 {
 	return HourOf(db.opt.Now().Add(db.opt.Grace)) + 1
+}
+
+// ReviewHourAfter returns the first hour after t for which a review can be scheduled now, but at
+// most NextReviewHour.
+func (db *DB) ReviewHourAfter(t time.Time) int64 {
+	// The lead allows for clock skew. A review that arrives after its hour has been executed would
+	// wait for that hour's second execution, a grace period later.
+	const lead = timescale.Hour / 6
+	earliest := HourOf(db.opt.Now().Add(lead))
+	return min(max(HourOf(t), earliest)+1, db.NextReviewHour())
 }
 
 // ParseReview decodes a Review from the name of its list entry, which Review.Encode produces. ok is

@@ -7,9 +7,10 @@
 // schedules a review: a later check of that list (db.DB.ScheduleReviews). Each run of the collector
 // executes the reviews that are due.
 //
-// Blobs and links are removed in two phases. The first review that finds the object unreferenced
-// condemns it. A second review follows a grace period later. If the object is still unreferenced,
-// that review replaces it with a tombstone.
+// A link is removed in two phases. The first review that finds it unreferenced condemns it, usually
+// within an hour after its last manifest was deleted. A second review follows a grace period later.
+// If the link is still unreferenced, that review replaces it with a tombstone. A blob is removed
+// with its last link.
 //
 // The package also uses these terms:
 //

@@ -33,7 +33,7 @@ func TestGarbage(t *testing.T) {
 	inParts, err := gc.New(a.Store, gc.Options{}).GarbageInParts(t.Context(), 5, true)
 	require.NoError(t, err)
 	require.Equal(t, want, inParts)
-	a.Pass(8)
+	a.Pass(3)
 	require.Equal(t, 6100, int(garbage().Bytes), "the manifests are erased, and the blobs are condemned")
 	a.Pass(imagestest.Long)
 	require.Zero(t, garbage())

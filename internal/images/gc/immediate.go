@@ -168,7 +168,7 @@ func (r *collection) withinGrace(ts format.Timestamp) bool {
 
 // staysRestorable reports whether a deleted manifest must remain restorable.
 func (r *collection) staysRestorable(ctx context.Context, repository string, d digest.Digest, rec *format.Record) (bool, error) {
-	if r.withinGrace(rec.Mtime) {
+	if rec.State != format.StateTombstone && r.withinGrace(rec.Mtime) {
 		return true, nil
 	}
 	return r.spared(ctx, repository, d, rec)

@@ -147,12 +147,12 @@ func (c *Collector) Pending(ctx context.Context, found func(Decision)) (reviews 
 	})
 	for hour := db.HourOf(r.now) + 1; hour <= c.db.NextReviewHour(); hour++ {
 		err := r.eachEntryDueIn(ctx, hour, nil, func(e format.ListEntry, review db.Review) error {
+			last = format.StartOfHour(hour)
 			if r.seen[e.Name] {
 				return nil
 			}
 			r.markSeen(e.Name)
 			reviews++
-			last = format.StartOfHour(hour)
 			if first.IsZero() {
 				first = last
 			}

@@ -1,7 +1,6 @@
 package gc
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,150 +37,6 @@ func (r *collection) reviewRemoval(ctx context.Context, review db.Review) error 
 	return r.records.RemoveList(ctx, db.RemovedList(review.Repository, review.Name))
 }
 
-// usesEverywhere finds out whether an object is in use, by reading its back-reference list from all
-// groups. For each entry, it calls lookUp, which reads the record that the entry names, and reports
-// whether that record needs the object.
-//
-// u.Current is the newest entry whose record needs the object. u.Pending is an entry that may come
-// to need it, because a push may be about to write the record, or an undelete may restore it.
-func (r *collection) usesEverywhere(ctx context.Context, list string, lookUp func(user string) (*format.Record, bool, error)) (u db.Uses, err error) {
-	l, err := r.records.ListEverywhere(ctx, list)
-	if err != nil {
-		return u, err
-	}
-	for e := range l.ByAge() {
-		if e.Dropped() {
-			continue
-		}
-		rec, needed, err := lookUp(e.Name)
-		if err != nil {
-			return u, err
-		}
-		if needed {
-			u.Current = e.Name
-			return u, nil
-		}
-		pending := r.mayArrive(e.Timestamp) && !db.Superseded(rec, e.Timestamp)
-		// Treat a recently deleted manifest as a pending use, because the manifest can still be
-		// restored together with everything that it refers to.
-		if pending || rec != nil && !db.Visible(rec) && r.withinGrace(rec.Mtime) {
-			u.Pending = e.Name
-		}
-	}
-	return u, nil
-}
-
-// neededByManifest returns a callback for usesEverywhere. The callback checks whether a manifest or
-// index of the repository still needs the object.
-func (r *collection) neededByManifest(ctx context.Context, repository string) func(string) (*format.Record, bool, error) {
-	return func(user string) (*format.Record, bool, error) {
-		d, tag, err := db.ParseBackref(user)
-		if err != nil {
-			return nil, true, nil //nolint:nilerr // a back-reference that a newer release wrote may still need the object
-		}
-		if tag != "" {
-			return nil, false, nil
-		}
-		rec, err := r.records.ReadEverywhere(ctx, db.ManifestKey(repository, d))
-		return rec, db.Visible(rec) || db.Revivable(rec), err
-	}
-}
-
-// reviewLink removes a blob from a repository if no manifest of that repository needs it. This
-// takes two reviews. The first condemns the link, and the second removes the link.
-func (r *collection) reviewLink(ctx context.Context, review db.Review) error {
-	rec, err := r.records.ReadEverywhere(ctx, db.LinkKey(review.Repository, review.Digest))
-	if err != nil {
-		return err
-	}
-	if rec == nil || rec.State == format.StateTombstone {
-		review := db.Review{Kind: db.ReviewBlob, Digest: review.Digest}
-		if key := review.Encode(); !r.seen[key] {
-			r.markSeen(key)
-			err = r.reviewBlob(ctx, review)
-		}
-		return err
-	}
-	u, err := r.usesEverywhere(ctx, db.BackrefList(review.Repository, review.Digest), r.neededByManifest(ctx, review.Repository))
-	if err != nil {
-		return err
-	}
-	if u.Current != "" {
-		// A manifest needs the blob, so keep the link. If the link is already marked for deletion,
-		// the mark can stay: the blob is still served, and the next push removes the mark.
-		return nil
-	}
-	pushed, err := r.pushedLately(ctx, review)
-	switch {
-	case err != nil:
-		return err
-	case pushed || u.Pending != "" || r.withinGrace(rec.Mtime):
-		return r.postpone(ctx, review)
-	case db.Visible(rec):
-		return r.condemn(ctx, review, rec)
-	}
-	if same, err := r.unanimous(ctx, rec); err != nil || !same {
-		return cmp.Or(err, r.postpone(ctx, review))
-	}
-	r.Links++
-	r.reportDecision(Removed, review, 0, time.Time{})
-	// This repository may have been the last one that contained the blob, so schedule a review of
-	// the blob itself.
-	if err := r.db.ScheduleReviews(ctx, r.records.Now(), db.Review{Kind: db.ReviewBlob, Digest: review.Digest}); err != nil {
-		return err
-	}
-	if err := r.remove(ctx, rec); err != nil {
-		return err
-	}
-	return r.db.RemoveFromLedgers(ctx, db.QuotaItem{Kind: db.ItemBlob, Repository: review.Repository, Digest: review.Digest}, rec.Timestamp.Step(db.StepRemoved))
-}
-
-// pushedLately reports whether a blob was recently pushed to a repository that already had it. Such
-// a push does not rewrite the record that links the blob to the repository. It only renews the
-// blob's back-reference to the repository, so pushedLately checks the time of that back-reference.
-func (r *collection) pushedLately(ctx context.Context, review db.Review) (bool, error) {
-	links, err := r.records.ListEverywhere(ctx, db.BlobBackrefList(review.Digest))
-	e, ok := links.Get(review.Repository)
-	return ok && !e.Dropped() && r.mayArrive(e.Timestamp), err
-}
-
-// reviewBlob removes a blob if no repository links to it.
-func (r *collection) reviewBlob(ctx context.Context, review db.Review) error {
-	rec, err := r.records.ReadEverywhere(ctx, db.BlobKey(review.Digest))
-	if err != nil || rec == nil || rec.State == format.StateTombstone {
-		return err
-	}
-	u, err := r.usesEverywhere(ctx, db.BlobBackrefList(review.Digest), func(repository string) (*format.Record, bool, error) {
-		m, err := r.records.ReadEverywhere(ctx, db.LinkKey(repository, review.Digest))
-		// A repository whose link to the blob is only marked for deletion still keeps the blob,
-		// because a push can clear the mark.
-		return m, m != nil && m.State != format.StateTombstone, err
-	})
-	if err != nil {
-		return err
-	}
-	switch {
-	case u.Current != "":
-		return nil
-	case u.Pending != "" || r.withinGrace(rec.Mtime):
-		return r.postpone(ctx, review)
-	case rec.State != format.StateCondemned:
-		return r.condemn(ctx, review, rec)
-	}
-	if same, err := r.unanimous(ctx, rec); err != nil || !same {
-		return cmp.Or(err, r.postpone(ctx, review))
-	}
-	r.Blobs++
-	r.Bytes += rec.Size()
-	r.reportDecision(Removed, review, rec.Size(), time.Time{})
-	if !rec.Content.Empty() {
-		if err := r.records.Discard(ctx, rec.Content, rec.Name); err != nil {
-			return err
-		}
-	}
-	return r.remove(ctx, rec)
-}
-
 // reviewManifest deletes a manifest if it is an orphan. If the manifest is already deleted,
 // reviewManifest erases its content once the grace period has passed.
 func (r *collection) reviewManifest(ctx context.Context, review db.Review) error {
@@ -213,7 +68,40 @@ func (r *collection) reviewManifest(ctx context.Context, review db.Review) error
 	case later:
 		return r.postpone(ctx, review)
 	}
-	return r.countDeletion(review, r.images.DeleteUntagged(ctx, review.Repository, review.Digest, rec, collectorActor))
+	return r.deleteOrphan(ctx, review, rec)
+}
+
+// deleteOrphan deletes an orphan, and then reviews its own children and attachments. They share its
+// restore period, so that nesting does not multiply the wait.
+func (r *collection) deleteOrphan(ctx context.Context, review db.Review, rec *format.Record) error {
+	refusal := r.images.DeleteUntagged(ctx, review.Repository, review.Digest, rec, collectorActor)
+	if err := r.countDeletion(review, refusal); refusal != nil || r.immediate {
+		return err
+	}
+	if r.deletedOrphans == nil || len(r.deletedOrphans) >= maxSeen {
+		r.deletedOrphans = make(map[string]format.Timestamp)
+	}
+	r.deletedOrphans[rec.Name] = rec.Timestamp.Step(db.StepDeleted)
+	return r.reviewDependents(ctx, review)
+}
+
+// reviewDependents reviews the children and attachments of a deleted or erased manifest now. Their
+// scheduled reviews finish the work after an interruption.
+func (r *collection) reviewDependents(ctx context.Context, parent db.Review) error {
+	tags, err := r.records.List(ctx, db.TagsList(parent.Repository))
+	if err != nil {
+		return err
+	}
+	dependents, err := r.images.Dependents(ctx, parent.Repository, parent.Digest, tags)
+	if err != nil {
+		return err
+	}
+	for _, d := range dependents {
+		if err := r.review(ctx, db.Review{Kind: db.ReviewManifest, Repository: parent.Repository, Digest: d}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // collectorActor is the user name that tag histories record for deletions by garbage collection.
@@ -262,6 +150,9 @@ func (r *collection) manifestNeeded(ctx context.Context, review db.Review, rec *
 		return true, false, err
 	}
 	for _, parent := range h.Parents {
+		if r.deletedOrphans[parent.Record.Name] == parent.Record.Timestamp {
+			continue
+		}
 		if stays, err := r.staysRestorable(ctx, review.Repository, parent.Digest, parent.Record); err != nil || stays {
 			return false, true, err
 		}
@@ -331,7 +222,10 @@ func (r *collection) eraseDeleted(ctx context.Context, review db.Review, rec *fo
 	}
 	r.Erased++
 	r.reportManifest(review)
-	return nil
+	if r.immediate || len(reviews) == 0 {
+		return nil
+	}
+	return r.reviewDependents(ctx, review)
 }
 
 // reviewUpload removes an upload that has been idle for too long.

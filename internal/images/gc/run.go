@@ -23,8 +23,8 @@ import (
 type Result struct {
 	Reviews   int // reviews that were due
 	Postponed int // reviews that were rescheduled, because their object may still be needed or is restorable
-	// Condemned counts the unused links and blobs that were marked for deletion. They are removed a
-	// grace period later.
+	// Condemned counts the unused links that were marked for deletion. They are removed a grace
+	// period later.
 	Condemned int
 	Links     int   // removals of a blob from one repository
 	Blobs     int   // removed blobs
@@ -101,6 +101,8 @@ type collection struct {
 	removedManifests map[string]bool
 	running          running.Guard
 	usedBlobs        usedBlobs // nil until collectNow runs
+	// deletedOrphans holds the timestamp of each deletion by deleteOrphan, by the manifest's key.
+	deletedOrphans map[string]format.Timestamp
 
 	// skips lets the run continue past unreadable records, and remembers the first such error. If
 	// skips is nil, an unreadable record ends the run.
@@ -355,29 +357,31 @@ func (r *collection) review(ctx context.Context, review db.Review) error {
 	return err
 }
 
-// postpone counts an object as kept for now in the run's result, and schedules the object's next
-// review.
+// postpone keeps an object for now, and repeats its review after a grace period.
 func (r *collection) postpone(ctx context.Context, review db.Review) error {
+	return r.postponeUntil(ctx, review, r.opt.Now().Add(r.opt.Grace))
+}
+
+// postponeUntil is like postpone, but repeats the review soon after the given time.
+func (r *collection) postponeUntil(ctx context.Context, review db.Review, until time.Time) error {
 	r.Postponed++
 	// collectNow executes reviews early, and leaves them in their lists. A later run will execute
 	// this review again when it is due, so there is no need to reschedule it.
 	if r.immediate {
 		return nil
 	}
+	hour := r.db.ReviewHourAfter(until)
 	// Do not report a kept upload here, because Collector.Pending does that.
 	if review.Kind != db.ReviewUpload {
-		r.reportDecision(Kept, review, 0, r.nextReview())
+		r.reportDecision(Kept, review, 0, format.StartOfHour(hour))
 	}
-	return r.reschedule(ctx, review)
+	return r.records.AppendAll(ctx, db.ReviewEntriesDueIn(hour, r.records.Now(), review))
 }
 
 // reschedule repeats the review after one grace period.
 func (r *collection) reschedule(ctx context.Context, review db.Review) error {
 	return r.db.ScheduleReviews(ctx, r.records.Now(), review)
 }
-
-// nextReview returns the time at which a review will be due if it is scheduled now.
-func (r *collection) nextReview() time.Time { return format.StartOfHour(r.db.NextReviewHour()) }
 
 // reportDecision tells the run's caller, through RunOptions.Found, whether an object was removed,
 // marked for deletion, or kept.
@@ -406,11 +410,13 @@ func (r *collection) reportDecision(done string, review db.Review, bytes int64, 
 // FreeBy returns the time by which the space of deleted images will have been reclaimed.
 // lastReviewDue is when the last pending review is due.
 //
-// Removing a blob takes four reviews: two to remove it from its repository, and two more to remove
-// the blob itself. The first review is due by lastReviewDue. Each of the other three follows up to
-// a grace period and an hour later. The content then spends up to two hours in the trash.
+// The slowest case is an index, whose review deletes its platforms. Their links are then condemned,
+// and removed a grace period later. The result does not allow for running images, or for a
+// collection window.
 func (c *Collector) FreeBy(lastReviewDue time.Time) time.Time {
-	return lastReviewDue.Add(3*(c.opt.Grace+timescale.Hour) + 2*timescale.Hour)
+	// Two reviews and the trash each wait for a full hour, and then for the next run.
+	const rounding = 5 * timescale.Hour
+	return lastReviewDue.Add(c.opt.Grace + c.records.Options().TrashGrace + rounding)
 }
 
 // unanimous reports whether every group stores exactly the version rec. Garbage collection removes
@@ -429,15 +435,9 @@ func (r *collection) remove(ctx context.Context, rec *format.Record) error {
 	return r.records.Remove(ctx, db.Tombstone(rec, r.records.Now()), rec)
 }
 
-// condemn marks an unused record for deletion. The record is removed at its next review if it is
-// still unused.
-func (r *collection) condemn(ctx context.Context, review db.Review, rec *format.Record) error {
-	r.Condemned++
-	r.reportDecision(Condemned, review, 0, r.nextReview())
+// condemn marks an unused record for deletion.
+func (r *collection) condemn(ctx context.Context, rec *format.Record) error {
 	if err := r.records.CheckHealthy(ctx); err != nil {
-		return err
-	}
-	if err := r.db.ScheduleReviews(ctx, r.records.Now(), review); err != nil {
 		return err
 	}
 	_, err := r.db.SetState(ctx, rec, format.StateCondemned, db.StepCondemned)

@@ -299,7 +299,7 @@ func putBlob(c *client, _ op) int8 {
 }
 
 // purge removes the blob and destroys its content, unless the blob has back-references. Garbage
-// collection does the same, but waits a day after marking the blob.
+// collection takes the same steps, but leaves the content in the trash.
 func purge(c *client, _ op) int8 {
 	b := c.everywhere(blob)
 	if b.state != alive && b.state != deleting {

@@ -72,7 +72,7 @@ func TestDeletedSpace(t *testing.T) {
 	require.Contains(t, body, "<b>1</b> <span>tag</span>")
 	var v SpacePage
 	s.view("/ui/space", &v)
-	require.Greater(t, time.Until(v.Total.FreeBy), 4*24*time.Hour)
+	require.Greater(t, time.Until(v.Total.FreeBy), 2*24*time.Hour)
 }
 
 // delayedUsage takes ten seconds for each report.

@@ -1,0 +1,261 @@
+package gc
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// This file reviews links and blobs.
+//
+// A client that finds a layer with HEAD skips its upload, and has half a grace period to push its
+// manifest. An unused link is served for half a grace period after it was condemned, and for a
+// whole one after its last upload (images.Store.Blob). Its removal therefore waits half a grace
+// period longer than both. That wait runs alongside the restore period of a deleted manifest,
+// because an undelete revives condemned links.
+
+// uses summarizes the back-references of a link or a blob.
+type uses struct {
+	current bool // a record needs the object; the other fields are then incomplete
+	// announced is the time of the newest back-reference whose record a push may still write.
+	announced format.Timestamp
+	// deleted is the time of the latest deletion that an undelete may still reverse.
+	deleted format.Timestamp
+	// manifests lists the deleted manifests that refer to a link, and are not erased yet.
+	manifests []digest.Digest
+}
+
+// addAbsent adds a back-reference whose record, which may be nil, does not need the object now.
+func (u *uses) addAbsent(backref format.ListEntry, rec *format.Record) {
+	if !db.Superseded(rec, backref.Timestamp) {
+		u.announced = max(u.announced, backref.Timestamp)
+	}
+}
+
+// linkUses reads from all groups which manifests refer to a link.
+func (r *collection) linkUses(ctx context.Context, review db.Review) (u uses, err error) {
+	backrefs, err := r.records.ListEverywhere(ctx, db.BackrefList(review.Repository, review.Digest))
+	if err != nil {
+		return u, err
+	}
+	for e := range backrefs.ByAge() {
+		d, tag, err := db.ParseBackref(e.Name)
+		if e.Dropped() || tag != "" {
+			continue
+		}
+		if err != nil {
+			return uses{current: true}, nil //nolint:nilerr // a back-reference that a newer release wrote may still need the link
+		}
+		rec, err := r.records.ReadEverywhere(ctx, db.ManifestKey(review.Repository, d))
+		if err != nil || db.Visible(rec) || db.Revivable(rec) {
+			return uses{current: true}, err
+		}
+		u.addAbsent(e, rec)
+		switch {
+		case db.Restorable(rec):
+			u.deleted = max(u.deleted, rec.Mtime)
+			u.manifests = append(u.manifests, d)
+		case rec != nil && rec.State != format.StateTombstone: // a push may repair a damaged manifest
+			u.announced = max(u.announced, rec.Mtime)
+		}
+	}
+	return u, nil
+}
+
+// blobUses reads from all groups which repositories link to a blob. A condemned link counts,
+// because a push can revive it.
+func (r *collection) blobUses(ctx context.Context, d digest.Digest) (u uses, err error) {
+	backrefs, err := r.records.ListEverywhere(ctx, db.BlobBackrefList(d))
+	if err != nil {
+		return u, err
+	}
+	for e := range backrefs.ByAge() {
+		if e.Dropped() {
+			continue
+		}
+		link, err := r.records.ReadEverywhere(ctx, db.LinkKey(e.Name, d))
+		if err != nil {
+			return u, err
+		}
+		if link != nil && link.State != format.StateTombstone {
+			return uses{current: true}, nil
+		}
+		u.addAbsent(e, link)
+		if link != nil && link.Attrs[db.AttrPurged] == nil {
+			u.deleted = max(u.deleted, link.Mtime)
+		}
+	}
+	return u, nil
+}
+
+// reviewLink removes a blob from a repository if no manifest of that repository needs it. This
+// takes two reviews. The first condemns the link, and the second removes the link.
+func (r *collection) reviewLink(ctx context.Context, review db.Review) error {
+	rec, err := r.records.ReadEverywhere(ctx, db.LinkKey(review.Repository, review.Digest))
+	if err != nil {
+		return err
+	}
+	if rec == nil || rec.State == format.StateTombstone {
+		review := db.Review{Kind: db.ReviewBlob, Digest: review.Digest}
+		if key := review.Encode(); !r.seen[key] {
+			r.markSeen(key)
+			err = r.reviewBlob(ctx, review)
+		}
+		return err
+	}
+	u, err := r.linkUses(ctx, review)
+	if err != nil || u.current {
+		// A link that is in use can stay condemned: it is served, and the next push revives it.
+		return err
+	}
+	due, err := r.nextStepOfLink(ctx, review, rec, u)
+	switch {
+	case err != nil:
+		return err
+	case due.After(r.now):
+		return r.postponeUntil(ctx, review, due)
+	case db.Visible(rec):
+		return r.condemnLink(ctx, review, rec)
+	}
+	// After a downtime, the reviews of the deleted manifests may be outstanding. They come first,
+	// because they restore a manifest that still has a tag, which revives the link.
+	for _, d := range u.manifests {
+		if err := r.reviewManifest(ctx, db.Review{Kind: db.ReviewManifest, Repository: review.Repository, Digest: d}); err != nil {
+			return err
+		}
+	}
+	return r.removeCondemnedLink(ctx, review, rec)
+}
+
+// nextStepOfLink returns when an unused link may be condemned or, if it is condemned, removed.
+func (r *collection) nextStepOfLink(ctx context.Context, review db.Review, link *format.Record, u uses) (time.Time, error) {
+	// Uploading a blob again renews only its back-reference to the repository, not the link.
+	backrefs, err := r.records.ListEverywhere(ctx, db.BlobBackrefList(review.Digest))
+	if err != nil {
+		return time.Time{}, err
+	}
+	upload, _ := backrefs.Get(review.Repository)
+	grace := format.Timestamp(r.opt.Grace)
+	if !db.Visible(link) {
+		return (max(link.Mtime, upload.Timestamp+grace/2, u.announced, u.deleted) + grace).Time(), nil
+	}
+	// Earlier versions remove a link a grace period after its mark, so the mark itself must wait
+	// for a recent upload.
+	due := max(link.Mtime+grace/2, upload.Timestamp+grace/2, u.announced+grace)
+	for _, d := range u.manifests {
+		// A running container may still be fetching its layers lazily.
+		if runs, err := r.isRunning(ctx, review.Repository, d); err != nil || runs {
+			return max(due, u.deleted+grace).Time(), err
+		}
+	}
+	return due.Time(), nil
+}
+
+// isRunning reports whether a manifest or one of its indexes is running. Unlike the guard, it also
+// recognizes the platforms of an erased index.
+func (r *collection) isRunning(ctx context.Context, repository string, d digest.Digest) (bool, error) {
+	backrefs, err := r.records.List(ctx, db.BackrefList(repository, d))
+	if err != nil {
+		return false, err
+	}
+	for e := range backrefs.All() {
+		if index, _, _ := db.ParseBackref(e.Name); index != "" {
+			if runs, err := r.running.Protects(ctx, r.images, repository, index); err != nil || runs {
+				return runs, err
+			}
+		}
+	}
+	return r.running.Protects(ctx, r.images, repository, d)
+}
+
+// condemnLink marks an unused link for deletion, and schedules its removal.
+func (r *collection) condemnLink(ctx context.Context, review db.Review, rec *format.Record) error {
+	r.Condemned++
+	r.reportDecision(Condemned, review, 0, format.StartOfHour(r.db.NextReviewHour()))
+	if err := r.reschedule(ctx, review); err != nil {
+		return err
+	}
+	return r.condemn(ctx, rec)
+}
+
+// removeCondemnedLink removes a link, and then its blob if no other repository links to the blob.
+func (r *collection) removeCondemnedLink(ctx context.Context, review db.Review, rec *format.Record) error {
+	if same, err := r.unanimous(ctx, rec); err != nil || !same {
+		return cmp.Or(err, r.postpone(ctx, review))
+	}
+	r.Links++
+	r.reportDecision(Removed, review, 0, time.Time{})
+	// The blob's review is also scheduled, in case this run is interrupted.
+	blob := db.Review{Kind: db.ReviewBlob, Digest: review.Digest}
+	if err := r.reschedule(ctx, blob); err != nil {
+		return err
+	}
+	if err := r.records.CheckHealthy(ctx); err != nil {
+		return err
+	}
+	gone := db.Tombstone(rec, r.records.Now())
+	gone.Attrs = map[string][]byte{db.AttrPurged: []byte(collectorActor)} // no undelete restores it
+	if err := r.records.Remove(ctx, gone, rec); err != nil {
+		return err
+	}
+	item := db.QuotaItem{Kind: db.ItemBlob, Repository: review.Repository, Digest: review.Digest}
+	if err := r.db.RemoveFromLedgers(ctx, item, gone.Timestamp); err != nil {
+		return err
+	}
+	return r.reviewBlob(ctx, blob)
+}
+
+// reviewBlob removes a blob if no repository links to it. No client can see such a blob, so its
+// removal follows its mark at once. Between the two, the back-references are read again: either
+// that read sees a concurrent push, or the push sees the mark.
+func (r *collection) reviewBlob(ctx context.Context, review db.Review) error {
+	rec, err := r.unusedBlob(ctx, review)
+	if err != nil || rec == nil {
+		return err
+	}
+	if !db.Revivable(rec) {
+		if err := r.condemn(ctx, rec); err != nil {
+			return err
+		}
+		rec, err = r.unusedBlob(ctx, review)
+		if err != nil || rec == nil {
+			return err
+		}
+	}
+	if same, err := r.unanimous(ctx, rec); err != nil || !same || !db.Revivable(rec) {
+		return cmp.Or(err, r.postponeUntil(ctx, review, r.now))
+	}
+	r.Blobs++
+	r.Bytes += rec.Size()
+	r.reportDecision(Removed, review, rec.Size(), time.Time{})
+	if err := r.db.DiscardContent(ctx, rec); err != nil {
+		return err
+	}
+	return r.remove(ctx, rec)
+}
+
+// unusedBlob returns the record of a blob that can be removed, or nil. It postpones the review if a
+// push or an undelete may still link the blob.
+func (r *collection) unusedBlob(ctx context.Context, review db.Review) (*format.Record, error) {
+	rec, err := r.records.ReadEverywhere(ctx, db.BlobKey(review.Digest))
+	if err != nil || rec == nil || rec.State == format.StateTombstone {
+		return nil, err
+	}
+	u, err := r.blobUses(ctx, review.Digest)
+	if err != nil || u.current {
+		return nil, err
+	}
+	last := max(u.announced, u.deleted)
+	if !db.Revivable(rec) {
+		last = max(last, rec.Mtime)
+	}
+	if r.withinGrace(last) {
+		return nil, r.postponeUntil(ctx, review, last.Time().Add(r.opt.Grace))
+	}
+	return rec, nil
+}
