@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/htpasswd"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/envtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/memory"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
@@ -47,6 +48,7 @@ func TestMain(m *testing.M) {
 	// Run several tests in parallel, because they mostly wait for other processes. A -parallel flag
 	// on the command line overrides this value.
 	_ = flag.Set("test.parallel", "12")
+	envtest.Clear()
 	_ = os.Unsetenv("SSL_CERT_FILE") // Every new S3 client would parse this file again.
 	debug.SetGCPercent(400)
 	debug.SetMemoryLimit(512 << 20)

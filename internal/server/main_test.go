@@ -25,6 +25,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/envtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
@@ -37,6 +38,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	envtest.Clear()
 	imagestest.StartEpochNow()
 	fsync.SkipInTests()
 	engine.LimitReserveInTests()

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/envtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
@@ -30,6 +31,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	envtest.Clear()
 	// Most tests wait for an unresponsive upstream, so run several in parallel. A -parallel flag on
 	// the command line overrides this.
 	_ = flag.Set("test.parallel", "4")

@@ -1,0 +1,21 @@
+// Package envtest keeps the caller's environment from changing the results of tests.
+package envtest
+
+import (
+	"os"
+	"regexp"
+	"strings"
+)
+
+var settings = regexp.MustCompile(`^(OTEL|AWS|REGISTRY)_|^(?i:(http|https|all|no)_proxy)$`)
+
+// Clear removes the variables that configure the registry, its traces, S3 clients, and proxies.
+// Call it from TestMain, but not in a child process whose variables a test has set.
+func Clear() {
+	for _, variable := range os.Environ() {
+		name, _, _ := strings.Cut(variable, "=")
+		if settings.MatchString(name) {
+			_ = os.Unsetenv(name)
+		}
+	}
+}
