@@ -3,7 +3,6 @@ package registrytest
 import (
 	"bytes"
 	"fmt"
-	"io"
 	"net/http"
 
 	"github.com/opencontainers/go-digest"
@@ -14,27 +13,32 @@ import (
 // manifestTypes has several types, because pull rules tell a pull from a pusher's check by that.
 const manifestTypes = v1.MediaTypeImageManifest + ", " + v1.MediaTypeImageIndex
 
-// TryUpload uploads a blob with a POST and a PUT, which every registry supports.
-func (c Client) TryUpload(repository string, d digest.Digest, content io.Reader) error {
-	started, err := c.TryExpect(http.StatusAccepted, http.MethodPost, "/v2/"+repository+"/blobs/uploads/", nil)
+// TryPushBlob uploads a blob with one POST, and with a further PUT if the registry asks for it.
+func (c Client) TryPushBlob(repository string, b Blob) error {
+	c = c.With("Content-Type", "application/octet-stream")
+	path := "/v2/" + repository + "/blobs/uploads/?digest=" + b.Digest.String()
+	r, err := c.TryExpect(http.StatusCreated, http.MethodPost, path, bytes.NewReader(b.Content))
+	if r.Response == nil || r.StatusCode != http.StatusAccepted {
+		return err
+	}
+	location, err := r.Location()
 	if err != nil {
 		return err
 	}
-	location, err := started.Location()
-	if err != nil {
-		return err
-	}
+	// The location can have a public name, which a test must not contact.
+	location.Scheme = r.Request.URL.Scheme
+	location.Host = r.Request.URL.Host
 	query := location.Query()
-	query.Set("digest", d.String())
+	query.Set("digest", b.Digest.String())
 	location.RawQuery = query.Encode()
-	_, err = c.TryExpect(http.StatusCreated, http.MethodPut, location.String(), content, "Content-Type", "application/octet-stream")
+	_, err = c.TryExpect(http.StatusCreated, http.MethodPut, location.String(), bytes.NewReader(b.Content))
 	return err
 }
 
 // PushBlob uploads a blob, and returns its descriptor.
 func (c Client) PushBlob(repository string, b Blob) v1.Descriptor {
 	c.t.Helper()
-	require.NoError(c.t, c.TryUpload(repository, b.Digest, bytes.NewReader(b.Content)))
+	require.NoError(c.t, c.TryPushBlob(repository, b))
 	return b.Descriptor
 }
 
@@ -47,7 +51,7 @@ func (c Client) TryPush(repository string, m Manifest, tags ...string) error {
 		}
 	}
 	for _, b := range m.Blobs {
-		if err := c.TryUpload(repository, b.Digest, bytes.NewReader(b.Content)); err != nil {
+		if err := c.TryPushBlob(repository, b); err != nil {
 			return err
 		}
 	}

@@ -51,7 +51,7 @@ func answer(t *testing.T, r *running, prefix, host, line string) string {
 	path = strings.Replace(path, "PREFIX", prefix, 1)
 	key, value, _ := strings.Cut(header, ": ")
 	client := &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
-	resp := registrytest.New(t, r.url).Via(client).Do(method, path, nil, key, value, "Host", host)
+	resp := registrytest.New(t, "").Via(client).Do(method, r.url+path, nil, key, value, "Host", host)
 	require.NotEmpty(t, resp.Header.Get("X-Request-Id"), line)
 	var b strings.Builder
 	fmt.Fprint(&b, resp.StatusCode)
