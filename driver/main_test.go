@@ -20,6 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/envtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
@@ -29,6 +30,7 @@ import (
 // TestMain leaves the garbage collector at its default setting. Distribution's suite keeps a buffer
 // of 128 MiB, which already makes collections rare, and a larger heap would only cause page faults.
 func TestMain(m *testing.M) {
+	envtest.Clear()
 	imagestest.StartEpochNow()
 	fsync.SkipInTests()
 	engine.LimitReserveInTests()

@@ -76,7 +76,7 @@ func TestRequestsOfAnIdleDay(t *testing.T) {
 // Each second, a new image with a new tag arrives. By default, the test extrapolates from a few
 // minutes. This command measures a whole day:
 //
-//	go test ./internal/bucket -v -run BusyDay -busy.time 24h -timeout 0
+//	ELLIPTICS_TEST_LONG=1 go test ./internal/bucket -v -run BusyDay -busy.time 24h -timeout 0
 func TestRequestsOfABusyDay(t *testing.T) {
 	longtest.Skip(t)
 	m := newMeter(t)

@@ -19,6 +19,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/envtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
@@ -34,6 +35,7 @@ var (
 )
 
 func TestMain(m *testing.M) {
+	envtest.Clear()
 	debug.SetGCPercent(400)
 	imagestest.StartEpochNow()
 	os.Exit(m.Run())
