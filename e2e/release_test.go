@@ -23,7 +23,7 @@ import (
 
 // previousRelease is the commit whose behavior the working tree must keep. After a release, change
 // it, and empty differencesFile.
-const previousRelease = "4b952b8a"
+const previousRelease = "01183edb"
 
 // differencesFile lists the intended differences from previousRelease, with their reasons.
 const differencesFile = "testdata/release/differences.txt"
