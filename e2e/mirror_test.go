@@ -32,7 +32,8 @@ func readMirrorGuide(t *testing.T, replace ...string) *mirrorGuide {
 
 // configuration returns a registry configuration with the given section from the guide.
 func (g *mirrorGuide) configuration(t *testing.T, section string) string {
-	_, text, ok := strings.Cut(g.text, "```yaml\n"+section+":\n")
+	_, text, _ := strings.Cut(g.text, "## More upstreams")
+	_, text, ok := strings.Cut(text, "```yaml\n"+section+":\n")
 	require.True(t, ok, section)
 	text, _, _ = strings.Cut(text, "```")
 	return g.replace.Replace(section + ":\n" + text)
@@ -108,9 +109,9 @@ func TestMirrorClients(t *testing.T) {
 	guide := readMirrorGuide(t,
 		"- name: docker.io", "- name: docker.io\n      url: http://"+hub.addr,
 		"- name: ghcr.io", "- name: ghcr.io\n      url: http://"+github.addr,
-		"https://registry.example.com:5000", "http://"+private.addr,
+		"https://upstream.example.org:5000", "http://"+private.addr,
 		"https://registry-1.docker.io", "http://"+hub.addr,
-		"mirror.example.com", address)
+		"registry.example.com", address)
 	run := func(port, section string) *process {
 		file := filepath.Join(t.TempDir(), "config.yml")
 		require.NoError(t, os.WriteFile(file, fmt.Appendf(nil, "version: 0.1\nhttp: {addr: '127.0.0.1:%s', host: 'https://127.0.0.1:%[1]s', tls: {certificate: %s/cert.pem, key: %[2]s/key.pem}}\nstorage: {elliptics: {embedded: %s}}\n%s",
@@ -132,7 +133,7 @@ func TestMirrorClients(t *testing.T) {
 	docker := append(startDocker(t, "--config-file", daemon), "DOCKER_CONFIG="+dockerHubLogin(t))
 
 	pull := func(t *testing.T) {
-		for _, name := range []string{"docker.io/library/app:1", "ghcr.io/fluxcd/app:1", "registry.example.com/team/app:1", address + "/own/app:1"} {
+		for _, name := range []string{"docker.io/library/app:1", "ghcr.io/fluxcd/app:1", "upstream.example.org/team/app:1", address + "/own/app:1"} {
 			must(t, nil, "ctr", append(containerd, "images", "pull", "--hosts-dir", hosts, "--snapshotter", "native", name)...)
 			must(t, nil, "ctr", append(containerd, "images", "rm", "--sync", name)...)
 		}
@@ -188,7 +189,7 @@ func TestMirrorBuildKit(t *testing.T) {
 		t.Run(state, func(t *testing.T) {
 			root := t.TempDir()
 			address := "unix://" + filepath.Join(root, "sock")
-			cmd := exec.Command("buildkitd", "--config", readMirrorGuide(t, "mirror.example.com", cache.addr).client(t, "BuildKit"),
+			cmd := exec.Command("buildkitd", "--config", readMirrorGuide(t, "registry.example.com", cache.addr).client(t, "BuildKit"),
 				"--root", root, "--addr", address, "--containerd-worker=false", "--oci-worker-snapshotter", "native")
 			daemon, err := launch(t, regexp.MustCompile("running server on (.*)"), cmd)
 			require.NoError(t, err)
