@@ -449,7 +449,7 @@ func playSeeds(t *testing.T, flagPrefix string, first, runs uint64, tracing bool
 		}
 		wrong, m := play(t, seed, trace)
 		if wrong != "" {
-			t.Errorf("seed %d (again: go test ./internal/images -run '%s$' -%[3]s.runs=1 -%[3]s.trace -%[3]s.seed=%[1]d): %[4]s", seed, t.Name(), flagPrefix, wrong)
+			t.Errorf("seed %d (again: ELLIPTICS_TEST_LONG=1 go test ./internal/images -run '%s$' -%[3]s.runs=1 -%[3]s.trace -%[3]s.seed=%[1]d): %[4]s", seed, t.Name(), flagPrefix, wrong)
 		}
 		steps += m.sim.Steps
 	}

@@ -425,7 +425,7 @@ func TestModel(t *testing.T) {
 		}
 		wrong, m := play(t, seed, nil, trace)
 		if wrong != "" {
-			t.Errorf("seed %d (again: go test ./internal/distribution/driverfs -run 'TestModel$' -model.runs=1 -model.trace -model.seed=%d): %s", seed, seed, wrong)
+			t.Errorf("seed %d (again: ELLIPTICS_TEST_LONG=1 go test ./internal/distribution/driverfs -run 'TestModel$' -model.runs=1 -model.trace -model.seed=%d): %s", seed, seed, wrong)
 		}
 		steps += m.sim.Steps
 	}
