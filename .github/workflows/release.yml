@@ -23,7 +23,7 @@ jobs:
     env:
       TAG: ${{ github.ref_name }}
       REPOSITORY: ${{ github.repository }}
-      OWNER: ${{ github.repository_owner }}
+      REGISTRY: ${{ vars.RELEASE_REGISTRY || 'ghcr.io' }}
       GH_TOKEN: ${{ github.token }}
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
@@ -35,21 +35,23 @@ jobs:
           go-version: "1.26"
           check-latest: true
           cache: false # keep the output of other runs out of a release
+      - name: Take the release notes from the changelog
+        run: tools/release-notes.sh "$TAG" > "$RUNNER_TEMP/notes.md"
       - name: Build programs, packages, images, chart, SBOMs and checksums
-        run: make dist
+        run: RELEASE_IMAGE="$REGISTRY/${REPOSITORY,,}" make dist
       - name: Attest the provenance of all files
         uses: actions/attest@1e69f48acb82d1966a394da916b4c1698aa569d6 # v4.2.2
         with:
           subject-checksums: dist/SHA256SUMS
       - name: Push the image and the chart
         id: push
+        env:
+          USERNAME: ${{ vars.RELEASE_USERNAME || github.actor }}
+          # GitHub's token goes only to GitHub's registry.
+          PASSWORD: ${{ env.REGISTRY == 'ghcr.io' && github.token || secrets.RELEASE_PASSWORD }}
         run: |
-          echo "$GH_TOKEN" | docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin
-          image="ghcr.io/${REPOSITORY,,}"
-          skopeo copy --all --digestfile digest "oci-archive:dist/elliptics-registry_${TAG#v}_image.tar" "docker://$image:${TAG#v}"
-          skopeo copy --all --digestfile compat "oci-archive:dist/elliptics-registry_${TAG#v}_compat.tar" "docker://$image:${TAG#v}-compat"
-          helm push "dist/elliptics-registry_${TAG#v}_chart.tgz" "oci://ghcr.io/${OWNER,,}/charts"
-          printf '%s\n' "image=$image" "digest=$(cat digest)" "compat=$(cat compat)" >> "$GITHUB_OUTPUT"
+          echo "$PASSWORD" | docker login "$REGISTRY" --username "$USERNAME" --password-stdin
+          tools/publish.sh "$TAG" "$REGISTRY/${REPOSITORY,,}" >> "$GITHUB_OUTPUT"
       - name: Attest the provenance of the image
         uses: actions/attest@1e69f48acb82d1966a394da916b4c1698aa569d6 # v4.2.2
         with:
@@ -65,4 +67,4 @@ jobs:
       - name: Publish the release
         run: |
           case "$TAG" in *-*) kind=--prerelease ;; *) kind=--latest ;; esac
-          gh release create "$TAG" dist/* --repo "$REPOSITORY" --verify-tag --generate-notes "$kind"
+          gh release create "$TAG" dist/* --repo "$REPOSITORY" --verify-tag --notes-file "$RUNNER_TEMP/notes.md" "$kind"

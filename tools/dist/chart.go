@@ -2,6 +2,7 @@ package main
 
 import (
 	"archive/tar"
+	"bytes"
 	"compress/gzip"
 	"errors"
 	"io"
@@ -13,6 +14,9 @@ import (
 
 // chartDir is the directory of the Helm chart.
 const chartDir = "deploy/helm"
+
+// defaultImage is the repository in the chart's values. The variable RELEASE_IMAGE replaces it.
+const defaultImage = "ghcr.io/elliptics-registry/elliptics-registry"
 
 // chart packs the Helm chart, as `helm package` does, with the version and the image of the
 // release.
@@ -35,6 +39,9 @@ func (r *release) chart() error {
 				if b, err = r.chartVersion(b); err != nil {
 					return err
 				}
+			}
+			if image := os.Getenv("RELEASE_IMAGE"); image != "" && d.Name() == "values.yaml" {
+				b = bytes.Replace(b, []byte(defaultImage), []byte(image), 1)
 			}
 			rel, err := filepath.Rel(chartDir, path)
 			if err != nil {
