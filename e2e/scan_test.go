@@ -244,7 +244,13 @@ func TestOnlyTheOperatorsVEXCounts(t *testing.T) {
 				require.NoError(t, err, out)
 				require.Contains(t, out, want, "a second file says affected in %s", year)
 			}
-			_, err := scanBoth(`{"unknown": "format"}`)
+			byAdvisory := strings.NewReplacer("CVE-2019-10744", "GHSA-jf85-cpcp-j695")
+			out, err := scanBoth(byAdvisory.Replace(openVEX("pkg:npm/lodash", "affected")))
+			require.NoError(t, err, out)
+			require.Contains(t, out, "1 critical", "the retraction names only the advisory")
+			require.Contains(t, scan(byAdvisory.Replace(fixed)), "1 suppressed")
+
+			_, err = scanBoth(`{"unknown": "format"}`)
 			require.ErrorContains(t, err, "the scanner rejects "+second)
 			require.Contains(t, scan(csafVEX), "1 suppressed by VEX")
 		})

@@ -33,6 +33,10 @@ type vulnerability struct {
 	Aliases []string `json:"aliases,omitempty"`
 }
 
+func (v *vulnerability) names() []string {
+	return slices.DeleteFunc(append([]string{v.ID, v.Name}, v.Aliases...), func(name string) bool { return name == "" })
+}
+
 type product struct {
 	ID            string            `json:"@id,omitempty"`
 	Identifiers   map[string]string `json:"identifiers,omitempty"`
@@ -87,13 +91,38 @@ func suppresses(status string) bool { return status == "not_affected" || status 
 // history holds the statements of all OpenVEX documents, oldest first.
 type history []statement
 
-// encode returns the history as one document. It numbers the timestamps, so that a tool resolves
-// ties as the history does.
-func (h history) encode() ([]byte, error) {
-	document := openVEX{Context: "https://openvex.dev/ns/v0.2.0", Statements: slices.Clone(h)}
-	for i := range document.Statements {
-		document.Statements[i].Timestamp = time.Unix(int64(i), 0).UTC()
-		document.Statements[i].LastUpdated = time.Time{}
+// advisories maps the name of an advisory to its CVEs.
+type advisories map[string][]string
+
+// add records the names of one vulnerability.
+func (a advisories) add(names []string) {
+	for _, name := range names {
+		for _, cve := range cvesIn(names) {
+			if !isCVE(name) && !slices.Contains(a[name], cve) {
+				a[name] = append(a[name], cve)
+			}
+		}
+	}
+}
+
+// encode returns the history as one document for Trivy, which looks up only one name of a finding,
+// and orders statements by name before time. Each statement is therefore repeated under every name
+// that it covers. The timestamps are numbered, so that ties are resolved as in the history.
+func (h history) encode(known advisories) ([]byte, error) {
+	document := openVEX{Context: "https://openvex.dev/ns/v0.2.0"}
+	for i, s := range h {
+		names := s.Vulnerability.names()
+		if !slices.ContainsFunc(names, isCVE) {
+			for _, advisory := range s.Vulnerability.names() {
+				names = append(names, known[advisory]...)
+			}
+		}
+		s.Timestamp = time.Unix(int64(i), 0).UTC()
+		s.LastUpdated = time.Time{}
+		for _, name := range names {
+			s.Vulnerability = vulnerability{Name: name}
+			document.Statements = append(document.Statements, s)
+		}
 	}
 	return json.Marshal(document)
 }

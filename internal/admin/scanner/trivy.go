@@ -70,7 +70,32 @@ func joinVersion(epoch int, version, release string) string {
 	return version
 }
 
+// scanWithTrivy runs Trivy a second time if its findings reveal the CVEs of an advisory that a VEX
+// statement names.
 func scanWithTrivy(ctx context.Context, r *run) (_ *scan.Report, suppressed []scan.Finding, _ error) {
+	known := make(advisories)
+	for _, s := range r.history {
+		known.add(s.Vulnerability.names())
+	}
+	statements, err := r.history.encode(known)
+	if err != nil {
+		return nil, nil, err
+	}
+	report, suppressed, err := runTrivy(ctx, r, statements)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, f := range slices.Concat(report.Findings, suppressed) {
+		known.add(f.Aliases)
+	}
+	resolved, err := r.history.encode(known)
+	if err != nil || slices.Equal(resolved, statements) {
+		return report, suppressed, err
+	}
+	return runTrivy(ctx, r, resolved)
+}
+
+func runTrivy(ctx context.Context, r *run, statements []byte) (_ *scan.Report, suppressed []scan.Finding, _ error) {
 	const resultFile = "result.json"
 	// Use Trivy's in-memory cache. Its disk cache is keyed by the layer digests that an image's
 	// configuration claims, so an image with false digests could affect the results of another
@@ -80,7 +105,7 @@ func scanWithTrivy(ctx context.Context, r *run) (_ *scan.Report, suppressed []sc
 	// ctx limits the scan instead.
 	args := []string{"image", "--input", r.image, "--scanners", "vuln", "--list-all-pkgs", "--cache-backend", "memory", "--timeout", "24h",
 		"--exit-code", "0", "--format", "json", "--output", r.file(resultFile)}
-	vex, err := trivyVEXArguments(r)
+	vex, err := trivyVEXArguments(r, statements)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -130,14 +155,10 @@ func scanWithTrivy(ctx context.Context, r *run) (_ *scan.Report, suppressed []sc
 
 // trivyVEXArguments writes all OpenVEX statements to one file, because Trivy ignores a retraction
 // in another file.
-func trivyVEXArguments(r *run) ([]string, error) {
+func trivyVEXArguments(r *run, statements []byte) ([]string, error) {
 	if len(r.history) == 0 {
 		return r.otherVEX, nil
 	}
-	content, err := r.history.encode()
-	if err != nil {
-		return nil, err
-	}
 	path := filepath.Join(r.temp, "openvex.json")
-	return append([]string{"--vex", path}, r.otherVEX...), os.WriteFile(path, content, 0o600)
+	return append([]string{"--vex", path}, r.otherVEX...), os.WriteFile(path, statements, 0o600)
 }

@@ -130,7 +130,7 @@ func (v VEX) history() (h history) {
 }
 
 // vexRevision changes whenever the same documents get another effect, so that images are rescanned.
-const vexRevision = "2"
+const vexRevision = "3"
 
 // fingerprint identifies the contents of the documents. It is "" if there are none.
 func (v VEX) fingerprint() string {

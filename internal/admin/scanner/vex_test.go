@@ -65,6 +65,15 @@ func TestNewestStatementsDecide(t *testing.T) {
 			require.NoError(t, err, name)
 			finding := newFinding("ALAS-1", []string{"CVE-1", "CVE-2"}, "high")
 			require.Equal(t, c.suppressed, vex.history().suppresses(finding, curl+"@7+1?arch=x86_64&distro=amzn-2"), name)
+
+			// Trivy reports each CVE separately, and looks it up without its aliases.
+			encoded, err := vex.history().encode(advisories{"ALAS-1": {"CVE-1", "CVE-2"}})
+			require.NoError(t, err)
+			require.NotContains(t, string(encoded), "aliases")
+			forTrivy, err := parseOpenVEX(encoded)
+			require.NoError(t, err)
+			finding.Aliases = cvesIn(finding.Aliases)
+			require.Equal(t, c.suppressed, history(forTrivy).suppresses(finding, curl+"@7+1?arch=x86_64"), name)
 		}
 	}
 }
@@ -92,7 +101,7 @@ func FuzzOpenVEX(f *testing.F) {
 		if err != nil {
 			return
 		}
-		encoded, err := history(statements).encode()
+		encoded, err := history(statements).encode(nil)
 		require.NoError(t, err)
 		again, err := parseOpenVEX(encoded)
 		require.NoError(t, err)
