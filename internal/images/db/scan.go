@@ -18,8 +18,8 @@ func ScanKey(repository string, d digest.Digest) string {
 // timestamp of the last attempt. If that attempt failed, the entry's value is the reason.
 func ScansList(repository string) string { return "scans:" + repository }
 
-// FixesList is the key of the list of the vulnerabilities for which a vulnerability scan has
-// reported a fix. An entry's timestamp is the time at which a scan first reported the fix.
+// FixesList is the key of the list of the fixes that vulnerability scans have reported. An entry's
+// timestamp is the time of the first report. Package scans defines the entries' names.
 const FixesList = "fixes:"
 
 // ScanningKey is the key of the record that the first vulnerability scan writes. Its Mtime is when

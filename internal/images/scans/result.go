@@ -51,8 +51,7 @@ type Failure struct {
 type Report struct {
 	scan.Report
 	// FixSeen maps the ID of each fixable finding to the time at which this registry first learned
-	// of a fix for that vulnerability. It may have learned of the fix from the scan of another
-	// image, or under an alias of the vulnerability.
+	// of its fix, possibly from the scan of another image, or under an alias of the vulnerability.
 	FixSeen map[string]time.Time `json:"fix_seen,omitempty"`
 }
 

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -61,10 +60,12 @@ func (s *Store) Put(ctx context.Context, repository string, d digest.Digest, rep
 		if err != nil {
 			return err
 		}
-		if newCritical, err = s.newCritical(ctx, report, resultOf(old)); err != nil {
+		previous, err := s.previousReport(ctx, resultOf(old), report)
+		if err != nil {
 			return err
 		}
-		fixSeen, err := s.recordFixes(ctx, report.Findings)
+		newCritical = scan.Subtract(critical(report.Findings), critical(previous.Findings))
+		fixSeen, err := s.recordFixes(ctx, report, previous)
 		if err != nil {
 			return err
 		}
@@ -135,64 +136,21 @@ func (s *Store) begin(ctx context.Context) error {
 	return s.records.Save(ctx, db.ScanningKey, nil)
 }
 
-func (s *Store) newCritical(ctx context.Context, report *scan.Report, previous Result) ([]scan.Finding, error) {
-	critical := func(findings []scan.Finding) []scan.Finding {
-		return slices.DeleteFunc(slices.Clone(findings), func(f scan.Finding) bool { return f.Severity != scan.Critical })
-	}
-	found := critical(report.Findings)
-	if len(found) == 0 {
-		return nil, nil
-	}
-	before, err := s.Report(ctx, previous)
-	if quorum.LostEverywhere(err) {
-		// The previous report is lost in every replica. Treat all critical findings as new, because
-		// an error here would keep the new report from replacing the lost one.
-		return found, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	return scan.Subtract(found, critical(before.Findings)), nil
+func critical(findings []scan.Finding) []scan.Finding {
+	return slices.DeleteFunc(slices.Clone(findings), func(f scan.Finding) bool { return f.Severity != scan.Critical })
 }
 
-// recordFixes returns the map for Report.FixSeen: the time at which a fix for each vulnerability
-// was first seen. These times are stored in db.FixesList. If a fixable vulnerability is not in that
-// list yet, recordFixes adds it with the current time.
-//
-// If two concurrent scans add the same vulnerability, the later time wins. That is harmless,
-// because the two times differ only by seconds.
-func (s *Store) recordFixes(ctx context.Context, findings []scan.Finding) (map[string]time.Time, error) {
-	known, err := s.records.List(ctx, db.FixesList)
-	if err != nil {
-		return nil, err
+// previousReport returns the report in old, if the new report has findings that depend on it. A
+// lost report counts as empty, because an error would keep the new report from replacing it.
+func (s *Store) previousReport(ctx context.Context, old Result, report *scan.Report) (*Report, error) {
+	if all, fixable := scan.Count(report.Findings); all.Critical+fixable.Total() == 0 {
+		return new(Report), nil
 	}
-	now := s.records.Now()
-	seen, added := make(map[string]time.Time), make(map[string]bool)
-	var entries []format.ListEntry
-	for i := range findings {
-		f := &findings[i]
-		if f.Fix == "" {
-			continue
-		}
-		first := now
-		for _, name := range f.Names() {
-			name = strings.ToUpper(name)
-			if e, ok := known.Get(name); ok {
-				first = min(first, e.Timestamp)
-			} else if !added[name] {
-				added[name], entries = true, append(entries, format.Add(name, now))
-			}
-		}
-		if other, ok := seen[f.ID]; !ok || first.Time().Before(other) {
-			seen[f.ID] = first.Time().UTC()
-		}
+	previous, err := s.Report(ctx, old)
+	if quorum.LostEverywhere(err) {
+		return new(Report), nil
 	}
-	for batch := range slices.Chunk(entries, db.MaxAppendEntries) {
-		if err := s.records.Append(ctx, db.FixesList, batch...); err != nil {
-			return nil, err
-		}
-	}
-	return seen, nil
+	return previous, err
 }
 
 // write replaces the record old, which may be nil, with a record for the report.

@@ -18,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
 func TestMain(m *testing.M) {
@@ -113,6 +114,35 @@ func TestDatesOfFixesAndOfTheFirstScan(t *testing.T) {
 	began, err = f.scans.Began(t.Context())
 	require.NoError(t, err)
 	require.WithinDuration(t, start, began, time.Second)
+}
+
+func TestEachDistributionHasItsOwnDateOfAFix(t *testing.T) {
+	const ubuntu, debian, revised = "2.5.0-1ubuntu0.1", "2.5.0-1+deb12u1", "2.5.0-1+deb12u2"
+	for _, upgraded := range []bool{false, true} {
+		f := newFixture(t)
+		fixSeen := func(image uint64, fix string) time.Time {
+			f.Advance(time.Hour)
+			report := reportWith(scan.Finding{ID: "CVE-1", Package: "libexpat1", Version: "2.5.0-1", Fix: fix})
+			report.Packages = []scan.Package{{Name: "libexpat1", Version: "2.5.0-1", Type: "deb"}}
+			d := imagestest.PutImage(t, f.Store, "app", image).Digest
+			f.put(d, report)
+			_, stored := f.read(d)
+			return stored.FixSeen["CVE-1"]
+		}
+		if records := f.DB().Records(); upgraded {
+			legacy := format.Add("CVE-1", records.Now())
+			require.NoError(t, records.Append(t.Context(), db.FixesList, legacy))
+			require.Equal(t, legacy.Timestamp.Time().UTC(), fixSeen(1, ubuntu))
+		}
+		forUbuntu := fixSeen(1, ubuntu)
+		require.Zero(t, fixSeen(2, ""))
+		forDebian := fixSeen(2, debian)
+		require.WithinDuration(t, f.Now, forDebian, time.Second)
+		require.Equal(t, forUbuntu, fixSeen(3, ubuntu), "a rebuild")
+		require.Equal(t, forDebian, fixSeen(4, debian), "a rebuild")
+		require.Equal(t, forDebian, fixSeen(2, revised), "a rescan")
+		require.Equal(t, forDebian, fixSeen(5, revised), "a rebuild after the rescan")
+	}
 }
 
 func TestCriticalFindingIsNewOnce(t *testing.T) {
