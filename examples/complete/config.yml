@@ -287,7 +287,8 @@ health:
 #    into: hq                       # prefix of the local names; default: none
 #    check: 1m                      # polling interval
 #    rate: 10MiB                    # per second; default: no limit
-#    followdeletions: false
+#    followdeletions: true          # default: false
+#    followretention: true          # accept what the source's retention deletes; default: false
 #    maxchanged: 25                 # percentage of tags that may move or be deleted in a day without confirmation
 #    tokens: false                  # also copy the tokens of robots
 #signatures:              # trusted signers, for the web page and for policy.pull

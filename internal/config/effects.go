@@ -126,6 +126,7 @@ func (d *decoder) checkUpstreamEffects(c *Config) {
 	for i, f := range c.Follow {
 		section := fmt.Sprintf("follow[%d].", i)
 		d.noEffect(f.Exec != nil, helper, section, "username", "password")
+		d.noEffect(!f.FollowDeletions, "without followdeletions: true", section, "followretention")
 		d.emptyMeansAll(section+"repositories", f.Repositories)
 		d.emptyMeansAll(section+"tags", f.Tags)
 	}

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -53,6 +54,9 @@ type TagState struct {
 	Digest digest.Digest `json:"digest,omitempty"` // "" if the tag does not exist
 	// Changed is when the tag was pushed or deleted; zero if it has never existed.
 	Changed time.Time `json:"changed,omitzero"`
+	// Expired means that retention or garbage collection has deleted the tag. It is also set if
+	// this registry has accepted the deletion as a follower, so that a chain confirms it only once.
+	Expired bool `json:"expired,omitzero"`
 }
 
 // ID returns a public identifier that all registries on the same storage share. It is "" for a
@@ -130,7 +134,7 @@ func (s *Store) Inventory(ctx context.Context, repository string) (Inventory, er
 	inventory := Inventory{Tags: []TagState{}, Subjects: make(map[digest.Digest]digest.Digest)}
 	for i, t := range tags {
 		if t.Digest != "" {
-			inventory.Tags = append(inventory.Tags, TagState{t.Name, t.Digest, entries[i].Set})
+			inventory.Tags = append(inventory.Tags, TagState{Name: t.Name, Digest: t.Digest, Changed: entries[i].Set})
 		}
 	}
 	manifests, err := s.records.List(ctx, db.ManifestsList(repository))
@@ -169,9 +173,10 @@ func (s *Store) TagState(ctx context.Context, repository, tag string) (TagState,
 	// another registry or undeleted, only the list entry has the time of the original push.
 	tags, err := s.records.List(ctx, db.TagsList(repository))
 	if e, ok := tags.Get(tag); ok && !e.Dropped() && t.Digest != "" {
-		return TagState{tag, t.Digest, db.TagSet(e)}, nil
+		return TagState{Name: tag, Digest: t.Digest, Changed: db.TagSet(e)}, nil
 	}
-	return TagState{tag, t.Digest, t.Set}, err
+	automatic := t.IsCleanup() || strings.HasPrefix(t.By, followActorPrefix)
+	return TagState{Name: tag, Digest: t.Digest, Changed: t.Set, Expired: t.Digest == "" && automatic}, err
 }
 
 // eachRecord calls f with each of the names and its record, in order. The function key converts a

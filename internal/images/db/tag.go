@@ -75,6 +75,12 @@ const rule = 1
 // ByUndelete is the user name that the undelete command records in a tag's history.
 const ByUndelete = "(undelete)"
 
+// ByReview is the user name that garbage collection records in a tag's history.
+const ByReview = "(review)"
+
+// IsCleanup reports whether a retention rule or garbage collection has made the change.
+func (c *TagChange) IsCleanup() bool { return IsRuleActor(c.By) || c.By == ByReview }
+
 // SetBefore returns the time at which a deleted tag was last pointed at the manifest d, according
 // to the tag's history. It returns zero if the time is unknown. Restoring the deleted tag with an
 // undelete does not count as setting it.

@@ -23,6 +23,7 @@ type change struct {
 	// suspicion is the reason why this particular change needs an operator's confirmation, or "". A
 	// change without a suspicion can still be held back if too many tags change at once.
 	suspicion string
+	routine   bool // the change is exempt from Options.MaxChanged
 	held      bool // the change is held back until an operator confirms it
 	confirmed bool
 }
@@ -58,9 +59,11 @@ func (c *change) name(repository string) string {
 func (c *change) describe(deletions bool) string {
 	switch {
 	case c.suspicion == "" && c.to.Digest != "":
-		return "too many tags have changed, and the source has moved it to " + string(c.to.Digest)
+		return "too many tags have changed (maxchanged), and the source has moved it to " + string(c.to.Digest)
+	case c.suspicion == "" && c.to.Expired:
+		return "too many tags have changed, and it has expired at the source; followretention accepts such deletions"
 	case c.suspicion == "":
-		return "too many tags have changed, and the source has deleted it"
+		return "too many tags have changed (maxchanged), and the source has deleted it"
 	case c.to.Digest != "":
 		return c.suspicion + "; confirming moves it to " + string(c.to.Digest)
 	case deletions:
@@ -113,6 +116,19 @@ func (c *comparison) suspect(ctx context.Context, local *db.Tag, theirs images.T
 		return runsHere, err
 	}
 	return "", nil
+}
+
+// isRoutine reports whether a change of an existing tag is routine. The first move of an image's
+// only tag is not, so the guard still notices if many releases are overwritten.
+func (c *comparison) isRoutine(ch *change) bool {
+	if !c.opt.Retention || ch.suspicion != "" {
+		return false
+	}
+	if ch.to.Digest == "" {
+		return ch.to.Expired
+	}
+	hasChangedBefore := len(ch.local.History) > 0
+	return hasChangedBefore || c.taggedImages[ch.local.Digest]
 }
 
 // isNeededByRunningImage reports whether a tag that the source has deleted must stay, because its

@@ -41,7 +41,8 @@ const (
 // result is the outcome of the last comparison of a repository.
 type result struct {
 	replaced bool // the source has a new registry ID, and the local tags do not match the new source yet
-	tags     int  // the number of selected tags that exist locally
+	vanished bool
+	tags     int // the number of selected tags that exist locally
 	// arrived holds the creation time of each local tag that was created within the last
 	// guardWindow. Follower.newTags uses it to count the new tags.
 	arrived []time.Time
@@ -101,6 +102,8 @@ type comparison struct {
 	start  time.Time
 	search bool                       // whether this comparison checks every image for new referrers
 	listed map[string]images.TagState // the source's tags
+	// taggedImages holds the images that have a tag at the source, if its inventory has digests.
+	taggedImages map[digest.Digest]bool
 	// pushed maps the name of each local tag to the time at which its current image was originally
 	// pushed. For a copied tag, that is the time of the push to the source.
 	pushed map[string]time.Time
@@ -155,6 +158,9 @@ func (f *Follower) compare(ctx context.Context, r *repository) error {
 		defer f.largeComparison.Release(1)
 		inventory, err = f.source.inventory(ctx, r.offered.Name, maxResponse)
 	}
+	if r.followed.Load() && !isInterruption(ctx, err) && f.hasVanished(r, &owner, err) {
+		return f.noteVanished(ctx, r)
+	}
 	if err != nil && !errors.Is(err, images.ErrNameUnknown) {
 		// Discard the planned moves and deletions, because they cannot be checked without the
 		// source's tag list.
@@ -163,9 +169,6 @@ func (f *Follower) compare(ctx context.Context, r *repository) error {
 	}
 	r.examples = f.examples(inventory)
 	switch {
-	case err != nil && r.followed.Load():
-		r.setResult(time.Time{}, result{tags: r.tags, arrived: r.arrived})
-		return errVanished
 	case r.promoted:
 		r.setResult(start, result{})
 		return nil
@@ -419,8 +422,10 @@ func once(step func() error) func() error {
 // readLocal returns the local state of all selected tags that exist locally or at the source.
 func (c *comparison) readLocal(ctx context.Context, inventory images.Inventory) ([]*db.Tag, error) {
 	c.listed, c.pushed = make(map[string]images.TagState), make(map[string]time.Time)
+	c.taggedImages = make(map[digest.Digest]bool)
 	var names []string
 	for i, t := range inventory.Tags {
+		c.taggedImages[t.Digest] = true
 		if err := images.CheckTag(t.Name); err != nil {
 			if c.selection.HasTag(t.Name) {
 				c.fail(clip("tag "+t.Name), err)

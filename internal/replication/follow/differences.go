@@ -121,7 +121,10 @@ func unmatched(coverage *transfer.Coverage) (list []difference) {
 func (f *Follower) report(ctx context.Context, all []*repository, differences []difference) (report Report, err error) {
 	coverage := f.selection.Coverage()
 	for _, r := range all {
-		if r.offered.Name != "" && (len(r.examples) > 0 || r.err != nil) {
+		// A pattern for branches is still correct while all branches have expired.
+		mayBeEmpty := f.opt.Retention && r.followed.Load() && !r.vanished
+		matches := len(r.examples) > 0 || r.err != nil || mayBeEmpty
+		if r.offered.Name != "" && matches {
 			coverage.AddRepository(r.offered.Name)
 		}
 		for _, tag := range r.examples {
@@ -154,7 +157,7 @@ func (f *Follower) describe(r *repository, report *Report) {
 		// could acknowledge a difference and make the status "in sync" again.
 		report.Promoted++
 	}
-	if !r.followed.Load() {
+	if !r.followed.Load() || r.isEmptyOnBothSides() {
 		return
 	}
 	report.Repositories++

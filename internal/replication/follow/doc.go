@@ -31,6 +31,9 @@
 //   - The search for referrers is the hourly check of each image for new referrers. It is needed if
 //     the source's inventory has no referrers.
 //   - A signature is revoked if the source has deleted it, but still has the signed image.
+//   - A routine change is a deletion by the source's retention, or a move of a tag such as latest.
+//   - A repository is unlisted if the source no longer offers it. It is emptied if the source has
+//     deleted all its images, and has vanished if the reason is unknown (unlisted.go).
 //   - The owner record of a repository (images.Owner) says which source the repository follows.
 //   - To promote a repository is to stop following it after a failover, so that it accepts pushes.
 //

@@ -336,7 +336,7 @@ func TestSourceThatLosesDataDamagesNothing(t *testing.T) {
 				before, disk := local.tags(), source.disk
 
 				test.lose(source, backup)
-				for _, f := range []*follow.Follower{f, f, local.follow(source)} {
+				for _, f := range []*follow.Follower{f, f, local.follow(source), local.follow(source, withRetention)} {
 					local.clock.advance(25 * time.Hour)
 					require.Contains(t, told(f.Pass(t.Context())), test.told)
 					require.Equal(t, before, local.tags())

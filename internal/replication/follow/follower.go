@@ -37,6 +37,9 @@ type Options struct {
 	Interval           time.Duration // the time between the starts of two passes
 	Rate               int64         // the maximum download rate in bytes per second; 0 means no limit
 	Deletions          bool          // delete the tags and signatures that the source has deleted
+	// Retention exempts routine changes from MaxChanged, and also deletes the tags of repositories
+	// that the source has emptied. It requires Deletions.
+	Retention bool
 	// MaxChanged is the percentage of tags that the follower may move or delete within a day before
 	// an operator must confirm the changes.
 	MaxChanged int

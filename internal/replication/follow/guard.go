@@ -49,7 +49,9 @@ func (f *Follower) admit(ctx context.Context, all []*repository, complete bool) 
 	for _, r := range all {
 		tags += r.tags
 		for _, c := range r.changes {
-			planned[c.name(r.name)] = c
+			if !c.routine {
+				planned[c.name(r.name)] = c
+			}
 		}
 	}
 	if len(planned) > 0 {

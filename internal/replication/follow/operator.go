@@ -6,7 +6,6 @@ import (
 	"maps"
 	"math"
 	"slices"
-	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -88,8 +87,7 @@ func (f *Follower) unoffered(ctx context.Context, selected Selection, offered ma
 	catalog, _, err := f.store.Repositories(ctx, "", math.MaxInt)
 	return slices.DeleteFunc(catalog, func(name string) bool {
 		_, isOffered := offered[name]
-		theirs, isBelow := strings.CutPrefix(name, f.opt.Into+"/")
-		return isOffered || !isBelow && f.opt.Into != "" || !f.selection.HasRepository(theirs) || !selected.has(name) || f.isMirrored(name)
+		return isOffered || f.sourceName(name) == "" || !selected.has(name) || f.isMirrored(name)
 	}), err
 }
 

@@ -105,11 +105,7 @@ func (r *repository) isDue(now time.Time) bool {
 // The result of such a comparison is incomplete: it may not list every tag that differs.
 func (r *repository) isUnsettled() bool { return r.err != nil || r.behind != nil }
 
-var (
-	errVanished = errors.New(`the source no longer offers it, or it is no longer selected; nothing was deleted; ` +
-		`check that the login may still pull it there; otherwise, "follow promote" makes it an ordinary repository`)
-	errSelf = errors.New("the URL leads to this registry itself; check the URL and its DNS name")
-)
+var errSelf = errors.New("the URL leads to this registry itself; check the URL and its DNS name")
 
 // Pass compares the repositories that may have changed, applies the differences, and returns the
 // new status. The method Run calls Pass periodically. Calls of Pass must not overlap.
@@ -337,11 +333,13 @@ func (f *Follower) plan(ctx context.Context, offered map[string]images.Repositor
 		if _, ok := offered[name]; ok {
 			continue
 		}
+		if r.followed.Load() {
+			f.planUnlisted(ctx, r, offered)
+			continue
+		}
 		r.offered, r.examples = images.RepositorySummary{}, nil
 		r.setResult(time.Time{}, result{tags: r.tags, arrived: r.arrived})
-		if r.followed.Load() {
-			r.err = cmp.Or(f.noteSourceID(ctx, r), errVanished)
-		} else if r.recheck == 0 {
+		if r.recheck == 0 {
 			f.mu.Lock()
 			delete(f.repositories, name)
 			f.mu.Unlock()

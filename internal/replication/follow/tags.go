@@ -127,6 +127,11 @@ func (c *comparison) noteSearched(d digest.Digest) {
 // noteRemoved records that a tag was deleted in this registry although the source still has it.
 // Deletions by a retention rule are recorded separately from other deletions.
 func (c *comparison) noteRemoved(local *db.Tag) {
+	if c.opt.Retention && local.IsCleanup() && images.AttachedTo(local.Name) != "" {
+		// The two sites expire an untagged image and its signatures at different times. If the
+		// image has a tag at the source, that tag is reported.
+		return
+	}
 	c.record(func() {
 		if db.IsRuleActor(local.By) {
 			c.expired, c.anExpired = c.expired+1, min(cmp.Or(c.anExpired, local.Name), local.Name)
@@ -216,6 +221,7 @@ func (c *comparison) submit(ctx context.Context, ch *change) (err error) {
 		err = c.setTag(ctx, c.r, ch)
 	} else {
 		ch.suspicion, err = c.suspect(ctx, local, theirs)
+		ch.routine = c.isRoutine(ch)
 	}
 	if err != nil {
 		return err

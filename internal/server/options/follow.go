@@ -17,7 +17,7 @@ func Follow(c *config.Config, log *slog.Logger) (list []follow.Options, err erro
 		opt := follow.Options{
 			Name: f.Name, Client: remote.ClientOptions{URL: f.URL, Credentials: followLogin(c, i).credentials()},
 			Repositories: f.Repositories, Tags: f.Tags, Into: f.Into, Interval: f.Check, Rate: int64(f.Rate),
-			Deletions: f.FollowDeletions, MaxChanged: f.MaxChanged, Logger: log,
+			Deletions: f.FollowDeletions, Retention: f.FollowDeletions && f.FollowRetention, MaxChanged: f.MaxChanged, Logger: log,
 			Mirrored: func(repository string) bool {
 				first, _, nested := strings.Cut(repository, "/")
 				return nested && c.Mirror.Has(first)
