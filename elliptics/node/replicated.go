@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"syscall"
+	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
@@ -35,6 +36,18 @@ func (n linkedNode) Unlinked() (paths []string) {
 		}
 	}
 	return paths
+}
+
+func (n linkedNode) LastLoss() (last time.Time) {
+	for _, b := range n.backends {
+		if store := b.acquire(); store != nil {
+			if store.LastLoss().After(last) {
+				last = store.LastLoss()
+			}
+			b.release()
+		}
+	}
+	return last
 }
 
 func (n linkedNode) SetReadOnly(readOnly bool) { n.readOnly.Store(readOnly) }

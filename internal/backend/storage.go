@@ -260,6 +260,15 @@ func (s *Storage) UnlinkedFiles() []string {
 	return nodelink.Of(s.Node).Unlinked()
 }
 
+// LastLoss returns when the embedded node last found that its data files had lost acknowledged
+// records, or zero.
+func (s *Storage) LastLoss() time.Time {
+	if s.Node == nil {
+		return time.Time{}
+	}
+	return nodelink.Of(s.Node).LastLoss()
+}
+
 // RetryRefused tests whether the groups that are full or read-only accept writes again.
 func (s *Storage) RetryRefused(ctx context.Context) { s.groups.RetryRefused(ctx) }
 

@@ -136,6 +136,7 @@ func crash(t *testing.T, seed uint64) {
 		}
 		r, err := Open("store", Options{FS: clone.fs, NoGaps: true, MinFree: 1, Logger: quiet, SegmentSize: 256 << 10})
 		require.NoError(t, err)
+		require.Zero(t, r.LastLoss())
 		for n, h := range histories {
 			got, err := get(r, key(n))
 			if err != nil {

@@ -14,6 +14,7 @@
 //	index-new/                an unfinished rebuild of the index
 //	index-old/                the old index while a new one replaces it
 //	index-damaged             makes the next Open rebuild the index
+//	losses                    the segments that have lost acknowledged changes
 //	reserve-1 …               reserved space for operations on a full disk
 //	LOCK                      held by the process that uses the store
 //

@@ -115,6 +115,7 @@ func TestSegmentIsMissing(t *testing.T) {
 			opt.Logger = slog.New(slog.NewTextHandler(&log, nil))
 			s := newStore(t, opt)
 			require.Contains(t, log.String(), victim)
+			require.NotZero(t, s.LastLoss())
 			right, damaged, missing := survey(t, s)
 			require.Positive(t, damaged)
 			require.Zero(t, missing)
@@ -140,6 +141,38 @@ func TestSegmentIsMissing(t *testing.T) {
 			right, _, _ = survey(t, s)
 			require.Equal(t, lossRecords, right)
 		})
+	}
+}
+
+// The first segment has so much dead data that the backup's shorter file exceeds its live bytes.
+func TestBackupUnpackedOverTheStoreIsALoss(t *testing.T) {
+	for _, rebuildsIndex := range []bool{false, true} {
+		fs := newMemFS()
+		s := newStore(t, lossOptions(fs))
+		for _, i := range []int{0, 0, 0, 1, 2, 3, 4, 5, 6, 7, 8} {
+			require.NoError(t, set(s, key(i), lossContent(i)))
+		}
+		require.NoError(t, s.Close())
+		backup, files := copyFiles(t, fs, "store"), append(segmentFiles(t, fs), listFile)
+		s = newStore(t, lossOptions(fs))
+		require.Zero(t, s.LastLoss())
+		for i := 9; i < lossRecords; i++ {
+			require.NoError(t, set(s, key(i), lossContent(i)))
+		}
+		require.NoError(t, s.Close())
+
+		for _, name := range files {
+			path := filepath.Join("store", name)
+			require.NoError(t, vfs.CopyAcrossFS(backup, path, fs, path))
+		}
+		if rebuildsIndex {
+			require.NoError(t, fs.RemoveAll(filepath.Join("store", indexDir)))
+		}
+		for range 2 {
+			s = newStore(t, lossOptions(fs))
+			require.NotZero(t, s.LastLoss())
+			require.NoError(t, s.Close())
+		}
 	}
 }
 

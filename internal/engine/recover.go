@@ -53,6 +53,9 @@ func (s *DB) recover() error {
 			s.active = g
 		}
 	}
+	if err := s.recordLosses(); err != nil {
+		s.opt.Logger.Warn("cannot record the loss of data, so the next start may not report it", "directory", s.dir, "error", err)
+	}
 	if s.active == nil && s.nextID() > 1 {
 		if err := s.startAfterLoss(); err != nil {
 			return err
@@ -283,9 +286,16 @@ func (s *DB) findLosses(list map[uint64]listEntry, from position, index bool) (o
 			name = fmt.Sprintf("%08d-*%s", id, segmentSuffix)
 		}
 		out = append(out, loss{name + " is missing", known(id)})
+		s.incomplete = append(s.incomplete, name)
+	}
+	// A backup that is unpacked over the store truncates a segment, and also brings back the list
+	// that matches the shorter file. If the list is outdated, only the index knows the lengths.
+	var indexed map[uint64]uint64
+	if _, isListed := list[from.segment]; index && !isListed {
+		indexed, _ = s.indexedSizes() // The index reports its own damage.
 	}
 	for id, g := range s.segments {
-		want := list[id].size
+		want := max(list[id].size, indexed[id])
 		g.synced = min(want, g.end)
 		if index && id < from.segment { // the index covers this whole segment, and the index refers only to durable data
 			g.synced = g.end
@@ -298,6 +308,7 @@ func (s *DB) findLosses(list map[uint64]listEntry, from position, index bool) (o
 		}
 		if g.end < want {
 			g.truncated = true
+			s.incomplete = append(s.incomplete, filepath.Base(g.path))
 			out = append(out, loss{fmt.Sprintf("%s has %d of %d bytes", filepath.Base(g.path), g.end, want), known(id)})
 		}
 	}

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"fmt"
+	"path/filepath"
 	"slices"
 	"time"
 )
@@ -124,13 +125,17 @@ func (l *replay) segment(g *segment, pos uint64) error {
 		if f.seq > l.last+1 && l.durable <= l.last && !l.unread {
 			l.truncated = true
 		}
-		// With Options.NoGaps, fail if a gap in the sequence numbers means that durable frames were
-		// lost. A gap is harmless in three cases:
+		// A gap in the sequence numbers means that durable frames were lost, except in three cases:
 		//   - The latest crash has caused it (l.truncated).
 		//   - A void frame follows it. An earlier crash has caused such a gap, and the replay after
 		//     that crash has voided the frames after the gap.
 		//   - Whole segments are absent at the gap, because compaction has removed them.
-		if s.opt.NoGaps && f.seq > l.last+1 && !l.truncated && f.kind != kindVoid && (g.id <= l.lastIn+1 || at > pos) {
+		wasCompacted := g.id > l.lastIn+1 && at == pos
+		followsLoss := f.seq > l.last+1 && !l.truncated && f.kind != kindVoid && !wasCompacted
+		if followsLoss {
+			s.incomplete = append(s.incomplete, filepath.Base(g.path))
+		}
+		if followsLoss && s.opt.NoGaps {
 			return fmt.Errorf("%w: changes before byte %d of %s are damaged, and it is unknown which records they affect", ErrLoss, at, g.path)
 		}
 		l.last, l.lastIn = f.seq, g.id

@@ -186,6 +186,8 @@ type DB struct {
 	opened         atomic.Bool // Open has finished
 	reportOnce     sync.Once   // ensures that reportDamage calls OnDamage only once
 	skipUnreadable bool        // Open continues after read errors
+	incomplete     []string    // the names of the segments in which Open has found a loss
+	lastLoss       time.Time
 
 	unsynced     *semaphore.Weighted
 	syncRequests atomic.Int32          // the number of callers that are waiting for a sync

@@ -8,6 +8,7 @@ package nodelink
 
 import (
 	"context"
+	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
@@ -24,6 +25,8 @@ type Node interface {
 	Revision(group uint32, id wire.ID) uint64
 	// Unlinked returns the results of engine.DB.Unlinked for all open stores.
 	Unlinked() []string
+	// LastLoss returns the latest result of engine.DB.LastLoss among the open stores.
+	LastLoss() time.Time
 	// SetReadOnly makes the whole node refuse or accept writes, like the command STATUS.
 	SetReadOnly(readOnly bool)
 	// SetClassifier makes requests for defragmentation use engine.DB.CompactContent.
