@@ -199,7 +199,7 @@ func (r *collection) removeCondemnedLink(ctx context.Context, review db.Review, 
 		return err
 	}
 	gone := db.Tombstone(rec, r.records.Now())
-	gone.Attrs = map[string][]byte{db.AttrPurged: []byte(collectorActor)} // no undelete restores it
+	gone.Attrs = map[string][]byte{db.AttrPurged: []byte(db.ByReview)} // no undelete restores it
 	if err := r.records.Remove(ctx, gone, rec); err != nil {
 		return err
 	}

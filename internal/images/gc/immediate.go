@@ -64,7 +64,7 @@ func (r *collection) collectNow(ctx context.Context) error {
 }
 
 func (r *collection) newPurge(repository string) *purge {
-	return &purge{collection: r, request: Purge{Repository: repository, By: collectorActor}, gentle: r.only != nil}
+	return &purge{collection: r, request: Purge{Repository: repository, By: db.ByReview}, gentle: r.only != nil}
 }
 
 // eachReview is like eachBatch, but passes the reviews one by one.

@@ -74,7 +74,7 @@ func (r *collection) reviewManifest(ctx context.Context, review db.Review) error
 // deleteOrphan deletes an orphan, and then reviews its own children and attachments. They share its
 // restore period, so that nesting does not multiply the wait.
 func (r *collection) deleteOrphan(ctx context.Context, review db.Review, rec *format.Record) error {
-	refusal := r.images.DeleteUntagged(ctx, review.Repository, review.Digest, rec, collectorActor)
+	refusal := r.images.DeleteUntagged(ctx, review.Repository, review.Digest, rec, db.ByReview)
 	if err := r.countDeletion(review, refusal); refusal != nil || r.immediate {
 		return err
 	}
@@ -103,10 +103,6 @@ func (r *collection) reviewDependents(ctx context.Context, parent db.Review) err
 	}
 	return nil
 }
-
-// collectorActor is the user name that tag histories record for deletions by garbage collection.
-// Names of real users have no parentheses.
-const collectorActor = "(review)"
 
 // countDeletion handles err, the result of an attempt to delete a manifest. If err is nil, it
 // counts the deletion. It ignores errors that mean that the manifest is in use again or is
@@ -193,7 +189,7 @@ func (r *collection) eraseDeleted(ctx context.Context, review db.Review, rec *fo
 		// Do not report the manifest as kept here, because Collector.Pending does that.
 		return r.reschedule(ctx, review)
 	}
-	if err := r.images.FinishDeletion(ctx, review.Repository, review.Digest, rec, collectorActor); err != nil {
+	if err := r.images.FinishDeletion(ctx, review.Repository, review.Digest, rec, db.ByReview); err != nil {
 		return err
 	}
 	referrers, err := r.records.List(ctx, db.ReferrersList(review.Repository, review.Digest))
