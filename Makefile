@@ -7,7 +7,7 @@ GO ?= go
 # test would use the system's linker.
 export CGO_ENABLED ?= 0
 
-.PHONY: help build generate test test-long test-short test-elliptics test-kubernetes race clocks e2e-clocks lint e2e fuzz chaos whole soak soak-race soak-models soak-faults nightly bench bench-compare cover dist clean
+.PHONY: help build generate test test-long test-short test-elliptics test-kubernetes race clocks e2e-clocks lint e2e fuzz chaos whole soak soak-race soak-models soak-faults nightly bench bench-compare cover dist images clean
 
 # These targets include the long tests; see internal/base/longtest.
 generate test-short race clocks soak-race soak-models cover: export ELLIPTICS_TEST_LONG = 1
@@ -138,6 +138,9 @@ cover: ## write a coverage report to cover.html
 
 dist: ## build the release artifacts in dist/, for all platforms or for TARGETS=linux/amd64
 	$(GO) -C tools/dist run . $(if $(TARGETS),-targets $(TARGETS))
+
+images: ## build only the container images elliptics-registry:local and :local-compat, in dist/
+	$(GO) -C tools/dist run . -images -targets $(or $(TARGETS),linux/$(shell $(GO) env GOARCH))
 
 clean: ## remove the build output
 	rm -rf elliptics-registry cover.out cover.html dist

@@ -16,7 +16,7 @@ import (
 
 // result returns the path of the release artifact whose file name ends with suffix.
 func (r *release) result(suffix string) string {
-	return filepath.Join(r.out, name+"_"+strings.TrimPrefix(r.version, "v")+"_"+suffix)
+	return filepath.Join(r.out, name+"_"+r.label()+"_"+suffix)
 }
 
 // member is a file of an archive.
@@ -28,7 +28,7 @@ type member struct {
 
 // archive packs the program and its documentation, for systems without a package.
 func (r *release) archive(t target) error {
-	dir := name + "_" + strings.TrimPrefix(r.version, "v") + "_" + t.String() + "/"
+	dir := name + "_" + r.label() + "_" + t.String() + "/"
 	members := []member{
 		{dir + filepath.Base(r.binary(t)), 0o755, r.binary(t)},
 		{dir + "THIRD-PARTY-LICENSES", 0o644, filepath.Join(r.work, "THIRD-PARTY-LICENSES")},

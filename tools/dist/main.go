@@ -3,7 +3,7 @@
 // reproducible: the same commit and the same version of Go give the same bytes. It publishes
 // nothing.
 //
-//	go -C tools/dist run . [-targets linux/amd64,…] [-out DIR]
+//	go -C tools/dist run . [-targets linux/amd64,…] [-out DIR] [-images]
 package main
 
 import (
@@ -18,6 +18,9 @@ import (
 // name is the name of the program, its packages and its image.
 const name = "elliptics-registry"
 
+// localName replaces the version in the tags and file names of images that are built on their own.
+const localName = "local"
+
 // allTargets are the platforms of a release.
 const allTargets = "linux/amd64,linux/arm64,darwin/arm64,windows/amd64"
 
@@ -29,14 +32,15 @@ func (t target) String() string { return t.os + "_" + t.arch }
 func main() {
 	targets := flag.String("targets", allTargets, "systems and processors to build for")
 	out := flag.String("out", "dist", "`directory` of the results, within the repository unless absolute; it is emptied first")
+	imagesOnly := flag.Bool("images", false, "build only the container images, and name them \""+localName+"\" instead of the version")
 	flag.Parse()
-	if err := run(*targets, *out); err != nil {
+	if err := run(*targets, *out, *imagesOnly); err != nil {
 		fmt.Fprintln(os.Stderr, "dist:", err)
 		os.Exit(1)
 	}
 }
 
-func run(targets, out string) error {
+func run(targets, out string, imagesOnly bool) error {
 	r, err := findRelease()
 	if err != nil {
 		return err
@@ -67,6 +71,10 @@ func run(targets, out string) error {
 	}
 	if err := r.documents(); err != nil {
 		return err
+	}
+	if imagesOnly {
+		r.local = true
+		return r.image(list)
 	}
 	if err := forEach(list, r.release); err != nil {
 		return err

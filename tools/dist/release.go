@@ -21,7 +21,7 @@ type release struct {
 	version string    // the version that the program reports: v1.2.3, or a Go pseudo-version
 	commit  string    // the full hash of the commit
 	date    time.Time // the timestamp of all files in the artifacts; by default, the commit's date
-
+	local   bool      // file names and tags have localName instead of the version
 }
 
 // findRelease returns the release for the commit that is checked out. SOURCE_DATE_EPOCH overrides
@@ -96,9 +96,17 @@ func packageVersion(version string) string {
 	return v
 }
 
+// label returns the version as it appears in file names.
+func (r *release) label() string {
+	if r.local {
+		return localName
+	}
+	return strings.TrimPrefix(r.version, "v")
+}
+
 // tag returns the version as an image tag, which must not contain "+".
 func (r *release) tag() string {
-	return strings.ReplaceAll(strings.TrimPrefix(r.version, "v"), "+", "-")
+	return strings.ReplaceAll(r.label(), "+", "-")
 }
 
 // output runs a command and returns its trimmed output.
