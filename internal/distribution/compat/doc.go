@@ -11,4 +11,6 @@
 //     directory, and is written after the images, so an interrupted import repeats some work.
 //   - A link is pending if it differs from its receipt. Only pending links are imported, so an
 //     image that was deleted here stays deleted. Deletions in Distribution are not copied.
+//   - A manifest is rewritten if the time of its data has changed since the receipt. Distribution
+//     writes that file once, so a copy was put back, and the times of its links indicate no pushes.
 package compat

@@ -75,7 +75,9 @@ func (w *world) pushOld(tag string, n int) digest.Digest {
 	c, m := pathDigest(config), pathDigest(manifest)
 	w.write(distpath.BlobData(c), string(config))
 	w.write(distpath.LayerLink(app, c), c.String())
-	w.write(distpath.BlobData(m), string(manifest))
+	if !exists(filepath.Join(w.Root, distpath.BlobData(m))) {
+		w.write(distpath.BlobData(m), string(manifest))
+	}
 	w.write(distpath.ManifestLink(app, m), m.String())
 	w.write(distpath.TagLink(app, tag), m.String())
 	return digest.FromBytes(manifest)
@@ -144,11 +146,45 @@ func runModel(w *world, seed uint64) {
 		}
 		if random.IntN(4) == 0 {
 			time.Sleep(time.Second)
-			require.NoError(t, filepath.WalkDir(w.Root, func(path string, _ fs.DirEntry, _ error) error {
+			keepsDirectories := random.IntN(2) == 0 // as a copy over the existing files does
+			require.NoError(t, filepath.WalkDir(w.Root, func(path string, e fs.DirEntry, _ error) error {
+				if e.IsDir() && keepsDirectories {
+					return nil
+				}
 				return os.Chtimes(path, time.Time{}, time.Now())
 			}))
 			w.restart()
 		}
+	}
+}
+
+func TestOlderCopyMovesNoTag(t *testing.T) {
+	for _, ofEarlierVersion := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld(t)
+			first := w.pushOld("latest", 1)
+			w.pushOld("latest", 2)
+			w.restart()
+			time.Sleep(time.Second)
+			own := w.pushNew("latest", 3)
+			if ofEarlierVersion {
+				r, err := w.readReceipt(app)
+				require.NoError(t, err)
+				r.Written = nil
+				require.NoError(t, w.writeReceipt(&r))
+			}
+			// Without the data, pushOld writes the same files as a copy. The second call is a push.
+			_, manifest := w.image(1)
+			require.NoError(t, os.Remove(filepath.Join(w.Root, distpath.BlobData(pathDigest(manifest)))))
+			for _, want := range []digest.Digest{own, first} {
+				time.Sleep(time.Second)
+				w.pushOld("latest", 1)
+				w.restart()
+				tag, err := w.Images.Tag(t.Context(), app, "latest")
+				require.NoError(t, err)
+				require.Equal(t, want, tag.Digest)
+			}
+		})
 	}
 }
 
@@ -171,7 +207,8 @@ func TestPushesDuringAndAfterTheOverlap(t *testing.T) {
 }
 
 func TestDamagedImageIsNamedUntilItIsRepaired(t *testing.T) {
-	for _, repair := range []func(*world, string, int) digest.Digest{(*world).pushOld, (*world).pushNew} {
+	rebuild := func(w *world, tag string, n int) digest.Digest { return w.pushNew(tag, n+1) }
+	for _, repair := range []func(*world, string, int) digest.Digest{(*world).pushOld, (*world).pushNew, rebuild} {
 		w := newWorld(t)
 		w.pushOld("good", 1)
 		w.pushOld("bad", 2)

@@ -88,6 +88,13 @@ func (p *pass) copyRepository(ctx context.Context, c *change) (*receipt, error) 
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	for _, l := range c.pending {
+		image := imageOf(c.Repository, l)
+		if wasReplaced := l.Tag == "" && p.refused[image] != nil && slices.Contains(tagged, l.Digest); wasReplaced {
+			delete(p.refused, image)
+			r.add(l)
+		}
+	}
 	p.bytes += repository.Counts().Bytes
 	return &r, err
 }
@@ -99,12 +106,16 @@ func (p *pass) copyLink(ctx context.Context, to *transfer.Repository, repository
 	if deleted, err := p.wasDeletedLater(ctx, repository, l); err != nil || deleted {
 		return err
 	}
-	if err := to.Copy(ctx, l.Digest, ""); err != nil || l.Tag == "" || p.dryRun {
-		return err
+	copyErr := to.Copy(ctx, l.Digest, "")
+	if l.Tag == "" || p.dryRun {
+		return copyErr
 	}
 	current, isLater, err := p.ownTag(ctx, repository, l)
 	if err != nil || isLater {
 		return err
+	}
+	if copyErr != nil { // A damaged image matters only if no later push has replaced it.
+		return copyErr
 	}
 	err = to.SetTag(ctx, l.Tag, l.Digest, current, l.Pushed)
 	if errors.Is(err, images.ErrPrecondition) { // A client has just changed the tag.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"time"
@@ -31,6 +32,8 @@ type receipt struct {
 	// changes, the volume was copied, and the times of its links no longer indicate pushes.
 	Created time.Time               `json:"created"`
 	Links   map[string]importedLink `json:"links"` // by tag, or by the digest of a manifest
+	// Written holds the time of each manifest's data. Earlier versions omit it.
+	Written map[digest.Digest]time.Time `json:"written,omitempty"`
 }
 
 type importedLink struct {
@@ -42,11 +45,53 @@ func keyOf(l distfs.Link) string { return cmp.Or(l.Tag, string(l.Digest)) }
 
 func (r *receipt) add(l distfs.Link) { r.Links[keyOf(l)] = importedLink{l.Digest, l.Pushed} }
 
-// covers reports whether a link was imported. created is the current value for r.Created.
-func (r *receipt) covers(l distfs.Link, created time.Time) bool {
+// covers reports whether a link needs no import. now has the current values of Created and Written.
+func (r *receipt) covers(l distfs.Link, now *receipt) bool {
 	imported, ok := r.Links[keyOf(l)]
-	wasCopied := !r.Created.Equal(created)
-	return ok && imported.Digest == l.Digest && (wasCopied || imported.Pushed.Equal(l.Pushed))
+	if !ok {
+		return false
+	}
+	if imported.Digest != l.Digest {
+		// A copy that has only the tag's earlier image is older than the imported push.
+		return r.isRewritten(l.Digest, now) && !r.isRewritten(imported.Digest, now)
+	}
+	return imported.Pushed.Equal(l.Pushed) || !r.Created.Equal(now.Created) || r.isRewritten(l.Digest, now)
+}
+
+func (r *receipt) isRewritten(d digest.Digest, now *receipt) bool {
+	written := now.Written[d]
+	if before := r.Written[d]; !before.IsZero() {
+		return !written.IsZero() && !written.Equal(before)
+	}
+	// Distribution writes a manifest's data before its link.
+	link, ok := r.Links[string(d)]
+	return ok && written.After(link.Pushed)
+}
+
+// update compares a repository's links with its receipt. It returns nil if the receipt is current.
+func (r *receipt) update(files *distfs.Reader, links []distfs.Link, created time.Time) *change {
+	c := &change{receipt: receipt{
+		Repository: r.Repository, Created: created,
+		Links: make(map[string]importedLink), Written: make(map[digest.Digest]time.Time),
+	}}
+	maps.Copy(c.Links, r.Links) // A backup can bring back the links that Distribution has deleted.
+	for _, l := range links {
+		if l.Tag == "" {
+			c.Written[l.Digest] = files.Written(l.Digest)
+		}
+	}
+	for _, l := range links {
+		if r.covers(l, &c.receipt) {
+			c.add(l)
+		} else {
+			c.pending = append(c.pending, l)
+			delete(c.Links, keyOf(l))
+		}
+	}
+	if len(c.pending) == 0 && r.Created.Equal(created) && maps.EqualFunc(r.Written, c.Written, time.Time.Equal) {
+		return nil
+	}
+	return c
 }
 
 // change is a repository whose receipt is outdated.
@@ -74,15 +119,7 @@ func (v *Volume) compare(ctx context.Context, files *distfs.Reader) (changes []*
 		if err != nil {
 			return nil, err
 		}
-		c := &change{receipt: receipt{Repository: name, Created: info.ModTime(), Links: make(map[string]importedLink)}}
-		for _, l := range links {
-			if old.covers(l, c.Created) {
-				c.add(l)
-			} else {
-				c.pending = append(c.pending, l)
-			}
-		}
-		if len(c.pending) > 0 || !old.Created.Equal(c.Created) {
+		if c := old.update(files, links, info.ModTime()); c != nil {
 			changes = append(changes, c)
 		}
 	}
@@ -95,7 +132,7 @@ func (v *Volume) readReceipt(repository string) (r receipt, err error) {
 	path := filepath.Join(v.Data, receiptDir, receiptFile(repository))
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return r, nil
+		return receipt{Repository: repository}, nil
 	}
 	if err == nil && json.Unmarshal(text, &r) != nil {
 		err = fmt.Errorf("%s is damaged; remove it to import %s again, including deleted images", path, repository)

@@ -184,6 +184,20 @@ func (s *Reader) tag(repository, name string) (Link, error) {
 	return Link{Tag: name, Digest: digest.Digest(content), Pushed: info.ModTime()}, err
 }
 
+// Written returns the modification time of a manifest's data, or zero if it is unknown. Unlike a
+// link, that file is not written again when the manifest is pushed again.
+func (s *Reader) Written(d digest.Digest) time.Time {
+	stored, ok := distpath.ParseDigest(string(d))
+	if !ok {
+		return time.Time{}
+	}
+	info, err := os.Stat(s.path(distpath.BlobData(stored)))
+	if err != nil {
+		return time.Time{}
+	}
+	return info.ModTime()
+}
+
 // isAbsent reports whether a path was deleted, or leads through a stray file such as .DS_Store.
 func isAbsent(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)
