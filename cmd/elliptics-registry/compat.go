@@ -43,7 +43,7 @@ func acceptDistribution(root *cobra.Command, program string, args []string) ([]s
 	if line.fileIndex < 0 {
 		return append(line.args, "--config="+file), nil
 	}
-	enableDeleteUntagged(root, file)
+	adaptGarbageCollect(root, file)
 	line.args[line.fileIndex] = "--config=" + file
 	return line.args, nil
 }

@@ -6,38 +6,55 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"os"
 
 	"github.com/spf13/cobra"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/untagged"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
-// enableDeleteUntagged gives "garbage-collect --delete-untagged" its meaning in Distribution.
-func enableDeleteUntagged(root *cobra.Command, configFile string) {
+// adaptGarbageCollect gives "garbage-collect FILE" and its --delete-untagged their meanings in
+// Distribution.
+func adaptGarbageCollect(root *cobra.Command, configFile string) {
 	collect, _, _ := root.Find([]string{"garbage-collect"}) // The command exists.
 	collect.Flag("delete-untagged").Deprecated = ""
-	collect.PreRunE = cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
-		if !isGiven(cmd.Flags(), "delete-untagged") {
+	run := collect.RunE
+	collect.RunE = func(cmd *cobra.Command, args []string) error {
+		settings, err := loadConfig(configFile)
+		if err != nil {
+			return cli.UsageError{Err: err}
+		}
+		if awaitsFirstStart(settings) { // An init container must succeed, or that start never comes.
+			cmd.PrintErrln("nothing to collect, because the registry has not finished its first start on", settings.DistributionRoot)
 			return nil
 		}
-		return deleteAllUntagged(cmd, configFile)
-	})
+		if isGiven(cmd.Flags(), "delete-untagged") {
+			sweep := cli.WithExitStatus(func(*cobra.Command, []string) error { return deleteAllUntagged(cmd, settings) })
+			if err := sweep(cmd, args); err != nil {
+				return err
+			}
+		}
+		return run(cmd, args)
+	}
 }
 
-func deleteAllUntagged(cmd *cobra.Command, configFile string) error {
-	settings, err := loadConfig(configFile)
-	if err != nil {
-		return cli.UsageError{Err: err}
+// awaitsFirstStart reports whether the store that replaces Distribution's files is missing or
+// incomplete. An unfinished import has manifests whose tags are still to come.
+func awaitsFirstStart(s *config.Settings) bool {
+	if importsDistribution(s) {
+		return !distributionVolume(s).IsImported()
 	}
-	// An import stores manifests before their tags.
-	if importsDistribution(settings) && !distributionVolume(settings).IsImported() {
-		return errors.New(`the images of Distribution are not imported yet; start the registry, and wait for "listening on" in its log`)
-	}
+	_, err := os.Stat(s.Storage.Embedded)
+	return s.DistributionRoot != "" && errors.Is(err, os.ErrNotExist)
+}
+
+func deleteAllUntagged(cmd *cobra.Command, settings *config.Settings) (err error) {
 	if err := checkStore(settings.Storage); err != nil {
 		return err
 	}
