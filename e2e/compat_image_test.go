@@ -87,6 +87,23 @@ func (e swapEngine) exec(t *testing.T, args ...string) (string, error) {
 	return command(t, e.env, "docker", append([]string{"exec", "registry"}, args...)...)
 }
 
+// addShell builds the recipe's Dockerfile. Debian's static BusyBox stands in for Docker Hub's.
+func (e swapEngine) addShell(t *testing.T) swapEngine {
+	page, err := os.ReadFile("../docs/recipes/replace-distribution.md")
+	require.NoError(t, err)
+	_, rest, _ := strings.Cut(string(page), "```dockerfile\n")
+	recipe, _, _ := strings.Cut(rest, "```")
+	dir := t.TempDir()
+	must(t, nil, "cp", program(t, "busybox"), dir)
+	must(t, e.env, "docker", "tag", e.image, "elliptics-registry:local-compat")
+	build := func(image, dockerfile string) {
+		must(t, e.env, "docker", "build", "--network=none", "-t", image, "-f", publicFile(t, dockerfile), dir)
+	}
+	build("busybox:musl", "FROM scratch\nCOPY busybox /bin/")
+	build("with-shell", recipe)
+	return swapEngine{e.env, "with-shell"}
+}
+
 func TestCompatImage(t *testing.T) {
 	t.Parallel()
 	env := startDocker(t)
@@ -105,6 +122,23 @@ func TestCompatImage(t *testing.T) {
 			_, err := compat.run(t, flags)
 			require.ErrorContains(t, err, steps)
 		}
+	})
+	t.Run("store without a volume", func(t *testing.T) {
+		v := swapVolume{t, t.TempDir()}
+		v.start("distribution").push("1", 1, 100)
+		_, err := compat.run(t, []string{"-v", v.dir + ":/var/lib/registry", "-e", "REGISTRY_STORAGE_ELLIPTICS_EMBEDDED=/store"})
+		require.NoError(t, err)
+		_, err = compat.exec(t, "registry", "status")
+		require.ErrorContains(t, err, "distribution-store-unmounted")
+		require.NotContains(t, err.Error(), "distribution-files-removable")
+	})
+	t.Run("entry script", func(t *testing.T) {
+		withShell := compat.addShell(t)
+		script := "registry garbage-collect -m " + configOfV2 + " && mkdir /auth && exec /entrypoint.sh " + configOfV2
+		p, err := withShell.run(t, []string{"--entrypoint=/bin/sh"}, "-c", script)
+		require.NoError(t, err)
+		_, err = withShell.exec(t, "wget", "-Y", "off", "--spider", p.url("/v2/"))
+		require.NoError(t, err)
 	})
 	t.Run("ordinary image", func(t *testing.T) {
 		_, err := ordinary.run(t, []string{"-v", publicFile(t, swapLogin) + ":" + configOfV2})

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
 )
 
 func TestCompatBackAndForth(t *testing.T) {
@@ -51,6 +53,31 @@ func TestCompatBackAndForth(t *testing.T) {
 	v.start("elliptics-registry").requireImages(want)
 }
 
+func TestCompatBackupOfTheVolume(t *testing.T) {
+	t.Parallel()
+	v, backup := swapVolume{t, smallDisk(t, 400<<20)}, filepath.Join(t.TempDir(), "backup.tar")
+	want := v.fill(1, 100)
+	c := v.start("elliptics-registry")
+	want["0"] = c.push("0", 1, 100)
+	c.stop()
+	must(t, nil, "tar", "-C", v.dir, "--exclude", "elliptics-registry/*/reserve-*", "-cf", backup, ".")
+	c = v.start("elliptics-registry")
+	c.push("small", 2, 100)
+	c.push("in-the-next-file", 3, 12<<20)
+	c.stop()
+	restore := func(v swapVolume) (status string) {
+		must(t, nil, "tar", "-C", v.dir, "-xf", backup)
+		c = v.start("elliptics-registry")
+		return fmt.Sprint(problemtest.Registry{URL: c.url("")}.Status(t))
+	}
+
+	status := restore(v)
+	require.Contains(t, status, "storage-records-lost")
+	require.NotContains(t, status, "distribution-files-removable")
+	require.Contains(t, restore(swapVolume{t, t.TempDir()}), "distribution-files-removable")
+	c.requireImages(want)
+}
+
 func (v swapVolume) fill(images int, size int64) map[string]*image {
 	old := v.start("distribution")
 	defer old.kill()
@@ -74,7 +101,9 @@ func TestCompatImportSurvivesKillsAndFullDisk(t *testing.T) {
 	}
 	want := v.fill(24, 12<<20)
 	files := v.oldFiles()
+	before := used()
 	require.ErrorContains(t, v.begin("elliptics-registry").await(), "free); enlarge it")
+	require.Less(t, used(), before+8<<20, "the refused start keeps its reserve")
 
 	require.NoError(t, resize(1<<30))
 	full := v.begin("elliptics-registry")

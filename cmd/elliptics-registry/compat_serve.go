@@ -63,6 +63,10 @@ func distributionExtension(s *config.Settings, log *slog.Logger) (e server.Exten
 		e.Problems = func(*images.Store) problem.Source {
 			return problem.Source{Name: subject, Check: volume.Problems, Interval: 5 * time.Minute}
 		}
+	case s.DistributionRoot != "":
+		e.Problems = func(*images.Store) problem.Source {
+			return problem.Source{Name: subject, Check: volume.CacheProblems, Interval: 5 * time.Minute}
+		}
 	case hasImageDefaults(s):
 		e.Problems = func(store *images.Store) problem.Source {
 			check := func(ctx context.Context) ([]problem.Problem, error) { return volume.UnusedProblems(ctx, store) }

@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/local"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -180,10 +181,12 @@ func TestRunbookDataFilesAreMissing(t *testing.T) {
 	require.NoError(t, m.process.Start())
 	defer m.kill()
 	m.await("/readyz")
-	scrub := m.run(cli.StatusProblems, "fsck", "--repair").advised(t, "scrub --accept-loss")
-	pushTestImage(t, []*testMember{m})
-	m.run(0, scrub...)
-	m.run(0, "fsck", "--repair", "--digests")
+	m.status().Rehearse(t, "storage-records-lost", func(problem.Problem) {
+		scrub := m.run(cli.StatusProblems, "fsck", "--repair").advised(t, "scrub --accept-loss")
+		pushTestImage(t, []*testMember{m})
+		m.run(0, scrub...)
+		m.run(0, "fsck", "--repair", "--digests")
+	})
 	m.run(0, "scrub")
 }
 

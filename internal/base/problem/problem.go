@@ -80,6 +80,8 @@ type Problem struct {
 	Remedy   string   `json:"remedy"`
 	// ID is set if an operator can dismiss the problem; see Dismissible.
 	ID string `json:"id,omitempty"`
+	// NeedsIntactStore hides the problem while the store may be damaged.
+	NeedsIntactStore bool `json:"-"`
 
 	wholeID   string // see DismissiblePart
 	isRefusal bool   // see AsRefusal

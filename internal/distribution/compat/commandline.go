@@ -47,7 +47,7 @@ func RunningCommandLines() (lines [][]string) {
 	for _, dir := range processes {
 		line := strings.Split(strings.TrimSuffix(read(dir+"/cmdline"), "\x00"), "\x00")
 		// Containers can share their process IDs, but never their mounts.
-		if isProgram(line[0]) && read(dir+"/mountinfo") == read(mountTable) {
+		if isProgram(line[0]) && read(dir+"/mountinfo") == read("/proc/self/mountinfo") {
 			lines = append(lines, line)
 		}
 	}

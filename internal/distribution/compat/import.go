@@ -83,6 +83,7 @@ func (v *Volume) importPending(ctx context.Context, t Target) error {
 	refused, err := v.copyPending(ctx, t)
 	switch {
 	case (kv.IsNoSpace(err) || errors.Is(err, syscall.ENOSPC)) && !v.IsImported():
+		v.releaseReserve()
 		err = v.explainFull(err)
 	case errors.Is(err, fs.ErrPermission):
 		err = fmt.Errorf("%w; make %s readable for user %d", err, v.oldFiles(), os.Getuid())

@@ -13,21 +13,27 @@ import (
 )
 
 var (
-	importFailed  = problem.Define("distribution-import-failed", problem.Warning)
-	importPending = problem.Define("distribution-import-pending", problem.Warning)
-	removable     = problem.Define("distribution-files-removable", problem.Notice)
-	volumeUnused  = problem.Define("distribution-volume-unused", problem.Warning)
+	importFailed   = problem.Define("distribution-import-failed", problem.Warning)
+	importPending  = problem.Define("distribution-import-pending", problem.Warning)
+	removable      = problem.Define("distribution-files-removable", problem.Notice)
+	volumeUnused   = problem.Define("distribution-volume-unused", problem.Warning)
+	cacheUnused    = problem.Define("distribution-cache-unused", problem.Notice)
+	storeUnmounted = problem.Define("distribution-store-unmounted", problem.Warning)
 )
 
 // Problems compares the volume with the receipts, and reports what is missing, or that nothing is.
 func (v *Volume) Problems(ctx context.Context) (problems []problem.Problem, err error) {
+	if mounts := readMounts(); mounts.inContainerLayer(v.Data) && !mounts.inContainerLayer(v.oldFiles()) {
+		problems = append(problems, storeUnmounted.New("The data directory "+v.Data+" is not on a volume, so all pushes are lost with the container",
+			`Keep Distribution's files. Stop the container, save the directory with "docker cp", and mount the copy at that path.`).Dismissible(v.Data))
+	}
 	files, err := v.open()
 	if err != nil || files == nil {
-		return nil, err
+		return problems, err
 	}
 	changes, err := v.compare(ctx, files)
 	if err != nil {
-		return nil, err
+		return problems, err
 	}
 	last := cmp.Or(v.last.Load(), new(outcome))
 	var failed, reasons, pending []string
@@ -53,8 +59,20 @@ func (v *Volume) Problems(ctx context.Context) (problems []problem.Problem, err 
 	if len(problems) > 0 {
 		return problems, nil
 	}
-	return []problem.Problem{removable.New("All images in "+filepath.Join(v.oldFiles(), "v2")+" have been imported",
-		`If you do not want to go back, stop Distribution, check that "status" still says this, and remove that directory.`)}, nil
+	advice := removable.New("All images in "+filepath.Join(v.oldFiles(), "v2")+" have been imported",
+		`If you do not want to go back, stop Distribution, run "fsck --digests", check that "status" still says this, and remove that directory.`)
+	advice.NeedsIntactStore = true
+	return []problem.Problem{advice}, nil
+}
+
+// CacheProblems is for a registry in proxy mode, which neither imports nor expires the old cache.
+func (v *Volume) CacheProblems(context.Context) ([]problem.Problem, error) {
+	dir := filepath.Join(v.oldFiles(), "v2")
+	if !exists(dir) {
+		return nil, nil
+	}
+	return []problem.Problem{cacheUnused.New("Distribution's cache in "+dir+" is not used, and never expires",
+		"If upstream still has the images, and you do not want to go back, remove that directory.")}, nil
 }
 
 func (v *Volume) pendingProblem(names []string, failure error) problem.Problem {

@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync/atomic"
 	"syscall"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distfs"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
 // Volume pairs Distribution's files with the data directory that they are imported into. Only one
@@ -27,16 +27,12 @@ type Volume struct {
 	overlapEnded atomic.Bool
 }
 
-const (
-	mountTable = "/proc/self/mountinfo"
-	elsewhere  = "set REGISTRY_STORAGE_ELLIPTICS_EMBEDDED to a directory on another persistent volume"
-)
+const elsewhere = "set REGISTRY_STORAGE_ELLIPTICS_EMBEDDED to a directory on another persistent volume"
 
 // Check creates the data directory, and returns an error with the steps to take if the directory
 // cannot keep pushes.
 func (v *Volume) Check() error {
-	mounts, _ := os.ReadFile(mountTable) // Only Linux has this file.
-	if err := v.checkMounts(string(mounts)); err != nil {
+	if err := v.checkMounts(readMounts()); err != nil {
 		return err
 	}
 	err := os.MkdirAll(v.Data, 0o700)
@@ -56,14 +52,9 @@ func (v *Volume) Check() error {
 
 // checkMounts refuses a deployment that mounts only a subdirectory of the volume. The default data
 // directory would then be discarded with the container.
-func (v *Volume) checkMounts(table string) error {
+func (v *Volume) checkMounts(mounts mountTable) error {
 	var inner string
-	for line := range strings.Lines(table) {
-		fields := strings.Fields(line)
-		if len(fields) < 5 {
-			continue
-		}
-		point := strings.ReplaceAll(fields[4], `\040`, " ")
+	for point := range mounts {
 		if point == v.Data {
 			return nil
 		}
@@ -75,6 +66,15 @@ func (v *Volume) checkMounts(table string) error {
 		return nil
 	}
 	return fmt.Errorf("the volume is mounted at %s, so pushes to %s would be lost with the container; mount a persistent volume at %[2]s too", inner, v.Data)
+}
+
+// releaseReserve returns the store's reserved space after a refused start, because Distribution may
+// still need it. The next start reserves it again.
+func (v *Volume) releaseReserve() {
+	files, _ := fs.Glob(os.DirFS(v.Data), "*/"+engine.ReservePrefix+"*") // The pattern is valid.
+	for _, name := range files {
+		_ = os.Remove(filepath.Join(v.Data, name)) // The caller reports the full disk anyway.
+	}
 }
 
 func (v *Volume) explainFull(err error) error {

@@ -136,3 +136,11 @@ func (m *Monitor) issuerProblems(ctx context.Context) ([]problem.Problem, error)
 func (m *Monitor) unknownKeyNotices(context.Context) ([]problem.Problem, error) {
 	return m.registry.Logins.UnknownKeys.Notices(), nil
 }
+
+// removedCreatorNotices applies only without access rules, where every user may create robots.
+func (m *Monitor) removedCreatorNotices(ctx context.Context) ([]problem.Problem, error) {
+	if m.loaded.Load().Policy.Access != nil || m.config.Auth.HTPasswd == nil {
+		return nil, nil
+	}
+	return m.registry.Tokens.RemovedCreatorNotices(ctx)
+}

@@ -165,7 +165,7 @@ func (m *Monitor) status(ctx context.Context, timeout time.Duration, list func(*
 			local[i].Machines = []string{m.storage.Cluster.Self().Name}
 		}
 	}
-	problems := slices.Concat(local, <-shared)
+	problems := m.withoutUnsafeAdvice(slices.Concat(local, <-shared))
 	m.dismiss(ctx, problems)
 	if members := m.members.Load(); members != nil {
 		return problem.NewStatus(problems, *members)

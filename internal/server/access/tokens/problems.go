@@ -2,16 +2,20 @@ package tokens
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
 var (
-	tokenExpiring = problem.Define("token-expiring", problem.Warning)
-	tokenExpired  = problem.Define("token-expired", problem.Warning)
+	tokenExpiring  = problem.Define("token-expiring", problem.Warning)
+	tokenExpired   = problem.Define("token-expired", problem.Warning)
+	creatorRemoved = problem.Define("token-creator-removed", problem.Notice)
 )
 
 // ExpiringProblems reports those of the tokens that expire soon. A token must also be in the last
@@ -46,4 +50,24 @@ func (s *Store) ExpiredProblems(ctx context.Context) ([]problem.Problem, error) 
 		p = p.AsRefusal()
 	}
 	return []problem.Problem{p}, err
+}
+
+// RemovedCreatorNotices reports the valid robot tokens that a removed user has created.
+func (s *Store) RemovedCreatorNotices(ctx context.Context) ([]problem.Problem, error) {
+	list, err := s.ListOf(ctx, IsRobot)
+	var names []string
+	for _, t := range list {
+		if t.Ended || t.By == "" || t.By == ByCommand || IsRobot(t.By) {
+			continue
+		}
+		refusal := s.opt.Check(ctx, access.Identity{User: policy.User{Name: t.By}})
+		if errors.Is(refusal, access.ErrUnknown) || errors.Is(refusal, access.ErrRefused) {
+			names = append(names, fmt.Sprintf("%s of %s, created by %s", t.ID, t.For.Name, t.By))
+		}
+	}
+	if len(names) == 0 {
+		return nil, err
+	}
+	return []problem.Problem{creatorRemoved.New("Robot tokens still work although their creators were removed: "+problem.Examples(names),
+		`Replace each token, and run "token revoke ID". Without policy.access, every user can create such tokens.`)}, err
 }

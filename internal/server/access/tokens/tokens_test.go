@@ -606,3 +606,20 @@ func FuzzStoredToken(f *testing.F) {
 		require.True(t, json.Valid(again))
 	})
 }
+
+func TestRobotOfRemovedCreatorIsReported(t *testing.T) {
+	onlyAnn := func(_ context.Context, id access.Identity) error {
+		if id.Name != "ann" {
+			return access.ErrUnknown
+		}
+		return nil
+	}
+	list, _ := registries(t, kvtest.NewMem(1), 1, Options{Check: onlyAnn})
+	for _, creator := range []string{"", ByCommand, "ann", "bob"} {
+		_, _, err := list[0].Create(t.Context(), Token{For: robot("ci"), By: creator})
+		require.NoError(t, err)
+		notices, err := list[0].RemovedCreatorNotices(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, creator == "bob", len(notices) > 0, creator)
+	}
+}

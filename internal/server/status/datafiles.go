@@ -1,0 +1,45 @@
+package status
+
+import (
+	"context"
+	"slices"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/metrics"
+)
+
+var recordsLost = problem.Define("storage-records-lost", problem.Critical)
+
+// lostRecordProblems reports data files that were incomplete at a start, until a complete check has
+// taken stock of the damage. That check then reports what is left.
+func (m *Monitor) lostRecordProblems(ctx context.Context) ([]problem.Problem, error) {
+	noticed := m.storage.LastLoss()
+	if noticed.IsZero() {
+		return nil, nil
+	}
+	command := "fsck"
+	remedy := `Stop the registry, and restore a backup into an empty directory. Or run "fsck --repair --digests", and follow its advice.`
+	if m.storage.Cluster != nil || len(m.storage.Parameters.Groups) > 1 {
+		command = "scrub"
+		remedy = `Run "scrub" on this machine to copy the records from the other replicas.`
+	}
+	runs, err := m.Metrics.readChecks(ctx)
+	if slices.ContainsFunc(runs, func(r metrics.Check) bool { return r.Command == command && r.Complete && r.Ended.After(noticed) }) {
+		return nil, nil
+	}
+	const cause = "Data files have lost acknowledged records, as when a backup is unpacked over the data directory."
+	return []problem.Problem{recordsLost.New(cause, remedy)}, err
+}
+
+// withoutUnsafeAdvice drops the advice to remove another copy of the images, unless the store is
+// known to be undamaged. A repair can discard lost records, so their loss counts permanently.
+func (m *Monitor) withoutUnsafeAdvice(problems []problem.Problem) []problem.Problem {
+	signs := []problem.Kind{contentLost, damageLeft, filesMissing, directoryMissing, storageReadOnly, Unavailable, problem.Incomplete}
+	mayBeDamaged := slices.ContainsFunc(problems, func(p problem.Problem) bool {
+		return slices.ContainsFunc(signs, func(k problem.Kind) bool { return k.Code == p.Code })
+	})
+	if !mayBeDamaged && m.storage.LastLoss().IsZero() {
+		return problems
+	}
+	return slices.DeleteFunc(problems, func(p problem.Problem) bool { return p.NeedsIntactStore })
+}
