@@ -27,13 +27,14 @@ policy:
     - {name: all, repositories: ["**"], push: [alice]}
     - {name: public, repositories: ["public/**"], pull: [anonymous]}
     - {name: shop, repositories: ["shop/**"], push: [bob]}
-    - {name: scanner, repositories: ["shop/**", "public/**"], scan: [scanner]}
+    - {name: scanner, repositories: ["shop/**", "public/**"], scan: [scanner, carol]}
+    - {name: readers, repositories: ["shop/**"], pull: [carol]}
     - {name: operators, admin: [root]}
 `
 
 func runWithScanner(t *testing.T, more string) *running {
 	t.Helper()
-	rules := fmt.Sprintf(scanRules, passwords(t, "alice", "bob", "scanner", "root"))
+	rules := fmt.Sprintf(scanRules, passwords(t, "alice", "bob", "carol", "scanner", "root"))
 	return run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1)), more: more + rules}.load(t))
 }
 
@@ -49,7 +50,7 @@ func wasPulled(t *testing.T, url, user string) bool {
 
 func TestPullsOfAScannerDoNotCount(t *testing.T) {
 	t.Parallel()
-	for user, counts := range map[string]bool{"scanner": false, "bob": true} {
+	for user, counts := range map[string]bool{"scanner": false, "bob": true, "carol": true} {
 		r := runWithScanner(t, "")
 		pushImage(t, r.url, "alice", "shop/app", "1")
 		resp, _ := as(t, user, "GET", r.url+"/v2/shop/app/manifests/1", nil)

@@ -127,6 +127,16 @@ func (a *Access) HasScanners() bool {
 	return a != nil && slices.ContainsFunc(a.Rules, func(r AccessRule) bool { return len(r.Scan) > 0 })
 }
 
+// OnlyScans reports whether the permission Scan is the only reason why the user may pull from a
+// repository.
+func (a *Access) OnlyScans(u User, repository string) bool {
+	_, mayScan := a.Allows(u, repository, Scan)
+	return mayScan && !slices.ContainsFunc(a.Rules, func(r AccessRule) bool {
+		r.Scan = nil
+		return a.permits(&r, u, repository, Pull)
+	})
+}
+
 // Clients returns every user and group that the rule names, for any action.
 func (r *AccessRule) Clients() []string {
 	return slices.Concat(r.Pull, r.Push, r.Delete, r.Admin, r.Scan, r.Report)

@@ -308,7 +308,9 @@ func (a *Authorizer) Authorize(r *http.Request, access []api.Access) (api.Grant,
 		grant.Rule = rule
 	}
 	if isForRepository(access) && a.rules.Load().HasScanners() {
-		_, grant.Scanner = a.May(s.Identity, cmp.Or(access[0].FullName, access[0].Name), policy.Scan)
+		repository := cmp.Or(access[0].FullName, access[0].Name)
+		_, grant.Scanner = a.May(s.Identity, repository, policy.Scan)
+		grant.OnlyScans = grant.Scanner && a.rules.Load().OnlyScans(s.User, repository)
 	}
 	if isForRepository(access) && strings.Contains(r.URL.Path, "/manifests/") {
 		_, grant.Pusher = a.May(s.Identity, cmp.Or(access[0].FullName, access[0].Name), policy.Push)

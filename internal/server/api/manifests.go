@@ -85,7 +85,7 @@ func (c *call) getManifest() error {
 // or a vulnerability scanner. The time of the last pull is used by retention rules, to schedule
 // vulnerability scans, and to list the images that violate pull rules.
 func (c *call) recordPull(m *images.Manifest) {
-	if !c.fromFollower() && !c.grant.Scanner && c.r.Header.Get(scans.Header) == "" {
+	if !c.fromFollower() && !c.grant.OnlyScans && c.r.Header.Get(scans.Header) == "" {
 		c.h.store.Pulled(c.route.name, m.Digest)
 	}
 }

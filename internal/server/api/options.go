@@ -185,8 +185,11 @@ type Grant struct {
 	// repositories are shown.
 	Visible func(repository string) bool
 	// Scanner is true if an access rule gives the user the scan permission for the request's
-	// repository. A scanner's pulls do not count as a use of the image for retention or eviction.
+	// repository.
 	Scanner bool
+	// OnlyScans is true if no other permission lets the user pull from that repository. Such a
+	// user's pulls do not count as a use of the image for retention or eviction.
+	OnlyScans bool
 	// Pusher is true if the user may push to the request's repository, even if this request's
 	// bearer token allows only pulls. It is set only in requests for manifests. Clients also read
 	// manifests during a push, and Pusher lets Options.CheckPull exempt those reads from pull
