@@ -45,6 +45,9 @@ type collectReport struct {
 
 	// Retention lists the images that retention rules deleted, up to maxExpired of them.
 	Retention []gc.Expired `json:"retention"`
+	// Deferred lists the deletions that only wait for a timer, up to maxExpired of them. Only a dry
+	// run reports them.
+	Deferred []gc.Expired `json:"deferred,omitempty"`
 
 	Waiting int       `json:"waiting"` // the number of scheduled garbage checks that are not due yet
 	First   time.Time `json:"first"`   // when the earliest of the checks counted in Waiting is due
@@ -163,13 +166,19 @@ func collectGarbage(cmd *cobra.Command, s *backend.Storage, store *images.Store,
 		show.Update(cli.Stage{Name: string(gc.StageReviews), Done: int64(done), Total: int64(all), Unit: "checks"})
 	}
 	opt.Expired = func(e gc.Expired) {
+		if !flags.Quiet {
+			printExpired(out, &e, run.DryRun)
+		}
+		if e.IsDeferred() {
+			if len(report.Deferred) < maxExpired {
+				report.Deferred = append(report.Deferred, e)
+			}
+			return
+		}
 		audit.Write(registry.ExpiredRecord(e))
 		report.Expired++
 		if report.Expired <= maxExpired {
 			report.Retention = append(report.Retention, e)
-		}
-		if !flags.Quiet {
-			printExpired(out, &e, run.DryRun)
 		}
 	}
 	opt.Found = func(d gc.Decision) {
@@ -226,7 +235,9 @@ func collectGarbage(cmd *cobra.Command, s *backend.Storage, store *images.Store,
 
 func printExpired(w io.Writer, e *gc.Expired, dry bool) {
 	verb := "deleted"
-	if dry {
+	if e.IsDeferred() {
+		verb = "expires after " + e.NotBefore.Format(time.RFC3339) + ":"
+	} else if dry {
 		verb = "would delete"
 	}
 	fmt.Fprintln(w, verb, e)

@@ -185,6 +185,7 @@ func writeRandomHistory(t *testing.T, site *bucketSite, seed int) (questions []s
 		for _, list := range []string{db.FollowChangesList("hq"), db.FollowDifferencesList("hq"), db.ImportedList} {
 			require.NoError(t, records.Append(t.Context(), list, format.Add("hq/web", records.Now())))
 		}
+		require.NoError(t, records.Append(t.Context(), db.UntaggedList("hq/web"), format.Add(db.PackDigest(leak.Digest), records.Now())))
 		_, err = gc.PauseRetention(t.Context(), s)
 		require.NoError(t, err)
 		// The backup omits deleted images, so let garbage collection remove them.
@@ -364,6 +365,7 @@ var mayDiffer = regexp.MustCompile(strings.Join([]string{
 	`"free_by": "[^"]*"|(?m:^(kept until|\d+ recently changed) .*\n)`, // the schedule of garbage collection
 	`will be free by \S+`,                                             // the same as "free_by"
 	`"bytes": \d+,\s+"images": \d+`,                                   // the images that use a layer, including deleted images
+	`"not_before": "[^"]*"|expires after \S+`,                         // timers that the dry run itself starts
 	`"with_packages": \d+`,                                            // lists of packages
 }, "|"))
 

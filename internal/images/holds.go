@@ -61,6 +61,8 @@ type Holds struct {
 	// Repushed is the time at which the manifest was pushed again by digest, if that happened after
 	// a tag or an index last referred to it. Otherwise, it is 0.
 	Repushed format.Timestamp
+	// NewestBackref is the time of the last change to the manifest's back-references.
+	NewestBackref format.Timestamp
 }
 
 // Parent is a deleted index that listed a manifest, or a deleted image that the manifest was
@@ -87,6 +89,7 @@ func (s *Store) Holds(ctx context.Context, q HoldQuery) (Holds, error) {
 	}
 	f.Orphaned = f.Orphaned && f.Holder == ""
 	f.Repushed = Repushed(q.Record, backrefs)
+	f.NewestBackref = backrefs.Newest()
 	return f.Holds, nil
 }
 

@@ -13,6 +13,9 @@ type Tag struct {
 	Name   string
 	Image  string    // identifies the manifest that the tag points to
 	Pushed time.Time // the time of the last push, even if that push did not change the tag
+	// Imported is when the tag arrived from another registry, or zero. Periods count from no
+	// earlier than this time, but only Pushed determines the order of tags.
+	Imported time.Time
 }
 
 // Expired is a tag that the retention rules have selected for deletion. A recent pull may still
@@ -44,6 +47,7 @@ func Expire(rules []*Retention, tags []Tag, now time.Time) (expired []Expired) {
 		var pulled time.Duration
 		var names, why []string
 		kept := false
+		age := min(now.Sub(t.Pushed), now.Sub(t.Imported))
 		for i, r := range rules {
 			if !r.AppliesTo(t.Name) {
 				continue
@@ -53,9 +57,9 @@ func Expire(rules []*Retention, tags []Tag, now time.Time) (expired []Expired) {
 			imageRanks[i][t.Image] = imageRank
 			// A push also counts as a pull, so it keeps the tag for the longer of the two periods.
 			period := max(r.Pushed, r.Pulled)
-			kept = kept || seen[i] <= r.Newest || imageRank <= r.NewestImages || period > 0 && now.Sub(t.Pushed) < period
+			kept = kept || seen[i] <= r.Newest || imageRank <= r.NewestImages || period > 0 && age < period
 			pulled = max(pulled, r.Pulled)
-			names, why = append(names, r.Name), append(why, r.reason(seen[i], imageRank, now.Sub(t.Pushed)))
+			names, why = append(names, r.Name), append(why, r.reason(seen[i], imageRank, age))
 		}
 		if len(names) > 0 && !kept {
 			expired = append(expired, Expired{Tag: t, Pulled: pulled, Rule: strings.Join(names, ", "), Why: strings.Join(why, "; ")})

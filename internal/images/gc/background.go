@@ -108,6 +108,9 @@ func (c *Collector) Start() (stop func()) {
 			// Create the shared secret now, before the disks can fill up. A failure is ignored,
 			// because the first use of the secret tries to create it again.
 			_, _ = c.images.SharedSecret(ctx)
+			// A command may apply retention before the first run. After a failure, takeLease tries
+			// again.
+			_ = c.recordDowntime(ctx)
 		}
 		c.readLastRun(ctx)
 		pause := firstPause(c.opt.Now().Sub(c.Stats().Completed))
@@ -356,6 +359,9 @@ func (c *Collector) takeLease(ctx context.Context, l *lease.Lease) (bool, error)
 	}
 	if db.Visible(rec) && !l.Available(lease.Term{Holder: string(rec.Inline), Renewed: rec.Timestamp.Time()}) {
 		return false, nil
+	}
+	if err := c.recordDowntime(ctx); err != nil {
+		return false, err
 	}
 	ts := c.records.Now()
 	mine := &format.Record{State: format.StateLive, Timestamp: ts, Mtime: ts, Name: db.CollectorLeaseKey, Inline: []byte(l.Holder())}

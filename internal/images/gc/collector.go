@@ -37,6 +37,7 @@ type Collector struct {
 	opt        *db.Options
 	background Options
 	stats      statsKeeper
+	isDry      bool // its changes are discarded
 }
 
 // New returns a Collector for a Store. It does no I/O.
@@ -50,5 +51,9 @@ func New(s *images.Store, opt Options) *Collector {
 
 // dryRun calls f with a Collector whose changes are discarded.
 func (c *Collector) dryRun(f func(*Collector) error) error {
-	return c.images.WithScratch(func(scratch *images.Store) error { return f(New(scratch, Options{})) })
+	return c.images.WithScratch(func(scratch *images.Store) error {
+		dry := New(scratch, Options{})
+		dry.isDry = true
+		return f(dry)
+	})
 }

@@ -69,6 +69,7 @@ type modelManifest struct {
 	// The eras of the last push, of the last pull, and of a push by digest that no tag or index has
 	// followed.
 	pushed, pulled, repushed int
+	foundUntagged            int // the era in which retention first found it untagged, or 0
 }
 
 // imageOf returns the image that a tag is attached to, or "".
@@ -152,9 +153,12 @@ func (m *holdsModel) retain(rule *policy.Retention) {
 		}
 	}
 	for d, x := range m.manifests {
+		if x.foundUntagged == 0 && !m.isHeld(x) {
+			x.foundUntagged = m.era
+		}
 		recent := x.pushed == m.era || m.wasPulled(d)
 		for tag := range x.everTags {
-			recent = recent || m.changedIn[tag] == m.era
+			recent = recent || min(m.changedIn[tag], x.foundUntagged) == m.era
 		}
 		if rule.Untagged > 0 && !recent && !m.isHeld(x) {
 			m.remove(d)
@@ -243,6 +247,7 @@ func (h *holdsHistory) push(content []byte, tag string) *modelManifest {
 			m.changedIn[tag] = m.era
 		}
 		m.tags[tag], m.pushOrder[tag], x.everTags[tag] = d, m.era*stepsPerEra+h.steps, true
+		x.foundUntagged = 0
 	} else if len(x.everTags)+len(x.indexes) > 0 {
 		x.repushed = m.era
 	}
@@ -377,7 +382,11 @@ func (h *holdsHistory) collect(opt gc.RunOptions) {
 		opt.DryRun, opt.Found = dry, func(d gc.Decision) { lines = append(lines, fmt.Sprint(d.Done, d.Kind, d.Name, d.Bytes)) }
 		done, err := h.collector.Collect(h.T.Context(), gc.CollectOptions{
 			RunOptions: opt, Stage: func(gc.Stage) {}, Compact: func(context.Context) error { return nil },
-			Expired: func(e gc.Expired) { lines = append(lines, e.String()) },
+			Expired: func(e gc.Expired) {
+				if !e.IsDeferred() {
+					lines = append(lines, e.String())
+				}
+			},
 		})
 		require.NoError(h.T, err)
 		return done, lines

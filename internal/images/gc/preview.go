@@ -9,8 +9,8 @@ import (
 )
 
 // PreviewRetention returns what ApplyRetention would delete in the given repositories if the
-// registry had these rules. It deletes nothing. If the error wraps store.ErrSkipped, the result
-// omits only repositories with unreadable records.
+// registry had these rules, including deferred deletions. It deletes nothing. If the error wraps
+// store.ErrSkipped, the result omits only repositories with unreadable records.
 func (c *Collector) PreviewRetention(ctx context.Context, rules *policy.Rules, repositories []string) (expired []Expired, err error) {
 	_ = c.images.StorePulls(ctx) // As in a dry run, the pulls of the last second are optional.
 	err = c.dryRun(func(scratch *Collector) error {
@@ -25,6 +25,7 @@ func (c *Collector) PreviewRetention(ctx context.Context, rules *policy.Rules, r
 			if err := skips.Tolerate(r.run(kv.UseReserve(ctx))); err != nil {
 				return err
 			}
+			expired = append(expired, r.deferred...)
 		}
 		return skips.Err()
 	})

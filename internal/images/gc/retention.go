@@ -28,7 +28,13 @@ type Expired struct {
 	Digest     digest.Digest `json:"digest"`
 	Rule       string        `json:"rule"`
 	Why        string        `json:"why"`
+	// NotBefore is the earliest time of a deferred deletion, and otherwise zero.
+	NotBefore time.Time `json:"not_before,omitzero"`
 }
+
+// IsDeferred reports whether the deletion only waits for a timer. Only dry runs report such
+// deletions.
+func (e *Expired) IsDeferred() bool { return !e.NotBefore.IsZero() }
 
 // User returns the user name that tag histories record for the rule's deletions.
 func (e *Expired) User() string { return db.RuleActor(e.Rule) }
@@ -45,7 +51,8 @@ func (e *Expired) String() string {
 // report for each of them. Deleted images can be restored within the grace period.
 //
 // ApplyRetention reads the lists of every repository that has rules. It deletes nothing unless all
-// groups answer. A dry run discards its changes, and needs only a majority of the groups.
+// groups answer. A dry run discards its changes, and needs only a majority of the groups. It ends
+// by reporting the deferred deletions.
 func (c *Collector) ApplyRetention(ctx context.Context, dry bool, report func(Expired)) error {
 	if !dry {
 		if err := c.awaitPulls(ctx); err != nil {
@@ -62,8 +69,7 @@ func (c *Collector) ApplyRetention(ctx context.Context, dry bool, report func(Ex
 // awaitPulls makes sure that the times of all pulls that have already finished are in the storage.
 // It does nothing unless a retention rule depends on pull times.
 func (c *Collector) awaitPulls(ctx context.Context) error {
-	rules := c.db.Rules()
-	if rules == nil || !slices.ContainsFunc(rules.Retention, func(r policy.Retention) bool { return r.Pulled > 0 || r.Untagged > 0 }) {
+	if !c.dependsOnPulls() {
 		return nil
 	}
 	if c.background.AwaitPulls {
@@ -72,6 +78,11 @@ func (c *Collector) awaitPulls(ctx context.Context) error {
 		}
 	}
 	return c.images.StorePulls(ctx)
+}
+
+func (c *Collector) dependsOnPulls() bool {
+	rules := c.db.Rules()
+	return rules != nil && slices.ContainsFunc(rules.Retention, func(r policy.Retention) bool { return r.Pulled > 0 || r.Untagged > 0 })
 }
 
 // retainEverywhere applies the retention rules. It deletes nothing unless every group answers.
@@ -106,19 +117,28 @@ func (c *Collector) retain(ctx context.Context, readList func(context.Context, s
 	if err != nil {
 		return err
 	}
+	downSince, err := c.recentDowntime(ctx)
+	if err != nil {
+		return err
+	}
 	var skips store.Skips
+	var deferred []Expired
 	for e := range repositories.All() {
 		of := rules.Retained(e.Name)
 		if len(of) == 0 {
 			continue
 		}
-		r := &retainer{Collector: c, repository: e.Name, rules: of, report: report, now: c.opt.Now()}
+		r := &retainer{Collector: c, repository: e.Name, rules: of, report: report, now: c.opt.Now(), downSince: downSince}
 		if err := r.run(ctx); err != nil {
 			err = fmt.Errorf("retention in %s: %w", e.Name, err)
 			if skips.Tolerate(err) != nil {
 				return err
 			}
 		}
+		deferred = append(deferred, r.deferred...)
+	}
+	for _, e := range deferred {
+		report(e)
 	}
 	return skips.Err()
 }
@@ -130,7 +150,10 @@ type retainer struct {
 	repository string
 	rules      []*policy.Retention
 	report     func(Expired)
+	deferred   []Expired // filled only in a dry run
 	now        time.Time
+	downSince  time.Time // the result of recentDowntime
+	tagList    *store.List
 	pulled     *store.List
 	tags       map[string]*candidate // the candidates, by tag name
 	running    running.Guard
@@ -141,10 +164,14 @@ type retainer struct {
 type candidate struct {
 	db.TagChange           // Digest is "" if the tag list has an entry for the tag, but the tag does not exist
 	pushed       time.Time // the time of the last push, even if that push did not change the manifest
+	imported     time.Time // when the tag was imported from Distribution's volume, or zero
 }
 
 func (r *retainer) run(ctx context.Context) (err error) {
 	if r.pulled, err = r.records.List(ctx, db.PulledList(r.repository)); err != nil {
+		return err
+	}
+	if r.tagList, err = r.records.List(ctx, db.TagsList(r.repository)); err != nil {
 		return err
 	}
 	expired, err := r.expiredTags(ctx)
@@ -175,14 +202,10 @@ const maxConcurrentTags = 16
 // tags and attached tags, so these tags do not count towards the number of newest tags that a rule
 // keeps.
 func (r *retainer) readCandidates(ctx context.Context) error {
-	list, err := r.records.List(ctx, db.TagsList(r.repository))
-	if err != nil {
-		return err
-	}
 	r.tags = make(map[string]*candidate)
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(maxConcurrentTags)
-	for e := range list.All() {
+	for e := range r.tagList.All() {
 		applies := slices.ContainsFunc(r.rules, func(rule *policy.Retention) bool { return rule.AppliesTo(e.Name) })
 		if !applies || images.AttachedTo(e.Name) != "" || r.db.CheckDeletable(r.repository, e.Name) != nil {
 			continue
@@ -198,11 +221,24 @@ func (r *retainer) readCandidates(ctx context.Context) error {
 				return err
 			}
 			pushed, err := r.db.LastPush(ctx, r.repository, t.Name, t.TagChange)
-			*c = candidate{t.TagChange, latest(db.TagSet(e), pushed)}
+			*c = candidate{t.TagChange, latest(db.TagSet(e), pushed), importTime(t)}
+			if !c.imported.IsZero() && !pushed.IsZero() {
+				c.pushed = pushed // After an undelete, the tag list has the time of the import.
+			}
 			return err
 		})
 	}
 	return g.Wait()
+}
+
+func importTime(t *db.Tag) time.Time {
+	switch images.ByDistribution {
+	case t.By:
+		return t.Set
+	case t.Pusher(): // The tag has since been deleted and restored.
+		return t.SetBefore(t.Digest)
+	}
+	return time.Time{}
 }
 
 func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
@@ -217,28 +253,49 @@ func (r *retainer) expiredTags(ctx context.Context) (expired []Expired, err erro
 	var tags []policy.Tag
 	for name, c := range r.tags {
 		if c.Digest != "" {
-			tags = append(tags, policy.Tag{Name: name, Image: string(c.Digest), Pushed: c.pushed})
+			tags = append(tags, policy.Tag{Name: name, Image: string(c.Digest), Pushed: c.pushed, Imported: c.imported})
 		}
 	}
 	for _, e := range policy.Expire(r.rules, tags, r.now) {
 		c := r.tags[e.Name]
-		// A tag that was set after its last known push has been undeleted, or has changed since the
-		// tag list was read. Whatever its age, keep it for one grace period from that change.
-		if c.Set.After(c.pushed) && r.now.Sub(c.Set) < r.opt.Grace {
-			continue
-		}
 		if e.Pulled > 0 {
 			pulled, err := r.lastUse(ctx, c.Digest)
 			if err != nil {
 				return nil, err
 			}
-			if r.now.Sub(pulled) < e.Pulled {
+			if r.unusedFor(latest(pulled, c.pushed)) < e.Pulled {
 				continue
 			}
 		}
-		expired = append(expired, Expired{Repository: r.repository, Tag: e.Name, Digest: c.Digest, Rule: e.Rule, Why: e.Why})
+		deletion := Expired{Repository: r.repository, Tag: e.Name, Digest: c.Digest, Rule: e.Rule, Why: e.Why}
+		// A tag that was set after its last known push has been undeleted or copied, or has changed
+		// since the tag list was read. Keep it for one grace period from that change.
+		isExempt := c.Set.After(c.pushed) && r.now.Sub(c.Set) < r.opt.Grace
+		if !isExempt {
+			expired = append(expired, deletion)
+		} else if err := r.deferUntil(ctx, c.Set.Add(r.opt.Grace), deletion); err != nil {
+			return nil, err
+		}
 	}
 	return expired, nil
+}
+
+// deferUntil lets a dry run report a deletion that is not due yet.
+func (r *retainer) deferUntil(ctx context.Context, due time.Time, e Expired) error {
+	if !r.isDry {
+		return nil
+	}
+	if runs, err := r.running.Protects(ctx, r.images, r.repository, e.Digest); err != nil || runs {
+		return err
+	}
+	e.NotBefore = due.UTC().Truncate(time.Second)
+	r.deferred = append(r.deferred, e)
+	return nil
+}
+
+// unusedFor returns how long clients have not used an image, without a recent downtime.
+func (r *retainer) unusedFor(lastUse time.Time) time.Duration {
+	return cmp.Or(r.downSince, r.now).Sub(lastUse)
 }
 
 // lastUse returns the latest time at which a manifest may have been pulled, or pushed by digest.
@@ -392,86 +449,4 @@ func (r *retainer) deleteUnlessUsed(
 		return false, nil
 	}
 	return err == nil, err
-}
-
-// deleteUntagged deletes the manifests that have been untagged and unused for longer than the
-// retention rule for untagged manifests allows. Without such a rule, it does nothing.
-func (r *retainer) deleteUntagged(ctx context.Context) error {
-	rule := policy.Untagged(r.rules)
-	if rule == nil {
-		return nil
-	}
-	list, err := r.records.List(ctx, db.ManifestsList(r.repository))
-	if err != nil {
-		return err
-	}
-	for e := range list.All() {
-		d, err := db.UnpackDigest(e.Name)
-		if err != nil || r.now.Sub(e.Timestamp.Time()) < rule.Untagged {
-			continue
-		}
-		rec, err := r.records.Read(ctx, db.ManifestKey(r.repository, d))
-		if err != nil {
-			return err
-		}
-		since, err := r.untaggedSince(ctx, d, rec)
-		if err != nil {
-			return err
-		}
-		if since.IsZero() || r.now.Sub(since) < rule.Untagged {
-			continue
-		}
-		runs, err := r.running.Protects(ctx, r.images, r.repository, d)
-		if err != nil {
-			return err
-		}
-		if runs {
-			continue
-		}
-		deleted, err := r.deleteUnlessUsed(ctx, d, rec, db.RuleActor(rule.Name), nil)
-		if err != nil {
-			return err
-		}
-		if !deleted {
-			continue
-		}
-		r.report(Expired{Repository: r.repository, Digest: d, Rule: rule.Name,
-			Why: fmt.Sprintf("untagged for %s, limit %s", policy.Days(r.now.Sub(since)), policy.Days(rule.Untagged))})
-	}
-	return nil
-}
-
-// untaggedSince returns the time from which the age of an untagged manifest counts. That is its
-// last push, pull, or tag change, rounded up where the exact time is unknown. It returns the zero
-// time if the manifest must not be deleted, for example because a tag or an index still refers to
-// it.
-func (r *retainer) untaggedSince(ctx context.Context, d digest.Digest, rec *format.Record) (since time.Time, err error) {
-	if !db.Visible(rec) {
-		return since, nil
-	}
-	h, err := r.images.Holds(ctx, images.HoldQuery{Repository: r.repository, Digest: d, Record: rec})
-	if err != nil || h.Holder != "" {
-		return since, err
-	}
-	// If a user has deleted the manifest's index or subject, leave the manifest to garbage
-	// collection. The user may want to free the whole image at once with an immediate run
-	// (RunOptions.Now). If a retention rule deleted the manifest here, that run would by default
-	// keep it for a grace period.
-	if slices.ContainsFunc(h.Parents, func(p images.Parent) bool { return db.Restorable(p.Record) && !db.Expired(p.Record) }) {
-		return since, nil
-	}
-	m, err := db.DescribeManifest(d, rec)
-	// Keep a referrer, because a client may still push the image that it is attached to.
-	if err != nil || m.Subject != "" {
-		return since, err
-	}
-	// A repeated push does not rewrite a manifest's record if the record is younger than
-	// db.Options.Renewal. The last push may therefore have happened up to Renewal after the
-	// record's Mtime.
-	since = latest(m.Pushed, rec.Mtime.Time().Add(r.opt.Renewal))
-	for _, t := range h.OtherTags {
-		since = latest(since, t.Set)
-	}
-	pulled, err := r.lastPull(ctx, d)
-	return latest(since, pulled), err
 }

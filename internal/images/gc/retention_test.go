@@ -3,6 +3,7 @@ package gc_test
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -406,4 +408,71 @@ func TestUntaggedPlatforms(t *testing.T) {
 	done, err := gc.New(a.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{Now: true})
 	require.NoError(t, err)
 	require.Equal(t, 2, done.RemovedManifests)
+}
+
+// Tags move at random among a few images, and also return to them between two runs of retention.
+func TestUntaggedCountsFromLossOfLastTag(t *testing.T) {
+	const period, interval = 2 * imagestest.Day, 6 * time.Hour
+	for seed := range longtest.Seeds(6) {
+		random := rand.New(rand.NewPCG(uint64(seed), 0))
+		a := imagestest.NewRegistry(t, imagestest.NewMemStore([]uint32{1, 2, 3}[:1+seed%2*2]...))
+		a.SetRules(retentionRule(policy.Retention{Untagged: period}))
+		tags, lastTagged := map[string]string{}, map[string]time.Time{}
+		for range 60 {
+			for range 2 {
+				tag := []string{"latest", "stable"}[random.IntN(10)/9]
+				tags[tag] = string(imagestest.PutImage(t, a.Store, "r", random.Uint64N(20), tag).Digest)
+				a.Advance(interval / 2)
+				for _, d := range tags {
+					lastTagged[d] = a.Now
+				}
+			}
+			for _, d := range a.Retain() {
+				require.GreaterOrEqual(t, a.Now.Sub(lastTagged[d]), period, "seed %d: deleted early", seed)
+				delete(lastTagged, d)
+			}
+			for _, at := range lastTagged {
+				require.LessOrEqual(t, a.Now.Sub(at), period+interval, "seed %d: not deleted", seed)
+			}
+		}
+		a.Retain()
+		sightings, err := a.Records().List(t.Context(), db.UntaggedList("r"))
+		require.NoError(t, err)
+		require.LessOrEqual(t, sightings.Len(), len(lastTagged), "deleted images leave the list")
+	}
+}
+
+// A push can set its tag long after it has added the back-reference.
+func TestUntaggedAllowsForSlowPush(t *testing.T) {
+	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+	a.SetRules(retentionRule(policy.Retention{Untagged: imagestest.Day}))
+	m := imagestest.PutImage(t, a.Store, "r", 1, "latest")
+	a.Advance(30 * imagestest.Day)
+	imagestest.PutImage(t, a.Store, "r", 2, "latest")
+	announcement := format.Add(db.TagBackref("latest"), a.Records().Now())
+	require.NoError(t, a.Records().Append(t.Context(), db.BackrefList("r", m.Digest), announcement))
+	a.Advance(time.Hour)
+	require.Empty(t, a.Retain())
+	a.Advance(2 * imagestest.Day)
+	imagestest.PutImage(t, a.Store, "r", 3, "latest")
+	require.Empty(t, a.Retain(), "the image may have had the tag until now")
+}
+
+func TestPeriodsCountFromImport(t *testing.T) {
+	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+	a.SetRules(retentionRule(policy.Retention{Newest: 1, Pushed: 30 * imagestest.Day}))
+	for i, tag := range []string{"newest", "old", "restored"} {
+		_, err := a.PutManifest(t.Context(), "r", images.PutManifest{
+			Content: imagestest.PutImage(t, a.Store, "r", uint64(i)).Content, Tags: []string{tag}, By: images.ByDistribution, Pushed: a.Now.AddDate(-1-i, 0, 0),
+		})
+		require.NoError(t, err)
+	}
+	a.Advance(10 * imagestest.Day)
+	require.NoError(t, a.DeleteTag(t.Context(), "r", "restored", "anna"))
+	_, err := a.Undelete(t.Context(), images.Undelete{Repository: "r", Tag: "restored", By: "anna"})
+	require.NoError(t, err)
+	a.Advance(19 * imagestest.Day)
+	require.Empty(t, a.Retain())
+	a.Advance(2 * imagestest.Day)
+	require.Equal(t, []string{"old", "restored"}, a.Retain())
 }

@@ -144,6 +144,9 @@ func (a *Registry) Retain() (names []string) {
 		require.NoError(a.T, gc.New(a.Store, gc.Options{}).ApplyRetention(a.T.Context(), dry, func(e gc.Expired) {
 			require.NotEmpty(a.T, e.Rule)
 			require.NotEmpty(a.T, e.Why)
+			if dry && e.IsDeferred() {
+				return
+			}
 			if e.Tag == "" {
 				e.Tag = string(e.Digest)
 			}

@@ -49,6 +49,7 @@ var table = []*Kind{
 	{Keys: []string{db.RetentionPauseKey}, Treatment: AsFacts, Name: "retention-pause", Codec: copyRecords(once)},
 	{Keys: []string{db.RunningList}, Treatment: AsFacts, Name: "running", Codec: copyLists(once)},
 	Pulls,
+	{Keys: []string{"untagged:"}, Treatment: AsFacts, Name: "untagged-times", Codec: copyLists(perRepository), Hourly: true},
 	// The date of the first vulnerability scan must be restored. A pull rule that limits the
 	// severity of vulnerabilities accepts an unscanned image only if the image predates the first
 	// scan. Without the date, the rule would accept every unscanned image.
@@ -67,7 +68,7 @@ var table = []*Kind{
 	// OpenID providers.
 	{Keys: []string{"bucket:", "resident:", "follower:", db.FollowProbeKey, "issuer:"}, Treatment: Derived},
 	// The state of the storage itself.
-	{Keys: []string{"cluster:", "clock:", "disk:", "routes:", "lastrun:", "elliptics-registry:"}, Treatment: Derived},
+	{Keys: []string{"cluster:", "clock:", "disk:", "routes:", "lastrun:", db.DowntimeKey, "elliptics-registry:"}, Treatment: Derived},
 
 	// The bookkeeping of the pull-through cache: its list of content, and the name of its upstream.
 	{Keys: []string{db.MirroredList, db.OriginKey}, Treatment: Omitted},

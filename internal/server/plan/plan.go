@@ -86,6 +86,7 @@ const (
 	Denies     Effect = "denies"      // a client loses a permission
 	Grants     Effect = "grants"      // a client gains a permission
 	Deletes    Effect = "deletes"     // retention deletes what it keeps today
+	WillDelete Effect = "will-delete" // the same, but the deletion waits for a timer
 	Keeps      Effect = "keeps"       // retention keeps what it is about to delete
 	Refuses    Effect = "refuses"     // pulls fail
 	WillRefuse Effect = "will-refuse" // pulls will fail within pullrules.Notice
@@ -110,6 +111,7 @@ type meaning struct {
 var meanings = []meaning{
 	{Denies, "access", true, "loses"},
 	{Deletes, "retention", true, "deletes"},
+	{WillDelete, "retention", true, "will delete"},
 	{Refuses, "pull", true, "refuses"},
 	{WillRefuse, "pull", true, "will refuse"},
 	{Fills, "quota", true, "refuses pushes to"},

@@ -53,6 +53,7 @@ func newTrial(t *testing.T, seed uint64) *trial {
 		}
 		r.Advance(3 * imagestest.Day)
 	}
+	r.addDeferrable(r.pick(repositories...))
 	r.run(append(runs, running.Image{Repository: "shop/api", Reference: "missing"})...)
 
 	r.logins = []access.Identity{{}}
@@ -207,7 +208,9 @@ func (r *trial) observe(dry bool) behavior {
 	}
 	require.NoError(r.T, gc.New(r.Store, gc.Options{}).ApplyRetention(ctx, dry, func(e gc.Expired) {
 		name, _, _ := strings.Cut(e.String(), " ")
-		b.deleted[name] = true
+		if !e.IsDeferred() {
+			b.deleted[name] = true
+		}
 	}))
 	return b
 }
@@ -357,7 +360,7 @@ func TestPlanPredictsWhatHappens(t *testing.T) {
 			}
 		})
 	}
-	for _, effect := range []plan.Effect{plan.Denies, plan.Deletes, plan.Refuses, plan.Fills, plan.Locks} {
+	for _, effect := range []plan.Effect{plan.Denies, plan.Deletes, plan.WillDelete, plan.Refuses, plan.Fills, plan.Locks} {
 		require.True(t, seen[effect] || testing.Short(), "no seed has the effect %s", effect)
 	}
 }

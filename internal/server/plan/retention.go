@@ -3,9 +3,11 @@ package plan
 import (
 	"context"
 	"errors"
+	"fmt"
 	"reflect"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -14,7 +16,7 @@ import (
 // retentionBatch is the number of repositories in one dry run, which keeps its deletions in memory.
 const retentionBatch = 50
 
-// compareRetention compares what the next run of retention deletes under each policy.
+// compareRetention compares what the next run of retention deletes or defers under each policy.
 func (c *comparison) compareRetention(ctx context.Context) error {
 	collector := gc.New(c.Images, gc.Options{})
 	for batch := range slices.Chunk(filter(c.repositories, c.retentionDiffers), retentionBatch) {
@@ -28,8 +30,7 @@ func (c *comparison) compareRetention(ctx context.Context) error {
 				return err
 			}
 		}
-		c.addExpired(Deletes, expired[1], expired[0])
-		c.addExpired(Keeps, expired[0], expired[1])
+		c.addExpired(expired[0], expired[1])
 	}
 	return nil
 }
@@ -40,26 +41,42 @@ func (c *comparison) retentionDiffers(repository string) bool {
 	return !reflect.DeepEqual(before, after) || len(after) > 0 && c.immutableDiffers(repository)
 }
 
-// addExpired records the entries of list that other lacks.
-func (c *comparison) addExpired(effect Effect, list, other []gc.Expired) {
-	inOther := make(map[string]bool, len(other))
-	for _, e := range other {
-		inOther[nameOf(e.Repository, e.Tag, e.Digest)] = true
+// addExpired records the deletions that the proposal adds or brings forward, and those of the next
+// run that it cancels or defers.
+func (c *comparison) addExpired(current, proposed []gc.Expired) {
+	for _, e := range soonerThan(proposed, current) {
+		if e.IsDeferred() {
+			c.addDeletion(WillDelete, e, fmt.Sprintf("after %s: %s", e.NotBefore.Format(time.RFC3339), e.Why))
+		} else {
+			c.addDeletion(Deletes, e, e.Why)
+		}
 	}
-	for _, e := range list {
-		s := Subject{Effect: effect, Rule: e.Rule, Unit: Tag}
-		if e.Tag == "" {
-			s.Unit = Manifest
+	for _, e := range soonerThan(current, proposed) {
+		if !e.IsDeferred() {
+			c.addDeletion(Keeps, e, "")
 		}
-		item := Item{Name: nameOf(e.Repository, e.Tag, e.Digest), Digest: e.Digest}
-		if effect == Deletes {
-			item.Reason = e.Why
-		}
-		if !inOther[item.Name] {
-			c.add(s, e.Repository, item)
-			for rule := range strings.SplitSeq(e.Rule, ", ") {
-				c.shown[ruleID{"retention", rule}] = true
-			}
-		}
+	}
+}
+
+// soonerThan returns the deletions of list that other lacks, or has at a later time.
+func soonerThan(list, other []gc.Expired) []gc.Expired {
+	inOther := make(map[string]time.Time, len(other))
+	for _, e := range other {
+		inOther[nameOf(e.Repository, e.Tag, e.Digest)] = e.NotBefore
+	}
+	return filter(list, func(e gc.Expired) bool {
+		notBefore, ok := inOther[nameOf(e.Repository, e.Tag, e.Digest)]
+		return !ok || e.NotBefore.Before(notBefore)
+	})
+}
+
+func (c *comparison) addDeletion(effect Effect, e gc.Expired, reason string) {
+	s := Subject{Effect: effect, Rule: e.Rule, Unit: Tag}
+	if e.Tag == "" {
+		s.Unit = Manifest
+	}
+	c.add(s, e.Repository, Item{Name: nameOf(e.Repository, e.Tag, e.Digest), Digest: e.Digest, Reason: reason})
+	for rule := range strings.SplitSeq(e.Rule, ", ") {
+		c.shown[ruleID{"retention", rule}] = true
 	}
 }

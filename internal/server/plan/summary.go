@@ -55,7 +55,7 @@ func (c *Change) noun() string {
 	case c.Unit == Manifest:
 		noun = "untagged manifest"
 	}
-	if c.Effect == Deletes {
+	if c.Effect == Deletes || c.Effect == WillDelete {
 		return "more " + noun
 	}
 	return noun

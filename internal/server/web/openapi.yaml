@@ -1933,6 +1933,7 @@ components:
         digest: {type: string}
         rule: {type: string}
         why: {type: string}
+        not_before: {type: string, format: date-time, description: The earliest time of a deletion that only waits for a timer.}
     FreePlan:
       description: The repositories of a quota in which the user can free space.
       type: object
@@ -2239,7 +2240,7 @@ components:
         effect:
           type: string
           description: |
-            The losses are denies, deletes, refuses, will-refuse, fills, unlocks, locks, and removes. The other
+            The losses are denies, deletes, will-delete, refuses, will-refuse, fills, unlocks, locks, and removes. The other
             effects are grants, keeps, reports, accepts, frees, and edits.
         loss: {type: boolean}
         summary: {type: string, description: One line for people. Its wording can change.}

@@ -1,0 +1,185 @@
+package gc
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// untaggedPass applies the retention key "untagged" to a repository.
+//
+// No record says when a manifest lost its last tag, and the history of a busy tag is too short to
+// tell. The pass therefore stores a sighting: the time at which it first found the manifest
+// untagged. Losing a sighting only delays a deletion.
+type untaggedPass struct {
+	*retainer
+	rule      *policy.Retention
+	tagPushes map[format.Timestamp]bool // the pushes that set the existing tags
+	sightings *store.List
+	changes   []format.ListEntry // for sightings, oldest first
+}
+
+// deleteUntagged deletes the manifests that have been untagged and unused for longer than the
+// retention rule for untagged manifests allows. Without such a rule, it does nothing.
+func (r *retainer) deleteUntagged(ctx context.Context) error {
+	rule := policy.Untagged(r.rules)
+	if rule == nil {
+		return nil
+	}
+	manifests, err := r.records.List(ctx, db.ManifestsList(r.repository))
+	if err != nil {
+		return err
+	}
+	sightings, err := r.records.List(ctx, db.UntaggedList(r.repository))
+	if err != nil && !kv.IsUnreadable(err) {
+		return err
+	}
+	p := &untaggedPass{retainer: r, rule: rule, sightings: sightings, tagPushes: make(map[format.Timestamp]bool)}
+	for e := range r.tagList.All() {
+		p.tagPushes[e.Timestamp] = true
+	}
+	for e := range sightings.All() {
+		if !manifests.Has(e.Name) {
+			p.changes = append(p.changes, format.Drop(e.Name, r.records.Now()))
+		}
+	}
+	for e := range manifests.All() {
+		d, err := db.UnpackDigest(e.Name)
+		if err != nil {
+			continue
+		}
+		skip, err := p.canSkip(ctx, d, e.Timestamp)
+		if err == nil && !skip {
+			err = p.examine(ctx, d)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return p.storeSightings(ctx)
+}
+
+// canSkip reports whether a manifest is too young to expire, and needs no sighting because it has
+// lost no tag. That is true of most manifests, so it takes at most one read.
+func (p *untaggedPass) canSkip(ctx context.Context, d digest.Digest, pushed format.Timestamp) (bool, error) {
+	if p.now.Sub(pushed.Time()) >= p.rule.Untagged {
+		return false, nil
+	}
+	if p.tagPushes[pushed] {
+		return true, nil
+	}
+	backrefs, err := p.records.List(ctx, db.BackrefList(p.repository, d))
+	if err != nil {
+		return false, err
+	}
+	for e := range backrefs.All() {
+		if strings.HasPrefix(e.Name, db.TagBackrefPrefix) {
+			return false, nil
+		}
+	}
+	return true, nil
+}
+
+// examine deletes a manifest if nothing keeps it, and if its last push, its last pull, and the loss
+// of its last tag are all older than the rule's period.
+func (p *untaggedPass) examine(ctx context.Context, d digest.Digest) error {
+	began := p.records.Now()
+	rec, err := p.records.Read(ctx, db.ManifestKey(p.repository, d))
+	if err != nil || !db.Visible(rec) {
+		return err
+	}
+	h, err := p.images.Holds(ctx, images.HoldQuery{Repository: p.repository, Digest: d, Record: rec})
+	if err != nil || h.Holder != "" || slices.ContainsFunc(h.Parents, isLeftToCollector) {
+		return err
+	}
+	m, err := db.DescribeManifest(d, rec)
+	// Keep a referrer, because a client may still push the image that it is attached to.
+	if err != nil || m.Subject != "" {
+		return err
+	}
+	lostTag := p.lostLastTag(d, rec, h, began)
+
+	// A repeated push does not rewrite a record that is younger than db.Options.Renewal. An
+	// undelete advances only the record's Timestamp.
+	pushed := latest(m.Pushed, rec.Mtime.Time().Add(p.opt.Renewal), rec.Timestamp.Time())
+	period := p.rule.Untagged
+	if p.now.Sub(pushed) < period {
+		return nil
+	}
+	pulled, err := p.lastPull(ctx, d)
+	if err != nil || p.unusedFor(pulled) < period {
+		return err
+	}
+
+	e := Expired{Repository: p.repository, Digest: d, Rule: p.rule.Name}
+	if p.now.Sub(lostTag) < period {
+		e.Why = "untagged, limit " + policy.Days(period)
+		return p.deferUntil(ctx, lostTag.Add(period), e)
+	}
+	e.Why = fmt.Sprintf("untagged for %s, limit %s", policy.Days(p.now.Sub(latest(pushed, pulled, lostTag))), policy.Days(period))
+	return p.deleteUnlessRunning(ctx, e, rec)
+}
+
+// isLeftToCollector reports whether a user has deleted a manifest's index or subject. The user may
+// want to free the whole image with an immediate run, which would keep the manifest for a grace
+// period if a retention rule deleted it.
+func isLeftToCollector(p images.Parent) bool { return db.Restorable(p.Record) && !db.Expired(p.Record) }
+
+// lostLastTag returns an upper bound for the time at which a manifest lost its last tag, or zero if
+// it never had one. If the manifest has no valid sighting, it adds one with the timestamp now.
+func (p *untaggedPass) lostLastTag(d digest.Digest, rec *format.Record, h images.Holds, now format.Timestamp) time.Time {
+	var lastTagChange time.Time
+	for _, t := range h.OtherTags {
+		lastTagChange = latest(lastTagChange, t.Set)
+	}
+	// Every version of the registry renews a back-reference before it sets a tag. Until that push
+	// must have ended, a sighting does not prove that the manifest has stayed untagged.
+	validFrom := max(rec.Timestamp, rec.Mtime, h.NewestBackref).Time().Add(db.PendingUseTimeout)
+
+	name := db.PackDigest(d)
+	sighting, _ := p.sightings.Get(name)
+	sighted := sighting.Timestamp.Time()
+	if !p.sightings.Has(name) || sighted.Before(validFrom) {
+		if !lastTagChange.IsZero() && !now.Time().Before(validFrom) {
+			p.changes = append(p.changes, format.Add(name, now))
+		}
+		return lastTagChange
+	}
+	// After a restore, a manifest that has left its tag's history has only its sighting.
+	if lastTagChange.IsZero() || sighted.Before(lastTagChange) {
+		return sighted
+	}
+	return lastTagChange
+}
+
+func (p *untaggedPass) deleteUnlessRunning(ctx context.Context, e Expired, rec *format.Record) error {
+	if runs, err := p.running.Protects(ctx, p.images, p.repository, e.Digest); err != nil || runs {
+		return err
+	}
+	deleted, err := p.deleteUnlessUsed(ctx, e.Digest, rec, e.User(), nil)
+	if deleted {
+		p.report(e)
+	}
+	return err
+}
+
+func (p *untaggedPass) storeSightings(ctx context.Context) error {
+	slices.Reverse(p.changes) // Append needs the newest entry first.
+	for batch := range slices.Chunk(p.changes, db.MaxAppendEntries) {
+		if err := p.records.Append(ctx, db.UntaggedList(p.repository), batch...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
