@@ -22,10 +22,7 @@ func withAudit(settings *config.Settings, dryRun bool, record *access.Record, ru
 	}
 	err = run()
 	record.User = account()
-	if err != nil {
-		record.Reason = "failed" // omit the error text, which may contain a secret
-	}
-	log.Write(*record)
+	log.Write(record.WithOutcome(err))
 	return err
 }
 
@@ -52,22 +49,15 @@ func account() string {
 
 // auditRecord returns the audit record for a command that acts on an image.
 func auditRecord(action string, image images.ImageRef) *access.Record {
-	r := &access.Record{Action: action, Repository: image.Repository, Digest: image.Digest}
-	if image.Tag != "" {
-		r.Tags = []string{image.Tag}
-	}
-	return r
+	return new(access.ImageRecord(action, image))
 }
 
 // imageAuditor opens the audit log, and returns a function that records an action on an image.
-func imageAuditor(settings *config.Settings) (func(action string, image images.ImageRef, failed bool), error) {
+func imageAuditor(settings *config.Settings) (func(action string, image images.ImageRef, err error), error) {
 	log, err := openAudit(settings)
-	return func(action string, image images.ImageRef, failed bool) {
+	return func(action string, image images.ImageRef, err error) {
 		record := auditRecord(action, image)
 		record.User = account()
-		if failed {
-			record.Reason = "failed"
-		}
-		log.Write(*record)
+		log.Write(record.WithOutcome(err))
 	}, err
 }

@@ -111,7 +111,7 @@ func (t *mirrorTarget) localOperator(settings *config.Settings, store *images.St
 		return operator, nil
 	}
 	audit, err := imageAuditor(settings)
-	operator.Audit = func(image images.ImageRef, failed bool) { audit(t.action, image, failed) }
+	operator.Audit = func(image images.ImageRef, err error) { audit(t.action, image, err) }
 	return operator, err
 }
 

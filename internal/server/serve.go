@@ -174,7 +174,9 @@ func (s *Server) hooks() registry.Hooks {
 	return registry.Hooks{
 		Event: func(method string, e api.Event) {
 			s.monitor.Metrics.Event(method, e)
-			if !e.Blob {
+			if e.Action == api.ActionDelete {
+				s.pages.DeletionsChanged(e.Repository)
+			} else if !e.Blob {
 				s.pages.Changed(e.Repository)
 			}
 		},

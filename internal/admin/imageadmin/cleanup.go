@@ -3,9 +3,7 @@ package imageadmin
 import (
 	"context"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/untagged"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
 )
@@ -21,26 +19,16 @@ func (o Operator) Untagged(ctx context.Context, repository string, onlyTotals bo
 
 // RemoveUntagged deletes the images that a listing has found deletable.
 func (o Operator) RemoveUntagged(ctx context.Context, preview *untagged.Listing, progress Progress) (untagged.Result, error) {
-	request := untagged.Request{Repository: preview.Repository, Cleanup: preview.Cleanup, By: o.By, Progress: progress}
-	result, err := untagged.Delete(ctx, o.Store, request)
-	o.auditEach(ActionDelete, result)
-	return result, err
+	return o.CleanUp(ctx, untagged.Request{Repository: preview.Repository, Cleanup: preview.Cleanup, Progress: progress})
 }
 
-// RestoreUntagged undoes a cleanup, or the latest one for "".
+// RestoreUntagged undoes a cleanup, by default the latest one.
 func (o Operator) RestoreUntagged(ctx context.Context, repository, cleanup string, dryRun bool, progress Progress) (result untagged.Result, err error) {
-	err = o.withDryRun(dryRun, func(o Operator) (err error) {
-		result, err = untagged.Restore(ctx, o.Store, untagged.Request{Repository: repository, Cleanup: cleanup, By: o.By, Progress: progress})
-		o.auditEach(ActionUndelete, result)
+	err = o.WithDryRun(dryRun, func(o Operator) (err error) {
+		result, err = o.UndoCleanup(ctx, untagged.Request{Repository: repository, Cleanup: cleanup, Progress: progress})
 		return err
 	})
 	return result, err
-}
-
-func (o Operator) auditEach(action string, result untagged.Result) {
-	for _, d := range result.Digests {
-		o.audit(action, images.ImageRef{Repository: result.Repository, Digest: d}, nil)
-	}
 }
 
 // FreedQuota is the result of Free.
@@ -50,10 +38,9 @@ type FreedQuota struct {
 	UnfinishedPushes db.AwaitedBlobs `json:"unfinished_pushes,omitzero"`
 }
 
-// Free makes all deletions in a repository permanent, so that they no longer count towards quotas.
+// Free calls FreeQuotas for one repository, and reports what still counts.
 func (o Operator) Free(ctx context.Context, repository string) (FreedQuota, error) {
-	done, err := gc.New(o.Store, gc.Options{}).FreeQuota(ctx, []string{repository})
-	o.audit(ActionPurge, images.ImageRef{Repository: repository}, err)
+	done, err := o.FreeQuotas(ctx, repository)
 	if err != nil {
 		return FreedQuota{}, err
 	}

@@ -1,7 +1,10 @@
-// Package imageadmin does the work of the daily commands, such as "ls", "rm", and "undelete".
+// Package imageadmin lists, deletes, and restores images for the pages, the JSON API, and the
+// commands such as "ls" and "rm".
 //
-// A local command calls an Operator on the storage. With a URL, the registry calls the Operator
-// instead, after it has checked the permissions. Either way, the command prints the same result.
+// A local command calls an Operator on the storage. The registry calls one after it has checked the
+// permissions. Each change is implemented once, and reports to Operator.Audit. Webhooks follow from
+// images.Store.Watch, which only the registry sets.
+//
 // A method that changes images returns its result even after an error, to describe the finished
 // part. That result is nil if the work has not begun.
 package imageadmin
@@ -11,8 +14,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 )
 
 // Operator lists, removes, and restores images. Store is required.
@@ -26,8 +31,12 @@ type Operator struct {
 	// MirrorSpace is the size limit of the pull-through cache in bytes, or 0.
 	MirrorSpace int64
 	By          string // the actor in the histories of tags
-	// Audit is called after each attempted change. It may be nil.
-	Audit func(action string, image images.ImageRef, failed bool)
+	// Audit is called after each attempted change, with its error. It may be nil.
+	Audit func(action string, image images.ImageRef, err error)
+	// Collector frees quotas. The default has no options.
+	Collector *gc.Collector
+	// Freeing is held while quotas are freed. It may be nil.
+	Freeing *ctxlock.Mutex
 }
 
 // These are the actions for Operator.Audit.
@@ -66,8 +75,8 @@ func (o Operator) resolve(repository string) ResolvedName {
 	return name
 }
 
-// withDryRun calls f with o, or for a dry run, with an Operator that discards all changes.
-func (o Operator) withDryRun(dryRun bool, f func(Operator) error) error {
+// WithDryRun calls f with o, or for a dry run, with an Operator that discards all changes.
+func (o Operator) WithDryRun(dryRun bool, f func(Operator) error) error {
 	if !dryRun {
 		return f(o)
 	}
@@ -80,7 +89,7 @@ func (o Operator) withDryRun(dryRun bool, f func(Operator) error) error {
 
 func (o Operator) audit(action string, image images.ImageRef, err error) {
 	if o.Audit != nil {
-		o.Audit(action, image, err != nil)
+		o.Audit(action, image, err)
 	}
 }
 

@@ -15,15 +15,16 @@ import (
 
 // ImageRemoval is what "rm" reports in JSON for each image.
 type ImageRemoval struct {
-	DryRun    bool          `json:"dry_run"`
-	Reference string        `json:"reference"`
-	Complete  bool          `json:"complete"`
-	Digest    digest.Digest `json:"digest"`              // the image's digest
-	Removed   bool          `json:"removed"`             // whether the image itself was removed, not just a tag
-	NeededBy  string        `json:"needed_by,omitempty"` // the tag or index that still uses the image
-	Tags      []string      `json:"tags"`                // removed tags
-	Until     *time.Time    `json:"until,omitempty"`     // the deadline for restoring the image
-	Running   []string      `json:"running,omitempty"`   // environments, such as Kubernetes clusters, that still run the removed tag or image
+	DryRun     bool          `json:"dry_run"`
+	Reference  string        `json:"reference"`
+	Complete   bool          `json:"complete"`
+	Digest     digest.Digest `json:"digest"`              // the image's digest
+	Removed    bool          `json:"removed"`             // whether the image itself was removed, not just a tag
+	NeededBy   string        `json:"needed_by,omitempty"` // the tag or index that still uses the image
+	Tags       []string      `json:"tags"`                // removed tags
+	Until      *time.Time    `json:"until,omitempty"`     // the deadline for restoring the image
+	Running    []string      `json:"running,omitempty"`   // environments, such as Kubernetes clusters, that still run the removed tag or image
+	RunningErr error         `json:"-"`                   // why Running is unknown, or nil
 }
 
 // Removals is the result of Remove.
@@ -37,11 +38,10 @@ type Removals struct {
 // It stops at any other error, which would probably affect the remaining images too.
 func (o Operator) Remove(ctx context.Context, wanted []images.ImageRef, dryRun bool) (*Removals, error) {
 	result := &Removals{Images: []ImageRemoval{}}
-	return result, o.withDryRun(dryRun, func(o Operator) error {
+	return result, o.WithDryRun(dryRun, func(o Operator) error {
 		var failures []error
 		for _, image := range wanted {
-			err := o.removeImage(ctx, image, dryRun, result)
-			o.audit(ActionDelete, image, err)
+			err := o.addRemoval(ctx, image, dryRun, result)
 			if err == nil {
 				continue
 			}
@@ -54,22 +54,14 @@ func (o Operator) Remove(ctx context.Context, wanted []images.ImageRef, dryRun b
 	})
 }
 
-// removeImage removes one image, and adds it to the result unless it cannot be identified.
-func (o Operator) removeImage(ctx context.Context, image images.ImageRef, dryRun bool, result *Removals) (err error) {
+// addRemoval removes one image, and adds it to the result unless it cannot be identified.
+func (o Operator) addRemoval(ctx context.Context, image images.ImageRef, dryRun bool, result *Removals) (err error) {
 	if image.Digest, err = o.expandFromRepository(ctx, image); err != nil {
 		return err
 	}
-	done, err := o.Store.RemoveImage(ctx, images.RemoveImage{Repository: image.Repository, Tag: image.Tag, Digest: image.Digest, By: o.By})
-	report := ImageRemoval{
-		DryRun: dryRun, Reference: image.String(), Complete: err == nil, Digest: done.Digest,
-		Removed: err == nil && done.User == "", NeededBy: done.User, Tags: append([]string{}, done.Tags...),
-	}
-	if err == nil {
-		report.Until = deadline(done.Until)
-		if o.findEnvironments(ctx, image.Repository, &report) != nil {
-			result.RunningUnknown = true
-		}
-	}
+	report, err := o.RemoveImage(ctx, image, false)
+	report.DryRun = dryRun
+	result.RunningUnknown = result.RunningUnknown || report.RunningErr != nil
 	result.Images = append(result.Images, report)
 	return err
 }

@@ -22,11 +22,10 @@ type Restoration struct {
 	Until *time.Time `json:"until"`
 }
 
-// Undelete restores a tag, an image, or a repository, as images.Store.Undelete does.
+// Undelete calls Restore, and describes the result. The digest may be abbreviated.
 func (o Operator) Undelete(ctx context.Context, image images.ImageRef, dryRun bool) (report *Restoration, err error) {
-	err = o.withDryRun(dryRun, func(o Operator) (err error) {
+	err = o.WithDryRun(dryRun, func(o Operator) (err error) {
 		report, err = o.undelete(ctx, image, dryRun)
-		o.audit(ActionUndelete, image, err)
 		return err
 	})
 	return report, err
@@ -37,7 +36,7 @@ func (o Operator) undelete(ctx context.Context, image images.ImageRef, dryRun bo
 		return nil, err
 	}
 	before := o.targetOfTag(ctx, image)
-	done, err := o.Store.Undelete(ctx, images.Undelete{Repository: image.Repository, Tag: image.Tag, Digest: image.Digest, By: o.By})
+	done, err := o.Restore(ctx, images.Undelete{Repository: image.Repository, Tag: image.Tag, Digest: image.Digest})
 	report := &Restoration{
 		DryRun: dryRun, Reference: image.String(), Until: deadline(done.Until),
 		Manifests: append([]digest.Digest{}, done.Manifests...), Tags: append([]string{}, done.Tags...),

@@ -28,7 +28,7 @@ type Operator struct {
 	By string
 	// Audit is called after each attempt to change something, with the image's full name. It is not
 	// called if the image is not mirrored.
-	Audit func(image images.ImageRef, failed bool)
+	Audit func(image images.ImageRef, err error)
 }
 
 // DelayedTags is the part of mirror.Registries that handles delayed tags.
@@ -88,7 +88,7 @@ func (o Operator) Block(ctx context.Context, image images.ImageRef, reason strin
 		waiting, delayErr = o.Delayed.Waiting(ctx, image.Repository)
 	}
 	blocked, err := mirror.BlockImage(ctx, o.Store, mirror.BlockRequest{Image: image, Reason: reason, By: o.By, Await: o.Await})
-	o.Audit(image, err != nil)
+	o.Audit(image, err)
 	switch {
 	case errors.Is(err, images.ErrReasonInvalid):
 		err = InvalidError{err}
@@ -117,7 +117,7 @@ func (o Operator) Unblock(ctx context.Context, image images.ImageRef) (*BlockEnt
 		image.Tag = "" // Block ignores the tag too.
 	}
 	err := o.Store.Unblock(ctx, image.String())
-	o.Audit(image, err != nil)
+	o.Audit(image, err)
 	switch {
 	case errors.Is(err, images.ErrNotBlocked):
 		return nil, ConflictError{err}
@@ -167,11 +167,14 @@ func (o Operator) Release(ctx context.Context, image images.ImageRef) (*Released
 		return nil, err
 	}
 	d, err := o.Delayed.Release(ctx, image)
-	o.Audit(images.ImageRef{Repository: image.Repository, Tag: image.Tag, Digest: cmp.Or(d, image.Digest)}, d == "")
+	if d == "" {
+		o.Audit(image, err)
+		return nil, ConflictError{fmt.Errorf("cannot release %s: %w", image, err)}
+	}
+	image.Digest = d
+	o.Audit(image, nil)
 	released := &ReleasedImage{Image: image.Repository + ":" + image.Tag, Digest: d}
 	switch {
-	case d == "":
-		return nil, ConflictError{fmt.Errorf("cannot release %s: %w", image, err)}
 	case err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded):
 		released.Downloading = true // The cache continues the download in the background.
 	case err != nil:

@@ -17,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/stall"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/jsonescape"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
 )
 
@@ -67,6 +68,28 @@ type Record struct {
 	Problem     string `json:"problem,omitempty"`     // the ID of the problem that is dismissed
 	// Exception is the exception to a pull rule that is approved or withdrawn.
 	Exception *exceptions.Exception `json:"exception,omitempty"`
+}
+
+// ImageRecord returns the record of an action on a tag, a manifest, or a whole repository.
+func ImageRecord(action string, image images.ImageRef) Record {
+	const bounded = "%.200s" // A failed request can name anything.
+	r := Record{Action: action, Repository: image.Repository, Digest: digest.Digest(fmt.Sprintf(bounded, image.Digest))}
+	if image.Tag != "" {
+		r.Tags = []string{fmt.Sprintf(bounded, image.Tag)}
+	}
+	return r
+}
+
+// WithOutcome returns r with the result of its action, which may be nil. A rule's refusal is a
+// denial. The text of any other error is omitted, because it may contain a secret.
+func (r Record) WithOutcome(err error) Record {
+	if refusal, ok := errors.AsType[*images.PolicyError](err); ok {
+		r.Denied = true
+		r.Reason = refusal.Message
+	} else if err != nil {
+		r.Reason = "failed"
+	}
+	return r
 }
 
 // Audit writes the audit log. A nil *Audit writes nothing.

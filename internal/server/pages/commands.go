@@ -5,9 +5,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/registry"
 )
 
-// commandOperator returns the operator for the routes of the daily commands.
+// commandOperator returns the operator for the pages and the JSON API.
 func commandOperator(h *registry.Registry) imageadmin.Operator {
-	operator := imageadmin.Operator{Store: h.Images, MirrorSpace: int64(h.Settings.Config.Mirror.Space)}
+	operator := imageadmin.Operator{Store: h.Images, Collector: h.Collector, MirrorSpace: int64(h.Settings.Config.Mirror.Space)}
 	if cache := h.MirrorOperator().Cache; cache != nil {
 		operator.FullName = func(repository string) (string, bool) {
 			if name, err := cache.Mirrored(repository); err == nil {

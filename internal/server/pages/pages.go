@@ -1,7 +1,6 @@
 package pages
 
 import (
-	"cmp"
 	"context"
 	"log/slog"
 	"net/http"
@@ -24,7 +23,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/registry"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/status"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
 // New returns the handler of the web pages.
@@ -39,14 +37,7 @@ func New(h *registry.Registry, state *ready.Readiness, m *status.Monitor, log *s
 		Version: h.Settings.Version, Trust: h.PullRules.Trust, PullRules: h.PullRules, Logger: log,
 		Status: m.Check, RecentStatus: m.Recent, Running: runningOptions(h), Waiting: h.Waiting,
 		Mirror: h.MirrorOperator(), Commands: commandOperator(h), SetDismissed: h.Storage.SetDismissed,
-		Done: func(r *http.Request, done route.Change) {
-			record := access.Record{Action: done.Action, User: done.User, Repository: done.Repository, Digest: done.Digest, Denied: done.Denied != "", Reason: cmp.Or(done.Denied, done.Failure)}
-			if done.Tag != "" {
-				record.Tags = []string{done.Tag}
-			}
-			record.Environment = done.Environment
-			record.Problem = done.Problem
-			record.Exception = done.Exception
+		Audit: func(r *http.Request, record access.Record) {
 			x := observe.ExchangeOf(r)
 			record.Client, record.Request = x.Client, x.ID
 			h.Audit.Write(record)

@@ -2,7 +2,6 @@ package web
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"net/http"
 	"net/url"
@@ -16,7 +15,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/apicode"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
@@ -88,31 +86,28 @@ const maxSelected = 2 * pageSize
 
 // removal is one tag or image that the user has selected for deletion.
 type removal struct {
-	images.RemoveImage
+	images.ImageRef
 	keepImage bool // delete only the tag
 }
 
 // selection reads the selected tags and images from a form.
 func selection(r *route.Request, form url.Values) (repository string, list []removal, err error) {
 	repository = form.Get("repository")
-	if images.CheckRepository(repository) != nil || !r.Viewer.MayPull(repository) {
-		return "", nil, route.NotFound("There is no repository of this name, or you may not see it.")
-	}
-	if !r.Viewer.MayDelete(repository) {
-		return "", nil, route.Forbidden(r, "delete from "+repository)
+	if err := r.CheckChange(access.Delete, repository); err != nil {
+		return "", nil, err
 	}
 	for i, selected := range slices.Concat(form["tag"], form["untag"]) {
 		tag, d, pinned := strings.Cut(selected, "@") // In TAG@DIGEST, DIGEST is the image that the tag must still point to.
 		if images.CheckTag(tag) != nil || pinned && digest.Digest(d).Validate() != nil {
 			return "", nil, route.BadRequest("There is no tag of this name.")
 		}
-		list = append(list, removal{images.RemoveImage{Repository: repository, Tag: tag, Digest: digest.Digest(d), By: images.Author(r.Viewer.Name)}, i >= len(form["tag"])})
+		list = append(list, removal{images.ImageRef{Repository: repository, Tag: tag, Digest: digest.Digest(d)}, i >= len(form["tag"])})
 	}
 	for _, d := range form["digest"] {
 		if digest.Digest(d).Validate() != nil {
 			return "", nil, route.BadRequest("This is not a digest.")
 		}
-		list = append(list, removal{images.RemoveImage{Repository: repository, Digest: digest.Digest(d), By: images.Author(r.Viewer.Name)}, false})
+		list = append(list, removal{images.ImageRef{Repository: repository, Digest: digest.Digest(d)}, false})
 	}
 	switch {
 	case len(list) == 0:
@@ -127,7 +122,7 @@ func selection(r *route.Request, form url.Values) (repository string, list []rem
 func (h *Handler) denied(r *route.Request, action string, err error) {
 	var why *route.Problem
 	if errors.As(err, &why) && why.Status == http.StatusForbidden {
-		r.Audit(route.Change{Action: action, User: r.Viewer.Name, Repository: r.PostForm.Get("repository"), Denied: why.Message})
+		r.AuditDenial(access.Record{Action: action, Repository: r.PostForm.Get("repository")}, why.Message)
 	}
 }
 
@@ -143,90 +138,69 @@ func (h *Handler) confirmDelete(r *route.Request) (*route.Page, error) {
 		return nil, err
 	}
 	v := &Deletion{Repository: repository}
-	if err := h.opt.Images.WithScratch(func(scratch *images.Store) error { return h.previewDeletion(r, scratch, list, v) }); err != nil {
+	if err := h.operator(r).WithDryRun(true, func(o imageadmin.Operator) error { return v.preview(r, o, list) }); err != nil {
 		return nil, err
 	}
 	return &route.Page{Title: "Delete from " + repository, Section: "repositories", Template: "delete.html", View: v}, nil
 }
 
-// previewDeletion simulates the deletion of the selected tags and images, and describes the outcome
-// in v. It performs the deletion on scratch, which reads from the real store but discards all
-// changes.
-func (h *Handler) previewDeletion(r *route.Request, scratch *images.Store, list []removal, v *Deletion) error {
-	finalUsers := make(map[digest.Digest]string)
+// preview deletes the selection with an Operator that discards changes, and describes the outcome.
+func (d *Deletion) preview(r *route.Request, dryRun imageadmin.Operator, list []removal) error {
+	// If both tags of an image are selected, only the last removal says that the image goes.
+	last := make(map[digest.Digest]imageadmin.ImageRemoval)
 	for _, one := range list {
 		entry := DeletedEntry{Tag: one.Tag, Digest: one.Digest, TagOnly: one.keepImage}
-		if done, err := one.apply(r.Context(), scratch); err == nil {
-			entry.Digest, entry.Tags = done.Digest, done.Tags
+		done, err := dryRun.RemoveImage(r.Context(), one.ImageRef, one.keepImage)
+		if err = cmp.Or(err, done.RunningErr); err == nil {
+			entry.Digest = done.Digest
+			entry.Tags = done.Tags
+			entry.Running = done.Running
 			if !one.keepImage {
-				finalUsers[done.Digest], v.Until = done.User, done.Until
+				last[done.Digest] = done
+				d.Until = *done.Until
 			}
 		} else if known := r.Explain(err); known.Status < http.StatusInternalServerError {
 			entry.Refused = known.Message
 		} else {
 			return known
 		}
-		v.Images = append(v.Images, entry)
+		d.Images = append(d.Images, entry)
 	}
-	environments, err := running.Read(r.Context(), scratch)
-	if err != nil {
-		return err
-	}
-	for i := range v.Images {
-		entry := &v.Images[i]
+	for i := range d.Images {
+		entry := &d.Images[i]
 		if entry.Refused != "" {
 			continue
 		}
-		// Use the result of the last deletion that concerned this image, which may be a later
-		// entry's. For example, if both tags of an image are selected, only the second deletion
-		// reports that nothing keeps the image.
-		entry.Stays = finalUsers[entry.Digest]
-		deleted := entry.Digest
-		if entry.TagOnly || entry.Stays != "" {
-			deleted = ""
-		}
-		if entry.Running, err = environments.Affected(r.Context(), v.Repository, entry.Tags, deleted); err != nil {
-			return err
+		final := last[entry.Digest]
+		entry.Stays = final.NeededBy
+		if final.Removed && !entry.TagOnly {
+			entry.Running = union(entry.Running, final.Running)
 		}
 		entry.Running = r.Viewer.Mask(entry.Running)
 	}
 	return nil
 }
 
-// affected returns the environments that run what a deletion has just removed.
-func (h *Handler) affected(r *route.Request, one removal, done images.RemovedImage) (environments []string) {
-	if one.keepImage || done.User != "" {
-		done.Digest = ""
-	}
-	list, err := h.opt.ReadRunning(r.Context())
-	if err == nil {
-		environments, err = list.Affected(r.Context(), one.Repository, done.Tags, done.Digest)
-	}
-	if err != nil {
-		h.opt.Logger.Warn("cannot check whether a deleted image runs", "repository", one.Repository, "error", err)
-	}
-	return environments
+func union(a, b []string) []string {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
 }
 
 // deleteImages performs a confirmed deletion.
 func (h *Handler) deleteImages(r *route.Request) (*route.Page, error) {
 	repository, list, err := selection(r, r.PostForm)
 	if err != nil {
-		h.denied(r, access.Delete, err)
 		return nil, err
 	}
 	v := &DeleteResult{Repository: repository, Tags: []string{}, Digests: []string{}}
 	status := http.StatusOK
 	for i, one := range list {
-		done, err := one.apply(r.Context(), h.opt.Images)
+		done, err := h.operator(r).RemoveImage(r.Context(), one.ImageRef, one.keepImage)
 		if errors.Is(err, images.ErrTagUnknown) || errors.Is(err, images.ErrManifestUnknown) {
 			v.Missing = append(v.Missing, cmp.Or(one.Tag, string(one.Digest)))
 			continue
 		}
 		if err != nil && len(v.Tags)+len(v.Digests) > 0 {
-			// Log the error instead of returning it. The earlier images in the selection are
-			// already deleted, so the response must still list them.
-			h.opt.Logger.Error("not all selected images could be deleted", "repository", repository, "tag", one.Tag, "error", err)
+			// The earlier images are already deleted, so the response must still list them.
 			problem := r.Explain(err)
 			status = problem.Status
 			v.Error = problem.Message
@@ -236,21 +210,20 @@ func (h *Handler) deleteImages(r *route.Request) (*route.Page, error) {
 		if err != nil {
 			return nil, err
 		}
-		r.Audit(route.Change{Action: access.Delete, User: r.Viewer.Name, Repository: repository, Tag: one.Tag, Digest: one.Digest})
-		v.Running = append(v.Running, h.affected(r, one, done)...)
+		if done.RunningErr != nil {
+			h.opt.Logger.Warn("cannot check whether a deleted image runs", "repository", repository, "error", done.RunningErr)
+		}
+		v.Running = union(v.Running, done.Running)
 		if one.Tag != "" {
 			v.Tags = append(v.Tags, one.Tag)
 		} else {
 			v.Digests = append(v.Digests, string(one.Digest))
 		}
 	}
-	slices.Sort(v.Running)
-	v.Running = r.Viewer.Mask(slices.Compact(v.Running))
+	v.Running = r.Viewer.Mask(v.Running)
 	if len(v.Missing) == len(list) {
 		status, v.Error = http.StatusNotFound, "None of the selected tags and images exists."
 	}
-	h.Changed(repository)
-	h.reports.DeletionsChanged()
 
 	next := "deleted"
 	if tags, err := h.opt.Images.TagList(r.Context(), repository); err == nil && len(tags) > 0 {
@@ -268,43 +241,15 @@ func (h *Handler) deleteImages(r *route.Request) (*route.Page, error) {
 	return p, nil
 }
 
-// apply deletes one selected tag or image.
-func (one removal) apply(ctx context.Context, store Images) (images.RemovedImage, error) {
-	if !one.keepImage {
-		return store.RemoveImage(ctx, one.RemoveImage)
-	}
-	t, err := store.Tag(ctx, one.Repository, one.Tag)
-	if err != nil {
-		return images.RemovedImage{}, err
-	}
-	var only []digest.Digest
-	if one.Digest != "" {
-		only = append(only, one.Digest)
-	}
-	return images.RemovedImage{Digest: t.Digest, Tags: []string{one.Tag}}, store.DeleteTag(ctx, one.Repository, one.Tag, one.By, only...)
-}
-
 // HasDeletable reports whether at least one entry can be deleted.
 func (d *Deletion) HasDeletable() bool {
 	return slices.ContainsFunc(d.Images, func(e DeletedEntry) bool { return e.Refused == "" })
 }
 
-// checkRestore returns an error unless the viewer may restore images of a repository.
-func checkRestore(r *route.Request, repository string) error {
-	if images.CheckRepository(repository) != nil || !r.Viewer.MayPull(repository) {
-		return route.NotFound("There is no repository of this name, or you may not see it.")
-	}
-	if !r.Viewer.MayRestore(repository) {
-		return route.Forbidden(r, "restore images of "+repository)
-	}
-	return nil
-}
-
 // undelete restores a tag, an image, or a whole repository, or moves a tag back.
 func (h *Handler) undelete(r *route.Request) (*route.Page, error) {
 	repository := r.PostForm.Get("repository")
-	if err := checkRestore(r, repository); err != nil {
-		h.denied(r, "undelete", err)
+	if err := r.CheckChange(access.ActionUndelete, repository); err != nil {
 		return nil, err
 	}
 	if r.PostForm.Get("version") != "" {
@@ -320,14 +265,11 @@ func (h *Handler) undelete(r *route.Request) (*route.Page, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer h.reports.DeletionsChanged() // Invalidate the cache even after a failure, because some images may be restored.
-	defer h.Changed(repository)
 	var restored []images.Undeleted
 	var tags, skipped []string
 	var nothing error
 	for _, request := range requests {
-		request.By = images.Author(r.Viewer.Name)
-		got, err := h.opt.Images.Undelete(r.Context(), request)
+		got, err := h.operator(r).Restore(r.Context(), request)
 		if errors.Is(err, images.ErrNotDeleted) {
 			// There is nothing to restore, because an earlier iteration of this loop has already
 			// restored the image, or because the image was pushed again.
@@ -342,7 +284,6 @@ func (h *Handler) undelete(r *route.Request) (*route.Page, error) {
 		}
 		restored = append(restored, got)
 		tags = append(tags, got.Tags...)
-		r.Audit(route.Change{Action: "undelete", User: r.Viewer.Name, Repository: repository, Tag: request.Tag, Digest: request.Digest})
 	}
 	if len(restored) == 0 {
 		return nil, nothing
@@ -379,16 +320,9 @@ func (h *Handler) operator(r *route.Request) imageadmin.Operator {
 	o := h.opt.Commands
 	o.By = images.Author(r.Viewer.Name)
 	o.Visible = r.Viewer.MayPull
-	o.Audit = func(action string, image images.ImageRef, failed bool) {
-		change := route.Change{Action: action, User: r.Viewer.Name, Repository: image.Repository, Tag: image.Tag, Digest: image.Digest}
-		if failed {
-			change.Failure = "failed"
-		}
-		r.Audit(change)
-		h.Changed(image.Repository)
-		h.reports.DeletionsChanged()
-		h.reports.Space.Changed()
-		h.reports.Quotas.Changed()
+	o.Audit = func(action string, image images.ImageRef, err error) {
+		r.Audit(access.ImageRecord(action, image).WithOutcome(err))
+		h.reports.DeletionsChanged(image.Repository) // Even a failed change may be partly done.
 	}
 	return o
 }

@@ -167,8 +167,7 @@ func (h *Handler) withdrawException(r *route.Request) (*route.Page, error) {
 		denied = "This registry is read-only. To end its exceptions, remove the approvers from the rule."
 	}
 	if denied != "" {
-		r.Audit(route.Change{Action: access.ActionExceptionWithdraw, User: r.Viewer.Name, Repository: e.Repository, Exception: &e, Denied: denied})
-		return nil, route.NewProblem(http.StatusForbidden, denied)
+		return nil, r.Deny(access.Record{Action: access.ActionExceptionWithdraw, Repository: e.Repository, Exception: &e}, denied)
 	}
 	if err := exceptions.Withdraw(r.Context(), h.opt.Exceptions, e.ID, e.Until); err != nil {
 		return nil, err
@@ -178,7 +177,7 @@ func (h *Handler) withdrawException(r *route.Request) (*route.Page, error) {
 }
 
 func (h *Handler) exceptionChanged(r *route.Request, action string, e exceptions.Exception) {
-	r.Audit(route.Change{Action: action, User: r.Viewer.Name, Repository: e.Repository, Exception: &e})
+	r.Audit(access.Record{Action: action, Repository: e.Repository, Exception: &e})
 	h.RulesChanged()
 }
 

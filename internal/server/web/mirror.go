@@ -11,6 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
@@ -68,23 +69,12 @@ func (h *Handler) changeMirror(action string, serve func(*route.Request, mirrora
 		if err != nil {
 			return nil, route.BadRequest("%.600s", err)
 		}
-		changeOf := func(image images.ImageRef) route.Change {
-			return route.Change{Action: action, User: r.Viewer.Name, Repository: image.Repository, Tag: image.Tag, Digest: image.Digest}
-		}
-		if err := r.RequireAdmin(changeOf(image)); err != nil {
+		if err := r.RequireAdmin(access.ImageRecord(action, image)); err != nil {
 			return nil, err
 		}
 		operator := h.opt.Mirror
 		operator.By = images.Author(r.Viewer.Name)
-		operator.Audit = func(image images.ImageRef, failed bool) {
-			change := changeOf(image)
-			if failed {
-				change.Failure = "failed"
-			}
-			r.Audit(change)
-			h.Changed(image.Repository)
-			h.reports.DeletionsChanged()
-		}
+		operator.Audit = func(image images.ImageRef, err error) { h.operator(r).Audit(action, image, err) }
 		p, err := serve(r, operator, image)
 		switch {
 		case errors.As(err, new(mirroradmin.InvalidError)):

@@ -18,7 +18,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
 const mirroredApp = "docker.io/library/app"
@@ -71,8 +70,8 @@ func (s *site) submit(path string, form url.Values) string {
 }
 
 func TestMirrorButtons(t *testing.T) {
-	var changes []route.Change
-	s := newSite(t, hub{}.configure, func(o *Options) { o.Done = func(_ *http.Request, c route.Change) { changes = append(changes, c) } })
+	var changes []access.Record
+	s := newSite(t, hub{}.configure, func(o *Options) { o.Audit = func(_ *http.Request, c access.Record) { changes = append(changes, c) } })
 	d := s.image(mirroredApp, "", amd64, nil, nil, "1").Digest
 	s.image("shop/app", "ci", amd64, nil, nil, "1")
 	s.run("production", mirroredApp+":1")
@@ -98,10 +97,10 @@ func TestMirrorButtons(t *testing.T) {
 	require.Contains(t, html, `action="/ui/mirror/release"><input type="hidden" name="image" value="`+waiting+`">`)
 	require.Contains(t, html, ">Block waiting image<")
 	require.Contains(t, s.submit("/ui/mirror/release", url.Values{"image": {waiting}}), "now serves "+string(waitingDigest))
-	require.Equal(t, []route.Change{
+	require.Equal(t, []access.Record{
 		{Action: "mirror block", User: "alice", Repository: mirroredApp, Digest: d},
 		{Action: "mirror unblock", User: "alice", Repository: mirroredApp, Digest: d},
-		{Action: "mirror release", User: "alice", Repository: mirroredApp, Tag: "1", Digest: waitingDigest},
+		{Action: "mirror release", User: "alice", Repository: mirroredApp, Tags: []string{"1"}, Digest: waitingDigest},
 	}, changes)
 
 	served := digest.FromString("served")
@@ -120,8 +119,8 @@ func TestMirrorButtons(t *testing.T) {
 func TestOnlyAdministratorsChangeMirrorAndEnvironments(t *testing.T) {
 	denials := 0
 	s := newSite(t, hub{}.configure, func(o *Options) {
-		o.Done = func(_ *http.Request, c route.Change) {
-			require.NotEmpty(t, c.Denied)
+		o.Audit = func(_ *http.Request, c access.Record) {
+			require.True(t, c.Denied)
 			denials++
 		}
 	})
@@ -211,7 +210,7 @@ func TestReleaseOutlastsItsRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var opt Options
 		hub{slow: true}.configure(&opt)
-		opt.Mirror.Audit = func(_ images.ImageRef, failed bool) { require.False(t, failed) }
+		opt.Mirror.Audit = func(_ images.ImageRef, err error) { require.NoError(t, err) }
 		ctx, cancel := context.WithTimeout(t.Context(), releaseTimeout)
 		defer cancel()
 		done, err := opt.Mirror.Release(ctx, images.ImageRef{Repository: mirroredApp, Tag: "1"})

@@ -9,6 +9,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
@@ -23,7 +24,7 @@ type Move struct {
 // confirmMove shows the current and the earlier image of a tag.
 func (h *Handler) confirmMove(r *route.Request) (*route.Page, error) {
 	v := &Move{Repository: r.Query("repository"), Tag: r.Query("tag")}
-	if err := checkRestore(r, v.Repository); err != nil {
+	if err := r.CheckChange(access.ActionUndelete, v.Repository); err != nil {
 		return nil, err
 	}
 	versions, err := h.history(r.Context(), v.Repository, v.Tag, true)
@@ -51,15 +52,12 @@ func (h *Handler) move(r *route.Request, repository string) (*route.Page, error)
 	if seen != "" && seen != before.Digest {
 		return nil, route.NewProblem(http.StatusConflict, tag+" has changed since you opened the page. Reload it and try again.")
 	}
-	got, err := h.opt.Images.Undelete(r.Context(), images.Undelete{
-		Repository: repository, Tag: tag, Digest: version, IfDeleted: before.Digest == "", IfMatch: before.Digest, By: images.Author(r.Viewer.Name),
+	got, err := h.operator(r).Restore(r.Context(), images.Undelete{
+		Repository: repository, Tag: tag, Digest: version, IfDeleted: before.Digest == "", IfMatch: before.Digest,
 	})
 	if err != nil {
 		return nil, err
 	}
-	r.Audit(route.Change{Action: "undelete", User: r.Viewer.Name, Repository: repository, Tag: tag, Digest: version})
-	h.Changed(repository)
-	h.reports.DeletionsChanged()
 	result := newRestoreResult(repository, got)
 	result.Previous = before.Digest
 	if before.Digest == "" {

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/reports"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
@@ -38,11 +38,6 @@ type Freed struct {
 	// not removed, because their manifest may still be pushed.
 	UnfinishedPushes db.AwaitedBlobs `json:"unfinished_pushes,omitzero"`
 }
-
-const (
-	// actionPurge is the audit log's name for a permanent removal.
-	actionPurge = "purge"
-)
 
 // freeReportAge is how long a reports.FreeReport stays usable after it was computed in the
 // background. If the waiting browser does not reload its page within this time, the report is
@@ -114,37 +109,17 @@ func (h *Handler) free(r *route.Request) (*route.Page, error) {
 		return nil, route.NewProblem(http.StatusBadRequest, "Select between 1 and "+strconv.Itoa(maxSelected)+" repositories.")
 	}
 	for _, name := range repositories {
-		if images.CheckRepository(name) != nil || !r.Viewer.MayPull(name) {
-			return nil, route.NotFound("There is no repository of this name, or you may not see it.")
-		}
-		if !r.Viewer.MayFree(name) {
-			err := route.Forbidden(r, "free space in "+name)
-			r.Audit(route.Change{Action: actionPurge, User: r.Viewer.Name, Repository: name, Denied: err.Error()})
+		if err := r.CheckChange(access.ActionPurge, name); err != nil {
 			return nil, err
 		}
 	}
-	if h.freeing.LockContext(r.Context()) != nil {
-		return nil, route.NewProblem(http.StatusServiceUnavailable, "Another request is freeing space. Try again in a moment.")
-	}
-	defer h.freeing.Unlock()
 	if !r.WantsJSON() { // A script repeats the request after route.Timeout, but a browser waits.
 		r.ExtendTimeout(cleanupTimeout)
 	}
-	done, err := h.opt.Collector.FreeQuota(r.Context(), repositories)
+	done, err := h.operator(r).FreeQuotas(r.Context(), repositories...)
 	v := &Freed{Manifests: done.Erased, Blobs: done.Links, UnfinishedPushes: done.Awaited}
-	// Write the audit log and invalidate the caches even after an error, if something was removed
-	// before the error occurred.
-	if err == nil || v.Manifests+v.Blobs > 0 {
-		for _, name := range repositories {
-			r.Audit(route.Change{Action: actionPurge, User: r.Viewer.Name, Repository: name})
-			h.Changed(name)
-		}
-		h.reports.DeletionsChanged()
-		h.reports.Space.Changed()
-		h.reports.Quotas.Changed()
-	}
 	if err != nil && r.Context().Err() != nil {
-		return nil, route.NewProblem(http.StatusServiceUnavailable, "There was too much to remove in one request. Repeat it to continue.")
+		return nil, route.NewProblem(http.StatusServiceUnavailable, "The time for one request did not suffice. Repeat it to continue.")
 	}
 	if err != nil {
 		return nil, err

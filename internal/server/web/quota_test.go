@@ -15,12 +15,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
 func TestTeamFreesItsQuota(t *testing.T) {
-	var audit []route.Change
-	s := newSite(t, func(o *Options) { o.Done = func(_ *http.Request, c route.Change) { audit = append(audit, c) } })
+	var audit []access.Record
+	s := newSite(t, func(o *Options) { o.Audit = func(_ *http.Request, c access.Record) { audit = append(audit, c) } })
 	s.images.SetRules(&policy.Rules{Quotas: []policy.Quota{{Name: "a", Prefix: "team", Bytes: 10_000}, {Name: "b", Prefix: "other", Bytes: 10_000}}})
 	for _, repository := range []string{"team/app", "other/app"} {
 		s.image(repository, "ci", amd64, []string{"RUN"}, [][]byte{bytes.Repeat([]byte("x"), 5000)}, "1")
@@ -51,7 +50,7 @@ func TestTeamFreesItsQuota(t *testing.T) {
 	require.Equal(t, http.StatusOK, status, body)
 	require.Contains(t, body, "Removed 1 manifest and 2 blobs")
 	require.Len(t, audit, 2)
-	require.Equal(t, route.Change{Action: "purge", User: "bob", Repository: "team/app"}, audit[1])
+	require.Equal(t, access.Record{Action: "purge", User: "bob", Repository: "team/app"}, audit[1])
 
 	space = SpacePage{}
 	s.view("/ui/space", &space)

@@ -176,11 +176,10 @@ func (h *Handler) report(r *route.Request) (any, error) {
 		Environment: name, Reporter: r.Viewer.Name, Images: slices.Concat(pushed, mirrored),
 		Partial: coverage == "partial", Covers: r.Viewer.MayReport,
 	}
-	change := route.Change{Action: access.Report, User: r.Viewer.Name, Environment: name}
+	change := access.Record{Action: access.Report, Environment: name}
 	switch {
 	case len(report.Images) == 0 && len(receipt.Denied) > 0:
-		change.Denied = "no rule permits it"
-		r.Audit(change)
+		r.AuditDenial(change, "no rule permits it")
 		return nil, route.NewProblem(http.StatusForbidden, "A report requires the report permission for its repositories, even from an administrator. "+
 			"Grant it in policy.access. A token must also have been created with the action report, and for these repositories. A read-only registry accepts no reports.")
 	case len(report.Images) == 0:
@@ -295,7 +294,7 @@ func (h *Handler) release(action string, apply func(context.Context, *images.Sto
 		if err := running.CheckName(name); err != nil {
 			return nil, route.BadRequest("%v.", err)
 		}
-		change := route.Change{Action: action, User: r.Viewer.Name, Environment: name}
+		change := access.Record{Action: action, Environment: name}
 		if err := r.RequireAdmin(change); err != nil {
 			return nil, err
 		}

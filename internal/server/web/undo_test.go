@@ -1,8 +1,6 @@
 package web
 
 import (
-	"context"
-	"errors"
 	"html"
 	"net/http"
 	"net/url"
@@ -208,26 +206,13 @@ func TestNoticesAreSigned(t *testing.T) {
 	}
 }
 
-// failingRemoval is a storage that cannot delete one manifest.
-type failingRemoval struct {
-	Images
-	manifest digest.Digest
-}
-
-func (f *failingRemoval) RemoveImage(ctx context.Context, request images.RemoveImage) (images.RemovedImage, error) {
-	if request.Digest == f.manifest {
-		return images.RemovedImage{}, errors.New("the disk failed")
-	}
-	return f.Images.RemoveImage(ctx, request)
-}
-
 // An error page would suggest that nothing was deleted.
 func TestPartialDeletionByDigestIsReported(t *testing.T) {
-	storage := new(failingRemoval)
-	s := newSite(t, func(o *Options) { storage.Images, o.Images = o.Images, storage })
+	s := newSite(t)
 	first := s.put("app", s.manifestWith(`{"author":"first"}`), "ci")
-	storage.manifest = s.put("app", s.manifestWith("{}"), "ci").Digest
-	status, location, _ := s.post("/ui/delete", url.Values{"repository": {"app"}, "digest": {string(first.Digest), string(storage.manifest)}})
+	used := s.put("app", s.manifestWith("{}"), "ci")
+	s.put("app", indexOf(used), "ci")
+	status, location, _ := s.post("/ui/delete", url.Values{"repository": {"app"}, "digest": {string(first.Digest), string(used.Digest)}})
 	require.Equal(t, http.StatusSeeOther, status)
 	_, body := s.get(location)
 	require.Contains(t, body, "Deleted 1 image. 1 image could not be deleted")

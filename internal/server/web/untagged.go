@@ -57,7 +57,7 @@ func (h *Handler) addUntaggedRoutes() {
 // checkPull returns an error unless the viewer may see a repository.
 func checkPull(r *route.Request, repository string) error {
 	if images.CheckRepository(repository) != nil || !r.Viewer.MayPull(repository) {
-		return route.NotFound("There is no repository of this name, or you may not see it.")
+		return route.ErrHidden
 	}
 	return nil
 }
@@ -96,15 +96,7 @@ func (h *Handler) readUntagged(r *route.Request, repository string) (*UntaggedPa
 
 func (h *Handler) deleteUntagged(r *route.Request) (*route.Page, error) {
 	repository := r.PostForm.Get("repository")
-	if err := checkPull(r, repository); err != nil {
-		return nil, err
-	}
-	if !r.Viewer.MayDelete(repository) {
-		err := route.Forbidden(r, "delete from "+repository)
-		h.denied(r, access.Delete, err)
-		return nil, err
-	}
-	v, err := h.runCleanupStep(r, access.Delete, untagged.Delete)
+	v, err := h.runCleanupStep(r, access.Delete, h.operator(r).CleanUp)
 	if err != nil || v.Left > 0 || r.WantsJSON() {
 		return &route.Page{Title: "Deleting untagged images", Section: "repositories", Template: "progress.html", View: v}, err
 	}
@@ -121,39 +113,26 @@ func (h *Handler) deleteUntagged(r *route.Request) (*route.Page, error) {
 
 func (h *Handler) restoreUntagged(r *route.Request) (*route.Page, error) {
 	repository := r.PostForm.Get("repository")
-	if err := checkRestore(r, repository); err != nil {
-		h.denied(r, "undelete", err)
-		return nil, err
-	}
-	v, err := h.runCleanupStep(r, "undelete", untagged.Restore)
+	v, err := h.runCleanupStep(r, access.ActionUndelete, h.operator(r).UndoCleanup)
 	if err != nil || v.Left > 0 {
 		return &route.Page{Title: "Restoring untagged images", Section: "repositories", Template: "progress.html", View: v}, err
 	}
 	return h.confirmed(r, link("untagged/", repository), "Restored "+many(v.Done, "untagged image")+".", v), nil
 }
 
-// runCleanupStep deletes or restores up to cleanupStep images, and records each in the audit log.
+// runCleanupStep checks the permissions, and deletes or restores up to cleanupStep images.
 func (h *Handler) runCleanupStep(
-	r *route.Request, action string, step func(context.Context, *images.Store, untagged.Request) (untagged.Result, error),
+	r *route.Request, action string, step func(context.Context, untagged.Request) (untagged.Result, error),
 ) (*CleanupResult, error) {
+	request := untagged.Request{Repository: r.PostForm.Get("repository"), Cleanup: r.PostForm.Get("cleanup"), Limit: cleanupStep}
+	if err := r.CheckChange(action, request.Repository); err != nil {
+		return nil, err
+	}
 	r.ExtendTimeout(cleanupTimeout)
-	ctx := r.Context()
-	repository := r.PostForm.Get("repository")
-	result, err := route.WithSemaphore(ctx, h.readers.cleanups, 1, func() (untagged.Result, error) {
-		return step(ctx, h.opt.Running.Store, untagged.Request{
-			Repository: repository, Cleanup: r.PostForm.Get("cleanup"), By: images.Author(r.Viewer.Name), Limit: cleanupStep,
-		})
-	})
+	result, err := route.WithSemaphore(r.Context(), h.readers.cleanups, 1, func() (untagged.Result, error) { return step(r.Context(), request) })
 	if errors.Is(err, untagged.ErrInvalidID) {
 		return nil, route.BadRequest(`The parameter "cleanup" must be the ID from the list of untagged images.`)
 	}
-	for _, d := range result.Digests {
-		r.Audit(route.Change{Action: action, User: r.Viewer.Name, Repository: repository, Digest: d})
-	}
-	h.Changed(repository)
-	h.reports.DeletionsChanged()
-	h.reports.Space.Changed()
-	h.reports.Quotas.Changed()
 	earlier, _ := strconv.Atoi(r.PostForm.Get("done")) // The first step has none.
 	done := earlier + len(result.Digests)
 	return &CleanupResult{Result: result, Done: done, Total: done + result.Left}, err

@@ -17,7 +17,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
 // overwrite pushes n+1 images with the tag latest, and returns the n that have lost it.
@@ -39,7 +38,7 @@ func TestUntaggedImagesAreListedInPagesAndCleanedUpInSteps(t *testing.T) {
 	}
 	audited := make(map[string][]digest.Digest)
 	c := newAPIClient(t, func(o *Options) {
-		o.Done = func(_ *http.Request, c route.Change) { audited[c.Action] = append(audited[c.Action], c.Digest) }
+		o.Audit = func(_ *http.Request, c access.Record) { audited[c.Action] = append(audited[c.Action], c.Digest) }
 	})
 	old := c.overwrite("app", cleanupStep+2)
 	var last UntaggedPage
@@ -65,8 +64,8 @@ func TestUntaggedImagesAreListedInPagesAndCleanedUpInSteps(t *testing.T) {
 func TestUntaggedRoutesCheckPermissions(t *testing.T) {
 	denials := 0
 	c := newAPIClient(t, func(o *Options) {
-		o.Done = func(_ *http.Request, c route.Change) {
-			if c.Denied != "" {
+		o.Audit = func(_ *http.Request, c access.Record) {
+			if c.Denied {
 				denials++
 			}
 		}
@@ -86,7 +85,7 @@ func TestUntaggedRoutesCheckPermissions(t *testing.T) {
 		c.call(test.delete, "/ui/untagged/delete", `{"repository": "app"}`)
 		c.call(test.restore, "/ui/untagged/restore", `{"repository": "app"}`)
 	}
-	require.Equal(t, 3, denials)
+	require.Equal(t, 5, denials)
 
 	require.NoError(t, c.images.SetOwner(t.Context(), "app", images.Owner{Source: "main"}))
 	require.Contains(t, c.call(200, "/ui/untagged/app", ""), `"may_delete": false`)

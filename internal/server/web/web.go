@@ -48,10 +48,7 @@ type Images interface {
 	LastPull(ctx context.Context, repository string, d digest.Digest) (time.Time, error)
 	History(ctx context.Context, repository, tag string) ([]images.TagVersion, error)
 	Sharing(ctx context.Context, repository string, d digest.Digest, limit int, maySee func(repository string) bool) (images.Sharing, error)
-	RemoveImage(ctx context.Context, request images.RemoveImage) (images.RemovedImage, error)
-	DeleteTag(ctx context.Context, repository, tag, user string, only ...digest.Digest) error
 	Undelete(ctx context.Context, request images.Undelete) (images.Undeleted, error)
-	WithScratch(f func(scratch *images.Store) error) error
 	SharedSecret(ctx context.Context) ([]byte, error)
 }
 
@@ -90,8 +87,8 @@ type Options struct {
 	// Mirror blocks and releases the images of the pull-through cache. Its Store is required, and
 	// the Handler sets By and Audit for each request.
 	Mirror mirroradmin.Operator
-	// Commands does the work of the daily commands. Its Store is required, and the Handler sets
-	// Visible, By, and Audit for each request.
+	// Commands makes all changes to images. Its Store is required, and the Handler sets Visible,
+	// By, Audit, and Freeing.
 	Commands imageadmin.Operator
 	// SetDismissed dismisses a problem or undoes that. It is required.
 	SetDismissed func(ctx context.Context, id string, dismissed bool) (changed bool, err error)
@@ -114,9 +111,8 @@ type Options struct {
 	// SharedStorage is true if other machines may serve the same registry. Each machine has its own
 	// audit log, so the pages then point out that the log they show is incomplete.
 	SharedStorage bool
-	// Done is called to write the audit log, both after a change and after a request for a change
-	// has been denied. It may be nil.
-	Done func(r *http.Request, done route.Change)
+	// Audit writes a record to the audit log. It may be nil.
+	Audit func(*http.Request, access.Record)
 	// FoundCritical is called when a scan has found critical vulnerabilities that the image's
 	// previous scan did not have. It may be nil.
 	FoundCritical func(r *http.Request, user, repository string, d digest.Digest, findings []scan.Finding)
@@ -133,8 +129,6 @@ type Handler struct {
 	inspector *inspect.Inspector
 	reports   *reports.Cache
 	readers   readers
-	// freeing is held while deleted images are permanently removed to make room in a quota.
-	freeing ctxlock.Mutex
 	// seenScans is set once the registry is known to have stored a vulnerability scan. The menu
 	// uses it to decide whether to link to the vulnerabilities, without reading the storage.
 	seenScans atomic.Bool
@@ -147,8 +141,8 @@ func New(opt Options) *Handler {
 	if opt.Logger == nil {
 		opt.Logger = slog.New(slog.DiscardHandler)
 	}
-	if opt.Done == nil {
-		opt.Done = func(*http.Request, route.Change) {}
+	if opt.Audit == nil {
+		opt.Audit = func(*http.Request, access.Record) {}
 	}
 	if opt.Trust == nil {
 		opt.Trust = func() *signature.TrustStore { return nil }
@@ -165,15 +159,16 @@ func New(opt Options) *Handler {
 	if opt.PublicPath == nil {
 		opt.PublicPath = func(*http.Request) string { return "" }
 	}
-	h := &Handler{opt: opt, readers: newReaders(), freeing: ctxlock.New()}
+	opt.Commands.Freeing = new(ctxlock.New())
+	h := &Handler{opt: opt, readers: newReaders()}
 	h.router = route.New(route.Options{
-		Viewer: opt.Sessions.Viewer, Base: h.Base, Render: h.render, BodyRules: bodyRules, Audit: opt.Done, Logger: opt.Logger,
+		Viewer: opt.Sessions.Viewer, Base: h.Base, Render: h.render, BodyRules: bodyRules, Audit: opt.Audit, Logger: opt.Logger,
 	})
 	h.inspector = inspect.New(inspect.Options{Images: opt.Images, Scans: opt.Scans, Trust: opt.Trust, Now: opt.Now, Logger: opt.Logger})
 	h.reports = reports.New(reports.Options{
 		Images: opt.Images, Usage: opt.Usage, Collector: opt.Collector, Forecast: opt.PullRules.Forecast, Now: opt.Now,
 	})
-	commands := &adminapi.Commands{Operator: h.operator, Reports: h.reports, Freeing: &h.freeing, SetDismissed: opt.SetDismissed, Plan: opt.Plan}
+	commands := &adminapi.Commands{Operator: h.operator, Reports: h.reports, SetDismissed: opt.SetDismissed, Plan: opt.Plan}
 	commands.Register(h.router)
 	scanner := &adminapi.Scanner{Scans: opt.Scans, Search: opt.Search, Stored: func() { h.seenScans.Store(true) }, FoundCritical: opt.FoundCritical}
 	scanner.Register(h.router)
@@ -223,8 +218,11 @@ func (h *Handler) Close() {
 }
 
 // Changed invalidates the cached summary of a repository, which the list of repositories shows.
-// Call it after a push, pull, or deletion.
+// Call it after a push or a pull.
 func (h *Handler) Changed(repository string) { h.reports.Catalog.Changed(repository) }
+
+// DeletionsChanged invalidates the cached reports after a deletion through another handler.
+func (h *Handler) DeletionsChanged(repository string) { h.reports.DeletionsChanged(repository) }
 
 // ServeHTTP serves the paths below /ui/. The caller strips any path prefix.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {

@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
@@ -430,19 +431,10 @@ func TestRestoreLeavesNewTags(t *testing.T) {
 	require.Contains(t, body, "Restored, except for tags that have been set again since.")
 }
 
-// failing refuses to remove one tag.
-type failing struct{ Images }
-
-func (f failing) RemoveImage(ctx context.Context, r images.RemoveImage) (images.RemovedImage, error) {
-	if r.Tag == "2" {
-		return images.RemovedImage{}, errors.New("the disk has failed")
-	}
-	return f.Images.RemoveImage(ctx, r)
-}
-
 // If a deletion fails halfway, the page says so and can undo the first half.
 func TestHalfADeletion(t *testing.T) {
-	s := newSite(t, func(o *Options) { o.Images = failing{o.Images} })
+	s := newSite(t)
+	s.images.SetRules(&policy.Rules{Immutable: []policy.Immutable{{Name: "a", Repositories: policy.Patterns{"app"}, Tags: policy.Patterns{"2"}}}})
 	s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("old")}, "1", "2", "3")
 	status, location, body := s.post("/ui/delete", url.Values{"repository": {"app"}, "tag": {"1", "2", "3"}})
 	require.Equal(t, http.StatusSeeOther, status, body)
@@ -450,9 +442,8 @@ func TestHalfADeletion(t *testing.T) {
 	require.Contains(t, body, "Deleted 1.")
 	require.Contains(t, body, "could not be deleted")
 	require.Contains(t, body, "Undo")
-	require.Contains(t, s.log.String(), "the disk has failed")
 	status, _, _ = s.post("/ui/delete", url.Values{"repository": {"app"}, "tag": {"2"}})
-	require.Equal(t, http.StatusServiceUnavailable, status, "nothing was deleted")
+	require.Equal(t, http.StatusConflict, status, "nothing was deleted")
 }
 
 // unreadable is a storage whose blobs cannot be read.

@@ -11,7 +11,6 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
@@ -20,9 +19,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
-
-// This file has the routes behind the daily commands with a URL. They check the permissions, and
-// then run the same imageadmin.Operator as a local command.
 
 const (
 	// commandTimeout bounds the work on a whole repository, or on the whole registry.
@@ -34,7 +30,6 @@ const (
 type Commands struct {
 	Operator     func(*route.Request) imageadmin.Operator // returns the Operator that acts for the viewer
 	Reports      *reports.Cache
-	Freeing      *ctxlock.Mutex
 	SetDismissed func(ctx context.Context, id string, dismissed bool) (changed bool, err error)
 	Plan         func(context.Context, plan.Request) (*plan.Plan, error)
 }
@@ -111,19 +106,15 @@ func hidden(r *route.Request, repository string) error {
 	return route.NotFound(repository + ": unknown repository, or this login may not pull from it")
 }
 
-// checkChange returns an error unless the viewer may perform an action of package imageadmin in a
-// repository. It records a denial in the audit log.
+// checkChange is Request.CheckChange, with the errors that commands expect.
 func checkChange(r *route.Request, action, repository string) error {
-	switch err := images.CheckRepository(repository); {
-	case err != nil:
+	if err := images.CheckRepository(repository); err != nil {
 		return route.BadRequest("%v", err)
-	case !r.Viewer.MayPull(repository):
-		return hidden(r, repository)
-	case r.Viewer.MayRestore(repository), action == imageadmin.ActionDelete && r.Viewer.MayDelete(repository):
-		return nil
 	}
-	err := route.Forbidden(r, action+" images of "+repository)
-	r.Audit(route.Change{Action: action, User: r.Viewer.Name, Repository: repository, Denied: err.Error()})
+	err := r.CheckChange(action, repository)
+	if errors.Is(err, route.ErrHidden) {
+		return hidden(r, repository)
+	}
 	return err
 }
 
@@ -255,10 +246,6 @@ func (c *Commands) freeRepository(ctx context.Context, r *route.Request) (any, e
 	if err := checkChange(r, imageadmin.ActionPurge, repository); err != nil {
 		return nil, err
 	}
-	if err := c.Freeing.LockContext(ctx); err != nil {
-		return nil, err
-	}
-	defer c.Freeing.Unlock()
 	return c.Operator(r).Free(ctx, repository)
 }
 
@@ -268,7 +255,7 @@ type Dismissal struct {
 }
 
 func (c *Commands) dismiss(r *route.Request) (any, error) {
-	change := route.Change{Action: access.ActionDismiss, User: r.Viewer.Name, Problem: r.PostForm.Get("id")}
+	change := access.Record{Action: access.ActionDismiss, Problem: r.PostForm.Get("id")}
 	if !problem.IsID(change.Problem) {
 		return nil, route.BadRequest("This is not the ID of a problem. Copy the ID from the problem's remedy.")
 	}
@@ -279,9 +266,6 @@ func (c *Commands) dismiss(r *route.Request) (any, error) {
 		return nil, err
 	}
 	changed, err := c.SetDismissed(r.Context(), change.Problem, !r.IsSet("undo"))
-	if err != nil {
-		change.Failure = "failed"
-	}
-	r.Audit(change)
+	r.Audit(change.WithOutcome(err))
 	return Dismissal{changed}, err
 }

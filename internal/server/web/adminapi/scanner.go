@@ -73,7 +73,7 @@ func (s *Scanner) storeScan(r *route.Request) (*route.Page, error) {
 		return nil, route.BadRequest("Name the image as REPOSITORY@DIGEST.")
 	case !r.Viewer.MayScan(repository):
 		if r.Viewer.Name != "" { // Anonymous clients must not be able to fill the audit log.
-			r.Audit(route.Change{Action: access.Scan, User: r.Viewer.Name, Repository: repository, Digest: d, Denied: "no rule permits it"})
+			r.AuditDenial(access.Record{Action: access.Scan, Repository: repository, Digest: d}, "no rule permits it")
 		}
 		if !r.Viewer.Users && r.Viewer.Why != "" {
 			return nil, route.NewProblem(http.StatusForbidden, r.Viewer.Why+".")
@@ -102,7 +102,7 @@ func (s *Scanner) storeScan(r *route.Request) (*route.Page, error) {
 			return nil, err
 		}
 		s.Stored()
-		r.Audit(route.Change{Action: access.Scan, User: r.Viewer.Name, Repository: repository, Digest: d, Failure: scan.CleanText(upload.Failure)})
+		r.Audit(access.Record{Action: access.Scan, Repository: repository, Digest: d, Reason: scan.CleanText(upload.Failure)})
 		if len(critical) > 0 && s.FoundCritical != nil {
 			s.FoundCritical(r.Request, r.Viewer.Name, repository, d, critical)
 		}

@@ -19,7 +19,6 @@ type Usage interface {
 
 // Collector is the part of gc.Collector that the pages use.
 type Collector interface {
-	FreeQuota(ctx context.Context, repositories []string) (gc.Result, error)
 	// LastReviewDue returns the time at which the last of the pending garbage collection reviews is
 	// due.
 	LastReviewDue(ctx context.Context) (time.Time, error)
@@ -72,10 +71,13 @@ func (c *Cache) Close() {
 	c.Forecast.close()
 }
 
-// DeletionsChanged invalidates the cached reports of deleted images, including a report that is
-// still being read.
-func (c *Cache) DeletionsChanged() {
+// DeletionsChanged invalidates every report that deleting, restoring, or freeing images affects,
+// including one that is still being read.
+func (c *Cache) DeletionsChanged(repository string) {
+	c.Catalog.Changed(repository)
 	c.Deleted.Changed()
+	c.Space.Changed()
+	c.Quotas.Changed()
 	c.Freeable.Changed()
 }
 

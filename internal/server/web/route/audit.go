@@ -1,56 +1,69 @@
 package route
 
 import (
+	"fmt"
 	"net/http"
 
-	"github.com/opencontainers/go-digest"
-
-	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
-// Change describes an action of a user for the audit log, such as a deletion, a restore, or the
-// upload of a scan result.
-type Change struct {
-	Action     string // such as "delete", "undelete", "purge", or "scan"
-	User       string
-	Repository string
-	Tag        string        // "" for none
-	Digest     digest.Digest // "" for a whole repository, or for a tag regardless of its digest
-	Denied     string        // the reason for the denial, or ""
-	Failure    string        // why a scan has no result, or ""
-	Problem    string        // the ID of the problem that is dismissed, or ""
-	// Environment names the environment whose list of running images the action changes, or is "".
-	Environment string
-	// Exception is the exception to a pull rule that the action approves or withdraws, or nil.
-	Exception *exceptions.Exception
+// Audit records an action of the viewer in the audit log.
+func (r *Request) Audit(record access.Record) {
+	record.User = r.Viewer.Name
+	r.router.opt.Audit(r.Request, record)
 }
 
-// Audit records a change, or its denial, in the audit log.
-func (r *Request) Audit(change Change) { r.router.opt.Audit(r.Request, change) }
-
-// RequireAdmin returns an error unless Viewer.MayAdminister is true. It records a denial of the
-// change in the audit log.
-func (r *Request) RequireAdmin(change Change) error {
-	if r.Viewer.MayAdminister() {
-		return nil
+// AuditDenial records a refused action. It ignores a GET request, which only previews the action.
+func (r *Request) AuditDenial(record access.Record, reason string) {
+	if r.Method == http.MethodPost {
+		record.Denied = true
+		record.Reason = reason
+		r.Audit(record)
 	}
-	change.Denied = r.Viewer.WhyNoRelease
-	if !r.Viewer.Admin {
-		change.Denied = "This action requires the admin permission."
-	}
-	r.Audit(change)
-	return NewProblem(http.StatusForbidden, change.Denied)
 }
 
-// Forbidden explains why the viewer may not perform an action that needs the permission to delete.
-func Forbidden(r *Request, action string) error {
+// Deny records a refused action, and returns a Problem with the status 403.
+func (r *Request) Deny(record access.Record, reason string) error {
+	r.AuditDenial(record, reason)
+	return NewProblem(http.StatusForbidden, reason)
+}
+
+// RequireAdmin denies an action unless Viewer.MayAdminister is true.
+func (r *Request) RequireAdmin(record access.Record) error {
 	switch {
-	case r.Viewer.Why != "":
-		return NewProblem(http.StatusForbidden, r.Viewer.Why)
-	case r.Viewer.DeletionDisabled:
-		return NewProblem(http.StatusForbidden, "Deletion is disabled in this registry. An administrator can enable it with storage.delete.enabled.")
-	case r.Viewer.Name == "":
-		return NewProblem(http.StatusForbidden, "Sign in to "+action+".")
+	case r.Viewer.MayAdminister():
+		return nil
+	case r.Viewer.Admin:
+		return r.Deny(record, r.Viewer.WhyNoRelease)
 	}
-	return NewProblem(http.StatusForbidden, "You may not "+action+". Ask an administrator of this registry.")
+	return r.Deny(record, "This action requires the admin permission.")
+}
+
+// ErrHidden is the response for a repository that the viewer may not see, whether or not it exists.
+var ErrHidden = NotFound("There is no repository of this name, or you may not see it.")
+
+// CheckChange denies an action on a repository's images unless the viewer has its permissions. The
+// action is access.Delete, access.ActionUndelete, or access.ActionPurge.
+func (r *Request) CheckChange(action, repository string) error {
+	v := r.Viewer
+	record := access.Record{Action: action, Repository: repository}
+	switch {
+	case images.CheckRepository(repository) != nil:
+		return ErrHidden
+	case !v.MayPull(repository):
+		if !v.IsVisitor() { // Anonymous clients must not be able to fill the audit log.
+			r.AuditDenial(record, "no rule permits it")
+		}
+		return ErrHidden
+	case v.MayRestore(repository), action == access.Delete && v.MayDelete(repository):
+		return nil
+	case v.Why != "":
+		return r.Deny(record, v.Why)
+	case v.DeletionDisabled:
+		return r.Deny(record, "Deletion is disabled in this registry. An administrator can enable it with storage.delete.enabled.")
+	case v.Name == "":
+		return r.Deny(record, fmt.Sprintf("Sign in to %s images of %s.", action, repository))
+	}
+	return r.Deny(record, fmt.Sprintf("You may not %s images of %s. Ask an administrator of this registry.", action, repository))
 }

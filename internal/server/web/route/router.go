@@ -32,7 +32,7 @@ type Options struct {
 	Base      func(*http.Request) string             // returns the path of /ui/ in the browser's URL
 	Render    func(io.Writer, *Request, *Page) error // writes a page as HTML
 	BodyRules map[string]BodyRule                    // by ServeMux pattern; other routes accept only small bodies
-	Audit     func(*http.Request, Change)
+	Audit     func(*http.Request, access.Record)
 	Logger    *slog.Logger
 }
 

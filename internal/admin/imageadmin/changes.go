@@ -1,0 +1,99 @@
+package imageadmin
+
+import (
+	"context"
+	"errors"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/untagged"
+)
+
+// RemoveImage removes a tag with its image, or a manifest with its tags. With keepImage, it removes
+// only the tag. A digest must be complete.
+func (o Operator) RemoveImage(ctx context.Context, image images.ImageRef, keepImage bool) (report ImageRemoval, err error) {
+	var done images.RemovedImage
+	if keepImage {
+		done, err = o.untag(ctx, image)
+	} else {
+		done, err = o.Store.RemoveImage(ctx, images.RemoveImage{Repository: image.Repository, Tag: image.Tag, Digest: image.Digest, By: o.By})
+	}
+	o.audit(ActionDelete, image, err)
+	report = ImageRemoval{Reference: image.String(), Digest: done.Digest, NeededBy: done.User, Tags: append([]string{}, done.Tags...)}
+	if err != nil {
+		return report, err
+	}
+	report.Complete = true
+	report.Removed = !keepImage && done.User == ""
+	report.Until = deadline(done.Until)
+	report.RunningErr = o.findEnvironments(ctx, image.Repository, &report)
+	return report, nil
+}
+
+func (o Operator) untag(ctx context.Context, image images.ImageRef) (images.RemovedImage, error) {
+	t, err := o.Store.Tag(ctx, image.Repository, image.Tag)
+	if err != nil {
+		return images.RemovedImage{}, err
+	}
+	var only []digest.Digest
+	if image.Digest != "" {
+		only = append(only, image.Digest)
+	}
+	return images.RemovedImage{Digest: t.Digest, Tags: []string{image.Tag}}, o.Store.DeleteTag(ctx, image.Repository, image.Tag, o.By, only...)
+}
+
+// Restore restores a tag, an image, or a repository, or moves a tag back. It sets request.By.
+func (o Operator) Restore(ctx context.Context, request images.Undelete) (images.Undeleted, error) {
+	request.By = o.By
+	done, err := o.Store.Undelete(ctx, request)
+	skipped := request.IfDeleted && errors.Is(err, images.ErrNotDeleted)
+	if !skipped {
+		o.audit(ActionUndelete, images.ImageRef{Repository: request.Repository, Tag: request.Tag, Digest: request.Digest}, err)
+	}
+	return done, err
+}
+
+// CleanUp deletes untagged images. It sets request.By.
+func (o Operator) CleanUp(ctx context.Context, request untagged.Request) (untagged.Result, error) {
+	request.By = o.By
+	result, err := untagged.Delete(ctx, o.Store, request)
+	o.auditEach(ActionDelete, request.Repository, result.Digests, err)
+	return result, err
+}
+
+// UndoCleanup restores the images of a cleanup. It sets request.By.
+func (o Operator) UndoCleanup(ctx context.Context, request untagged.Request) (untagged.Result, error) {
+	request.By = o.By
+	result, err := untagged.Restore(ctx, o.Store, request)
+	o.auditEach(ActionUndelete, request.Repository, result.Digests, err)
+	return result, err
+}
+
+func (o Operator) auditEach(action, repository string, changed []digest.Digest, err error) {
+	for _, d := range changed {
+		o.audit(action, images.ImageRef{Repository: repository, Digest: d}, nil)
+	}
+	if err != nil {
+		o.audit(action, images.ImageRef{Repository: repository}, err)
+	}
+}
+
+// FreeQuotas makes all deletions in the repositories permanent, so that they no longer count.
+func (o Operator) FreeQuotas(ctx context.Context, repositories ...string) (gc.Result, error) {
+	if o.Freeing != nil {
+		if err := o.Freeing.LockContext(ctx); err != nil {
+			return gc.Result{}, err
+		}
+		defer o.Freeing.Unlock()
+	}
+	if o.Collector == nil {
+		o.Collector = gc.New(o.Store, gc.Options{})
+	}
+	done, err := o.Collector.FreeQuota(ctx, repositories)
+	for _, repository := range repositories {
+		o.audit(ActionPurge, images.ImageRef{Repository: repository}, err)
+	}
+	return done, err
+}
