@@ -297,10 +297,28 @@ func TestRefusedUndeleteTakesNoRoom(t *testing.T) {
 	require.NoError(t, push(t, s, "r", imagestest.Random(2500, 2)))
 	_, err := s.Undelete(t.Context(), images.Undelete{Repository: "r", Digest: m.Digest})
 	require.ErrorIs(t, err, db.ErrDenied)
+	require.Regexp(t, `this restoration needs [^;]+; ask an administrator to raise the quota$`, err.Error())
 	_, err = s.Blob(t.Context(), "r", layer)
 	require.ErrorIs(t, err, images.ErrBlobUnknown)
 	require.NoError(t, s.DeleteBlob(t.Context(), "r", digest.FromBytes(imagestest.Random(2500, 2))))
 	_, err = s.Undelete(t.Context(), images.Undelete{Repository: "r", Digest: m.Digest})
 	require.NoError(t, err)
 	imagestest.RequireComplete(t, s, "r", m)
+}
+
+func TestUndoAboveAByteQuotaObeysOnlyTheTagQuota(t *testing.T) {
+	s := imagestest.NewStore(t, imagestest.NewMemStore(1, 2, 3), db.Options{})
+	first := imagestest.PutImage(t, s, "r", 1, "v1")
+	second := imagestest.PutImage(t, s, "r", 2, "v2")
+	s.SetRules(imagestest.Quota(policy.Quota{Name: "small", Repositories: policy.Patterns{"r"}, Bytes: 100, Tags: 1}))
+	require.ErrorIs(t, push(t, s, "r", []byte("more")), db.ErrDenied)
+	require.NoError(t, s.DeleteManifest(t.Context(), "r", first.Digest, ""))
+	require.NoError(t, s.DeleteManifest(t.Context(), "r", second.Digest, ""))
+	_, err := s.PutManifest(t.Context(), "r", images.PutManifest{Content: first.Content, Tags: []string{"v1"}})
+	require.ErrorIs(t, err, db.ErrDenied, "a push is not an undo")
+	_, err = s.Undelete(t.Context(), images.Undelete{Repository: "r", Tag: "v1"})
+	require.NoError(t, err)
+	imagestest.RequireComplete(t, s, "r", first)
+	_, err = s.Undelete(t.Context(), images.Undelete{Repository: "r", Tag: "v2"})
+	require.ErrorContains(t, err, "1 of 1 tags are used, and this restoration needs 1 more")
 }

@@ -86,6 +86,18 @@ func (m *model) held(repo string) (now db.Tally) {
 	return now
 }
 
+// exemptBytes returns how far undeletes may have exceeded a quota: by manifests, but not by blobs.
+func (m *model) exemptBytes(repo string) (bytes int64) {
+	undeletes := []*kind{undeleteManifest, undeleteTag, undeleteAll}
+	if !slices.ContainsFunc(m.calls, func(c *call) bool { return c.repo == repo && slices.Contains(undeletes, c.kind) }) {
+		return 0
+	}
+	for _, rec := range m.newest("manifest:" + repo + "@") {
+		bytes += rec.Size()
+	}
+	return bytes
+}
+
 // judgeRules checks that no policy was violated. It compares the ledgers with the records once no
 // claim can be in flight.
 func (m *model) judgeRules() {
@@ -107,7 +119,7 @@ func (m *model) judgeRules() {
 		now := m.held(repo)
 		switch quota := m.rules.Quotas[0]; {
 		case !ok:
-		case quota.Tags > 0 && now.Tags > quota.Tags, quota.Bytes > 0 && now.Bytes > quota.Bytes:
+		case quota.Tags > 0 && now.Tags > quota.Tags, quota.Bytes > 0 && now.Bytes-m.exemptBytes(repo) > quota.Bytes:
 			m.fail("%s has %+v, and its quota is %+v", repo, now, quota)
 		case audit.counted != now:
 			m.fail("the ledger of %s counts %+v, and there is %+v", repo, audit.counted, now)

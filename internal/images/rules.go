@@ -21,6 +21,13 @@ type putQuota struct {
 	blobs      []db.QuotaItem // the blobs of the manifest that still need a claim
 }
 
+func (p *put) claim(ctx context.Context, items ...db.QuotaItem) (*db.Claim, error) {
+	if p.restore != nil && p.restore.requested {
+		return p.store.db.ClaimForUndo(ctx, p.repository, items...)
+	}
+	return p.store.db.Claim(ctx, p.repository, items...)
+}
+
 // claimQuota reserves quota for the manifest, its tags, and those of its blobs that may not count
 // yet, for example because they were pushed before the quota existed.
 func (p *put) claimQuota(ctx context.Context) (err error) {
@@ -34,7 +41,7 @@ func (p *put) claimQuota(ctx context.Context) (err error) {
 	for _, name := range p.Tags {
 		items = append(items, p.tagItem(name))
 	}
-	q.claim, err = p.store.db.Claim(ctx, p.repository, items...)
+	q.claim, err = p.claim(ctx, items...)
 	if err != nil {
 		return err
 	}
@@ -52,7 +59,7 @@ func (p *put) countRelinked(ctx context.Context) error {
 	if len(q.blobs) == 0 {
 		return nil
 	}
-	claim, err := p.store.db.Claim(ctx, p.repository, q.blobs...)
+	claim, err := p.claim(ctx, q.blobs...)
 	if err != nil {
 		return err
 	}
@@ -73,7 +80,7 @@ func (p *put) blobItem(d digest.Digest, blob *format.Record) db.QuotaItem {
 // reviveLink clears the mark for deletion of a blob's link. It needs a claim of its own, because
 // the deletion may have begun after claimQuota, and may remove the blob from the ledgers.
 func (p *put) reviveLink(ctx context.Context, d digest.Digest, link, blob *format.Record) (*format.Record, error) {
-	claim, err := p.store.db.Claim(ctx, p.repository, p.blobItem(d, blob))
+	claim, err := p.claim(ctx, p.blobItem(d, blob))
 	if err != nil {
 		return nil, err
 	}

@@ -367,7 +367,7 @@ func (u *undeletion) restoreReference(ctx context.Context, name string, r db.Ref
 		// push the manifest, and that push reports the missing blob.
 		return err
 	}
-	claim, err := u.db.Claim(ctx, u.request.Repository, db.QuotaItem{Kind: db.ItemBlob, Repository: u.request.Repository, Digest: r.Digest, Size: blob.Size()})
+	claim, err := u.db.ClaimForUndo(ctx, u.request.Repository, db.QuotaItem{Kind: db.ItemBlob, Repository: u.request.Repository, Digest: r.Digest, Size: blob.Size()})
 	if err != nil {
 		return err
 	}

@@ -138,6 +138,7 @@ type Claim struct {
 	Items  []QuotaItem
 	id     string
 	ts     format.Timestamp
+	undo   bool // see ClaimForUndo
 }
 
 const (
@@ -155,13 +156,23 @@ const (
 // Withdraw on the result. If the repository has no quota, the result is nil, and both methods do
 // nothing.
 func (db *DB) Claim(ctx context.Context, repository string, items ...QuotaItem) (*Claim, error) {
+	return db.claim(ctx, repository, items, false)
+}
+
+// ClaimForUndo is like Claim, for an undelete. If all blobs among the items already count, no limit
+// on bytes refuses it, so that a deletion can be undone even above a quota.
+func (db *DB) ClaimForUndo(ctx context.Context, repository string, items ...QuotaItem) (*Claim, error) {
+	return db.claim(ctx, repository, items, true)
+}
+
+func (db *DB) claim(ctx context.Context, repository string, items []QuotaItem, undo bool) (*Claim, error) {
 	scopes := db.Rules().Scopes(repository)
 	if len(scopes) == 0 {
 		return nil, nil
 	}
 	var refused *refusal
 	for try := range claimTries {
-		c := &Claim{db: db, scopes: scopes, Items: items, id: strconv.FormatUint(rand.Uint64(), 36), ts: db.records.Now()}
+		c := &Claim{db: db, scopes: scopes, Items: items, id: strconv.FormatUint(rand.Uint64(), 36), ts: db.records.Now(), undo: undo}
 		err := c.reserve(ctx, try)
 		if err == nil {
 			return c, nil
@@ -251,10 +262,17 @@ func (c *Claim) refusalBy(scope *policy.Scope, ledger *totals) *refusal {
 		mine[CountKey(t.Entry())] = true
 	}
 	before := ledger.withClaims(func(name string) bool { return !mine[CountKey(name)] })
+	isNewBlob := func(t QuotaItem) bool {
+		return t.Kind == ItemBlob && ledger.counted(CountKey(t.Entry())).Bytes < t.Size
+	}
+	ignoresBytes := c.undo && !slices.ContainsFunc(c.Items, isNewBlob)
+	if ignoresBytes {
+		all.Bytes = before.Bytes // so that a refusal names the limit on tags
+	}
 	// exceeded returns the quota that the given usage exceeds, or nil. It ignores the limit on
 	// bytes if this claim adds no bytes, and the limit on tags if this claim adds no tags.
 	exceeded := func(now Tally) *policy.Quota {
-		if now.Bytes <= before.Bytes {
+		if ignoresBytes || now.Bytes <= before.Bytes {
 			now.Bytes = 0
 		}
 		if now.Tags <= before.Tags {
@@ -269,7 +287,7 @@ func (c *Claim) refusalBy(scope *policy.Scope, ledger *totals) *refusal {
 	others := before
 	before = ledger.used
 	alone := exceeded(ledger.withClaims(func(name string) bool { return ClaimID(name) == c.id })) != nil
-	return &refusal{scope: scope, quota: quota, used: others, wanted: all, definitive: alone}
+	return &refusal{scope: scope, quota: quota, used: others, wanted: all, definitive: alone, undo: c.undo}
 }
 
 // Withdraw releases the quota that the claim has reserved, by removing the claim's ledger entries.

@@ -16,16 +16,21 @@ type refusal struct {
 	quota        *policy.Quota
 	used, wanted Tally // the usage of the scope without and with the claim
 	definitive   bool  // the claim would exceed the quota even without the claims of other pushes
+	undo         bool  // the claim is for an undelete
 }
 
 func (r *refusal) Error() string { return "quota exceeded" }
 
-// quotaError returns the error for the client of a refused push.
+// quotaError returns the error for the client of a refused push or undelete.
 func (db *DB) quotaError(ctx context.Context, r *refusal) *PolicyError {
-	detail := fmt.Sprintf("%d of %d tags are used, and this push needs %d more; delete tags", r.used.Tags, r.quota.Tags, r.wanted.Tags-r.used.Tags)
+	request := "push"
+	if r.undo {
+		request = "restoration"
+	}
+	detail := fmt.Sprintf("%d of %d tags are used, and this %s needs %d more; delete tags", r.used.Tags, r.quota.Tags, request, r.wanted.Tags-r.used.Tags)
 	if needed := r.wanted.Bytes - r.used.Bytes; r.quota.Bytes > 0 && r.wanted.Bytes > r.quota.Bytes && needed > 0 {
-		detail = fmt.Sprintf("%s of %s are used, and this push needs %s more; %s",
-			formatSize(r.used.Bytes), formatSize(r.quota.Bytes), formatSize(needed), db.spaceRemedy(ctx, r))
+		detail = fmt.Sprintf("%s of %s are used, and this %s needs %s more; %s",
+			formatSize(r.used.Bytes), formatSize(r.quota.Bytes), request, formatSize(needed), db.spaceRemedy(ctx, r))
 	}
 	return &PolicyError{
 		Rule:      r.quota.Name,
@@ -45,7 +50,7 @@ func (db *DB) spaceRemedy(ctx context.Context, r *refusal) string {
 		remove  = "overwritten (untagged) and deleted images count too, so delete images and " + free + ", or run " + command
 	)
 	needed := r.wanted.Bytes - r.used.Bytes
-	if needed > r.quota.Bytes {
+	if r.undo || needed > r.quota.Bytes { // Freeing space would destroy what an undelete wants back.
 		return raise
 	}
 	awaited, err := db.awaitedIn(ctx, r.scope)
