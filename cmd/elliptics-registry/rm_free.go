@@ -19,12 +19,16 @@ type freeReport struct {
 	imageadmin.FreedQuota
 }
 
-// confirmFree warns that the deletions become permanent. On a terminal, it also asks the user.
+// confirmFree checks that the deletions can become permanent, and warns of that. On a terminal, it
+// also asks the user.
 func (r *rmRun) confirmFree() error {
 	for _, name := range r.names {
 		if !name.HasQuota {
 			return cli.ProblemsError{Err: fmt.Errorf(
 				`%s has no quota of bytes, so omit --free; to free the disk at once, then run "garbage-collect --now" on the server`, name.Repository)}
+		}
+		if name.FreeDenied != "" {
+			return cli.Usagef("nothing was removed, because --free needs the permissions to push and to delete: %s", name.FreeDenied)
 		}
 	}
 	if r.dry {
@@ -72,6 +76,10 @@ func (r *rmRun) freeQuota(repository string) error {
 	fmt.Fprintf(r.text, "the deletions in %s are now permanent\n", repository)
 	if p := freed.UnfinishedPushes; p.Bytes > 0 {
 		fmt.Fprintf(r.text, "kept %s of unfinished pushes, which --free can remove after %s\n", cli.Size(p.Bytes), p.Until.Format(time.RFC3339))
+	}
+	if u := freed.Untagged; u.Bytes > 0 {
+		fmt.Fprintf(r.text, "kept %s for %s; to list them: %s\n",
+			cli.Size(u.Bytes), cli.Plural(u.Images, "untagged image"), r.target.suggest("ls", repository, "--untagged"))
 	}
 	printQuotas(r.text, freed.Quotas)
 	return nil

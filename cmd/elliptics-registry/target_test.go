@@ -198,6 +198,7 @@ var dailySteps = []struct {
 	{"undelete URL shop/app --untagged --json", 1, "nothing to restore"},
 	{"rm URL shop --untagged --free", 0, "no repository named shop has images"},
 	{"rm URL shop/app --free", 0, `quota "shop"`},
+	{"rm URL shop/app --free", 0, "for 1 untagged image"},
 	{"token create URL --for robot:ci --name ci --actions pull,scan --repositories shop/** --expires 12h --json", 0, "expires_soon"},
 	{"token create URL --for root --expires 5000d", 0, "it expires at"},
 	{"token create URL --for robot:ci --actions fly", 2, "unknown action"},
@@ -363,6 +364,8 @@ func TestRemoteCommandsStayWithinTheirLogin(t *testing.T) {
 	}
 	for line, want := range map[string]string{
 		"rm URL shop/app:a public/base:1":            "may not delete",
+		"rm URL shop/app:a --free":                   "nothing was removed",
+		"rm URL shop/app:a --free --dry-run":         "nothing was removed",
 		"undelete URL shop/app:latest":               "may not undelete",
 		"token create URL --for robot:ci":            "admin permission",
 		"undelete URL shop/app --untagged --dry-run": "does not work with a URL",

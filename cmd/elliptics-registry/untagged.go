@@ -57,6 +57,7 @@ type cleanupReport struct {
 	Bytes      int64           `json:"bytes"`          // the size of the data that only they use in the repository
 	Spared     int             `json:"spared"`         // the number of untagged images that must stay
 	Until      time.Time       `json:"until,omitzero"` // the deadline for restoring the images
+	Tags       []string        `json:"tags,omitempty"` // the attached tags that go too; only in a dry run
 }
 
 func (r *rmRun) removeUntagged(repository string) error {
@@ -117,6 +118,10 @@ func (r *rmRun) previewCleanup(l *untagged.Listing, report cleanupReport) error 
 			details += ", formerly " + image.FormerTag
 		}
 		fmt.Fprintf(r.text, "would remove image %s (%s)\n", image.Digest, details)
+		for _, tag := range image.Tags {
+			fmt.Fprintf(r.text, "would remove tag %s\n", tag)
+		}
+		report.Tags = append(report.Tags, image.Tags...)
 		report.Digests = append(report.Digests, image.Digest)
 	}
 	slices.Sort(report.Digests)

@@ -36,6 +36,8 @@ type FreedQuota struct {
 	Quotas []usage.QuotaUsage `json:"quotas,omitempty"` // the repository's quotas afterwards
 	// UnfinishedPushes describes the layers that stay, because their manifest may still arrive.
 	UnfinishedPushes db.AwaitedBlobs `json:"unfinished_pushes,omitzero"`
+	// Untagged describes the repository's remaining untagged images, which keep their layers.
+	Untagged untagged.Amount `json:"untagged,omitzero"`
 }
 
 // Free calls FreeQuotas for one repository, and reports what still counts.
@@ -44,6 +46,10 @@ func (o Operator) Free(ctx context.Context, repository string) (FreedQuota, erro
 	if err != nil {
 		return FreedQuota{}, err
 	}
+	remaining, err := untagged.Measure(ctx, o.Store, repository)
+	if err != nil {
+		return FreedQuota{}, err
+	}
 	quotas, err := usage.New(o.Store).QuotasOf(ctx, repository)
-	return FreedQuota{Quotas: quotas, UnfinishedPushes: done.Awaited}, err
+	return FreedQuota{Quotas: quotas, UnfinishedPushes: done.Awaited, Untagged: remaining[0]}, err
 }

@@ -54,6 +54,8 @@ type ResolvedName struct {
 	Repository string `json:"repository"` // the name that the other methods expect
 	Mirrored   bool   `json:"mirrored"`
 	HasQuota   bool   `json:"has_quota"` // a quota limits its bytes, as Free requires
+	// FreeDenied is set by a registry if the login may not call Free, and says why.
+	FreeDenied string `json:"free_denied,omitempty"`
 }
 
 // Resolve returns the stored name of a repository.

@@ -26,10 +26,11 @@ type graph struct {
 // node is an existing manifest.
 type node struct {
 	*db.Manifest
-	record     *format.Record // without the content
-	references []db.Reference
-	parts      []edge
-	isPart     bool
+	record       *format.Record // without the content
+	references   []db.Reference
+	parts        []edge
+	isPart       bool
+	attachedTags []string // the tags that are deleted with this manifest
 
 	// These fields are set only for an untagged image.
 	formerTag string
@@ -121,16 +122,17 @@ func (g *graph) add(ctx context.Context, d digest.Digest, rec *format.Record) er
 // linkTag makes the manifest of an attached tag a part of its image. It reports whether the tag
 // instead keeps its manifest, as an ordinary tag does.
 func (g *graph) linkTag(ctx context.Context, t *db.Tag) (holds bool, err error) {
-	switch image := g.nodes[images.AttachedTo(t.Name)]; {
-	case image == nil:
+	image := g.nodes[images.AttachedTo(t.Name)]
+	if image == nil || t.Digest == "" {
 		return true, nil
-	case image.Digest == t.Digest:
+	}
+	image.attachedTags = append(image.attachedTags, t.Name)
+	if image.Digest == t.Digest {
 		h, err := g.holds(ctx, t.Digest)
 		return h.Holder == t.Name, err
-	default:
-		image.parts = append(image.parts, edge{to: t.Digest})
-		return false, nil
 	}
+	image.parts = append(image.parts, edge{to: t.Digest})
+	return false, nil
 }
 
 // linkParts links each referrer to its subject, and marks all parts.

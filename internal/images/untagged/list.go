@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -36,6 +37,8 @@ type Image struct {
 	FormerTag    string        `json:"former_tag,omitempty"` // the tag with which it was last pushed, if known
 	Spared       Reason        `json:"spared,omitempty"`
 	Parts        []Part        `json:"parts,omitempty"`
+	// Tags lists the attached tags, such as sha256-HEX, that a cleanup deletes with the image.
+	Tags []string `json:"tags,omitempty"`
 }
 
 // Part is a platform or an attachment of an untagged image.
@@ -121,9 +124,32 @@ func list(ctx context.Context, s *images.Store, repository string) (*Listing, *g
 		l.Images = append(l.Images, image)
 		spared[image.Digest] = image.Spared != ""
 	}
+	g.listDeletedTags(l.Images)
 	l.Total = g.total()
 	l.Deletable = g.amount(func(d digest.Digest) bool { return !spared[d] })
 	return l, g, nil
+}
+
+// listDeletedTags sets Tags in each image, except for the tags of parts that a kept image shares.
+func (g *graph) listDeletedTags(listed []Image) {
+	kept := slices.Clone(g.tagged)
+	for _, image := range listed {
+		if image.Spared != "" {
+			kept = append(kept, g.nodes[image.Digest])
+		}
+	}
+	seen := make(map[digest.Digest]bool)
+	for _, e := range g.withParts(kept...) {
+		seen[e.to] = true
+	}
+	for i, image := range listed {
+		for _, e := range g.withParts(g.nodes[image.Digest]) {
+			if !seen[e.to] {
+				seen[e.to] = true
+				listed[i].Tags = append(listed[i].Tags, g.nodes[e.to].attachedTags...)
+			}
+		}
+	}
 }
 
 func (g *graph) describe(n *node, isRunning bool) Image {

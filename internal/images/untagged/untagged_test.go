@@ -104,6 +104,31 @@ func TestCleanupSparesWhatIsNeeded(t *testing.T) {
 	}
 }
 
+func TestPreviewNamesEveryTagThatGoes(t *testing.T) {
+	r := newRegistry(t, 1)
+	pinned := r.push("latest")
+	r.Put(app, pinned.Content, images.DigestTag(pinned.Digest))
+	shared, own := r.push(), r.push()
+	overwritten := imagestest.PutIndex(t, r.Store, app, "latest", shared, own)
+	for i, m := range []*db.Manifest{overwritten, shared, own} {
+		imagestest.Sign(t, r.Store, app, m, ".sig", uint64(100+i))
+	}
+	imagestest.PutIndex(t, r.Store, app, "latest", shared)
+	r.Advance(2 * time.Hour)
+	before, _, err := r.Tags(t.Context(), app, "", 100)
+	require.NoError(t, err)
+	var named []string
+	for _, image := range r.list().Images {
+		named = append(named, image.Tags...)
+	}
+	r.clean(untagged.Request{})
+	r.Pass(16)
+	after, _, err := r.Tags(t.Context(), app, "", 100)
+	require.NoError(t, err)
+	require.Len(t, named, 3)
+	require.ElementsMatch(t, before, append(after, named...))
+}
+
 func TestEveryPushByDigestIsSparedForItsIndex(t *testing.T) {
 	for _, tags := range [][]string{nil, {"latest"}} {
 		for _, pause := range []time.Duration{30 * time.Minute, 71 * time.Minute, 3 * time.Hour} {

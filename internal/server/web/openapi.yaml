@@ -1006,6 +1006,7 @@ components:
         pushed: {type: string, format: date-time}
         pushed_by: {type: string}
         former_tag: {type: string}
+        tags: {type: array, items: {type: string}, description: The attached tags that a cleanup deletes with the image.}
         spared: {type: string, description: "Why a cleanup keeps the image: running, recent, or referrer."}
         parts: {type: array, items: {$ref: "#/components/schemas/UntaggedPart"}}
     UntaggedPart:
@@ -1244,6 +1245,7 @@ components:
         repository: {type: string}
         mirrored: {type: boolean}
         has_quota: {type: boolean, description: "A quota limits its bytes."}
+        free_denied: {type: string, description: "Why this login may not free the space of deleted images, if it may not."}
     ListPage:
       type: object
       properties:
@@ -1395,6 +1397,7 @@ components:
     FreedQuota:
       type: object
       properties:
+        untagged: {$ref: "#/components/schemas/UntaggedAmount"}
         quotas: {type: array, items: {$ref: "#/components/schemas/QuotaUsage"}}
         unfinished_pushes: {$ref: "#/components/schemas/AwaitedBlobs"}
     BlockRequest:

@@ -30,6 +30,7 @@ func (v *UntaggedPage) omitPreview() {
 	v.Deletable = untagged.Amount{}
 	for i := range v.Images {
 		v.Images[i].Spared = ""
+		v.Images[i].Tags = nil
 	}
 }
 

@@ -127,6 +127,9 @@ func (c *Commands) resolveName(ctx context.Context, r *route.Request) (any, erro
 	if !r.Viewer.MayPull(name.Repository) {
 		return nil, hidden(r, repository)
 	}
+	if denied := r.CheckChange(access.ActionPurge, name.Repository); denied != nil {
+		name.FreeDenied = denied.Error()
+	}
 	return name, err
 }
 
