@@ -3,7 +3,6 @@ package images
 import (
 	"context"
 	"math"
-	"slices"
 
 	"github.com/opencontainers/go-digest"
 
@@ -82,25 +81,21 @@ func (s *Store) recentlyDeleted(ctx context.Context, repository string, manifest
 			dropped = append(dropped, d)
 		}
 	}
-	for batch := range slices.Chunk(dropped, announceBatch) {
-		keys := make([]string, len(batch))
-		for i, d := range batch {
-			keys[i] = db.ManifestKey(repository, d)
-		}
-		records, err := s.records.ReadAll(ctx, keys...)
-		if err != nil {
-			return nil, nil, err
-		}
-		for i, rec := range records {
-			switch {
-			case db.Restorable(rec):
-				recent = append(recent, batch[i])
-			case rec != nil && rec.State == format.StateTombstone && s.opt.Now().Sub(rec.Mtime.Time()) < 3*s.opt.Grace:
-				recent, erased = append(recent, batch[i]), append(erased, batch[i])
-			}
-		}
+	keys := make([]string, len(dropped))
+	for i, d := range dropped {
+		keys[i] = db.ManifestKey(repository, d)
 	}
-	return recent, erased, nil
+	err = s.records.EachRecord(ctx, keys, func(i int, rec *format.Record) error {
+		switch {
+		case db.Restorable(rec):
+			recent = append(recent, dropped[i])
+		case rec != nil && rec.State == format.StateTombstone && s.opt.Now().Sub(rec.Mtime.Time()) < 3*s.opt.Grace:
+			recent = append(recent, dropped[i])
+			erased = append(erased, dropped[i])
+		}
+		return nil
+	})
+	return recent, erased, err
 }
 
 // childrenOfErased returns the children of each deleted index in erased. The content of these

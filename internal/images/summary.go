@@ -188,14 +188,8 @@ func (s *Store) eachRecord(ctx context.Context, names []string, key func(name st
 		for i, name := range batch {
 			keys[i] = key(name)
 		}
-		records, err := s.records.ReadAll(ctx, keys...)
-		if err != nil {
+		if err := s.records.EachRecord(ctx, keys, func(i int, rec *format.Record) error { return f(batch[i], rec) }); err != nil {
 			return err
-		}
-		for i, rec := range records {
-			if err := f(batch[i], rec); err != nil {
-				return err
-			}
 		}
 	}
 	return nil

@@ -155,22 +155,17 @@ func (w *partWalker) flush(ctx context.Context) error {
 	for i, m := range w.queue {
 		keys[i] = db.ManifestKey(m.repository.name, m.digest)
 	}
-	records, err := w.records.ReadAll(ctx, keys...)
-	if err != nil {
-		return err
-	}
-	for i, m := range w.queue {
+	err := w.records.EachRecord(ctx, keys, func(i int, rec *format.Record) error {
+		m := w.queue[i]
 		r := m.repository
-		_, err := w.eachPartOf(ctx, r.name, m.digest, records[i], r.manifests, func(p Part) error {
+		_, err := w.eachPartOf(ctx, r.name, m.digest, rec, r.manifests, func(p Part) error {
 			p.Orphaned = r.orphans[m.digest]
 			return w.visit(r.index, p)
 		})
-		if err != nil {
-			return err
-		}
-	}
+		return err
+	})
 	w.queue = w.queue[:0]
-	return nil
+	return err
 }
 
 // eachPartOf calls f for the manifest d, whose record is rec, and for each of its blobs. It skips

@@ -39,6 +39,23 @@ func (s *Records) ReadAll(ctx context.Context, names ...string) ([]*format.Recor
 	return records, nil
 }
 
+// EachRecord is like ReadAll, but passes the records to f in order, until f fails. It holds only
+// the small records in memory at once. Use it for manifests, whose records can have megabytes.
+func (s *Records) EachRecord(ctx context.Context, names []string, f func(i int, rec *format.Record) error) error {
+	var stopped error
+	for from := 0; from < len(names) && stopped == nil; from += BulkReads {
+		batch := names[from:min(from+BulkReads, len(names))]
+		err := s.groups.EachRecord(ctx, batch, func(i int, rec *format.Record) bool {
+			stopped = f(from+i, rec)
+			return stopped == nil
+		})
+		if err != nil {
+			return pathError("read", abbreviate(batch), err)
+		}
+	}
+	return stopped
+}
+
 // abbreviate lists the names of a batch for an error message.
 func abbreviate(names []string) string {
 	const shown = 4

@@ -122,11 +122,10 @@ func (c *Collector) recordReader(ctx context.Context, f func(db.Review, *format.
 				keys[i] = db.ManifestKey(review.Repository, review.Digest)
 			}
 		}
-		records, err := c.records.ReadAll(ctx, keys...)
-		for i, rec := range records {
+		return c.records.EachRecord(ctx, keys, func(i int, rec *format.Record) error {
 			f(reviews[i], rec)
-		}
-		return err
+			return nil
+		})
 	}}
 }
 

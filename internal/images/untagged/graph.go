@@ -259,20 +259,9 @@ func digestsOf(manifests *store.List) (digests []digest.Digest) {
 func eachRecord(
 	ctx context.Context, s *images.Store, repository string, digests []digest.Digest, f func(digest.Digest, *format.Record) error,
 ) error {
-	for batch := range slices.Chunk(digests, store.BulkReads) {
-		keys := make([]string, len(batch))
-		for i, d := range batch {
-			keys[i] = db.ManifestKey(repository, d)
-		}
-		records, err := s.DB().Records().ReadAll(ctx, keys...)
-		if err != nil {
-			return err
-		}
-		for i, rec := range records {
-			if err := f(batch[i], rec); err != nil {
-				return err
-			}
-		}
+	keys := make([]string, len(digests))
+	for i, d := range digests {
+		keys[i] = db.ManifestKey(repository, d)
 	}
-	return nil
+	return s.DB().Records().EachRecord(ctx, keys, func(i int, rec *format.Record) error { return f(digests[i], rec) })
 }

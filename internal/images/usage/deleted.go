@@ -124,19 +124,16 @@ func (f *deletedFinder) checkManifests(ctx context.Context, reviews []db.Review)
 	for i, review := range reviews {
 		keys[i] = db.ManifestKey(review.Repository, review.Digest)
 	}
-	records, err := f.records.ReadAll(ctx, keys...)
-	if err != nil {
-		return err
-	}
 	tagsExist := f.db.AllTagsExist(ctx, reviews)
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(maxConcurrentManifests)
-	for i, review := range reviews {
-		if !db.Visible(records[i]) || !tagsExist[i] {
-			g.Go(func() error { return f.checkManifest(ctx, review.Repository, review.Digest, records[i]) })
+	err := f.records.EachRecord(ctx, keys, func(i int, rec *format.Record) error {
+		if !db.Visible(rec) || !tagsExist[i] {
+			g.Go(func() error { return f.checkManifest(ctx, reviews[i].Repository, reviews[i].Digest, rec) })
 		}
-	}
-	return g.Wait()
+		return nil
+	})
+	return cmp.Or(g.Wait(), err)
 }
 
 // checkManifest adds the manifest d to the result if it is deleted and can still be restored. It

@@ -52,6 +52,35 @@ func (gs *Groups) majorityFor(name string) []int {
 // ReadRecords is like ReadRecord for several names. It sends one batch to each group that it
 // queries, and then rereads individually each record whose replicas differ.
 func (gs *Groups) ReadRecords(ctx context.Context, names ...string) ([]*format.Record, error) {
+	return gs.readRecords(ctx, names, kv.MaxRecord)
+}
+
+// smallRecord is the size in bytes up to which EachRecord reads a record as a part of a batch.
+const smallRecord = 32 << 10
+
+// oversized takes the place of a record that was too large for its batch.
+var oversized = new(format.Record)
+
+// EachRecord is like ReadRecords, but passes the records to f in order, until f returns false. It
+// reads a large record only when it is that record's turn.
+func (gs *Groups) EachRecord(ctx context.Context, names []string, f func(i int, rec *format.Record) bool) error {
+	records, err := gs.readRecords(ctx, names, smallRecord)
+	if err != nil {
+		return err
+	}
+	for i, rec := range records {
+		if rec == oversized {
+			rec, err = gs.ReadRecord(ctx, names[i])
+		}
+		if err != nil || !f(i, rec) {
+			return err
+		}
+	}
+	return nil
+}
+
+// readRecords may return oversized for a record of more than maxSize bytes.
+func (gs *Groups) readRecords(ctx context.Context, names []string, maxSize uint64) ([]*format.Record, error) {
 	records := make([]*format.Record, len(names))
 	if len(names) == 1 || len(names) == 2 && len(gs.IDs) == 1 { // a batch would cost more than it saves
 		for i, name := range names {
@@ -63,7 +92,7 @@ func (gs *Groups) ReadRecords(ctx context.Context, names ...string) ([]*format.R
 		}
 		return records, nil
 	}
-	b := recordsBatch{gs: gs, names: names, open: make([]int, len(names))}
+	b := recordsBatch{gs: gs, names: names, open: make([]int, len(names)), maxSize: maxSize, cut: make([]atomic.Bool, len(names))}
 	for i := range names {
 		b.open[i] = i
 	}
@@ -81,6 +110,10 @@ func (gs *Groups) ReadRecords(ctx context.Context, names ...string) ([]*format.R
 			}
 			continue
 		}
+		if b.cut[i].Load() {
+			records[i] = oversized
+			continue
+		}
 		again.Go(func() { records[i], errs[i] = gs.ReadRecord(ctx, name) })
 	}
 	again.Wait()
@@ -89,8 +122,10 @@ func (gs *Groups) ReadRecords(ctx context.Context, names ...string) ([]*format.R
 
 // recordsBatch is the state of one call of ReadRecords.
 type recordsBatch struct {
-	gs    *Groups
-	names []string
+	gs      *Groups
+	names   []string
+	maxSize uint64
+	cut     []atomic.Bool // for each name, whether a group has a version above maxSize
 
 	mu   sync.Mutex
 	open []int // indexes of the names for which no agreed version has been found yet
@@ -106,12 +141,17 @@ func (b *recordsBatch) read(ctx context.Context, group uint32) (copies, error) {
 	b.mu.Unlock()
 	parts := make([]kv.Part, len(open))
 	for i, n := range open {
-		parts[i] = kv.Part{Key: format.RecordKey(b.names[n]), Size: kv.MaxRecord}
+		parts[i] = kv.Part{Key: format.RecordKey(b.names[n]), Size: b.maxSize}
 	}
 	b.gs.Send(ctx, group, parts)
 	found := make(copies, len(parts))
 	var failed error
 	for i, n := range open {
+		if b.maxSize < kv.MaxRecord && parts[i].Value.Size > b.maxSize {
+			b.cut[n].Store(true)
+			parts[i].Value.Release()
+			continue
+		}
 		c, err := b.gs.decodeCopy(b.names[n], parts[i].Value, parts[i].Err)
 		switch {
 		case err == nil:
