@@ -110,6 +110,9 @@ func (p *tokenPage) write(r *http.Request, action, user string, t *tokens.Token)
 func (p *tokenPage) Events(before time.Time, each func(web.Event) bool) error {
 	return p.audit.Backward(before, func(r access.Record) bool {
 		e := web.Event{Time: r.Time, User: r.User, Client: r.Client, Action: r.Action, Denied: r.Denied, Failed: !r.Denied && r.Reason != "", Rule: r.Rule, What: r.Repository}
+		if r.Denied {
+			e.Reason = r.Reason
+		}
 		switch {
 		case r.Exception != nil:
 			e.What = fmt.Sprintf("%s in %s: %s", r.Exception.Target, r.Repository, r.Exception.Reason)

@@ -146,6 +146,7 @@ type Event struct {
 	Failed bool      `json:"failed,omitempty"` // the action was not denied, but ended with an error
 	What   string    `json:"what,omitempty"`   // the affected repository or image, or the owner of the affected token
 	Rule   string    `json:"rule,omitempty"`
+	Reason string    `json:"reason,omitempty"` // why the action was denied
 }
 
 // Tokens manages tokens and reads the audit log.

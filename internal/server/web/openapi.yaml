@@ -2469,6 +2469,7 @@ components:
         denied: {type: boolean}
         failed: {type: boolean}
         what: {type: string, description: The image or the owner of the token.}
+        reason: {type: string, description: Why the action was denied.}
         rule: {type: string}
     Login:
       description: The ways to sign in.
