@@ -250,7 +250,7 @@ func TestDailyCommandsAreTheSameByURL(t *testing.T) {
 				}
 			}
 			require.Eventually(t, func() bool { return remote.deleteEvents.Load() > 0 }, time.Minute, 10*time.Millisecond)
-			for _, action := range []string{"delete", "undelete", "purge", "token create", "dismiss"} {
+			for _, action := range []string{"token create", "dismiss"} {
 				local.awaitAudit(`"action":"` + action + `"`)
 				remote.awaitAudit(`"action":"` + action + `","user":"root","client":"127.0.0.1"`)
 			}

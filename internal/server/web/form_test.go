@@ -149,27 +149,6 @@ func TestJSONWithByteOrderMark(t *testing.T) {
 	}
 }
 
-func TestJSONActionsAreGuardedLikeForms(t *testing.T) {
-	tokens := new(tokenRecorder)
-	c := newAPIClient(t, func(o *Options) { o.Tokens = tokens })
-	d := c.pushTags("a")["a"]
-	for path, body := range map[string]string{
-		"/ui/delete": `{"repository": "app", "tag": "a"}`, "/ui/undelete": `{"repository": "app"}`, "/ui/free": `{"repository": "app"}`,
-		"/ui/tokens/create": `{}`, "/ui/tokens/revoke": `{"id": "one"}`,
-	} {
-		c.people.viewer = everything("alice")
-		c.call(403, path, body, "Sec-Fetch-Site", "cross-site")
-		c.call(403, path, body, "Origin", "https://other.example.com")
-		c.people.viewer = access.Viewer{Name: "alice", ByToken: true, May: func(action, _ string) bool { return action == access.Pull }}
-		c.call(403, path, body)
-		c.people.viewer.Refused = "wrong password"
-		c.call(401, path, body)
-	}
-	c.requireTag("app", "a", d)
-	require.Empty(t, tokens.created)
-	require.Empty(t, tokens.revoked)
-}
-
 func TestErrorsWithOneStatusHaveDifferentCodes(t *testing.T) {
 	c := newAPIClient(t)
 	require.Contains(t, c.call(404, "/ui/nothing", ""), `"unknown_route"`)

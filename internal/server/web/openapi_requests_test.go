@@ -52,13 +52,16 @@ func mutations(value any) iter.Seq2[string, any] {
 	return maps.All(all)
 }
 
-func (c *apiClient) status(method, target string, body any) int {
+func (s *site) status(method, target string, body any, header ...string) int {
 	encoded, err := json.Marshal(body)
-	require.NoError(c.t, err)
+	require.NoError(s.t, err)
 	r := httptest.NewRequest(method, target, strings.NewReader(string(encoded)))
 	r.Header.Set("Content-Type", route.JSONType)
+	for pair := range slices.Chunk(header, 2) {
+		r.Header.Set(pair[0], pair[1])
+	}
 	w := httptest.NewRecorder()
-	c.handler.ServeHTTP(w, r)
+	s.handler.ServeHTTP(w, r)
 	return w.Code
 }
 

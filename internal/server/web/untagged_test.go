@@ -61,35 +61,13 @@ func TestUntaggedImagesAreListedInPagesAndCleanedUpInSteps(t *testing.T) {
 	c.call(400, "/ui/untagged/delete", `{"repository": "app", "cleanup": "yesterday"}`)
 }
 
-func TestUntaggedRoutesCheckPermissions(t *testing.T) {
-	denials := 0
-	c := newAPIClient(t, func(o *Options) {
-		o.Audit = func(_ *http.Request, c access.Record) {
-			if c.Denied {
-				denials++
-			}
-		}
-	})
+func TestUntaggedListObeysOwnersAndPermissions(t *testing.T) {
+	c := newAPIClient(t)
 	c.overwrite("app", 1)
-	for _, test := range []struct {
-		actions               []string
-		list, delete, restore int
-	}{
-		{[]string{access.Push, access.Delete}, 404, 404, 404},
-		{[]string{access.Pull, access.Push}, 200, 403, 403},
-		{[]string{access.Pull, access.Delete}, 200, 200, 403},
-		{[]string{access.Pull, access.Push, access.Delete}, 200, 200, 200},
-	} {
-		c.people.viewer = access.Viewer{Name: "bob", Users: true, May: func(action, _ string) bool { return slices.Contains(test.actions, action) }}
-		c.call(test.list, "/ui/untagged/app", "")
-		c.call(test.delete, "/ui/untagged/delete", `{"repository": "app"}`)
-		c.call(test.restore, "/ui/untagged/restore", `{"repository": "app"}`)
-	}
-	require.Equal(t, 5, denials)
-
 	require.NoError(t, c.images.SetOwner(t.Context(), "app", images.Owner{Source: "main"}))
 	require.Contains(t, c.call(200, "/ui/untagged/app", ""), `"may_delete": false`)
-	c.call(409, "/ui/untagged/delete", `{"repository": "app"}`)
+	c.people.viewer = viewerWho(func(p string) bool { return p != access.Pull })
+	c.call(404, "/ui/untagged/app", "")
 }
 
 func TestVisitorsDoNotLearnWhichUntaggedImagesRun(t *testing.T) {

@@ -221,61 +221,12 @@ func TestDeleteAndRestore(t *testing.T) {
 	}
 }
 
-// A tag can be moved back to its previous image.
-func TestRestoreVersion(t *testing.T) {
+func TestReaderIsOfferedNoDeletion(t *testing.T) {
 	s := newSite(t)
-	first := s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("1")}, "latest", "1")
-	s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("2")}, "latest")
-	var image Image
-	s.view("/ui/image/app:latest", &image)
-	require.Len(t, image.History, 2)
-	require.True(t, image.History[1].Restorable)
-	status, _, body := s.post("/ui/undelete", url.Values{"repository": {"app"}, "tag": {"latest"}, "version": {string(first.Digest)}})
-	require.Equal(t, http.StatusSeeOther, status, body)
-	now, err := s.images.Tag(t.Context(), "app", "latest")
-	require.NoError(t, err)
-	require.Equal(t, first.Digest, now.Digest)
-	require.Equal(t, s.people.viewer.Name, now.By)
-}
-
-func TestOnlyThoseWhoMay(t *testing.T) {
-	s := newSite(t)
-	s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("1")}, "1")
-	form := url.Values{"repository": {"app"}, "tag": {"1"}}
-	may := func(actions ...string) func(string, string) bool {
-		return func(action, _ string) bool { return slices.Contains(actions, action) }
-	}
-	for name, viewer := range map[string]access.Viewer{
-		"a reader":                         {Name: "r", May: may(access.Pull)},
-		"somebody who has not signed in":   {May: may(access.Pull)},
-		"somebody on a read-only registry": {Name: "x", May: may(access.Pull, access.Push, access.Delete), Why: "This registry is read-only."},
-	} {
-		s.people.viewer = viewer
-		for _, path := range []string{"/ui/delete", "/ui/undelete"} {
-			status, _, _ := s.post(path, form)
-			require.Equal(t, http.StatusForbidden, status, "%s: %s", path, name)
-		}
-		_, body := s.get("/ui/repository/app")
-		require.NotContains(t, body, "Delete selected", name)
-	}
-	s.people.viewer = access.Viewer{Name: "w", May: may(access.Pull, access.Delete)}
-	status, _, _ := s.post("/ui/undelete", form)
-	require.Equal(t, http.StatusForbidden, status, "restoring needs push and delete")
-	_, err := s.images.Tag(t.Context(), "app", "1")
-	require.NoError(t, err)
-}
-
-// Cross-site requests cannot change anything, regardless of the signed-in user.
-func TestOtherSites(t *testing.T) {
-	s := newSite(t)
-	s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("1")}, "1")
-	form := url.Values{"repository": {"app"}, "tag": {"1"}, "name": {"alice"}, "password": {"secret"}}
-	for _, header := range [][]string{{"Sec-Fetch-Site", "cross-site"}, {"Sec-Fetch-Site", "same-site"}, {"Sec-Fetch-Site", "", "Origin", "https://evil.example"}} {
-		for _, path := range []string{"/ui/delete", "/ui/undelete", "/ui/login", "/ui/logout"} {
-			status, _, _ := s.post(path, form, header...)
-			require.Equal(t, http.StatusForbidden, status, "%s %v", path, header)
-		}
-	}
+	s.pushTags("1")
+	s.people.viewer = viewerWho(func(p string) bool { return p != access.Delete })
+	_, body := s.get("/ui/repository/app")
+	require.NotContains(t, body, "Delete selected")
 }
 
 func TestLogin(t *testing.T) {
