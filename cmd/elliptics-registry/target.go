@@ -63,10 +63,15 @@ func (t *registryTarget) attach(cmd *cobra.Command) {
 	cmd.Args = cobra.ArbitraryArgs
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		t.url, args = cutURL(args)
+		hasOnlyURL := t.url != "" && len(args) == 0 && t.fits(args)
 		args = t.acceptPasted(args)
 		err := t.check(args)
 		if err == nil {
 			err = run(cmd, args)
+		}
+		if hasOnlyURL && len(args) > 0 && cli.ExitStatus(err) == cli.StatusProblems {
+			// The path is neither a prefix nor a repository, and scripts rely on this status.
+			return cli.WithStatus(exitStatuses[t.family].wrongURL, err)
 		}
 		return t.suggestCorrection(t.completeError(err), args)
 	}
