@@ -215,8 +215,9 @@ func waitForTurns(t *testing.T, key, limited, other string) {
 func operationsWaitForTheirTurn(t *testing.T) {
 	c := ellipticstest.Start(t)
 	d := open(t, c, map[string]any{"maxthreads": 3, "waittimeout": "1h"})
-	failure, stop := silence(c)
-	defer stop()
+	// Silence only the file, because each new connection makes the driver read the topology log.
+	failure := c.FailIf(0, -1, node.Fault{Drop: true}, func(h wire.Header) bool { return h.ID == wire.HashID("DOCKER", "file:/f") })
+	defer failure.Stop()
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	defer wg.Wait()

@@ -65,10 +65,10 @@ func openNodes(t testing.TB, remotes []string, parameters map[string]any) *drive
 }
 
 // countRequests returns a counter of the requests that node 0 receives from now on with one of the
-// given commands. It omits requests for the topology logs, because the driver rereads these logs
-// periodically.
+// given commands. It omits requests for the topology logs and the disk markers, which the driver
+// rereads periodically.
 func countRequests(c *ellipticstest.Cluster, commands ...wire.Command) *atomic.Int64 {
-	logs := []wire.ID{wire.HashID("DOCKER", "routes:"), wire.HashID("", "elliptics-registry:departures")}
+	logs := []wire.ID{wire.HashID("DOCKER", "routes:"), wire.HashID("DOCKER", "disk:"), wire.HashID("", "elliptics-registry:departures")}
 	n := new(atomic.Int64)
 	c.FailIf(0, -1, node.Fault{}, func(h wire.Header) bool {
 		if slices.Contains(commands, h.Command) && !slices.Contains(logs, h.ID) {

@@ -46,6 +46,12 @@ func (s *KV) CheckBalanced(ctx context.Context, group uint32) error {
 	return v.checkBalanced()
 }
 
+// RingHasReturned implements kv.Placer.
+func (s *KV) RingHasReturned(ctx context.Context, group uint32) bool {
+	v, err := s.placements[group].view(ctx)
+	return err == nil && v.ringReturned && v.propagating == 0
+}
+
 // BeginScan implements kv.Placer.
 func (s *KV) BeginScan(ctx context.Context, group uint32) (scan kv.Scan, err error) {
 	p := s.placements[group]

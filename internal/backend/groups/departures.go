@@ -251,29 +251,30 @@ func (p *placement) awaitPlaces(ctx context.Context, ids []wire.ID) error {
 // MarkLost implements kv.Placer.
 func (s *KV) MarkLost(ctx context.Context, group uint32) ([]string, error) {
 	p := s.placements[group]
-	if _, err := p.viewForWrite(ctx); err != nil && !errors.Is(err, errOnlySubstitutes) {
+	if _, err := p.viewForWrite(ctx); err != nil && !errors.Is(err, errOnlySubstitutes) && !errors.Is(err, errWiped) {
 		return nil, err
 	}
 	p.lock.Lock()
 	defer p.lock.Unlock()
 	v := p.update(ctx, true)
-	if len(v.missingIDs) == 0 {
-		return nil, nil
+	v, wiped, err := p.acceptWipes(ctx, v)
+	if err != nil || len(v.missingIDs) == 0 {
+		return wiped, err
 	}
 	if len(v.backends) == 0 {
 		return nil, v.checkBalanced()
 	}
-	list := v.missing
+	list := slices.Concat(v.missing, wiped)
 	var entries []format.ListEntry
 	for id := range v.missingIDs {
 		entries = append(entries, p.drop(idEntry(id)), p.drop(leaveEntry(id)))
 	}
-	for _, remote := range list {
+	for _, remote := range v.missing {
 		entries = append(entries, p.entry(leftPrefix+remote, ""))
 	}
 	if _, err := p.recordShared(ctx, v, append(entries, p.changeEntries(v)...)...); err != nil || !p.replicated {
 		return list, err
 	}
-	_, err := p.record(ctx, v, p.entry(entryLost, ""))
+	_, err = p.record(ctx, v, p.entry(entryLost, ""))
 	return list, err
 }

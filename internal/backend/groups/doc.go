@@ -3,7 +3,8 @@
 //
 // Within a group, keys are partitioned by consistent hashing: a node owns the keys from each of its
 // ids up to the next id on the ring. When nodes join, leave or fail, keys get new owners, but their
-// records stay where they are until the "merge" command rebalances the group.
+// records stay where they are until the group is rebalanced. After a mere restart, a registry does
+// that by itself. Otherwise, it takes the "merge" command.
 //
 // # Terms
 //

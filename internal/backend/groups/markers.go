@@ -1,9 +1,11 @@
 package groups
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -11,6 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // A node can lose its records and keep its ids, because dnet_ioserv stores records and ids in
@@ -36,6 +39,9 @@ const (
 	// marker has the same name in the node's own journal (markersKey) and in the topology log.
 	markerPrefix = "disk:"
 )
+
+// proofPrefixes start the names of the log entries that can prove a wipe.
+var proofPrefixes = []string{markerPrefix, inSyncPrefix + idPrefix, initialSyncPrefix + idPrefix}
 
 // entriesByNode returns the topology log entries that have one of the given prefixes, grouped by
 // the connected node that they describe. The id after the prefix identifies that node, as in
@@ -74,7 +80,7 @@ func entryID(name string, prefixes []string) (id wire.ID, ok bool) {
 // after the entry was written. The entry then describes a node that has left, not the node that may
 // have taken over the id.
 func (p *placement) isCurrent(e format.ListEntry) bool {
-	id, _ := entryID(e.Name, []string{markerPrefix, inSyncPrefix + idPrefix, initialSyncPrefix + idPrefix})
+	id, _ := entryID(e.Name, proofPrefixes)
 	released := p.log[idEntry(id)]
 	_, listed := p.log[e.Name]
 	return listed && (!released.Dropped() || e.Timestamp > released.Timestamp)
@@ -100,6 +106,46 @@ func (p *placement) findWiped(ctx context.Context, v *view) (proof []format.List
 	return slices.DeleteFunc(proof, func(e format.ListEntry) bool { return !p.isCurrent(e) }), nil
 }
 
+// errWiped is the error of a request to a single group with a wiped node.
+var errWiped = fmt.Errorf("%w: a node has lost its records; mount its disk or, if that is gone permanently, run \"elliptics-registry merge --gone\"", elliptics.ErrNoRoute)
+
+// checkSingleGroup sets v.distrust while a node may be wiped. No other group can backfill the node,
+// so requests fail until its disk returns, or until KV.MarkLost drops its marker. The node still
+// gets the topology log, so that processes that start later also miss the marker. Called with
+// p.lock held.
+func (p *placement) checkSingleGroup(ctx context.Context, v *view) {
+	proof, err := p.findWiped(ctx, v)
+	switch {
+	case len(proof) > 0:
+		v.distrust = errWiped
+	case err != nil && !kv.IsUnreadable(err): // A disk with damaged markers is not empty.
+		v.distrust = err
+	}
+	v.readErr = cmp.Or(v.distrust, v.readErr)
+}
+
+// acceptWipes drops the markers that the wiped nodes of a single group lack, and returns the
+// addresses of those nodes. Called with p.lock held.
+func (p *placement) acceptWipes(ctx context.Context, v *view) (_ *view, remotes []string, _ error) {
+	if v.distrust == nil {
+		return v, nil, nil
+	}
+	proof, err := p.findWiped(ctx, v)
+	if err != nil || len(proof) == 0 {
+		return v, nil, err
+	}
+	var drops []format.ListEntry
+	for _, e := range proof {
+		drops = append(drops, p.drop(e.Name))
+		id, _ := entryID(e.Name, proofPrefixes)
+		if node, ok := v.routes.Owner(id); ok && !slices.Contains(remotes, node.Remote) {
+			remotes = append(remotes, node.Remote)
+		}
+	}
+	v, err = p.record(ctx, v, drops...)
+	return v, remotes, err
+}
+
 // missingMarkers returns the disk markers that the topology log records for a node, but that the
 // node does not have.
 func (p *placement) missingMarkers(ctx context.Context, ref elliptics.BackendRef, listed []format.ListEntry) ([]format.ListEntry, error) {
@@ -111,7 +157,11 @@ func (p *placement) missingMarkers(ctx context.Context, ref elliptics.BackendRef
 	if len(listed) == 0 {
 		return nil, nil
 	}
-	journal, err := readLog(ctx, p.logSession.WithBackend(ref), p.session.Key(markersKey))
+	session := p.logSession
+	if !p.replicated {
+		session = p.session // No other group can answer meanwhile, so wait for a slow node.
+	}
+	journal, err := readLog(ctx, session.WithBackend(ref), p.session.Key(markersKey))
 	if err != nil {
 		return nil, err
 	}

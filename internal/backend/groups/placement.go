@@ -31,6 +31,7 @@ type placement struct {
 	logKey       elliptics.Key // key of the namespace's topology log
 	sharedLogKey elliptics.Key // key of the log of leaving nodes, which all namespaces share
 	replicated   bool          // whether the store has other groups to backfill this group from
+	usesMarkers  bool          // false for the only group of an embedded node, whose disk cannot change
 	now          func() time.Time
 
 	// propagationWindow is how long other registries may take to learn of a ring change.
@@ -99,8 +100,16 @@ func (s *KV) HasOneNode(group uint32) bool {
 }
 
 // view returns a view of the current routes. It sends no requests while the routes are unchanged,
-// except for a refresh every refreshInterval.
+// except for a refresh every refreshInterval. It fails if the group must not be used.
 func (p *placement) view(ctx context.Context) (*view, error) {
+	v, err := p.currentView(ctx)
+	if err != nil {
+		return v, err
+	}
+	return v, v.distrust
+}
+
+func (p *placement) currentView(ctx context.Context) (*view, error) {
 	v := p.current.Load()
 	if v != nil && v.routes.Is(p.client.Routes(p.group)) {
 		if p.now().Before(v.expires) {
@@ -178,6 +187,8 @@ func (p *placement) recordPending(ctx context.Context) (*view, error) {
 		}
 	}
 	switch {
+	case v.distrust != nil:
+		return v, v.distrust
 	case p.isUnconfirmed(v, readErr):
 		return v, fmt.Errorf("could not read the topology log of the group: %w", readErr)
 	case len(v.pending) == 0:
@@ -216,14 +227,18 @@ func (p *placement) update(ctx context.Context, reread bool) *view {
 		v = p.buildView(ctx, reread)
 	}
 	v, checked := p.checkDisks(ctx, v)
-	if (v.readErr != nil || !checked) && !v.syncState.InSync {
+	mayBeOutOfSync := (v.readErr != nil || !checked) && !v.syncState.InSync
+	if mayBeOutOfSync || v.distrust != nil {
 		v.expires = p.now().Add(time.Second)
 	}
 	if checked {
 		p.replicateLog(ctx, v.backends)
 	}
 	if checked && v.readErr == nil && len(v.backends) > 0 {
-		if p.replicated {
+		// A single group gets no marker before its first write. A process that merely reads a
+		// substitute disk would otherwise make the right disk look wiped.
+		isWritten := p.usesMarkers && len(v.pending) == 0
+		if p.replicated || isWritten {
 			p.markDisks(ctx, v)
 		}
 		p.lastLog = maps.Clone(p.log)
@@ -257,7 +272,7 @@ func (p *placement) buildView(ctx context.Context, all bool) *view {
 		// Reread all logs, because other registries may have logged the ring change.
 		p.ids, all = ids, true
 	}
-	if p.replicated && !v.routes.Is(p.routes) {
+	if p.usesMarkers && !v.routes.Is(p.routes) {
 		// The routes change with every new connection, and whenever a server enables a backend.
 		// After such a change, even a node with the same ids may have a different disk, so read all
 		// logs and markers again.
@@ -334,6 +349,7 @@ func (p *placement) evaluate(v *view, places []elliptics.Place) {
 	}
 	matches := !joined && len(v.missingIDs) == 0 && string(balanced.Value) == v.fingerprint
 	v.balanced = matches && balanced.Timestamp > changed.Timestamp && v.propagating == 0 && len(p.nodeLogs) > 0
+	v.ringReturned = matches && changed.Timestamp >= balanced.Timestamp
 	if !matches && len(present) > 0 && (string(changed.Value) != v.fingerprint || changed.Timestamp <= balanced.Timestamp) {
 		v.pending = append(v.pending, p.changeEntries(v)...)
 	}

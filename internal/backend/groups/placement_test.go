@@ -78,7 +78,8 @@ func (f *fixture) openAs(namespace string) (*elliptics.Client, *groups.KV) {
 func (f *fixture) openTo(namespace string, remotes ...string) (*elliptics.Client, *groups.KV) {
 	client, err := elliptics.New(elliptics.Config{
 		Remotes: remotes, CheckTimeout: f.check, WaitTimeout: testTimeout, KnownOnly: len(remotes) < f.cluster.Len(),
-		Logger: slog.New(slog.DiscardHandler),
+		Logger:      slog.New(slog.DiscardHandler),
+		Connections: 1, // A second connection would refresh the view at an unknown time.
 	})
 	require.NoError(f, err)
 	f.Cleanup(func() { require.NoError(f, client.Close()) })

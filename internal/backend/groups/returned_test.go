@@ -5,11 +5,14 @@ import (
 	"math/rand/v2"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -149,4 +152,73 @@ func TestSingleGroupRunsWithoutItsDisk(t *testing.T) {
 	require.Equal(t, []string{n.remote}, gone)
 	require.NoError(t, f.write("other", record("other", "text", 400)))
 	f.rebalance()
+}
+
+func TestSingleGroupDistrustsAWipedNode(t *testing.T) {
+	for _, nodes := range []int{1, 2} {
+		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
+			t.Parallel()
+			f := startInSync(t, nodes, nodes)
+			startRegistry := func() {
+				f.store = newStore(f.client, groups.Options{Groups: []uint32{1}, Namespace: "SINGLE", ContentRequests: 8, OtherRequests: 8})
+			}
+			mount := func(dir string) {
+				f.nodes[0].dir = dir
+				f.restart(0, false)
+				f.direct(0)
+			}
+			startRegistry()
+			f.rebalance()
+			f.populate()
+			disk := f.nodes[0].dir
+
+			mount(t.TempDir())
+			for range 2 {
+				require.Equal(t, keys, f.requireNoneMissing())
+				require.ErrorContains(t, f.write("other", record("other", "text", 200)), "mount its disk")
+				startRegistry()
+			}
+			mount(disk)
+			require.Zero(t, f.requireNoneMissing())
+
+			mount(t.TempDir())
+			gone, err := f.store.MarkLost(t.Context(), 1)
+			require.NoError(t, err)
+			require.Equal(t, []string{f.nodes[0].remote}, gone)
+			require.NoError(t, f.write("other", record("other", "text", 300)))
+		})
+	}
+}
+
+func TestGroupIsRebalancedOnlyAfterARestart(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	f := startInSync(t, 3, 2)
+	f.store = newStore(f.client, groups.Options{Groups: []uint32{1}, Namespace: "SINGLE", ContentRequests: 8, OtherRequests: 8})
+	f.rebalance()
+	records, err := store.New(f.store, store.Options{})
+	require.NoError(t, err)
+	defer records.Close()
+	appendToLists := func(name string) {
+		for i := range keys {
+			require.NoError(t, records.Append(t.Context(), fmt.Sprint("list:", i), format.Add(name, records.Now())))
+		}
+	}
+	appendToLists("before")
+	f.runOnly(0)
+	appendToLists("meanwhile")
+	f.runOnly(0, 1)
+	defer check.StartRebalancing(records)()
+	require.Eventually(t, func() bool { return f.store.CheckBalanced(t.Context(), 1) == nil }, 3*testTimeout, 100*time.Millisecond)
+	for i := range keys {
+		list, err := records.List(t.Context(), fmt.Sprint("list:", i))
+		require.NoError(t, err)
+		require.Equal(t, 2, list.Len())
+	}
+
+	f.runOnly(0, 1, 2)
+	found, err := f.scan(false)
+	require.NoError(t, err)
+	require.Positive(t, found)
+	require.False(t, f.store.RingHasReturned(t.Context(), 1))
 }

@@ -81,6 +81,7 @@ func New(client *elliptics.Client, opt Options) *KV {
 		s.limiters[g] = newLimiter(opt)
 		s.placements[g] = newPlacement(client, sess, g)
 		s.placements[g].replicated = len(opt.Groups) > 1
+		s.placements[g].usesMarkers = len(opt.Groups) > 1 || !opt.Embedded
 	}
 	return s
 }

@@ -175,6 +175,9 @@ func (p *placement) markEntries(v *view, m syncMark, count int) (entries []forma
 // is not in the log yet. The caller must then not copy the log to any node, because the copy could
 // hide the loss. Called with p.lock held.
 func (p *placement) checkDisks(ctx context.Context, v *view) (_ *view, ok bool) {
+	if !p.replicated && p.usesMarkers {
+		p.checkSingleGroup(ctx, v)
+	}
 	if p.replicated && v.readErr == nil {
 		v = p.cancelLoss(ctx, v)
 	}

@@ -27,12 +27,14 @@ type view struct {
 	historyUnknown bool               // the field ringHistory could not be determined, so any key may be on a missing node
 
 	balanced     bool              // every record is on its owner
+	ringReturned bool              // records were written with another ring, but the last balanced ring is back
 	propagating  time.Duration     // how much longer other registries may be unaware of the latest ring change
 	previousRing []elliptics.Place // the ring that other registries may still use; nil if there is none
 	dualWrite    time.Duration     // how much longer records are also written to their owners on previousRing
 
 	syncState kv.SyncState
 	readErr   error              // why the log or the markers of a node could not be read
+	distrust  error              // why a single group refuses all requests; see checkSingleGroup
 	pending   []format.ListEntry // topology log entries, such as a ring change, to append before the next write
 	expires   time.Time          // when to refresh the view even if the routes are unchanged
 }

@@ -112,7 +112,7 @@ func New(ctx context.Context, s *config.Settings, parts Parts, opened *backend.S
 	h.PullRules = newPullRules(s, parts.Trust, h.Images, served, h.withholds)
 	h.closers = append(h.closers, h.Collector.Start())
 	if !options.ReadOnly(s.Config) {
-		h.closers = append(h.closers, storecheck.StartBackfill(h.Records))
+		h.closers = append(h.closers, storecheck.StartBackfill(h.Records), storecheck.StartRebalancing(h.Records))
 	}
 	h.API = api.New(served, h.apiOptions(s, parts, log))
 	h.compatible = ready.RequireCompatible(h.checkCompatibility, log)

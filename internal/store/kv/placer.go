@@ -24,6 +24,9 @@ type Placer interface {
 	// that wraps ErrDegraded and names the remedy. To find out, it reads the group's topology log
 	// (the history of ring changes) from every node.
 	CheckBalanced(ctx context.Context, group uint32) error
+	// RingHasReturned reports whether a group is unbalanced although every registry uses the last
+	// balanced ring again, as after the restart of a node. It normally sends no requests.
+	RingHasReturned(ctx context.Context, group uint32) bool
 	// BeginScan starts a search for misplaced records, which the caller then performs with Strays.
 	// It fails with ErrDegraded if the search could miss records, because a node is missing or
 	// other registries may not know the latest ring change yet.
@@ -53,8 +56,8 @@ type Placer interface {
 	// allNamespaces is set, the departure applies to every namespace. The caller must then be sure
 	// that the node has no records of any namespace.
 	FinishLeave(ctx context.Context, group uint32, remote string, allNamespaces bool) error
-	// MarkLost records that all missing nodes are lost permanently, together with their records. It
-	// returns their addresses.
+	// MarkLost records that the records of all missing or wiped nodes are lost permanently. It
+	// returns the nodes' addresses.
 	MarkLost(ctx context.Context, group uint32) (remotes []string, err error)
 	// EndScan marks a group as balanced. Call it when the search that BeginScan started is complete
 	// and no misplaced records remain. It fails with ErrDegraded if the ring has changed during the
