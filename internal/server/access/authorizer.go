@@ -403,7 +403,7 @@ func (a *Authorizer) visible(id Identity) func(string) bool {
 // deny returns the error for a client that lacks the permission want. If the client is anonymous,
 // the error asks it to log in.
 func (a *Authorizer) deny(r *http.Request, s authentication, access []api.Access, want api.Access) error {
-	reason, with := "no rule permits it", ""
+	reason, with := ReasonNoRule, ""
 	if want.Type == "repository" && !s.Limits.Allow(cmp.Or(want.FullName, want.Name), policy.Action(want.Action)) {
 		reason, with = ReasonTokenLimits, " with this token"
 	} else if s.GroupsProblem != "" {
@@ -425,6 +425,8 @@ func (a *Authorizer) deny(r *http.Request, s authentication, access []api.Access
 
 // The reason that Options.Refused gets contains one of these texts in the corresponding case.
 const (
+	// ReasonNoRule means that the rules deny access to a client with a valid login.
+	ReasonNoRule = "no rule permits it"
 	// ReasonTokenLimits means that the token was created for other actions or repositories.
 	ReasonTokenLimits = "the token does not allow it"
 	// ReasonAnonymous means that the rules deny access to a client with an anonymous token.

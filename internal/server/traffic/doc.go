@@ -8,6 +8,7 @@
 //
 //   - refusals reports a request that has worked in the last week, and now always gets a 4xx
 //     status. It cannot tell an accident from an intended change; see status.notices.
+//   - lockout reports changed access rules that deny most requests, from several logins.
 //   - abandonedUploads reports uploads whose data never arrives, as behind a proxy's size limit.
 //   - addresses tests http.host and the token server if clients do not return from there.
 //   - formerSettings reports a section that has disappeared from the configuration.

@@ -16,6 +16,7 @@ type Watcher struct {
 
 	registry  *registry.Registry
 	refusals  *refusals
+	lockout   *lockout
 	former    *formerSettings
 	uploads   *abandonedUploads
 	addresses *addresses
@@ -30,6 +31,7 @@ func NewWatcher(h *registry.Registry, recent *Failures, known *Habits) *Watcher 
 		Failures:  recent,
 		registry:  h,
 		refusals:  newRefusals(h, known, former),
+		lockout:   newLockout(s, known.regressions),
 		former:    former,
 		uploads:   &abandonedUploads{limits: failure.DefaultLimits, hasPeers: h.Storage.Cluster != nil || s.Storage.Embedded == ""},
 		addresses: newAddresses(s, h.PublicURL),
@@ -38,7 +40,7 @@ func NewWatcher(h *registry.Registry, recent *Failures, known *Habits) *Watcher 
 
 // Observers returns the observers that must be notified of all requests.
 func (w *Watcher) Observers() []observe.Observer {
-	return []observe.Observer{w.Failures, w.refusals, w.uploads, w.addresses}
+	return []observe.Observer{w.Failures, w.refusals, w.lockout, w.uploads, w.addresses}
 }
 
 // ProblemSources returns the checks that report what the observers have inferred.
@@ -48,6 +50,7 @@ func (w *Watcher) ProblemSources() []problem.Source {
 		{Name: "the abandoned uploads", Check: w.abandonedUploadProblems, Interval: 5 * time.Second},
 		{Name: "the former settings", Check: w.formerSettingsProblems},
 		{Name: "the refused requests", Check: w.refusalProblems},
+		{Name: "the access rules", Check: w.lockout.problems},
 		{Name: "the missing images", Check: w.emptyStorageProblems, Interval: 5 * time.Second},
 	}
 }
@@ -55,12 +58,14 @@ func (w *Watcher) ProblemSources() []problem.Source {
 // Reloaded must be called after the registry has applied the rules of a reloaded configuration.
 func (w *Watcher) Reloaded(s *config.Settings) {
 	w.former.load(w.registry.Settings.Config, s, w.registry.PullRules.Trust())
+	w.lockout.load(s)
 	w.Failures.Quotas.Clear() // If a quota is still full, the next refusal reports it again.
 }
 
 // SaveHabits writes the habits if they have changed, unless it has done so within the interval.
 func (w *Watcher) SaveHabits(interval time.Duration) {
 	w.former.renew()
+	w.lockout.renew()
 	w.refusals.save(interval)
 }
 
@@ -68,7 +73,7 @@ func (w *Watcher) SaveHabits(interval time.Duration) {
 func (w *Watcher) SetLimitsInTests(limits failure.Limits) {
 	for _, table := range []*failure.Table{
 		w.Failures.Requests, w.Failures.Logged, w.Failures.Warned, w.refusals.misses, w.registry.Logins.IssuerRefusals,
-		w.addresses.unanswered,
+		w.addresses.unanswered, w.lockout.denials, w.lockout.logins,
 	} {
 		table.SetLimits(limits)
 	}
