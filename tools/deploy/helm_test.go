@@ -455,6 +455,15 @@ func TestChartMonitoring(t *testing.T) {
 	}
 }
 
+// Another installation's targets must not hide that this one has none.
+func TestChartScopesOutageAlert(t *testing.T) {
+	m := render(t, "{metrics: {serviceMonitor: true, recommendedAlerts: true}}")
+	outage := m.alerts[0].Spec.Groups[0].Rules[0].Expr.String()
+	if !strings.Contains(outage, `service="images-elliptics-registry-metrics"})`) {
+		t.Errorf("RegistryOutage: %s", outage)
+	}
+}
+
 // A backup job reads a single registry's volume directly, and connects to standalone nodes over the
 // network.
 func TestChartBackup(t *testing.T) {

@@ -42,6 +42,10 @@ spec:
     {{- if .Values.metrics.recommendedAlerts }}
     {{- $probe := printf `namespace="%s", cronjob="%s-probe"` .Release.Namespace $name }}
     {{- $rules := .Files.Get "files/recommended.yml" | replace `cronjob=~".*elliptics-registry-probe"` $probe }}
+    {{- if .Values.metrics.serviceMonitor }}{{/* Only then are the target's labels known. */}}
+    {{- $absent := printf `absent(up{job="elliptics-registry", namespace="%s", service="%s-metrics"})` .Release.Namespace $name }}
+    {{- $rules = replace `absent(up{job="elliptics-registry"})` $absent $rules }}
+    {{- end }}
     {{- ($rules | fromYaml).groups | toYaml | nindent 4 }}
     {{- end }}
     - name: elliptics-registry-jobs
