@@ -78,6 +78,13 @@
 // Package evict removes blobs from the disk, and keeps them only in the bucket. It also uses the
 // rule "announce, then read", so that a sweep never deletes the only copy of a blob.
 //
+// # Repair
+//
+// The disk and the bucket repair each other (repair.go). To heal a blob is to replace its damaged
+// content with the bucket's copy. A refill is a sync that uploads objects that something else has
+// deleted. The status looks for those in a sample, and the leader checks all blobs before each
+// sweep (spotcheck.go).
+//
 // # Recovery
 //
 // A registry that starts empty loads the newest snapshot, and leaves all blobs in the bucket

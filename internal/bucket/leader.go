@@ -107,8 +107,8 @@ func (b *Backup) roundTask() *task.Task { return b.opt.Tasks.Task("backup") }
 
 func (b *Backup) cleanupTask() *task.Task { return b.opt.Tasks.Task("bucket cleanup") }
 
-// run starts the goroutines for rounds, uploads, sweeps, and eviction, and keeps renewing the
-// lease. When ctx ends or the lease is lost, it stops the goroutines, and releases the lease.
+// run starts the goroutines for rounds, uploads, sweeps, repairs, and eviction, and keeps renewing
+// the lease. When ctx ends or the lease is lost, it stops the goroutines, and releases the lease.
 func (l *leader) run(ctx context.Context) {
 	l.leading.Store(l.uploads)
 	defer l.leading.Store(nil)
@@ -119,6 +119,7 @@ func (l *leader) run(ctx context.Context) {
 	}
 	wg.Go(func() { l.roundLoop(ctx) })
 	wg.Go(func() { l.sweepLoop(ctx) })
+	wg.Go(func() { l.repairLoop(ctx) })
 	for range smallUploads {
 		wg.Go(func() { l.uploads.work(ctx, smallQueue) })
 	}
@@ -203,6 +204,7 @@ func (l *leader) sweepLoop(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
+		l.checkAllBlobs(ctx)
 		err := l.sweep(ctx)
 		l.mu.Lock()
 		l.sweepErr = err

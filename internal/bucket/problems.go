@@ -46,6 +46,8 @@ func (b *Backup) Problems(started time.Time, isStarting bool) (list []problem.Pr
 		// StandingProblems has reported the cause.
 	case s.State == StateSuperseded:
 		list = append(list, backupSuperseded.New(subject+" belongs to another registry, so pushes fail"+describeDifferences(s), s.ReadOnly+"."+repeatAdvice(s)))
+	case s.State == StateAttention && s.MissingObjects != "":
+		list = append(list, missingObjectsProblem(s.URL, s.MissingObjects))
 	case s.State == StateAttention:
 		list = append(list, backupAttention.New(subject+" needs attention: "+problem.Examples(s.Advice()),
 			`Fix these items. "bucket status" lists all of them, and "bucket sync" checks them again.`))
@@ -60,6 +62,13 @@ func (b *Backup) Problems(started time.Time, isStarting bool) (list []problem.Pr
 	}
 	return list
 }
+
+func missingObjectsProblem(url, missing string) problem.Problem {
+	return backupAttention.New(fmt.Sprintf("Objects have disappeared from %s: %s", url, missing),
+		"Check that no lifecycle rule or script deletes objects; "+refillAdvice)
+}
+
+const refillAdvice = `the registry uploads them again, at most once an hour, and "bucket sync" does so at once`
 
 // lacksEvictedLayer inspects the reason's text, because that is all that a stored status keeps.
 func lacksEvictedLayer(p images.Problem) bool {

@@ -12,6 +12,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 )
 
@@ -25,69 +26,85 @@ const (
 	spotCheckTimeout = 2 * time.Second
 )
 
-// SpotCheck looks for objects that something else has deleted from the bucket. The backup notices
-// them only when it next lists all objects, which can take a day. Each check covers the blobs whose
-// digests have a random prefix, and some objects of the newest snapshot. A SpotCheck is not safe
-// for concurrent use.
-type SpotCheck struct {
-	listed  *inventory // what the backup believes the bucket to hold
-	prefix  string     // the hexadecimal prefix of the last check
-	missing int        // the number of blobs that the last check has missed
-	lost    string     // the key of a missing object of the newest snapshot, or ""
-}
-
-// Problems reports missing objects until they have returned, or until the backup has listed the
-// bucket again. It reports nothing unless this process runs the backup.
-func (c *SpotCheck) Problems(ctx context.Context, b *Backup) []problem.Problem {
+// SpotCheck looks for objects that something else has deleted from the bucket, among the blobs
+// whose digests have a random prefix, and some objects of the newest snapshot. It does nothing
+// unless this process runs the backup. Problems reports what it has found, until the refill ends.
+func (b *Backup) SpotCheck(ctx context.Context) []problem.Problem {
 	uploads := b.leading.Load()
 	if uploads == nil {
 		return nil
 	}
-	expected := c.sample(uploads)
+	prefix := ""
+	for n := b.Status().Blobs; n > sampleSize; n /= 16 {
+		prefix += fmt.Sprintf("%x", rand.IntN(16))
+	}
 	ctx, cancel := context.WithTimeout(ctx, spotCheckTimeout)
 	defer cancel()
-	if missing, err := b.countMissing(ctx, c.prefix, expected); err == nil {
-		c.missing = missing
+	if missing, _ := b.checkObjects(ctx, uploads, prefix); missing != "" {
+		return []problem.Problem{missingObjectsProblem(b.bucket.String(), missing)}
 	}
-	if lost, err := b.findLost(ctx, uploads.snapshotKeys(), c.lost); err == nil {
-		c.lost = lost
-	}
-	var detail string
-	switch {
-	case slices.Contains(uploads.snapshotKeys(), c.lost): // Objects of earlier snapshots can expire.
-		detail = "The newest snapshot cannot be restored without " + c.lost
-	case c.missing > 0:
-		detail = fmt.Sprintf("Blobs that a sample lacks: %d.", c.missing)
-	default:
-		return nil
-	}
-	return []problem.Problem{backupAttention.New(fmt.Sprintf("Objects have disappeared from %s. %s", b.bucket, detail),
-		`Check that no lifecycle rule or script deletes objects. Then run "bucket sync", which uploads them again.`)}
+	return nil
 }
 
-// sample chooses the prefix of the next check, and returns the blobs that should have it.
-func (c *SpotCheck) sample(u *uploader) map[digest.Digest]bool {
+// checkAllBlobs is like SpotCheck for all prefixes. Without it, the next inventory would replace
+// missing blobs without telling anybody.
+func (l *leader) checkAllBlobs(ctx context.Context) {
+	for _, digit := range "0123456789abcdef" {
+		if missing, err := l.checkObjects(ctx, l.uploads, string(digit)); missing != "" || err != nil {
+			return // The sweep that follows reports a failing bucket.
+		}
+	}
+}
+
+// checkObjects records missing objects for a refill, and returns their description, or "".
+func (b *Backup) checkObjects(ctx context.Context, u *uploader, prefix string) (missing string, _ error) {
+	// Read the state first, so that a sync that finishes during the check counts as the refill.
+	saved, err := state.Load(ctx, b.store)
+	if err != nil {
+		return "", err
+	}
+	repairs, err := state.RepairsRecord.Load(ctx, b.store)
+	if known := repairs.Value.StillMissing(&saved.Value); known != "" || err != nil {
+		return known, err
+	}
+	missing, err = b.findMissing(ctx, u, prefix)
+	if missing == "" || err != nil {
+		return "", err
+	}
+	repairs.Value.Missing = missing
+	repairs.Value.Request = saved.Value.Synced.Request + 1
+	return missing, repairs.Save(ctx)
+}
+
+func (b *Backup) findMissing(ctx context.Context, u *uploader, prefix string) (string, error) {
+	lost, err := b.findLost(ctx, u.snapshotKeys())
+	if err != nil {
+		return "", err
+	}
+	if slices.Contains(u.snapshotKeys(), lost) { // Objects of earlier snapshots can expire.
+		return "the newest snapshot needs " + lost, nil
+	}
+	n, err := b.countMissing(ctx, prefix, u.blobsWithPrefix(prefix))
+	if n == 0 || err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("a sample lacks %d of its blobs", n), nil
+}
+
+// blobsWithPrefix returns the inventory's blobs whose digests have a hexadecimal prefix.
+func (u *uploader) blobsWithPrefix(prefix string) map[digest.Digest]bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if u.inventory != c.listed {
-		*c = SpotCheck{listed: u.inventory}
-	}
-	if c.listed == nil {
+	if u.inventory == nil {
 		return nil
 	}
-	if c.missing == 0 {
-		c.prefix = ""
-		for n := len(c.listed.blobs); n > sampleSize; n /= 16 {
-			c.prefix += fmt.Sprintf("%x", rand.IntN(16))
+	blobs := make(map[digest.Digest]bool)
+	for key := range u.inventory.blobs {
+		if encoded := hex.EncodeToString(key.sum[:]); key.isSHA256 && strings.HasPrefix(encoded, prefix) {
+			blobs[digest.NewDigestFromEncoded(digest.SHA256, encoded)] = true
 		}
 	}
-	expected := make(map[digest.Digest]bool)
-	for key := range c.listed.blobs {
-		if encoded := hex.EncodeToString(key.sum[:]); key.isSHA256 && strings.HasPrefix(encoded, c.prefix) {
-			expected[digest.NewDigestFromEncoded(digest.SHA256, encoded)] = true
-		}
-	}
-	return expected
+	return blobs
 }
 
 // countMissing returns how many of the expected blobs the registry has and the bucket lacks. It
@@ -123,13 +140,10 @@ func (u *uploader) snapshotKeys() []string {
 	return slices.Clone(u.snapshot)
 }
 
-// findLost looks for a sample of the keys, which includes suspect if they contain it. It returns a
-// key that the bucket lacks, or "". It modifies keys.
-func (b *Backup) findLost(ctx context.Context, keys []string, suspect string) (string, error) {
+// findLost looks for a sample of the keys. It returns a key that the bucket lacks, or "". It
+// modifies keys.
+func (b *Backup) findLost(ctx context.Context, keys []string) (string, error) {
 	rand.Shuffle(len(keys), func(i, j int) { keys[i], keys[j] = keys[j], keys[i] })
-	if slices.Contains(keys, suspect) {
-		keys[0] = suspect
-	}
 	for _, key := range keys[:min(len(keys), sampledKeys)] {
 		exists := false
 		err := b.bucket.List(ctx, key, func(s3.Object) error { exists = true; return nil })

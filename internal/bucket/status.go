@@ -23,7 +23,8 @@ const (
 	StateInSync     State = "in sync"
 	StateCatchingUp State = "catching up"
 	// StateAttention means that the backup is running, but that some data cannot be backed up,
-	// another registry also writes to the bucket, or the cleanup or the eviction is failing.
+	// objects are missing, another registry also writes to the bucket, or the cleanup or the
+	// eviction is failing.
 	StateAttention State = "needs attention"
 	StateFailing   State = "failing"
 	// StateStopped means that no process is backing up the registry.
@@ -84,6 +85,9 @@ type Status struct {
 	Error string `json:"error,omitempty"`
 	// CleanupError is the reason why old snapshots and objects are not deleted.
 	CleanupError string `json:"cleanup_error,omitempty"`
+	// MissingObjects describes objects that have disappeared from the bucket, and have not been
+	// uploaded again. Unless it is "", Snapshot may be incomplete.
+	MissingObjects string `json:"missing_objects,omitempty"`
 	// Problems lists the first few manifests, tags, or other data that cannot be backed up.
 	// ProblemCount is the total number of such problems.
 	Problems     []images.Problem `json:"problems,omitempty"`
@@ -206,6 +210,11 @@ func readStatusWith(ctx context.Context, store *images.Store, now time.Time, has
 	if s.Standing == Empty {
 		s.ReadOnly = errEmptied.Error()
 	}
+	repairs, err := state.RepairsRecord.Load(ctx, store)
+	if err != nil {
+		return Status{}, err
+	}
+	s.MissingObjects = repairs.Value.StillMissing(st)
 	s.withheld = st.Withheld
 	s.owner = r.Owner
 	s.isClaimed = st.SupersededBy != ""
@@ -251,7 +260,7 @@ func readStatusWith(ctx context.Context, store *images.Store, now time.Time, has
 		s.State = StateStopped
 	case s.Error != "":
 		s.State = StateFailing
-	case s.ProblemCount > 0 || len(s.OpenBranches) > 0 || s.CleanupError != "" || s.EvictionError != "":
+	case s.ProblemCount > 0 || s.MissingObjects != "" || len(s.OpenBranches) > 0 || s.CleanupError != "" || s.EvictionError != "":
 		s.State = StateAttention
 	case !r.Checked || s.Synced.IsZero() || now.Sub(s.Synced).Abs() > maxLag:
 		s.State = StateCatchingUp
@@ -281,6 +290,9 @@ func (s Status) Advice() (lines []string) {
 	}
 	if s.Error != "" {
 		lines = append(lines, s.Error)
+	}
+	if s.MissingObjects != "" {
+		lines = append(lines, fmt.Sprintf("objects have disappeared from the bucket (%s); %s", s.MissingObjects, refillAdvice))
 	}
 	if len(s.OpenBranches) > 0 {
 		lines = append(lines, fmt.Sprintf(`another registry, or this one before a rollback, wrote the branch %s; `+

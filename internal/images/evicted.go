@@ -166,22 +166,31 @@ func (s *Store) Reload(ctx context.Context, d digest.Digest) (size int64, err er
 	if err != nil || !rec.Exists() || rec.Evicted == nil {
 		return 0, err
 	}
-	r, w := s.ReadRecord(ctx, d, rec, 0, -1), s.records.NewWriter(ctx, rec.Name)
+	r := s.ReadRecord(ctx, d, rec, 0, -1) // The reader verifies the digest.
+	defer r.Close()
+	return rec.Size(), s.replaceContent(ctx, *rec, rec, r, func() error { return nil })
+}
+
+// replaceContent copies r to the disk. If confirm then succeeds, next gets that content, and
+// replaces the record old by compare-and-swap.
+func (s *Store) replaceContent(ctx context.Context, next format.Record, old *format.Record, r io.Reader, confirm func() error) (err error) {
+	w := s.records.NewWriter(ctx, next.Name)
 	defer func() {
-		_ = r.Close()
 		if err != nil {
 			w.Abandon()
 		}
 	}()
-	if _, err := w.ReadFrom(r); err != nil { // The reader verifies the digest.
-		return 0, err
+	if _, err := w.ReadFrom(r); err != nil {
+		return err
 	}
-	next := *rec
+	if err := confirm(); err != nil {
+		return err
+	}
 	if next.Content, next.Inline, err = w.Flush(ctx); err != nil {
-		return 0, err
+		return err
 	}
 	next.Evicted = nil
-	return rec.Size(), s.records.Replace(ctx, &next, rec)
+	return s.records.Replace(ctx, &next, old)
 }
 
 // EachBlobRecord calls f for the record of each blob, in any state. It scans all records of the

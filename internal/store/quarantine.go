@@ -2,8 +2,10 @@ package store
 
 import (
 	"context"
+	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
@@ -44,5 +46,49 @@ func (s *Records) quarantine(rec *format.Record, part span, why error) (evicted 
 	s.groups.Quarantined()
 	s.opt.Logger.Error("a file is quarantined because no group has an intact copy; it reads as missing until it is pushed again or scrub finds a good copy",
 		"path", rec.Name, "error", why)
+	s.ReportDamage(ctx, rec.Name)
 	return false
+}
+
+// damageList names the list of the quarantined records that readers have needed.
+const damageList = "elliptics-registry:damaged"
+
+// ReportDamage adds a quarantined record to the result of Damaged. It only logs a failure.
+func (s *Records) ReportDamage(ctx context.Context, name string) {
+	if err := s.Append(kv.UseReserve(ctx), damageList, format.Add(name, s.Now())); err != nil {
+		s.groups.Warn(damageList, "cannot record that a file is damaged", "path", name, "error", err)
+	}
+}
+
+// IsReported reports whether ReportDamage is known to have listed a record.
+func (s *Records) IsReported(ctx context.Context, name string) bool {
+	list, err := s.List(ctx, damageList)
+	return err == nil && list.Has(name)
+}
+
+// Damage is a quarantined record that a reader has needed.
+type Damage struct {
+	Record   *format.Record
+	Reported time.Time
+}
+
+// Damaged returns the reported records that are still quarantined, and forgets the others.
+func (s *Records) Damaged(ctx context.Context) (damaged []Damage, _ error) {
+	list, err := s.List(ctx, damageList)
+	if err != nil {
+		return nil, err
+	}
+	for e := range list.All() {
+		rec, err := s.Read(ctx, e.Name)
+		if err != nil {
+			return nil, err
+		}
+		if rec.Exists() && rec.State == format.StateQuarantined {
+			damaged = append(damaged, Damage{rec, e.Timestamp.Time()})
+		} else {
+			// A later report wins over this entry. After an error, the next call tries again.
+			_ = s.Append(ctx, damageList, format.Drop(e.Name, e.Timestamp.Next()))
+		}
+	}
+	return damaged, nil
 }

@@ -14,12 +14,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Bucket gives access to the S3 bucket that holds the evicted blobs (see package images). The type
+// Bucket gives access to the S3 bucket that holds the backup and the evicted blobs. The type
 // evict.Inspector implements the interface and documents its methods.
 type Bucket interface {
 	images.Bucket
 	List(ctx context.Context) (has func(d digest.Digest, size int64) bool, err error)
 	Quarantine(ctx context.Context, d digest.Digest, rec *format.Record, loss error) (bool, error)
+	EachBlob(ctx context.Context, f func(digest.Digest) error) error
+	Heal(ctx context.Context, d digest.Digest, damaged *format.Record) error
 }
 
 // Evicted counts the evicted blobs and the outcomes of their checks.

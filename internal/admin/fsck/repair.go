@@ -34,13 +34,11 @@ type Options struct {
 	Offline bool
 	// Digests makes Fsck read every blob and compare it with its digest.
 	Digests bool
-	// Bucket opens the S3 bucket, which holds the evicted blobs. Fsck does not call it if it knows
-	// that there are none. By default, Fsck checks only the sizes of evicted blobs. With Download,
-	// it reads them and verifies their digests.
+	// Bucket opens the S3 bucket if a run finds evicted or damaged blobs. By default, Fsck checks
+	// only the sizes of evicted blobs. With Download, it reads them and verifies their digests.
 	Bucket   func(*images.Store) (Bucket, error)
 	Download bool
-	// Images must hold the options with which the registries on this storage run. Only Fsck uses
-	// this field.
+	// Images must hold the options with which the registries on this storage run.
 	Images images.Options
 	// The next three fields control Merge:
 	//
@@ -66,7 +64,8 @@ type Options struct {
 	// State is the path of a checkpoint file for resuming an interrupted run, or "" for none. A
 	// run that skips an unreachable group neither reads nor writes the file.
 	State string
-	// Found is called for each finding, one at a time.
+	// Found is called for each finding, one at a time. Findings that the bucket may repair come
+	// last.
 	Found func(check.Finding)
 	// Progress is called regularly, one call at a time.
 	Progress func(Progress)

@@ -46,8 +46,9 @@ func (r *run) report(findings ...check.Finding) {
 	defer r.mu.Unlock()
 	for _, f := range findings {
 		f = r.qualify(f)
+		isDeferred := r.subjectOf(f) != "" && len(r.result.Findings) < maxFindings // see heal
 		r.count(f)
-		if r.opt.Found != nil {
+		if r.opt.Found != nil && !isDeferred {
 			r.opt.Found(f)
 		}
 	}

@@ -60,6 +60,7 @@ var errInterrupted = errors.New("interrupted")
 // resumes at the checkpoint in r.state.
 func (r *run) runSteps(ctx context.Context, steps []step) (*Report, error) {
 	err := r.runStepsFromState(ctx, steps)
+	r.heal(ctx, err == nil)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err == nil {

@@ -348,7 +348,7 @@ func (a *analysis) reportLostBlob(ctx context.Context, repository string, d dige
 		}
 		if wrong {
 			a.report(check.Finding{
-				Problem: "missing layer", Path: repository + "@" + string(user),
+				Problem: "missing layer", Path: repository + "@" + string(user), Key: db.BlobKey(d),
 				Detail: "it refers to " + string(d) + ", whose content is lost",
 				Remedy: a.remedy(ctx, repository, remedyPushAgain),
 			}, nil)

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
@@ -23,13 +24,25 @@ type Server struct {
 	Options s3.Options
 
 	intercept atomic.Pointer[func(http.ResponseWriter, *http.Request) bool]
+	clock     clock
 }
+
+// clock dates the objects. It implements gofakes3.TimeSource.
+type clock struct{ ahead atomic.Int64 }
+
+func (c *clock) Now() time.Time { return time.Now().UTC().Add(time.Duration(c.ahead.Load())) }
+
+func (c *clock) Since(t time.Time) time.Duration { return c.Now().Sub(t) }
+
+// Advance moves the clock that dates new objects forward.
+func (s *Server) Advance(d time.Duration) { s.clock.ahead.Add(int64(d)) }
 
 // NewServer starts a Server, which stops at the end of the test.
 func NewServer(t testing.TB) *Server {
-	backend := s3mem.New()
+	s := new(Server)
+	backend := s3mem.New(s3mem.WithTimeSource(&s.clock))
 	require.NoError(t, backend.CreateBucket("images"))
-	fake, s := gofakes3.New(backend).Server(), &Server{}
+	fake := gofakes3.New(backend).Server()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if f := s.intercept.Load(); f == nil || *f == nil || !(*f)(w, r) {
 			fake.ServeHTTP(w, r)

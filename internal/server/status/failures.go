@@ -45,7 +45,6 @@ func (m *Monitor) Start(ctx context.Context) (stop func()) {
 	var loop sync.WaitGroup
 	loop.Go(func() {
 		for sleep.For(ctx, sweepInterval) == nil {
-			m.saveLosses(ctx)
 			m.syncIntermediates(ctx)
 			m.traffic.SyncLogins(ctx)
 			m.sweepFailures(ctx)

@@ -70,7 +70,6 @@ type Monitor struct {
 	// explainsFailures reports whether a critical problem accounts for the recent failures.
 	explainsFailures func(context.Context) bool
 
-	losses        losses
 	crashingSince atomic.Pointer[time.Time]         // the first of the last loopCrashes crashes, or nil
 	members       atomic.Pointer[[]problem.Machine] // the cluster's members, as clusterProblems last saw them
 	dismissed     atomic.Pointer[[]string]          // the IDs of the dismissed problems, as they were last read

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
-	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 )
 
 // The checks in this file report remote servers whose failure causes no error, or only a late one.
@@ -26,14 +25,11 @@ func (m *Monitor) stalledSourceProblems(context.Context) (list []problem.Problem
 	return list, nil
 }
 
-func (m *Monitor) newBucketSpotCheck() func(context.Context) ([]problem.Problem, error) {
-	var check bucket.SpotCheck
-	return func(ctx context.Context) ([]problem.Problem, error) {
-		if m.registry.Backup == nil {
-			return nil, nil
-		}
-		return check.Problems(ctx, m.registry.Backup), nil
+func (m *Monitor) missingObjectProblems(ctx context.Context) ([]problem.Problem, error) {
+	if m.registry.Backup == nil {
+		return nil, nil
 	}
+	return m.registry.Backup.SpotCheck(ctx), nil
 }
 
 func (m *Monitor) stalledBucketProblems(ctx context.Context) ([]problem.Problem, error) {

@@ -2058,6 +2058,7 @@ components:
             problems: {type: array, items: {$ref: "#/components/schemas/BucketProblem"}, description: The first images that were left out.}
             unclean: {type: boolean, description: Whether the previous registry is known not to have stopped in order.}
             problem_count: {type: integer}
+        missing_objects: {type: string, description: "Which objects have disappeared from the bucket, and have not been uploaded again."}
         eviction_error: {type: string, description: "Why blobs do not leave the disk, or do not return to it."}
         error: {type: string, description: Why the backup makes no progress.}
         cleanup_error: {type: string, description: Why old snapshots and objects are not deleted.}

@@ -1,0 +1,120 @@
+package fsck
+
+import (
+	"context"
+
+	"github.com/opencontainers/go-digest"
+
+	backup "github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// subjectOf returns what is damaged if the bucket may repair a finding, and otherwise "". The
+// subject is the name of a blob's record, or the ID of a record whose name is unreadable.
+func (r *run) subjectOf(f check.Finding) string {
+	if f.Repaired || r.opt.Bucket == nil {
+		return ""
+	}
+	switch f.Problem {
+	case "lost content", "unreadable blob", "wrong digest":
+		return f.Path
+	case "missing layer", "unreadable chunk", "unreadable record", "unreadable unlisted record":
+		return f.Key
+	}
+	return ""
+}
+
+// subjectsOfBlob returns all subjects under which damage to a blob can be reported.
+func (r *run) subjectsOfBlob(d digest.Digest, rec *format.Record) []string {
+	id := r.records.Groups().Store.ID
+	subjects := []string{db.BlobKey(d), id(db.BlobKey(d)).String()}
+	if rec == nil {
+		return subjects
+	}
+	for _, extent := range rec.Content.Extents {
+		for n := range extent.Chunks() {
+			subjects = append(subjects, id(format.ChunkKey(extent.ID, n)).String())
+		}
+	}
+	return subjects
+}
+
+// heal ends a run. If the run is complete, it fetches the damaged blobs from the bucket. Only then
+// does it pass their findings to Options.Found, whose advice would have been wrong before.
+func (r *run) heal(ctx context.Context, isComplete bool) {
+	var deferred []*check.Finding
+	bySubject := make(map[string][]*check.Finding)
+	for i := range r.result.Findings {
+		f := &r.result.Findings[i]
+		if subject := r.subjectOf(*f); subject != "" {
+			deferred = append(deferred, f)
+			bySubject[subject] = append(bySubject[subject], f)
+		}
+	}
+	if isComplete && len(deferred) > 0 {
+		if err := r.healFromBucket(ctx, bySubject); err != nil {
+			r.records.Options().Logger.Warn("cannot look for intact copies in the bucket", "error", err)
+		}
+	}
+	for _, f := range deferred {
+		if f.Repaired {
+			r.result.Repaired++
+			r.result.Left--
+		}
+		if r.opt.Found != nil {
+			r.opt.Found(*f)
+		}
+	}
+}
+
+// healFromBucket updates the findings that it repairs. It visits every blob in the bucket, because
+// an ID does not reveal its blob.
+func (r *run) healFromBucket(ctx context.Context, bySubject map[string][]*check.Finding) error {
+	store, err := images.New(r.records, r.opt.Images)
+	if err != nil {
+		return err
+	}
+	if saved, err := backup.Load(ctx, store); err != nil || saved.Value.URL == "" {
+		return err
+	}
+	bucket, err := r.opt.Bucket(store)
+	if err != nil {
+		return err
+	}
+	r.phase("copies in the bucket", "blobs", 0, 0)
+	return bucket.EachBlob(ctx, func(d digest.Digest) error {
+		r.advance(1)
+		rec, err := store.BlobRecord(ctx, d)
+		if err != nil || !images.CanHeal(rec) {
+			return err
+		}
+		var findings []*check.Finding
+		for _, subject := range r.subjectsOfBlob(d, rec) {
+			findings = append(findings, bySubject[subject]...)
+			delete(bySubject, subject)
+		}
+		if len(findings) > 0 && !r.opt.DryRun {
+			err = bucket.Heal(ctx, d, rec)
+		}
+		for _, f := range findings {
+			r.describeHealing(f, d, err)
+		}
+		return ctx.Err()
+	})
+}
+
+func (r *run) describeHealing(f *check.Finding, d digest.Digest, failure error) {
+	if failure != nil {
+		f.Detail += "; cannot use the copy in the bucket: " + failure.Error()
+		return
+	}
+	f.Detail = "the bucket has a copy of " + string(d)
+	f.Repaired = !r.opt.DryRun
+	f.Remedy = "run the same command with --repair"
+	if r.result.Command == "scrub" {
+		f.Remedy = "run the same command without --dry-run"
+	}
+}

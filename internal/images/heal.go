@@ -1,0 +1,63 @@
+package images
+
+import (
+	"context"
+	"fmt"
+	"io"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// CanHeal reports whether Heal accepts a blob's record, which may be nil. Deleted blobs must stay
+// deleted, and an evicted blob has no second copy.
+func CanHeal(rec *format.Record) bool {
+	if rec == nil {
+		return true
+	}
+	isWanted := rec.State == format.StateLive || rec.State == format.StateQuarantined
+	return isWanted && rec.Evicted == nil
+}
+
+// requestHealing reports a quarantined blob that a client has asked for. No reader has done so if
+// the blob's record itself is damaged, or if a command has quarantined the blob.
+func (s *Store) requestHealing(ctx context.Context, link, blob *format.Record) {
+	isDamaged := db.Visible(link) && blob.Exists() && blob.State == format.StateQuarantined
+	if isDamaged && s.bucket != nil && CanHeal(blob) && !s.records.IsReported(ctx, blob.Name) {
+		s.records.ReportDamage(ctx, blob.Name)
+	}
+}
+
+// Heal replaces the damaged content of a blob with a copy, and makes the blob readable. damaged is
+// the blob's record, or nil if that is lost. Heal fails with ErrDigestMismatch if the copy is
+// damaged too, with ErrBlobUnknown if no repository has the blob, and with kv.ErrStale if the
+// record has changed.
+func (s *Store) Heal(ctx context.Context, d digest.Digest, damaged *format.Record, intact io.Reader) error {
+	if !CanHeal(damaged) {
+		return fmt.Errorf("%s: %w", d, ErrBlobUnknown)
+	}
+	next := format.Record{State: format.StateLive, Mtime: s.records.Now(), Name: db.BlobKey(d)}
+	verifier := d.Verifier()
+	err := s.replaceContent(ctx, next, damaged, io.TeeReader(intact, verifier), func() error {
+		if !verifier.Verified() {
+			return ErrDigestMismatch
+		}
+		// An unreadable record may have been a tombstone, so the links decide.
+		uses, err := s.db.LinkUses(ctx, d)
+		if err != nil {
+			return err
+		}
+		if uses.Current == "" {
+			return fmt.Errorf("%s: %w", d, ErrBlobUnknown)
+		}
+		return s.db.DiscardContent(ctx, damaged)
+	})
+	if err == nil && damaged != nil && !damaged.Content.Empty() {
+		// Scrub would report the damaged chunks while they are in the trash, which removes them if
+		// this fails.
+		_, _ = s.records.Destroy(ctx, damaged.Content, damaged.Name)
+	}
+	return err
+}
