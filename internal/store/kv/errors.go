@@ -73,7 +73,7 @@ func IsRejected(err error) bool {
 const RemedyRejected = "check the disk of that group's server, restart the server, and run scrub"
 
 // RemedyFullServer is the advice for a full dnet_ioserv, which refuses even deletions.
-const RemedyFullServer = `if dnet_ioserv refuses deletions too, first restart it with "blob_flags": "16"`
+const RemedyFullServer = `if dnet_ioserv refuses deletions too, first restart it with 16 added to "blob_flags"`
 
 // IsUnreadable reports whether err means that a group's copy of one record is damaged (IsDamage),
 // or that the server cannot access that copy (IsRejected). The group's other records may still be
