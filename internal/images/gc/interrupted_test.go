@@ -89,3 +89,34 @@ func TestRemovedRepositoryWhosePushIsRepeated(t *testing.T) {
 		}
 	}
 }
+
+// One run marks and removes a blob. A push to another repository keeps the blob, at whichever
+// storage operation of that run it arrives.
+func TestPushDuringRemovalOfBlob(t *testing.T) {
+	longtest.Skip(t)
+	for at, ended := int64(1), false; !ended; at += imagestest.Stride(1) {
+		a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+		blob := imagestest.PutBlob(t, a.Store, "r", []byte("layer"))
+		a.Pass(7)
+		a.Advance(time.Hour)
+		storage := imagestest.NewInterrupted(a.Groups)
+		records, err := store.New(storage, store.Options{Now: a.DB().Options().Now})
+		require.NoError(t, err)
+		s, err := images.New(records, *a.DB().Options())
+		require.NoError(t, err)
+		ended = true
+		storage.Interrupt(at, func() {
+			ended = false
+			imagestest.PutBlob(t, a.Store, "other", []byte("layer"))
+		})
+		result, err := gc.New(s, gc.Options{}).Run(t.Context(), gc.RunOptions{})
+		require.NoError(t, err)
+		storage.Interrupt(math.MaxInt64, nil)
+		require.NoError(t, records.Close())
+		if ended {
+			require.Equal(t, 1, result.Blobs)
+		} else {
+			require.Equal(t, "layer", string(imagestest.ReadBlob(t, a.Store, "other", blob.Digest)))
+		}
+	}
+}
