@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/opencontainers/go-digest"
 	"github.com/spf13/cobra"
@@ -33,6 +34,8 @@ type purgeReport struct {
 	Gone      []digest.Digest `json:"gone"`     // the entries of Blobs whose content was also removed from the storage
 	Bytes     int64           `json:"bytes"`    // the total size of the objects in Gone
 	Shared    []sharedBlob    `json:"shared"`   // blobs that were kept, because other images or repositories use them
+	// Attachments lists the manifest's signatures, attestations, and SBOMs. They are not removed.
+	Attachments []digest.Digest `json:"attachments,omitempty"`
 	// Evicted lists the blobs in Gone that had been evicted, so that their only copy was in the
 	// bucket. The bucket keeps these copies unless --backups deletes them (see the field Bucket).
 	Evicted []digest.Digest `json:"evicted,omitempty"`
@@ -60,7 +63,8 @@ secret that was pushed by mistake.
 Purging a manifest also removes its tags and its blobs. Blobs that are still in use are
 kept, and listed with the objects that use them. A blob that is also in another
 repository stays readable there until it is purged there too. To purge a part of an
-existing image or index, remove that image or index first.
+existing image or index, remove that image or index first. The platforms of an index and
+the attachments of an image are only listed, so purge each of them too.
 
 The registry's bucket keeps the blobs for bucket.history. --backups deletes them there
 too, even if the registry no longer has them, and names the snapshots that lose images.
@@ -73,7 +77,7 @@ it again, unless "mirror block" forbids that.
 
 Without --yes, the command only lists what it would remove, and exits with status 2.
 Every group must be reachable. Registries can keep running, but running downloads of the
-blob fail. A node may keep the bytes on disk until it compacts its files.` + cli.ExitHelp,
+blob fail. The bytes stay on disk until "garbage-collect --now" compacts the data files.` + cli.ExitHelp,
 		Args: cobra.ExactArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			want, err := parseReference(args[0])
@@ -111,6 +115,9 @@ func runPurge(t *bucketTool, request gc.Purge, backups bool) (err error) {
 	opt := purge.Options{Removed: func(done gc.Purged) {
 		report = newPurgeReport(request, done)
 		printPurged(t.text(), &report)
+		if done.Manifest || len(done.Gone) > 0 {
+			printBytesOnDisk(t)
+		}
 	}}
 	if backups { // Find mistakes in the settings before anything is removed.
 		opt.Backup, err = t.backup()
@@ -153,11 +160,21 @@ func newPurgeReport(request gc.Purge, done gc.Purged) purgeReport {
 		DryRun: request.DryRun, Reference: request.Repository + "@" + string(request.Digest),
 		Manifest: done.Manifest, Tags: append([]string{}, done.Tags...), Bytes: done.Bytes, Evicted: done.Evicted, Shared: []sharedBlob{},
 		Children: append([]digest.Digest{}, done.Children...), Blobs: append([]digest.Digest{}, done.Blobs...), Gone: append([]digest.Digest{}, done.Gone...),
+		Attachments: done.Attachments,
 	}
 	for _, s := range done.Shared {
 		report.Shared = append(report.Shared, sharedBlob(s))
 	}
 	return report
+}
+
+// printBytesOnDisk says which purged bytes stay on the disk, and how to remove them.
+func printBytesOnDisk(t *bucketTool) {
+	// The trash is emptied by whole hours.
+	emptied := time.Now().Add(t.storage.Store().Options().TrashGrace + time.Hour).UTC().Truncate(time.Hour)
+	collect := (&registryTarget{cmd: t.cmd}).suggest("garbage-collect", "--now")
+	fmt.Fprintf(t.text(), "purged bytes stay in the data files; to erase them, and all other deleted images, run this on each machine: %s\n", collect)
+	fmt.Fprintf(t.text(), "the trash keeps recent duplicate uploads of a blob until %s, so repeat that command afterwards\n", emptied.Format(time.RFC3339))
 }
 
 func printBucketPurged(t *bucketTool, done *bucket.Purged, dryRun bool) {
@@ -205,6 +222,9 @@ func printPurged(w io.Writer, r *purgeReport) {
 	repository, _, _ := strings.Cut(r.Reference, "@")
 	for _, d := range r.Children {
 		fmt.Fprintf(w, "kept the layers of %s@%s, which the index lists; purge that manifest too\n", repository, d)
+	}
+	for _, d := range r.Attachments {
+		fmt.Fprintf(w, "kept the attachment %s@%s, which may repeat a secret; purge that manifest too\n", repository, d)
 	}
 	for _, s := range r.Shared {
 		fmt.Fprintf(w, "kept %s: used by %s\n", s.Digest, s.User)

@@ -246,8 +246,9 @@ func TestPurgeAgain(t *testing.T) {
 	t.Parallel()
 	var secret v1.Descriptor
 	dir := serving(t, func(p *pusher) { secret = p.blob("shop/app", "a password") })
-	for _, want := range []string{"with its content\nearlier backups and other registries may keep their copies, so revoke any leaked secret", "already deleted"} {
+	for _, want := range []string{"with its content\nearlier backups .*\n.* garbage-collect --now .*\nthe trash .*", "already deleted"} {
 		r := runIn(t, dir, "purge", "--yes", "shop/app@"+string(secret.Digest))
-		require.Equal(t, result{out: "purged blob " + string(secret.Digest) + ", " + want + "\n"}, r)
+		require.Zero(t, r.status, r.errOut)
+		require.Regexp(t, "^purged blob "+string(secret.Digest)+", "+want+"\n$", r.out)
 	}
 }

@@ -30,6 +30,9 @@ type Purged struct {
 	Tags     []string // tags that were deleted with the manifest
 	// Children lists the manifests that the purged index refers to. They are not purged with it.
 	Children []digest.Digest
+	// Attachments lists the manifest's referrers, and the manifests of its attached tags. They are
+	// not purged with it either.
+	Attachments []digest.Digest
 	// Blobs lists the blobs removed from the repository: the requested blob, or the blobs that only
 	// the manifest used.
 	Blobs []digest.Digest
@@ -85,7 +88,7 @@ func (c *Collector) Purge(ctx context.Context, request Purge) (done Purged, err 
 		request:    request,
 	}
 	if found, err := p.manifest(ctx); found || err != nil {
-		return p.result, err
+		return p.result, errors.Join(err, p.listAttachments(ctx))
 	}
 	link, err := c.records.ReadEverywhere(ctx, db.LinkKey(request.Repository, request.Digest))
 	if err != nil {
@@ -101,6 +104,27 @@ func (c *Collector) Purge(ctx context.Context, request Purge) (done Purged, err 
 		err = &images.InUseError{Digest: request.Digest, User: user}
 	}
 	return p.result, err
+}
+
+// listAttachments fills in the attachments of a purged manifest.
+func (p *purge) listAttachments(ctx context.Context) error {
+	if !p.result.Manifest {
+		return nil
+	}
+	attachments, err := p.dependents(ctx, p.request.Repository, p.request.Digest)
+	if err != nil {
+		return err
+	}
+	for _, d := range attachments {
+		rec, err := p.records.Read(ctx, db.ManifestKey(p.request.Repository, d))
+		if err != nil {
+			return err
+		}
+		if db.Visible(rec) || db.Restorable(rec) {
+			p.result.Attachments = append(p.result.Attachments, d)
+		}
+	}
+	return nil
 }
 
 // absentManifest returns the error for a purge of a digest that the repository does not have. If

@@ -296,3 +296,25 @@ func TestPurgeOfAnErasedManifest(t *testing.T) {
 	require.ErrorContains(t, err, "already erased")
 	require.ErrorIs(t, a.CheckNotPurged(t.Context(), "r", platform.Digest), images.ErrPurged)
 }
+
+// Provenance can repeat a secret, so a purge names the attachments that it keeps.
+func TestPurgeListsAttachments(t *testing.T) {
+	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+	index := imagestest.PutIndex(t, a.Store, "r", "v1", imagestest.PutImage(t, a.Store, "r", 1))
+	want := []digest.Digest{
+		imagestest.Attach(t, a.Store, "r", index, "provenance").Digest,
+		imagestest.Sign(t, a.Store, "r", index, ".att", 2).Digest,
+		imagestest.Sign(t, a.Store, "r", index, ".att", 3).Digest,
+	}
+	c := gc.New(a.Store, gc.Options{})
+	for _, dryRun := range []bool{true, false} {
+		done, err := c.Purge(t.Context(), gc.Purge{Repository: "r", Digest: index.Digest, DryRun: dryRun})
+		require.NoError(t, err)
+		require.ElementsMatch(t, want, done.Attachments)
+	}
+	for _, d := range want {
+		done, err := c.Purge(t.Context(), gc.Purge{Repository: "r", Digest: d})
+		require.NoError(t, err)
+		require.NotEmpty(t, done.Gone)
+	}
+}

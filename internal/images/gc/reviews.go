@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/opencontainers/go-digest"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -85,14 +87,21 @@ func (r *collection) deleteOrphan(ctx context.Context, review db.Review, rec *fo
 	return r.reviewDependents(ctx, review)
 }
 
+// dependents returns the attachments of a manifest and, unless it is erased, its children.
+func (r *collection) dependents(ctx context.Context, repository string, d digest.Digest) ([]digest.Digest, error) {
+	tags, err := r.records.List(ctx, db.TagsList(repository))
+	if err != nil {
+		return nil, err
+	}
+	dependents, err := r.images.Dependents(ctx, repository, d, tags)
+	slices.Sort(dependents)
+	return slices.Compact(dependents), err
+}
+
 // reviewDependents reviews the children and attachments of a deleted or erased manifest now. Their
 // scheduled reviews finish the work after an interruption.
 func (r *collection) reviewDependents(ctx context.Context, parent db.Review) error {
-	tags, err := r.records.List(ctx, db.TagsList(parent.Repository))
-	if err != nil {
-		return err
-	}
-	dependents, err := r.images.Dependents(ctx, parent.Repository, parent.Digest, tags)
+	dependents, err := r.dependents(ctx, parent.Repository, parent.Digest)
 	if err != nil {
 		return err
 	}
