@@ -10,7 +10,9 @@
 // The lanes are served by weighted round-robin, and each lane is normally first in, first out.
 //
 // In a storm, when many downloads wait, equal turns would make all clients finish last. The
-// downloads of senior clients, which have begun earlier, then go first.
+// downloads of senior clients, which have begun earlier, then go first. A fixed share of the turns
+// goes to the client with the least attained service, so that a busy senior client cannot hold up a
+// small pull, however many connections it has.
 //
 // A turn is not a lock or a slot. A transfer that blocks on its client, on the disk, or on another
 // server leaves its processor idle, and that starts the next turn. The same mechanism accounts for

@@ -1,6 +1,7 @@
 package bulk
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -12,7 +13,8 @@ import (
 
 // download is a simulated transfer.
 type download struct {
-	client uint64
+	client int
+	start  int // the turn before which it begins
 	turns  int // how many turns it still needs
 }
 
@@ -21,19 +23,25 @@ type download struct {
 func simulate(t *testing.T, clients int, downloads []download) (finished []int, longestWait time.Duration) {
 	finished = make([]int, clients)
 	synctest.Test(t, func(*testing.T) {
+		var s Scheduler
 		var q queue
-		for i, d := range downloads {
-			q.push(seniority{client: d.client, connection: uint64(i)})
+		waiting := make(map[*ticket]int)
+		enqueue := func(i int) {
+			from := &connection{scheduler: &s, client: fmt.Sprint(downloads[i].client), number: uint64(i)}
+			waiting[q.push((&transfer{connection: from, lane: Download}).chargeTurn())] = i
 		}
-		for turn := 1; q.len() > 0; turn++ {
+		for turn, begun := 0, 0; turn == 0 || q.len() > 0; turn++ {
+			for ; begun < len(downloads) && downloads[begun].start == turn; begun++ {
+				enqueue(begun)
+			}
 			next := q.pop()
 			longestWait = max(longestWait, time.Since(next.arrived))
 			time.Sleep(quantum)
-			finished[next.client] = turn
-			d := &downloads[next.connection]
+			d := &downloads[waiting[next]]
+			finished[d.client] = turn
 			d.turns--
 			if d.turns > 0 {
-				q.push(next.seniority)
+				enqueue(waiting[next])
 			}
 		}
 	})
@@ -45,7 +53,7 @@ func TestFirstNodesOfAStormFinishFirst(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 0))
 	var downloads []download
 	for _, i := range random.Perm(3 * nodes) {
-		downloads = append(downloads, download{client: uint64(i % nodes), turns: 8 + random.IntN(16)})
+		downloads = append(downloads, download{client: i % nodes, turns: 8 + random.IntN(16)})
 	}
 	finished, longestWait := simulate(t, nodes, downloads)
 	slices.Sort(finished)
@@ -53,26 +61,33 @@ func TestFirstNodesOfAStormFinishFirst(t *testing.T) {
 	require.LessOrEqual(t, longestWait, maxWait+time.Duration(len(downloads))*quantum, "every download advances")
 }
 
-func TestLargeClientDoesNotHoldUpASmallPull(t *testing.T) {
-	const small = 4 // turns
-	for connections, slowdown := range map[int]int{3: 1, stormLength - 1: 1, 2 * stormLength: fairShare} {
-		downloads := slices.Repeat([]download{{client: 0, turns: 200}}, connections)
-		downloads = append(downloads, download{client: 1, turns: small})
-		finished, _ := simulate(t, 2, downloads)
-		roundRobin := small * len(downloads)
-		require.LessOrEqual(t, finished[1], slowdown*roundRobin, "beside %d connections", connections)
+// A small pull is no slower than if all connections took equal turns, as they do in a server
+// without a scheduler.
+func TestBusyClientsDoNotHoldUpASmallPull(t *testing.T) {
+	for seed := range uint64(12) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		busyClients := 1 + random.IntN(3)
+		connections := []int{3, stormLength - 1, stormLength + 1, 180}[seed%4]
+		var downloads []download
+		for i := range connections {
+			downloads = append(downloads, download{client: i % busyClients, turns: 40})
+		}
+		small := download{client: busyClients, start: random.IntN(10 * connections), turns: 2 + random.IntN(8)}
+		finished, _ := simulate(t, busyClients+1, append(downloads, small))
+		roundRobin := small.turns * (connections + 1)
+		require.LessOrEqual(t, finished[small.client]-small.start, roundRobin, "seed %d", seed)
 	}
 }
 
 func TestLongLivedClientLosesItsSeniority(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := new(Scheduler)
-		old := s.rankOf("192.0.2.1")
-		time.Sleep(rankLifetime / 2)
-		newer := s.rankOf("192.0.2.2")
+		old := s.accountOf("192.0.2.1").rank
+		time.Sleep(accountLifetime / 2)
+		newer := s.accountOf("192.0.2.2").rank
 		require.Less(t, old, newer)
-		require.Equal(t, old, s.rankOf("192.0.2.1"), "a further connection of the same client")
-		time.Sleep(rankLifetime/2 + time.Second)
-		require.Greater(t, s.rankOf("192.0.2.1"), s.rankOf("192.0.2.2"))
+		require.Equal(t, old, s.accountOf("192.0.2.1").rank, "a further connection of the same client")
+		time.Sleep(accountLifetime/2 + time.Second)
+		require.Greater(t, s.accountOf("192.0.2.1").rank, s.accountOf("192.0.2.2").rank)
 	})
 }

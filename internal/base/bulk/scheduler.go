@@ -45,16 +45,16 @@ const (
 	processorsPerTurn = 4
 	// maxBurst limits how many turns start at once for each processor.
 	maxBurst = 4
-	// rankLifetime is how long a client stays senior to those that have come after it.
-	rankLifetime = time.Minute
+	// accountLifetime is how long a client keeps its seniority, and how long its service counts.
+	accountLifetime = time.Minute
 )
 
 // Scheduler hands out turns. It is safe for concurrent use.
 type Scheduler struct {
 	idle      idleWaiter
-	transfers atomic.Int64         // the number of transfers that have begun and not ended
-	sequence  atomic.Uint64        // numbers the connections and the clients
-	ranks     expiring.Map[uint64] // by the address of the client
+	transfers atomic.Int64           // the number of transfers that have begun and not ended
+	sequence  atomic.Uint64          // numbers the connections and the clients
+	accounts  expiring.Map[*account] // by the address of the client
 
 	mu          sync.Mutex
 	queues      [lanes]queue
@@ -97,18 +97,23 @@ func (s *Scheduler) isContended() bool {
 	return n > 1 && n >= int64(runtime.GOMAXPROCS(0))
 }
 
-// rankOf returns a number that is lower for clients that have begun to wait earlier.
-func (s *Scheduler) rankOf(client string) uint64 {
-	rank, ok := s.ranks.Get(client)
+// account records the recent downloads of one client.
+type account struct {
+	rank    uint64 // lower for clients that have begun to wait earlier
+	service atomic.Uint64
+}
+
+func (s *Scheduler) accountOf(client string) *account {
+	a, ok := s.accounts.Get(client)
 	if !ok {
-		rank = s.sequence.Add(1)
-		s.ranks.Put(client, rank, rankLifetime)
+		a = &account{rank: s.sequence.Add(1)}
+		s.accounts.Put(client, a, accountLifetime)
 	}
-	return rank
+	return a
 }
 
 // await waits for a turn, or until ctx ends.
-func (s *Scheduler) await(ctx context.Context, lane Lane, order seniority) {
+func (s *Scheduler) await(ctx context.Context, lane Lane, order standing) {
 	s.mu.Lock()
 	waiter := s.queues[lane].push(order)
 	if !s.dispatching {

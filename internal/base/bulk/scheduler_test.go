@@ -68,7 +68,7 @@ func checkModel(t *testing.T, random *rand.Rand) {
 			queues[lane] = append(queues[lane], w)
 			go func() {
 				defer close(w.returned)
-				s.await(ctx, lane, seniority{})
+				s.await(ctx, lane, standing{})
 			}()
 		case action == 5 && len(queues[lane]) > 0:
 			i := random.IntN(len(queues[lane]))

@@ -31,7 +31,7 @@ func AwaitHandshake(ctx context.Context, serverName string) {
 		lane = Nameless
 	}
 	if c, ok := ctx.Value(connectionKey{}).(*connection); ok {
-		c.scheduler.await(ctx, lane, seniority{})
+		c.scheduler.await(ctx, lane, standing{})
 	}
 }
 
@@ -65,15 +65,17 @@ func Yield(ctx context.Context) {
 		return
 	}
 	if t.scheduler.isContended() {
-		t.scheduler.await(ctx, t.lane, t.seniority())
+		t.scheduler.await(ctx, t.lane, t.chargeTurn())
 	}
 	t.turnBegan = time.Now()
 }
 
-// seniority is the same for all uploads, because a waiting upload holds buffers.
-func (t *transfer) seniority() seniority {
+// chargeTurn counts a turn toward the client's service, and returns the standing with which to wait
+// for it. All uploads have the same standing, because a waiting upload holds buffers.
+func (t *transfer) chargeTurn() standing {
 	if t.lane != Download {
-		return seniority{}
+		return standing{}
 	}
-	return seniority{client: t.scheduler.rankOf(t.client), connection: t.number}
+	a := t.scheduler.accountOf(t.client)
+	return standing{rank: a.rank, connection: t.number, service: a.service.Add(1)}
 }
