@@ -15,7 +15,7 @@ var artifactTypes = []string{
 	"cosign", "sigstore", "notary", "in-toto", "dsse", // signatures and attestations
 	"spdx", "cyclonedx", "syft", "sbom",
 	"cncf.helm.", "cncf.flux.", "wasm", "buildkit.cacheconfig",
-	"cncf.model.", ".ai.model.", "ollama.",
+	"cncf.model.", ".ai.model.", "ollama.", "kitops.modelkit",
 	"vnd.unknown.config", // written by oras before version 1.1
 }
 

@@ -184,6 +184,7 @@ func TestScannable(t *testing.T) {
 		{v1.MediaTypeImageConfig, []string{inToto}, false},
 		{v1.MediaTypeImageConfig, []string{"application/vnd.dev.cosign.simplesigning.v1+json"}, false},
 		{"application/vnd.cncf.helm.config.v1+json", []string{"application/tar+gzip"}, false},
+		{"application/vnd.kitops.modelkit.config.v1+json", []string{"application/vnd.kitops.modelkit.model.v1.tar"}, false},
 		{"application/vnd.buildkit.cacheconfig.v0", []string{v1.MediaTypeImageLayerGzip}, false},
 	} {
 		doc := &db.Document{Config: &v1.Descriptor{MediaType: c.config}, ArtifactType: "application/spdx+json", Subject: "sha256:0"}
