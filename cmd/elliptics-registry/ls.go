@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/label"
 )
 
 func lsCommand() *cobra.Command {
@@ -97,6 +99,12 @@ func imageRows(l *imageadmin.ImageList) (rows [][]string) {
 	rows = append(rows, []string{"TAG", "DIGEST", "SIZE", "SET"})
 	for _, t := range l.Tags {
 		rows = append(rows, []string{t.Name, string(t.Digest), cli.Size(t.Size), t.Set.Format(time.RFC3339)})
+	}
+	if slices.ContainsFunc(l.Tags, func(t imageadmin.ListedTag) bool { return t.Kind == label.BuildCache }) {
+		rows[0] = append(rows[0], "KIND")
+		for i, t := range l.Tags {
+			rows[i+1] = append(rows[i+1], t.Kind)
+		}
 	}
 	return rows
 }

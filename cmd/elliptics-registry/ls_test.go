@@ -24,6 +24,11 @@ func runIn(t *testing.T, dir string, args ...string) result {
 	return runCommand(t, append(args, "--config", filepath.Join(dir, "registry.yml"))...)
 }
 
+func TestListLabelsBuildCaches(t *testing.T) {
+	rows := imageRows(&imageadmin.ImageList{Repository: "app", Tags: []imageadmin.ListedTag{{Kind: "image"}, {Kind: "build cache"}}})
+	require.Equal(t, []string{"KIND", "image", "build cache"}, []string{rows[0][4], rows[1][4], rows[2][4]})
+}
+
 // Images can be listed and removed from the command line, also with the command aliases known from
 // other programs.
 func TestListAndRemove(t *testing.T) {
@@ -51,6 +56,7 @@ func TestListAndRemove(t *testing.T) {
 	require.NoError(t, json.Unmarshal([]byte(list("ls", "shop/app", "--json")), &documents))
 	require.Len(t, documents.Tags, 4)
 	require.Equal(t, "anna", documents.Tags[0].By)
+	require.Equal(t, "image", documents.Tags[0].Kind)
 	require.Equal(t, v1.MediaTypeImageManifest, documents.Tags[0].MediaType)
 
 	out := list("rm", "shop/app:1.0", "--dry-run")

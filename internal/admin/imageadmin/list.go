@@ -10,6 +10,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/label"
 )
 
 // ImageList is the JSON output of "ls". It lists either repositories, or the tags of one
@@ -25,7 +26,8 @@ type ListedTag struct {
 	Name      string        `json:"name"`
 	Digest    digest.Digest `json:"digest"`
 	MediaType string        `json:"media_type"`
-	Size      int64         `json:"size"` // the size of the image's manifests and their blobs, in bytes
+	Kind      string        `json:"kind,omitempty"` // such as "image" or "build cache"; see package label
+	Size      int64         `json:"size"`           // the size of the image's manifests and their blobs, in bytes
 	Set       time.Time     `json:"set"`
 	By        string        `json:"by,omitempty"`
 }
@@ -144,6 +146,7 @@ func describeTag(ctx context.Context, store *images.Store, repository string, t 
 	}
 	if err == nil {
 		row.MediaType = m.MediaType
+		row.Kind = label.Of(m.Document())
 		row.Size, err = store.ImageSize(ctx, repository, t.Digest)
 	}
 	if err != nil {

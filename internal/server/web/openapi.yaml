@@ -1260,6 +1260,7 @@ components:
         name: {type: string}
         digest: {type: string}
         media_type: {type: string}
+        kind: {type: string, description: "What the manifest declares itself to be, such as image or build cache."}
         size: {type: integer, description: "The bytes of all platforms."}
         set: {type: string, format: date-time}
         by: {type: string}

@@ -1,0 +1,77 @@
+// Package label names the kind of a manifest for display. It trusts the media types that the pusher
+// has declared, so scans and pull rules must not rely on it.
+package label
+
+import (
+	"slices"
+	"strings"
+
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/sbom"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+)
+
+// These are the labels, as the pages and JSON documents show them.
+const (
+	Image       = "image"
+	BuildCache  = "build cache"
+	Chart       = "Helm chart"
+	Signature   = "signature"
+	SBOM        = "SBOM"
+	Attestation = "attestation"
+	Module      = "Wasm module"
+	Model       = "AI model"
+	Artifact    = "artifact"
+)
+
+// Of returns the label of a manifest or an index.
+func Of(doc *db.Document) string {
+	if declared := OfType(doc.ArtifactType); declared != Image {
+		return declared
+	}
+	// BuildKit, Ollama, and cosign also push artifacts that declare themselves as images.
+	switch {
+	case hasEntry(doc.Manifests, BuildCache):
+		return BuildCache
+	case hasEntry(doc.Layers, Model):
+		return Model
+	case len(doc.Layers) == 0:
+		return Image
+	}
+	if inner := OfType(doc.Layers[0].MediaType); inner == SBOM || inner == Attestation || inner == Signature {
+		return inner
+	}
+	return Image
+}
+
+func hasEntry(entries []v1.Descriptor, label string) bool {
+	return slices.ContainsFunc(entries, func(d v1.Descriptor) bool { return OfType(d.MediaType) == label })
+}
+
+// OfType returns the label that an artifact type or a media type declares.
+func OfType(mediaType string) string {
+	t := strings.ToLower(mediaType)
+	has := func(parts ...string) bool {
+		return slices.ContainsFunc(parts, func(part string) bool { return strings.Contains(t, part) })
+	}
+	switch {
+	case t == "", t == v1.MediaTypeImageConfig, t == "application/vnd.docker.container.image.v1+json":
+		return Image
+	case has("vnd.buildkit.cacheconfig."):
+		return BuildCache
+	case has("vnd.cncf.helm."):
+		return Chart
+	case sbom.IsType(t):
+		return SBOM
+	case has("in-toto", "attestation", "dsse"):
+		return Attestation
+	case has("sigstore.bundle", "cosign", "notary.signature"):
+		return Signature
+	case has("wasm"):
+		return Module
+	case has(".cncf.model.", ".ai.model.", ".ollama.image.", ".kitops.modelkit."):
+		return Model
+	}
+	return Artifact
+}
