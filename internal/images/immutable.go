@@ -19,14 +19,20 @@ import (
 // has an additional layer.
 func (p *put) checkImmutable(ctx context.Context, tags []*db.Tag) error {
 	for _, t := range tags {
-		if t.Digest == "" || t.Digest == p.Digest {
+		if t.Digest == p.Digest {
 			continue
 		}
 		rule := p.store.db.Rules().ImmutableTag(p.repository, t.Name)
 		if rule == nil {
 			continue
 		}
-		refusal := immutableError(rule.Name, p.repository, t.Name, t.Digest)
+		if t.Digest == "" {
+			if err := p.checkFirstTarget(rule.Name, t.Name); err != nil {
+				return err
+			}
+			continue
+		}
+		refusal := p.overwriteError(rule.Name, t.Name, t.Digest)
 		if !appendOnly(t.Name, p.Digest, p.doc) {
 			return refusal
 		}
@@ -38,6 +44,38 @@ func (p *put) checkImmutable(ctx context.Context, tags []*db.Tag) error {
 		}
 	}
 	return nil
+}
+
+// partsAdvice is for the users of the clients that isPartOf describes.
+const partsAdvice = "some clients, such as Docker 26 and buildx 0.13, push each part of an index to its tag, " +
+	"so upgrade the client, or push to a mutable tag and retag within the repository"
+
+// checkFirstTarget keeps a client from locking a new immutable tag to an attestation, which nobody
+// can run. A platform cannot be refused likewise, because it looks like an ordinary image.
+func (p *put) checkFirstTarget(rule, tag string) error {
+	if !p.isStrayAttestation(tag) {
+		return nil
+	}
+	message := fmt.Sprintf("rule %q: tag %s:%s is immutable and cannot be set to a BuildKit attestation; %s", rule, p.repository, tag, partsAdvice)
+	return &db.PolicyError{Rule: rule, Message: message}
+}
+
+// isStrayAttestation reports whether a client pushes a BuildKit attestation to an image's tag.
+func (p *put) isStrayAttestation(tag string) bool {
+	return p.fromClient() && AttachedTo(tag) == "" && isBuildKitAttestation(p.doc)
+}
+
+// overwriteError refuses the push because an immutable tag points to the manifest current.
+func (p *put) overwriteError(rule, tag string, current digest.Digest) *db.PolicyError {
+	refusal := &db.PolicyError{Rule: rule, Message: fmt.Sprintf("rule %q: tag %s:%s is immutable and points to %s", rule, p.repository, tag, current)}
+	switch {
+	case isPartOf(p.doc, current):
+		refusal.Message += ", which is a part of this index; " + partsAdvice +
+			"; to repair this tag, lift the rule and push again without deleting the tag"
+	case p.isStrayAttestation(tag):
+		refusal.Message += "; " + partsAdvice
+	}
+	return refusal
 }
 
 // appendOnly reports whether a tag holds the attachments of another manifest, such as its
@@ -87,10 +125,6 @@ func (p *put) extends(ctx context.Context, t *db.Tag) (bool, error) {
 	return !slices.ContainsFunc(slices.Concat(before.Layers, before.Manifests), func(x v1.Descriptor) bool { return !present[key(x)] }), nil
 }
 
-func immutableError(rule, repository, tag string, d digest.Digest) *db.PolicyError {
-	return &db.PolicyError{Rule: rule, Message: fmt.Sprintf("rule %q: tag %s:%s is immutable and points to %s", rule, repository, tag, d)}
-}
-
 // awaitsDecision reports whether t is an immutable tag that is set for the first time. Concurrent
 // pushes must then agree on the tag's manifest in a Paxos vote. Tags that hold attachments (see
 // appendOnly) need no vote, because they may still change.
@@ -120,7 +154,7 @@ func (p *put) decideImmutable(ctx context.Context, changes []tagChange) error {
 			if now := p.store.db.Rules().ImmutableTag(p.repository, c.tag.Name); now != nil {
 				rule = now.Name
 			}
-			return immutableError(rule, p.repository, c.tag.Name, d)
+			return p.overwriteError(rule, c.tag.Name, d)
 		}
 		if err := p.store.records.Append(ctx, db.TagsList(p.repository), p.entry(c)); err != nil {
 			return err

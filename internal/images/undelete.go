@@ -18,7 +18,8 @@ import (
 type Undelete struct {
 	Repository string
 	// Tag names the tag to restore. The tag is set back to the manifest that it pointed to before
-	// it was deleted or last moved.
+	// it was deleted or last moved. An index and the parts that were pushed to the tag just before
+	// it count as one move.
 	Tag string
 	// Digest is a manifest to restore, together with the tags that were deleted with it. If Tag is
 	// also set, Digest instead selects which of the tag's earlier manifests the tag will point to.
@@ -184,12 +185,12 @@ func (u *undeletion) restoreTag(ctx context.Context) error {
 	if d == t.Digest && d != "" {
 		return fmt.Errorf("%s: %w: the tag already points to that image", &u.request, ErrNotDeleted)
 	}
-	i := slices.IndexFunc(t.History, func(c db.TagChange) bool {
-		if d != "" {
-			return c.Digest == d
+	i := slices.IndexFunc(t.History, func(c db.TagChange) bool { return c.Digest == d })
+	if d == "" {
+		if i, err = u.previousBuild(ctx, t); err != nil {
+			return err
 		}
-		return c.Digest != "" && c.Digest != t.Digest
-	})
+	}
 	switch {
 	case i < 0 && d == "":
 		return fmt.Errorf("%s: %w: the tag has never pointed to another image", &u.request, ErrNotDeleted)
@@ -203,6 +204,37 @@ func (u *undeletion) restoreTag(ctx context.Context) error {
 		return fmt.Errorf("%s:%s: %w: another request has set the tag; see its history", u.request.Repository, t.Name, ErrPrecondition)
 	}
 	return nil
+}
+
+// maxPartLead is the longest time by which a part precedes its index within one push. An image that
+// has held the tag for longer was a build of its own.
+const maxPartLead = 10 * time.Minute
+
+// previousBuild returns the position in t.History of the tag's previous manifest, or -1. It skips
+// the parts that the push of the current index has set the tag to (see isPartOf).
+func (u *undeletion) previousBuild(ctx context.Context, t *db.Tag) (int, error) {
+	current := new(db.Document)
+	if t.Digest != "" {
+		// A lost manifest must not prevent moving the tag away from it.
+		m, err := u.Manifest(ctx, u.request.Repository, t.Digest)
+		if err == nil {
+			current = m.Document()
+		} else if !errors.Is(err, ErrManifestUnknown) {
+			return 0, err
+		}
+	}
+	push := t.TagChange
+	for i, c := range t.History {
+		isSamePush := !push.Undeleted && c.By == push.By && push.Set.Sub(c.Set) < maxPartLead
+		switch {
+		case c.Digest == t.Digest:
+			push = c // The index was pushed more than once.
+		case c.Digest == "", isSamePush && isPartOf(current, c.Digest):
+		default:
+			return i, nil
+		}
+	}
+	return -1, nil
 }
 
 // maxRestorations limits how often restoreManifest tries to restore a manifest whose blobs or
