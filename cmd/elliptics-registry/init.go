@@ -105,7 +105,7 @@ container image. Exit status: 0 success, 1 failed, 2 wrong usage.`,
 			} else if err != nil {
 				return err
 			}
-			return templates.ExecuteTemplate(cmd.OutOrStdout(), "steps", s)
+			return templates.ExecuteTemplate(cmd.OutOrStdout(), "steps", &s)
 		},
 	}
 	cmd.Flags().StringVar(&s.Admin, "admin", "admin", "user `name` of the administrator")
@@ -171,6 +171,9 @@ func (s *setup) setAddress(address string) error {
 	}
 	return nil
 }
+
+// HostIsIP is for the templates.
+func (s *setup) HostIsIP() bool { return net.ParseIP(s.Host) != nil }
 
 func (s *setup) setPaths() (err error) {
 	if s.Config == "" {

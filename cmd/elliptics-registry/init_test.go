@@ -124,12 +124,23 @@ func TestInitWithEachSourceOfCertificates(t *testing.T) {
 	require.Contains(t, r.message(t), "other.example.test")
 }
 
+// The end-to-end tests run the guide's commands with real clients.
+func TestInitPrintsTheTrustStepOfTheGuide(t *testing.T) {
+	guide, err := os.ReadFile("../../docs/guide/02-go-live.md")
+	require.NoError(t, err)
+	step := regexp.MustCompile("<!-- trust -->\n```console([^`]+)").FindStringSubmatch(string(guide))[1]
+	for host, scope := range map[string]string{"registry.lan": "registry.lan and its subdomains.", "192.0.2.1": "192.0.2.1."} {
+		r := runCommand(t, "init", host, "--tls", "self-signed", "--config", filepath.Join(t.TempDir(), "config.yml"))
+		require.Contains(t, r.out, strings.ReplaceAll(step, "$ ", "  "))
+		require.Contains(t, r.out, "valid only for "+scope)
+	}
+}
+
 // Clients would read "registry/app" as a name on Docker Hub.
 func TestInitKeepsThePortOfANameWithoutADot(t *testing.T) {
 	for host, want := range map[string]string{"registry": "registry:443", "registry:5000": "registry:5000", "registry.lan:443": "registry.lan"} {
 		r := runCommand(t, "init", host, "--tls", "self-signed", "--config", filepath.Join(t.TempDir(), "config.yml"))
 		require.Contains(t, r.out, "docker login -u admin "+want+"\n")
-		require.Contains(t, r.out, "/certs.d/"+want+"/ca.crt")
 	}
 }
 
