@@ -13,6 +13,7 @@
 //	-lived-in 1000,10000,100000 [-teams 100] [-bucket URL] [-zot PROGRAM] [-old PROGRAM]
 //	-reports -store DIR [-old PROGRAM] [-rows 'du|ls']
 //	-links [-rows 'oras|40ms'] [-size 128MiB] [-zot PROGRAM]
+//	-headers -size 4GiB [-cluster 3]
 //	-stall
 //	-failover [-cluster 5]
 //	-crowd 1000 -servers elliptics
@@ -66,6 +67,7 @@ type options struct {
 	teams                                                                            int
 	counts                                                                           float64
 	stall, links, reports, reuse, evicted, recovery, login, nat, failover, lifecycle bool
+	headers                                                                          bool
 	settle, limit, period                                                            time.Duration
 	size, layer                                                                      byteSize
 	others                                                                           others
@@ -101,6 +103,7 @@ func parse() options {
 	flag.DurationVar(&o.period, "period", 0, "with -recovery: also measures the backup's lag, and each of its rates of requests for this `time`")
 	flag.Var(&o.layer, "layer", "with -storm, or with -images and -evicted or -recovery: `size` of the layer of each image")
 	flag.BoolVar(&o.failover, "failover", false, "measures the longest wait of a client when the leader of a -cluster (default 3) gets a signal")
+	flag.BoolVar(&o.headers, "headers", false, "measures the longest wait for response headers, with a layer of -size and one of a sixteenth of that")
 	flag.BoolVar(&o.stall, "stall", false, "shows the memory that 600 stalled pushes and 800 stalled pulls take")
 	flag.DurationVar(&o.settle, "settle", 10*time.Second, "with -stall, -crowd and -images: `time` to wait before memory is measured")
 	flag.BoolVar(&o.links, "links", false, "measures pushes and pulls over TLS and long links, with real clients; see links.go for the keys of -rows")
@@ -188,6 +191,8 @@ func run(ctx context.Context) error {
 		return (&links{comparison: c, routes: routes}).run(ctx, os.Stdout)
 	case o.crowd > 0:
 		return (&crowd{kinds: kinds, pushes: o.crowd, duration: o.settle, dir: dir}).run(ctx, os.Stdout)
+	case o.headers:
+		return c.printHeaderWaits(ctx, os.Stdout)
 	case o.stall:
 		return (&stalls{kinds: kinds, pushes: 600, pulls: 800, settle: o.settle, dir: dir, out: os.Stdout}).run(ctx)
 	case o.cache != "":

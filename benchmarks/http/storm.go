@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -48,12 +49,13 @@ type stormResult struct {
 	pulls               fleetResult
 	read, write, ready  *probe
 	idleRead, idleWrite *probe
+	smallPull           *probe
 	elections           float64 // NaN without a cluster
 	used                usage
 }
 
 func (r *stormResult) probes() []*probe {
-	return slices.DeleteFunc([]*probe{r.read, r.write, r.ready, r.idleRead, r.idleWrite}, func(p *probe) bool { return p == nil })
+	return slices.DeleteFunc([]*probe{r.read, r.write, r.ready, r.smallPull, r.idleRead, r.idleWrite}, func(p *probe) bool { return p == nil })
 }
 
 func (r *stormResult) failures() []failures {
@@ -79,6 +81,8 @@ var stormRows = []struct {
 	{"tag write, p99, ms", false, func(r *stormResult) float64 { return r.write.percentile(99) }},
 	{"probe on a new connection, median, ms", false, func(r *stormResult) float64 { return r.ready.percentile(50) }},
 	{"probe on a new connection, slowest, ms", false, func(r *stormResult) float64 { return r.ready.percentile(100) }},
+	{"pull of 3 MiB from another address, median, ms", false, func(r *stormResult) float64 { return r.smallPull.percentile(50) }},
+	{"pull of 3 MiB from another address, slowest, ms", false, func(r *stormResult) float64 { return r.smallPull.percentile(100) }},
 	{"idle registry: manifest read, median, ms", false, func(r *stormResult) float64 { return r.idleRead.percentile(50) }},
 	{"idle registry: manifest read, p99, ms", false, func(r *stormResult) float64 { return r.idleRead.percentile(99) }},
 	{"idle registry: tag write, median, ms", false, func(r *stormResult) float64 { return r.idleWrite.percentile(50) }},
@@ -187,12 +191,16 @@ func writeUsers(file string, users ...string) error {
 // probeImage is the image whose manifest the probes read and tag.
 func probeImage() *load.Image { return load.NewImage("probe", 1, 1000) }
 
-// images returns the images that the fleet pulls.
+// smallImage is the image that clients outside the fleet pull.
+func smallImage() *load.Image { return load.NewImage("small", 1, 3<<20) }
+
+// images returns the images whose layers are pulled.
 func (s *storm) images() []*load.Image {
+	list := []*load.Image{s.fleet.image(), smallImage()}
 	if s.fleet.Slow > 0 {
-		return []*load.Image{s.fleet.image(), s.fleet.slowImage()}
+		list = append(list, s.fleet.slowImage())
 	}
-	return []*load.Image{s.fleet.image()}
+	return list
 }
 
 func pushAll(ctx context.Context, c *load.Client, images ...*load.Image) error {
@@ -260,6 +268,13 @@ func (s *storm) measure(ctx context.Context, busy, idle *server) (r *stormResult
 		c := f.clientWith(busy.url, s.with.cert.clientConfig()) // Like a kubelet, it names no host.
 		defer c.Close()
 		return c.Ready(ctx)
+	}}
+	small := smallImage()
+	r.smallPull = &probe{interval: s.interval(1), send: func(ctx context.Context, number int) error {
+		c := f.client(busy.url, s.with.cert)
+		defer c.Close()
+		c.ConnectFrom(net.IPv4(127, 2, byte(number>>8), byte(number)))
+		return c.PullParallel(ctx, stormRepository, tagOf(small), small)
 	}}
 	if busy.term == nil {
 		return r, r.record(ctx, f)

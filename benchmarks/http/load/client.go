@@ -221,8 +221,13 @@ func (c *Client) patch(ctx context.Context, at string, b *Blob, offset, length i
 	return location(c.call(ctx, r))
 }
 
-// finish completes an upload.
+// finish completes an upload whose content has been sent.
 func (c *Client) finish(ctx context.Context, at string, b *Blob) error {
+	return c.finishFrom(ctx, at, b, b.Size)
+}
+
+// finishFrom completes an upload with the content from an offset on.
+func (c *Client) finishFrom(ctx context.Context, at string, b *Blob, offset int64) error {
 	l, err := url.Parse(at)
 	if err != nil {
 		return err
@@ -230,7 +235,8 @@ func (c *Client) finish(ctx context.Context, at string, b *Blob) error {
 	q := l.Query()
 	q.Set("digest", b.Digest)
 	l.RawQuery = q.Encode()
-	resp, err := c.call(ctx, request{method: http.MethodPut, path: l.String(), wants: []int{http.StatusCreated}})
+	rest := b.Size - offset
+	resp, err := c.call(ctx, request{method: http.MethodPut, path: l.String(), body: b.Reader(offset, rest), length: rest, wants: []int{http.StatusCreated}})
 	return checkDigest(resp, err, b.Digest)
 }
 
@@ -262,6 +268,15 @@ func (c *Client) PushBlob(ctx context.Context, repo string, b *Blob, partSize in
 		return err
 	}
 	return c.finish(ctx, at, b)
+}
+
+// PushMonolithic pushes a blob in one PUT, as containerd does.
+func (c *Client) PushMonolithic(ctx context.Context, repo string, b *Blob) error {
+	at, err := c.begin(ctx, repo)
+	if err != nil {
+		return err
+	}
+	return c.finishFrom(ctx, at, b, 0)
 }
 
 // PutBlob pushes a small blob in one request, or in two if the registry requires that.
