@@ -21,6 +21,7 @@
 //
 // Other tests have their own variables:
 //
+//   - E2E_CLIENTS=DIR enables TestCurrentClients, with a directory from tools/debian-clients.sh.
 //   - E2E_EVICTION=1024 sets the size of the disks in TestEvictionHoldsTenDisks to 1024 MiB.
 //   - E2E_RECOVERY=100 makes the tests whose names begin with TestDiskIsLost destroy 100 disks.
 //   - E2E_LIFE=10m runs TestLife for ten minutes, and E2E_LIFE_SEED repeats an earlier run.

@@ -28,7 +28,8 @@ const (
 )
 
 // guideShell precedes each command of the guide. It answers the prompts, chooses a self-signed
-// certificate, and replaces Docker with Podman. Exported variables last until the next command.
+// certificate, and replaces Docker with Podman unless Docker runs. Exported variables last until
+// the next command.
 const guideShell = `
 cd /root
 touch .variables; . ./.variables; trap 'export -p > /root/.variables' EXIT
@@ -39,9 +40,13 @@ elliptics-registry() {
 	if [ "$1" = init ]; then set -- "$@" --tls self-signed --password-stdin; fi
 	command elliptics-registry "$@" <<< 's3cr3t of alice'
 }
+podman() {
+	if [ "$1" = login ]; then set -- "$@" --authfile /root/.docker/config.json; fi
+	command podman --root /images --runroot /run/images --storage-driver vfs "$@"
+}
 docker() {
-	if [ "$1" = login ]; then set -- "$@" --password-stdin --authfile /root/.docker/config.json; fi
-	podman --root /images --runroot /run/images --storage-driver vfs "$@" <<< 's3cr3t of alice'
+	if [ "$1" = login ]; then set -- "$@" --password-stdin; fi
+	if [ -S /run/docker.sock ]; then command docker "$@"; else podman "$@"; fi <<< 's3cr3t of alice'
 }
 `
 
@@ -54,28 +59,39 @@ type guideReader struct {
 
 // goLive follows the guide until alice has pushed an image and set the access rules.
 func goLive(t *testing.T) *guideReader {
+	r := installServer(t, "/")
+	r.follow(goLivePage, "trust")
+	r.pushAndSetRules()
+	return r
+}
+
+// installServer follows the guide until the laptop, which runs the given root file system, has a
+// copy of the certificate.
+func installServer(t *testing.T, laptopSystem string) *guideReader {
 	addDNSRecord(t, publicName, "192.0.2.1")
 	openLowPorts(t)
 	r := &guideReader{t: t}
-	r.server = r.newMachine()
+	r.server = r.newMachine("/")
 	r.follow(goLivePage, "install")
 
-	r.laptop = r.newMachine()
+	r.laptop = r.newMachine(laptopSystem)
 	r.onLaptop("dpkg-deb -x /package.deb /unpacked; install /unpacked/usr/bin/elliptics-registry /usr/local/bin")
 	r.onLaptop("mount -t sysfs sysfs /sys") // Podman looks for cgroups.
 	r.laptop.appendTo("/root/cert.pem", r.onServer("cat /etc/elliptics-registry/cert.pem"))
-	r.follow(goLivePage, "trust")
+	return r
+}
+
+func (r *guideReader) pushAndSetRules() {
 	r.buildImage()
 	r.follow(goLivePage, "push")
 
 	r.onServer("sed -i '/^policy:/,$d' " + packagedConfig)
-	r.server.appendTo(packagedConfig, markedBlock(t, peoplePage, "rules"))
+	r.server.appendTo(packagedConfig, markedBlock(r.t, peoplePage, "rules"))
 	r.follow(peoplePage, "reload")
-	return r
 }
 
-func (r *guideReader) newMachine() *host {
-	h := newHost(r.t)
+func (r *guideReader) newMachine(system string) *host {
+	h := newHostFrom(r.t, system)
 	copyInto(r.t, h, distFile(r.t, "*_"+runtime.GOARCH+".deb"), "/package.deb")
 	copyInto(r.t, h, "/etc/hosts", "/etc/hosts")
 	h.run("mount", "-t", "tmpfs", "tmpfs", "/root")
@@ -163,7 +179,7 @@ func (r *guideReader) follow(page, name string) string {
 
 // buildImage gives the local image my-image new content.
 func (r *guideReader) buildImage() {
-	r.onLaptop("head -c 100000 /dev/urandom > data; tar -cf data.tar data; docker import -q data.tar my-image")
+	r.onLaptop("head -c 100000 /dev/urandom > data; tar -cf data.tar data; docker import data.tar my-image")
 }
 
 // push pushes a new image, and returns "pushed" or the client's error.
@@ -182,7 +198,7 @@ func (r *guideReader) addRobot() string {
 func (r *guideReader) replaceServer(paths string) {
 	saved := filepath.Join(r.t.TempDir(), "saved.tar")
 	require.NoError(r.t, os.WriteFile(saved, []byte(r.onServer("tar -cP "+paths)), 0o600))
-	r.server = r.newMachine()
+	r.server = r.newMachine("/")
 	r.onServer("apt install")
 	copyInto(r.t, r.server, saved, "/saved.tar")
 	r.onServer("tar -xPf /saved.tar")
@@ -262,7 +278,7 @@ func TestRecipes(t *testing.T) {
 	r := goLive(t)
 	copyInto(t, r.laptop, os.Getenv("HELM"), "/usr/local/bin/helm")
 	copyInto(t, r.laptop, os.Getenv("ORAS"), "/usr/local/bin/oras")
-	r.onLaptop("chmod +x /usr/local/bin/{helm,oras}; cat cert.pem >> /etc/ssl/certs/ca-certificates.crt")
+	r.onLaptop("chmod +x /usr/local/bin/{helm,oras}")
 	robot := r.addRobot()
 	for _, image := range []string{"team/app:latest", "team/app:latest", "team/app:1.0", "team/staging/shop:1.4"} {
 		require.Equal(t, "pushed", r.push(robot, image))

@@ -30,17 +30,23 @@ type host struct {
 // unshare flags.
 func newHost(t *testing.T, flags ...string) *host {
 	t.Helper()
+	return newHostFrom(t, "/", flags...)
+}
+
+// newHostFrom is like newHost, but overlays the root file system in the directory system.
+func newHostFrom(t *testing.T, system string, flags ...string) *host {
+	t.Helper()
 	dir := t.TempDir()
 	root := filepath.Join(dir, "root")
 	cmd := exec.Command("unshare", append(flags, "--mount", "--propagation", "private", "sh", "-ec", `
 mount -t tmpfs -o size=2g tmpfs "$0"
 mkdir "$0/root" "$0/upper" "$0/work"
-mount -t overlay -o lowerdir=/,upperdir="$0/upper",workdir="$0/work" overlay "$0/root"
+mount -t overlay -o lowerdir="$1",upperdir="$0/upper",workdir="$0/work" overlay "$0/root"
 mount -t proc proc "$0/root/proc"
 mount --rbind /dev "$0/root/dev"
 mount -t tmpfs tmpfs "$0/root/run"
 echo ready
-exec cat`, dir)...)
+exec cat`, dir, system)...)
 	// The namespace is destroyed when stdin is closed, which happens at the latest when the test
 	// exits.
 	stdin, err := cmd.StdinPipe()

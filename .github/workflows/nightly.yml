@@ -14,7 +14,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        step: [fuzz, clocks, cross, vulncheck, kubernetes, soak-race, soak-models, soak-faults]
+        step: [fuzz, clocks, cross, vulncheck, kubernetes, current-clients, soak-race, soak-models, soak-faults]
     uses: ./.github/workflows/step.yml
     with:
       step: ${{ matrix.step }}
