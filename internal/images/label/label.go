@@ -32,17 +32,24 @@ func Of(doc *db.Document) string {
 	}
 	// BuildKit, Ollama, and cosign also push artifacts that declare themselves as images.
 	switch {
-	case hasEntry(doc.Manifests, BuildCache):
+	case IsCacheIndex(doc):
 		return BuildCache
+	case doc.IsIndex(), len(doc.Layers) == 0:
+		return Image
 	case hasEntry(doc.Layers, Model):
 		return Model
-	case len(doc.Layers) == 0:
-		return Image
 	}
 	if inner := OfType(doc.Layers[0].MediaType); inner == SBOM || inner == Attestation || inner == Signature {
 		return inner
 	}
 	return Image
+}
+
+// IsCacheIndex reports whether doc is a build cache in BuildKit's older form, which is an index
+// that lists blobs instead of manifests.
+func IsCacheIndex(doc *db.Document) bool {
+	isManifest := func(d v1.Descriptor) bool { return db.IsManifestType(d.MediaType) }
+	return doc.IsIndex() && hasEntry(doc.Manifests, BuildCache) && !slices.ContainsFunc(doc.Manifests, isManifest)
 }
 
 func hasEntry(entries []v1.Descriptor, label string) bool {

@@ -14,6 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/label"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 )
 
@@ -61,7 +63,7 @@ func TestAttachedInIndex(t *testing.T) {
 	s.view("/ui/image/app:1", &v)
 	require.Len(t, v.Attached, 1)
 	require.Equal(t, provenance.Digest, v.Attached[0].Digest)
-	require.Equal(t, inspect.KindAttestation, v.Attached[0].Kind)
+	require.Equal(t, label.Attestation, v.Attached[0].Kind)
 	v = Image{}
 	s.view("/ui/image/app:1?platform=linux/arm64", &v)
 	require.Empty(t, v.Attached)
@@ -111,8 +113,9 @@ func TestDownload(t *testing.T) {
 func TestKinds(t *testing.T) {
 	s := newSite(t)
 	for config, want := range map[string]string{
-		"application/vnd.wasm.config.v0+json": inspect.KindModule, "application/vnd.cncf.model.config.v1+json": inspect.KindModel,
-		"application/vnd.docker.ai.model.config.v0.1+json": inspect.KindModel, "application/vnd.cncf.helm.config.v1+json": inspect.KindChart, "application/vnd.example+json": inspect.KindArtifact,
+		"application/vnd.kitops.modelkit.config.v1+json": label.Model,
+		"application/vnd.wasm.config.v0+json":            label.Module, "application/vnd.cncf.model.config.v1+json": label.Model,
+		"application/vnd.docker.ai.model.config.v0.1+json": label.Model, "application/vnd.cncf.helm.config.v1+json": label.Chart, "application/vnd.example+json": label.Artifact,
 	} {
 		layer := s.blob("app", []byte("a file"), "application/octet-stream")
 		layer.Annotations = map[string]string{"org.cncf.model.filepath": "weights.gguf"}
@@ -182,4 +185,44 @@ func TestArtifactBesideImagesIsNotAPlatform(t *testing.T) {
 	require.True(t, isPlatform(&typed))
 	require.False(t, isPlatform(&soci))
 	require.True(t, inspect.PlatformTest([]v1.Descriptor{soci})(&soci), "an index of artifacts has platforms too")
+}
+
+func TestBuildCacheDoesNotStandForItsRepository(t *testing.T) {
+	s := newSite(t)
+	s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("one")}, "release")
+	layer := s.blob("app", []byte("one"), v1.MediaTypeImageLayer)
+	config := s.blob("app", []byte(`{"layers":[]}`), "application/vnd.buildkit.cacheconfig.v0")
+	s.put("app", registrytest.ManifestOf(config, layer), "ci", "cache")
+	s.put("app", registrytest.IndexOf(layer, config), "ci", "cache-as-index")
+
+	_, list := s.get("/ui/")
+	require.Contains(t, list, ">release</code>")
+	require.NotContains(t, list, label.BuildCache)
+	var page RepositoryPage
+	s.view("/ui/repository/app", &page)
+	require.Equal(t, "docker pull registry.example.com/app:release", page.Command)
+	for _, cache := range page.Images[:2] {
+		require.Equal(t, label.BuildCache, cache.Kind)
+		require.Equal(t, layer.Size+config.Size, cache.Bytes)
+		var v Image
+		s.view("/ui/image/app:"+cache.Tag, &v)
+		require.Empty(t, v.Notices)
+	}
+}
+
+func TestIndexShowsOnlyItsOwnProvenance(t *testing.T) {
+	s := newSite(t)
+	image := s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("one")})
+	s.refer("app", image, images.TypeBuildKitAttestation, "another build")
+	sbom := s.refer("app", image, "application/spdx+json", "{}")
+	own := s.refer("app", image, images.TypeBuildKitAttestation, "this build")
+	own.Annotations = map[string]string{"vnd.docker.reference.type": "attestation-manifest", "vnd.docker.reference.digest": string(image.Digest)}
+	s.put("app", registrytest.IndexOf(image, own), "ci", "release")
+
+	var index, platform Image
+	s.view("/ui/image/app:release", &index)
+	require.Len(t, index.Attached, 2)
+	require.ElementsMatch(t, []digest.Digest{own.Digest, sbom.Digest}, []digest.Digest{index.Attached[0].Digest, index.Attached[1].Digest})
+	s.view("/ui/image/app@"+string(image.Digest), &platform)
+	require.Len(t, platform.Attached, 3)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/sbom"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/label"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 )
@@ -31,7 +32,7 @@ func TestDocumentsOfBuildKit(t *testing.T) {
 	s.view("/ui/image/app:1", &v)
 	require.Equal(t, &inspect.Provenance{Provenance: sbom.Provenance{Source: "https://git.example.com/app.git#v1", Commit: "4b220de5", Builder: "javascript:alert(1)"}}, v.Provenance)
 	require.Len(t, v.Attached, 1)
-	require.Equal(t, inspect.KindAttestation, v.Attached[0].Kind)
+	require.Equal(t, label.Attestation, v.Attached[0].Kind)
 	_, body := s.get("/ui/image/app:1")
 	require.Contains(t, body, `<a href="https://git.example.com/app.git#v1"`)
 	require.NotContains(t, body, `href="javascript`)

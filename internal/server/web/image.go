@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/label"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
@@ -94,8 +95,8 @@ func (v *Image) HasPackages() bool {
 	if v.Scan != nil && v.Scan.Packages > 0 {
 		return true
 	}
-	isSBOM := func(d inspect.Document) bool { return d.Kind == inspect.KindSBOM }
-	return v.Kind == inspect.KindSBOM || slices.ContainsFunc(v.Attached, func(a inspect.Attached) bool { return slices.ContainsFunc(a.Documents, isSBOM) })
+	isSBOM := func(d inspect.Document) bool { return d.Kind == label.SBOM }
+	return v.Kind == label.SBOM || slices.ContainsFunc(v.Attached, func(a inspect.Attached) bool { return slices.ContainsFunc(a.Documents, isSBOM) })
 }
 
 // TagVersion is an entry in the history of a tag.
@@ -145,7 +146,7 @@ func (h *Handler) image(r *route.Request) (*route.Page, error) {
 		return nil, err
 	}
 	v.Kind = a.Kind
-	if v.Kind != inspect.KindImage {
+	if v.Kind != label.Image {
 		v.ArtifactType = m.ArtifactType
 	}
 	if subject := images.AttachedTo(t.Tag); v.Subject == "" && subject != t.Digest {
@@ -244,9 +245,9 @@ func (h *Handler) contents(ctx context.Context, viewer *access.Viewer, v *Image,
 	v.Layers = display.FirstRows(inspect.LayersOf(m, config), maxRows, "layers", &v.Notices)
 	v.Annotations = display.FirstRows(inspect.Annotate(t.Parsed.Annotations, m.Annotations, config.Config.Labels), maxRows, "labels and annotations", &v.Notices)
 	switch {
-	case m.Config != nil && v.Kind == inspect.KindModel:
+	case m.Config != nil && v.Kind == label.Model:
 		v.Config, err = h.inspector.ModelFields(ctx, v.Repository, m.Config)
-	case m.Config != nil && v.Kind == inspect.KindChart:
+	case m.Config != nil && v.Kind == label.Chart:
 		v.Config, err = h.inspector.ChartFields(ctx, v.Repository, m.Config, v.Layers)
 	default:
 		v.Config = display.FirstRows(inspect.ConfigFields(config), maxRows, "configuration fields", &v.Notices)
@@ -258,7 +259,7 @@ func (h *Handler) contents(ctx context.Context, viewer *access.Viewer, v *Image,
 	g.SetLimit(16)
 	for i := range v.Layers {
 		l := &v.Layers[i]
-		l.Share, l.IsFile = 100*l.Bytes/max(v.Bytes, 1), v.Kind != inspect.KindImage && l.Bytes <= maxFile
+		l.Share, l.IsFile = 100*l.Bytes/max(v.Bytes, 1), v.Kind != label.Image && l.Bytes <= maxFile
 		g.Go(func() error {
 			s, err := h.opt.Images.Sharing(ctx, v.Repository, l.Digest, 10*maxSharing, viewer.MayPull)
 			if err != nil {

@@ -10,6 +10,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/images/label"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 )
 
@@ -24,12 +25,12 @@ func TestPullCommands(t *testing.T) {
 		files        []v1.Descriptor
 		want         string
 	}{
-		{inspect.KindImage, v1.MediaTypeImageConfig, nil, "docker pull r/team/app:1_b, docker pull r/team/app@D, podman pull r/team/app:1_b, podman pull r/team/app@D"},
-		{inspect.KindChart, "application/vnd.cncf.helm.config.v1+json", nil, "helm pull oci://r/team/app --version 1+b, helm pull oci://r/team/app@D, " + copied},
-		{inspect.KindArtifact, v1.MediaTypeEmptyJSON, named, "oras pull r/team/app:1_b, oras pull r/team/app@D"},
-		{inspect.KindSignature, v1.MediaTypeEmptyJSON, make([]v1.Descriptor, 1), copied},
-		{inspect.KindModel, "application/vnd.docker.ai.model.config.v0.1+json", make([]v1.Descriptor, 1), "docker model pull r/team/app:1_b, " + copied},
-		{inspect.KindModel, "application/vnd.cncf.model.config.v1+json", named, "modctl pull r/team/app:1_b, oras pull r/team/app:1_b, oras pull r/team/app@D"},
+		{label.Image, v1.MediaTypeImageConfig, nil, "docker pull r/team/app:1_b, docker pull r/team/app@D, podman pull r/team/app:1_b, podman pull r/team/app@D"},
+		{label.Chart, "application/vnd.cncf.helm.config.v1+json", nil, "helm pull oci://r/team/app --version 1+b, helm pull oci://r/team/app@D, " + copied},
+		{label.Artifact, v1.MediaTypeEmptyJSON, named, "oras pull r/team/app:1_b, oras pull r/team/app@D"},
+		{label.Signature, v1.MediaTypeEmptyJSON, make([]v1.Descriptor, 1), copied},
+		{label.Model, "application/vnd.docker.ai.model.config.v0.1+json", make([]v1.Descriptor, 1), "docker model pull r/team/app:1_b, " + copied},
+		{label.Model, "application/vnd.cncf.model.config.v1+json", named, "modctl pull r/team/app:1_b, oras pull r/team/app:1_b, oras pull r/team/app@D"},
 	} {
 		var got []string
 		for _, c := range inspect.PullCommands(test.kind, &inspect.Manifest{Config: &v1.Descriptor{MediaType: test.config}, Layers: test.files}, "r/team/app", "1_b", "D") {
@@ -94,7 +95,7 @@ func TestOllamaModel(t *testing.T) {
 	s.put("app", m, "ci", "1")
 	var v Image
 	s.view("/ui/image/app:1", &v)
-	require.Equal(t, []string{inspect.KindModel, "ollama pull registry.example.com/app:1", "model", ""}, []string{v.Kind, v.Command, v.Layers[0].Command, v.Platform})
+	require.Equal(t, []string{label.Model, "ollama pull registry.example.com/app:1", "model", ""}, []string{v.Kind, v.Command, v.Layers[0].Command, v.Platform})
 	require.Equal(t, []inspect.Field{{Name: "Architecture", Value: "llama"}, {Name: "Format", Value: "gguf"}}, v.Config)
 }
 

@@ -13,6 +13,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/label"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
@@ -84,7 +86,7 @@ type Namespace struct {
 type Repository struct {
 	Name   string `json:"name"`
 	Tags   int    `json:"tags"`
-	Newest string `json:"newest,omitempty"` // the tag that was set last
+	Newest string `json:"newest,omitempty"` // the tag that was set last; the HTML page skips build caches
 	Bytes  *int64 `json:"bytes"`            // the repository's size; nil if it has not been computed yet
 	// Partial means that Bytes is a lower bound, because the repository has too many manifests to
 	// read.
@@ -160,11 +162,11 @@ func (h *Handler) repositories(r *route.Request) (*route.Page, error) {
 			v.Repositories[i].Share = 100 * *b / largest
 		}
 	}
-	if err := h.assessRepositories(r.Context(), r.Viewer, v); err != nil {
-		return nil, err
-	}
 	if !r.WantsJSON() {
 		h.describeRepositories(r, v.Repositories)
+	}
+	if err := h.assessRepositories(r.Context(), r.Viewer, v); err != nil {
+		return nil, err
 	}
 	v.Paging = pages(r.URL.Query(), from, len(names), v.Rows)
 	return &route.Page{Title: "Repositories", Section: "repositories", Template: "repositories.html", View: v}, nil
@@ -299,14 +301,46 @@ func (h *Handler) isPublic(viewer *access.Viewer, repository string) bool {
 func (h *Handler) describeRepositories(r *route.Request, rows []Repository) {
 	var g errgroup.Group
 	g.SetLimit(reports.ReadsAtOnce)
-	for i, row := range rows {
-		g.Go(func() error {
-			tag, err := h.opt.Images.Tag(r.Context(), row.Name, row.Newest)
-			if err == nil {
-				rows[i].About, err = h.inspector.ReadAbout(r.Context(), row.Name, tag.Digest)
-			}
-			return err
-		})
+	for i := range rows {
+		g.Go(func() error { return h.describeRepository(r.Context(), &rows[i]) })
 	}
 	_ = g.Wait()
+}
+
+// maxBuildCaches limits how many tags are read to find one that is not a build cache.
+const maxBuildCaches = 20
+
+// describeRepository sets row.About. A build often writes its cache after its image, so if
+// row.Newest is a build cache, the newest other tag replaces it.
+func (h *Handler) describeRepository(ctx context.Context, row *Repository) (err error) {
+	row.About, err = h.aboutTag(ctx, row.Name, row.Newest)
+	if err != nil || row.About.Kind != label.BuildCache {
+		return err
+	}
+	tags, err := h.opt.Images.TagList(ctx, row.Name)
+	if err != nil {
+		return err
+	}
+	tags = slices.DeleteFunc(tags, func(t images.TagEntry) bool { return images.AttachedTo(t.Name) != "" })
+	first(tags, maxBuildCaches, func(a, b images.TagEntry) int { return b.Set.Compare(a.Set) })
+	for _, tag := range tags[:min(len(tags), maxBuildCaches)] {
+		about, err := h.aboutTag(ctx, row.Name, tag.Name)
+		if err != nil {
+			return err
+		}
+		if about.Kind != label.BuildCache {
+			row.Newest = tag.Name
+			row.About = about
+			break
+		}
+	}
+	return nil
+}
+
+func (h *Handler) aboutTag(ctx context.Context, repository, name string) (inspect.About, error) {
+	tag, err := h.opt.Images.Tag(ctx, repository, name)
+	if err != nil {
+		return inspect.About{}, err
+	}
+	return h.inspector.ReadAbout(ctx, repository, tag.Digest)
 }

@@ -34,7 +34,7 @@ func TestLetters(t *testing.T) {
 		s.image(fmt.Sprintf("team/%c%d", 'a'+i%3, i), "ci", amd64, []string{"RUN"}, [][]byte{[]byte("1")}, "1")
 	}
 	_, body := s.get("/ui/?in=team/")
-	_, link, _ := strings.Cut(body, `aria-label="Letters"><a href="`)
+	_, link, _ := strings.Cut(body, `aria-label="Letters"><span>Jump to</span><a href="`)
 	require.Contains(t, link, `">a</a>`)
 	_, link, _ = strings.Cut(link, `">b</a><a href="`)
 	link, _, _ = strings.Cut(link, `"`)

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/label"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
@@ -138,9 +139,7 @@ func (h *Handler) repository(r *route.Request) (*route.Page, error) {
 		v.Bytes, v.Partial = &lines[0].Bytes, lines[0].Partial
 	}
 	if len(v.Images) > 0 {
-		// Show the pull command for the first image that no pull rule refuses. If the rules refuse
-		// all images on the page, use the first image anyway.
-		newest := &v.Images[max(slices.IndexFunc(v.Images, func(l TagLine) bool { return !l.Blocked() }), 0)]
+		newest := representative(v.Images)
 		v.Blocked = newest.Blocked()
 		// If the image cannot be read, for example because it has just been deleted, the page shows
 		// no pull command.
@@ -162,6 +161,21 @@ func (h *Handler) repository(r *route.Request) (*route.Page, error) {
 	}
 	v.Paging = pages(r.URL.Query(), from, len(tags), pageSize)
 	return &route.Page{Title: name, Section: "repositories", Template: "repository.html", View: v}, nil
+}
+
+// representative returns the tag whose pull command and description the page shows. That is the
+// first one, except that refused images come after the others, and build caches come last.
+func representative(tags []TagLine) TagLine {
+	rank := func(l TagLine) int {
+		switch {
+		case l.Kind == label.BuildCache:
+			return 2
+		case l.Blocked():
+			return 1
+		}
+		return 0
+	}
+	return slices.MinFunc(tags, func(a, b TagLine) int { return rank(a) - rank(b) })
 }
 
 // signatureTags returns cosign's signature tags, by the digest that they sign.

@@ -22,6 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/label"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
 )
@@ -38,23 +39,23 @@ func TestSignatures(t *testing.T) {
 		annotations                      map[string]string
 		want                             string
 	}{
-		"a bundle":                          {bundleType, bundleType, bundle(cosignPredicate), nil, inspect.KindSignature},
-		"a bundle with a message":           {bundleType, bundleType, `{"messageSignature":{"signature":"MEUCIQ=="}}`, nil, inspect.KindSignature},
-		"a bundle with provenance":          {bundleType, bundleType, bundle("https://slsa.dev/provenance/v1"), nil, inspect.KindAttestation},
-		"an empty bundle":                   {bundleType, bundleType, `{}`, nil, inspect.KindArtifact},
-		"an envelope without signature":     {bundleType, bundleType, `{"dsseEnvelope":{"signatures":[]}}`, nil, inspect.KindArtifact},
-		"a bundle that is no JSON":          {bundleType, bundleType, "\x00", nil, inspect.KindArtifact},
-		"a type alone":                      {bundleType, v1.MediaTypeEmptyJSON, `{}`, nil, inspect.KindArtifact},
-		"something with cosign in the type": {"x/cosign", v1.MediaTypeEmptyJSON, `{}`, nil, inspect.KindArtifact},
-		"notation, JWS":                     {signatures.TypeNotation, signatures.TypeNotationJWS, jws, nil, inspect.KindSignature},
-		"notation, COSE":                    {signatures.TypeNotation, signatures.TypeNotationCOSE, "\xd2\x84\x40\xa0\x40\x41x", nil, inspect.KindSignature},
-		"notation, junk":                    {signatures.TypeNotation, signatures.TypeNotationJWS, `[]`, nil, inspect.KindArtifact},
-		"notation, junk instead of COSE":    {signatures.TypeNotation, signatures.TypeNotationCOSE, `{}`, nil, inspect.KindArtifact},
-		"a JWS that signs something else":   {"application/vnd.example.token", signatures.TypeNotationJWS, jws, nil, inspect.KindArtifact},
-		"cosign 1":                          {"application/vnd.dev.cosign.artifact.sig.v1+json", signatures.TypeCosign, payload, signed, inspect.KindSignature},
-		"cosign 1 without a signature":      {"application/vnd.dev.cosign.artifact.sig.v1+json", signatures.TypeCosign, payload, nil, inspect.KindArtifact},
-		"cosign 1 that names no image":      {"application/vnd.dev.cosign.artifact.sig.v1+json", signatures.TypeCosign, `{}`, signed, inspect.KindArtifact},
-		"an SBOM of cosign":                 {"application/vnd.dev.cosign.artifact.sbom.v1+json", "text/spdx+json", `{}`, nil, inspect.KindSBOM},
+		"a bundle":                          {bundleType, bundleType, bundle(cosignPredicate), nil, label.Signature},
+		"a bundle with a message":           {bundleType, bundleType, `{"messageSignature":{"signature":"MEUCIQ=="}}`, nil, label.Signature},
+		"a bundle with provenance":          {bundleType, bundleType, bundle("https://slsa.dev/provenance/v1"), nil, label.Attestation},
+		"an empty bundle":                   {bundleType, bundleType, `{}`, nil, label.Artifact},
+		"an envelope without signature":     {bundleType, bundleType, `{"dsseEnvelope":{"signatures":[]}}`, nil, label.Artifact},
+		"a bundle that is no JSON":          {bundleType, bundleType, "\x00", nil, label.Artifact},
+		"a type alone":                      {bundleType, v1.MediaTypeEmptyJSON, `{}`, nil, label.Artifact},
+		"something with cosign in the type": {"x/cosign", v1.MediaTypeEmptyJSON, `{}`, nil, label.Artifact},
+		"notation, JWS":                     {signatures.TypeNotation, signatures.TypeNotationJWS, jws, nil, label.Signature},
+		"notation, COSE":                    {signatures.TypeNotation, signatures.TypeNotationCOSE, "\xd2\x84\x40\xa0\x40\x41x", nil, label.Signature},
+		"notation, junk":                    {signatures.TypeNotation, signatures.TypeNotationJWS, `[]`, nil, label.Artifact},
+		"notation, junk instead of COSE":    {signatures.TypeNotation, signatures.TypeNotationCOSE, `{}`, nil, label.Artifact},
+		"a JWS that signs something else":   {"application/vnd.example.token", signatures.TypeNotationJWS, jws, nil, label.Artifact},
+		"cosign 1":                          {"application/vnd.dev.cosign.artifact.sig.v1+json", signatures.TypeCosign, payload, signed, label.Signature},
+		"cosign 1 without a signature":      {"application/vnd.dev.cosign.artifact.sig.v1+json", signatures.TypeCosign, payload, nil, label.Artifact},
+		"cosign 1 that names no image":      {"application/vnd.dev.cosign.artifact.sig.v1+json", signatures.TypeCosign, `{}`, signed, label.Artifact},
+		"an SBOM of cosign":                 {"application/vnd.dev.cosign.artifact.sbom.v1+json", "text/spdx+json", `{}`, nil, label.SBOM},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSite(t)
@@ -88,15 +89,15 @@ func (s *site) requireAttached(repository, kind string) {
 	s.t.Helper()
 	var list RepositoryPage
 	s.view("/ui/repository/"+repository, &list)
-	require.Equal(s.t, kind == inspect.KindSignature, list.Images[0].Signed)
+	require.Equal(s.t, kind == label.Signature, list.Images[0].Signed)
 	_, body := s.get("/ui/repository/" + repository)
-	require.Equal(s.t, kind == inspect.KindSignature, strings.Contains(body, "signature, not verified"), body)
+	require.Equal(s.t, kind == label.Signature, strings.Contains(body, "signature, not verified"), body)
 	var image Image
 	s.view("/ui/image/"+repository+":1", &image)
 	require.Len(s.t, image.Attached, 1)
 	require.Equal(s.t, kind, image.Attached[0].Kind)
 	_, body = s.get("/ui/image/" + repository + ":1")
-	require.Equal(s.t, kind == inspect.KindSignature, strings.Contains(body, "<b>Not verified</b>"), body)
+	require.Equal(s.t, kind == label.Signature, strings.Contains(body, "<b>Not verified</b>"), body)
 	require.NotContains(s.t, body, "Verified</b> with")
 	var itself Image
 	s.view("/ui/image/"+repository+"@"+string(image.Attached[0].Digest), &itself)

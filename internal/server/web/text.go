@@ -11,6 +11,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/images/label"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 )
@@ -35,7 +36,7 @@ var functions = template.FuncMap{
 	"link":      link,
 	// Omit the prefix "linux/", because nearly all images are for Linux.
 	"platform":    func(s string) string { return strings.TrimPrefix(s, "linux/") },
-	"kind":        inspect.KindOf,
+	"kind":        label.OfType,
 	"join":        func(list []string) string { return strings.Join(list, ", ") },
 	"isLink":      inspect.IsWebURL,
 	"problemPage": problemPage,

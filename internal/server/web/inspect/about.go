@@ -37,7 +37,7 @@ func (in *Inspector) ReadAbout(ctx context.Context, repository string, d digest.
 		}
 		config, err := in.ReadConfig(ctx, repository, t.Image)
 		a := About{
-			Kind:        classify(t.Manifest.ArtifactType, t.Parsed, false, nil),
+			Kind:        classify(t.Parsed, false, nil),
 			Description: fmt.Sprintf("%.*s", maxDescription, t.Annotation(config, v1.AnnotationDescription)),
 		}
 		if err == nil || isPermanent(err) {

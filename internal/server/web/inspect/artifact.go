@@ -4,54 +4,18 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/formats/sbom"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/label"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
 )
-
-// These are the kinds of artifacts, with the names that the pages show.
-const (
-	KindImage       = "image"
-	KindChart       = "Helm chart"
-	KindSignature   = "signature"
-	KindSBOM        = "SBOM"
-	KindAttestation = "attestation"
-	KindProvenance  = "provenance"
-	KindModule      = "Wasm module"
-	KindModel       = "AI model"
-	KindArtifact    = "artifact"
-)
-
-// KindOf returns the kind of artifact that an artifact type or a configuration's media type
-// declares. KindOf trusts that declaration, whereas classify also checks the manifest's content.
-func KindOf(artifactType string) string {
-	switch t := strings.ToLower(artifactType); {
-	case t == "", t == v1.MediaTypeImageConfig, t == "application/vnd.docker.container.image.v1+json":
-		return KindImage
-	case strings.HasPrefix(t, "application/vnd.cncf.helm."):
-		return KindChart
-	case sbom.IsType(t):
-		return KindSBOM
-	case strings.Contains(t, "in-toto"), strings.Contains(t, "attestation"), strings.Contains(t, "dsse"):
-		return KindAttestation
-	case strings.Contains(t, "sigstore.bundle"), strings.Contains(t, "cosign"), strings.Contains(t, "notary.signature"):
-		return KindSignature
-	case strings.Contains(t, "wasm"):
-		return KindModule
-	case strings.Contains(t, ".cncf.model."), strings.Contains(t, ".ai.model."):
-		return KindModel
-	}
-	return KindArtifact
-}
 
 // Manifest has the fields of images, artifacts, and indexes that the pages show.
 type Manifest struct {
@@ -60,6 +24,7 @@ type Manifest struct {
 	Manifests   []v1.Descriptor
 	Annotations map[string]string
 
+	label   string
 	isIndex bool
 	Problem error // why the manifest's JSON could not be decoded completely, or nil
 }
@@ -75,7 +40,7 @@ func (in *Inspector) readManifest(ctx context.Context, repository string, d dige
 }
 
 func parse(m *images.Manifest) *Manifest {
-	parsed := &Manifest{isIndex: db.IsIndex(m.MediaType)}
+	parsed := &Manifest{label: label.OfType(m.ArtifactType), isIndex: db.IsIndex(m.MediaType)}
 	// Decode into an empty struct first, only to enforce MaxManifestEntries.
 	parsed.Problem = decodeJSON(m.Content, new(struct{}), MaxManifestEntries)
 	if parsed.Problem != nil {
@@ -86,13 +51,18 @@ func parse(m *images.Manifest) *Manifest {
 		parsed.Problem = contentError("one of its fields has an invalid value")
 		return parsed
 	}
+	parsed.label = label.Of(doc)
 	// Copy only the fields that clients use, so that the pages show what a client would pull. In an
 	// index, clients ignore the fields "layers" and "config". In an image manifest, they ignore the
 	// field "manifests".
 	parsed.Annotations = doc.Annotations
-	if parsed.isIndex {
+	switch {
+	case label.IsCacheIndex(doc):
+		parsed.isIndex = false
+		parsed.Layers = doc.Manifests
+	case parsed.isIndex:
 		parsed.Manifests = doc.Manifests
-	} else {
+	default:
 		parsed.Config, parsed.Layers = doc.Config, doc.Layers
 	}
 	return parsed
@@ -212,7 +182,7 @@ func (in *Inspector) summarize(ctx context.Context, repository string, d digest.
 		in.readSignatures(ctx, repository, m, parsed, &a)
 		final = a.IsFinal()
 	}
-	a.Kind = classify(m.ArtifactType, parsed, claimsSignature, a.Signatures)
+	a.Kind = classify(parsed, claimsSignature, a.Signatures)
 	a.listDocuments(m, parsed)
 
 	addPlatform := func(name string, image *Manifest) {
@@ -254,26 +224,16 @@ func (in *Inspector) summarize(ctx context.Context, repository string, d digest.
 // arguments are the manifest's short digest and the reason.
 const unreadManifest = "The manifest %s was not read completely, because %s."
 
-// classify returns the kind of a manifest. A manifest is classified as a signature only if it
-// really contains one, whatever its media types claim.
-func classify(artifactType string, m *Manifest, claimsSignature bool, found []signatures.Signature) string {
-	kind := KindOf(artifactType)
+// classify returns the label of a manifest, but calls it a signature only if it really contains
+// one, whatever its media types claim.
+func classify(m *Manifest, claimsSignature bool, found []signatures.Signature) string {
 	switch {
 	case len(found) > 0 && found[0].Statement != "":
-		return KindAttestation
+		return label.Attestation
 	case len(found) > 0:
-		return KindSignature
-	case claimsSignature, kind == KindSignature:
-		return KindArtifact
-	case kind != KindImage || len(m.Layers) == 0:
-		return kind
-	case isOllamaModel(m):
-		return KindModel
+		return label.Signature
+	case claimsSignature, m.label == label.Signature:
+		return label.Artifact
 	}
-	// Also check the type of the first layer, because cosign's legacy SBOMs and attestations have
-	// the same configuration type as an image.
-	if inner := KindOf(m.Layers[0].MediaType); inner == KindSBOM || inner == KindAttestation {
-		return inner
-	}
-	return KindImage
+	return m.label
 }

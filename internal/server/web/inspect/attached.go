@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/label"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
 )
@@ -56,7 +57,7 @@ func (in *Inspector) Attachments(ctx context.Context, t *Target) ([]Attached, di
 		item.At, _ = time.Parse(time.RFC3339, item.Created)
 		g.Go(func() error {
 			a, err := in.Artifact(ctx, t.Repository, item.Digest)
-			item.Kind = cmp.Or(a.Kind, KindArtifact)
+			item.Kind = cmp.Or(a.Kind, label.Artifact)
 			item.Documents = a.documents
 			omissions[i] = a.Notices
 			item.Signatures = a.VerdictsOn(in.opt.Now(), item.Subject, item.location)
@@ -109,6 +110,10 @@ func (in *Inspector) findAttachments(ctx context.Context, t *Target) (list []Att
 		}
 		cut = cut || more
 		for _, x := range referrers {
+			// Cached rebuilds share a platform. The index has listed its own build's attestations.
+			if subject != t.Digest && x.ArtifactType == images.TypeBuildKitAttestation {
+				continue
+			}
 			add(Attached{Digest: x.Digest, Subject: subject, ArtifactType: x.ArtifactType, Bytes: x.Size, Created: x.Annotations[v1.AnnotationCreated], location: signatures.InReferrers})
 		}
 		for _, name := range images.CosignTags(subject) {

@@ -9,6 +9,8 @@ import (
 
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/label"
 )
 
 // Layer is a layer of an image, or a file of an artifact.
@@ -51,7 +53,7 @@ func LayersOf(m *Manifest, config *v1.Image) []Layer {
 
 // HasImageConfig reports whether the manifest's configuration blob describes a container image.
 func (m *Manifest) HasImageConfig() bool {
-	return m.Config != nil && KindOf(m.Config.MediaType) == KindImage && !isOllamaModel(m)
+	return m.Config != nil && label.OfType(m.Config.MediaType) == label.Image && !isOllamaModel(m)
 }
 
 // ReadConfig reads the configuration of a container image. The result is never nil. It is empty if

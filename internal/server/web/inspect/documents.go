@@ -11,11 +11,15 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/sbom"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/label"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
 )
+
+// kindProvenance is a kind of document, but never of a whole manifest.
+const kindProvenance = "provenance"
 
 // Document is a file with an SBOM or with provenance.
 type Document struct {
@@ -43,15 +47,15 @@ func (a *Artifact) listDocuments(m *images.Manifest, parsed *Manifest) {
 		d := Document{Digest: layer.Digest, Bytes: layer.Size}
 		switch {
 		case strings.Contains(declared, "slsa.dev/provenance"):
-			d.Kind = KindProvenance
-		case KindOf(declared) == KindSBOM, i == 0 && KindOf(m.ArtifactType) == KindSBOM:
-			d.Kind = KindSBOM
+			d.Kind = kindProvenance
+		case label.OfType(declared) == label.SBOM, i == 0 && label.OfType(m.ArtifactType) == label.SBOM:
+			d.Kind = label.SBOM
 			for _, format := range []string{"SPDX", "CycloneDX"} {
 				if strings.Contains(declared+m.ArtifactType, strings.ToLower(format)) {
 					d.Format = format
 				}
 			}
-		case predicate == "" && a.Kind == KindAttestation:
+		case predicate == "" && a.Kind == label.Attestation:
 			a.Notices.Add("The attestation %s was not read, because it does not declare its predicate type.", display.Short(m.Digest))
 			continue
 		default:
@@ -90,7 +94,7 @@ type Provenance struct {
 // Provenance returns the newest readable provenance, or nil. It adds a notice for each document
 // that it tried and could not read.
 func (in *Inspector) Provenance(ctx context.Context, repository string, attached []Attached, notices *display.Notices) *Provenance {
-	list := documentsIn(attached, KindProvenance)
+	list := documentsIn(attached, kindProvenance)
 	for _, d := range list[:min(len(list), maxDocuments)] {
 		doc, err := in.readDocument(ctx, repository, d.Digest)
 		if err == nil && doc.Provenance != (sbom.Provenance{}) {
@@ -175,5 +179,5 @@ func (in *Inspector) SBOMs(ctx context.Context, t *Target, notices *display.Noti
 		notices.Merge(own.Notices)
 		attached = slices.Insert(attached, 0, Attached{Documents: own.documents})
 	}
-	return documentsIn(attached, KindSBOM), nil
+	return documentsIn(attached, label.SBOM), nil
 }

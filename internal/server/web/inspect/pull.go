@@ -7,6 +7,8 @@ import (
 
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/label"
 )
 
 // PullCommand is a shell command that downloads an image or an artifact.
@@ -27,18 +29,18 @@ func PullCommands(kind string, m *Manifest, hostAndRepository, tag string, d dig
 		list = append(list, PullCommand{client, "digest", get + "@" + string(d) + rest})
 	}
 	switch kind {
-	case KindImage:
+	case label.Image:
 		add("docker pull "+hostAndRepository, "")
 		add("podman pull "+hostAndRepository, "")
 		return list
-	case KindChart:
+	case label.Chart:
 		if tag != "" {
 			// A tag cannot contain "+", so Helm replaces it with "_" in the tag of a chart version.
 			// Convert the tag back to the version.
 			list = append(list, PullCommand{"helm", "tag", "helm pull oci://" + hostAndRepository + " --version " + strings.ReplaceAll(tag, "_", "+")})
 		}
 		list = append(list, PullCommand{"helm", "digest", "helm pull oci://" + hostAndRepository + "@" + string(d)})
-	case KindModel:
+	case label.Model:
 		// The clients for AI models cannot pull by digest, so they get commands only for a tag.
 		switch {
 		case tag == "" || m.Config == nil:

@@ -9,6 +9,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/label"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
 )
@@ -58,7 +59,7 @@ func (a *Artifact) VerdictsOn(now time.Time, subject digest.Digest, where signat
 // subject, with the verified signatures first.
 func SignaturesOn(subject digest.Digest, attached []Attached) (list []Signature) {
 	for _, a := range attached {
-		if a.Kind == KindSignature && a.Subject == subject {
+		if a.Kind == label.Signature && a.Subject == subject {
 			list = append(list, a.Signatures...)
 		}
 	}
