@@ -111,6 +111,8 @@ func TestCompatImportSurvivesKillsAndFullDisk(t *testing.T) {
 	require.NoError(t, full.cmd.Process.Signal(syscall.SIGSTOP))
 	require.Eventually(t, func() bool { return resize(used()+8<<20) == nil }, startTimeout, time.Millisecond)
 	require.NoError(t, full.cmd.Process.Signal(syscall.SIGCONT))
+	// The import retries for up to 35 seconds, which is longer than await waits.
+	require.Eventually(t, func() bool { return len(full.ready)+len(full.done) > 0 }, 4*startTimeout, 50*time.Millisecond)
 	err := full.await()
 	t.Log("stopped by the full disk:", err != nil)
 	if err != nil { // On a busy machine, the import may finish before the disk shrinks.
