@@ -26,7 +26,7 @@ import (
 var (
 	// bareAddress matches a registry's address as "docker login" takes it. A name without dots
 	// needs a usual port, because "app:1" is an image.
-	bareAddress = regexp.MustCompile(`^((localhost|[\w-]+(\.[\w-]+)+|\[[0-9a-f:]+\])(:[0-9]+)?|[\w-]+:(443|5000))$`)
+	bareAddress = regexp.MustCompile(`^((localhost|[\w-]+(\.[\w-]+)+|\[[0-9a-f:]+\])(:[0-9]+)?|[\w-]+:(80|\d?443|500\d|5050|80[08]\d|3\d000))$`)
 	// webPage matches the path of a web page, up to the name that the page shows.
 	webPage = regexp.MustCompile(`^ui(/repository/|/image/|/status$|$)`)
 )

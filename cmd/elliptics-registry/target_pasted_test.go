@@ -69,6 +69,7 @@ func TestPastedNames(t *testing.T) {
 		"ls HOST/shop/app --token-file token":   "ls URL shop/app --token-file token",
 		"ls HOST/shop/app LOCAL":                "ls URL shop/app",
 		"rm HOST shop/app:1.0 LOCAL":            "rm URL shop/app:1.0",
+		"rm nas:8443 shop/app:1.0 LOCAL":        "rm https://nas:8443 shop/app:1.0",
 		"rm 127.0.0.1 my.app --untagged LOCAL":  "rm https://127.0.0.1 my.app --untagged",
 		"rm 127.0.0.1/shop/app:1.0 LOCAL":       "rm https://127.0.0.1 shop/app:1.0",
 		"rm URL/prefix/shop/app:1.0":            "unknown tag",
