@@ -52,6 +52,34 @@ func TestAccessThatRequestsNeed(t *testing.T) {
 	}
 }
 
+func TestEveryChangeNeedsItsPermission(t *testing.T) {
+	var missing string
+	g := newRegistry(t, func(o *Options) {
+		o.Authorize = func(_ *http.Request, access []Access) (Grant, error) {
+			if slices.Contains(access, Access{Type: "repository", Name: "a", Action: missing}) {
+				return Grant{}, &Refusal{Status: http.StatusForbidden}
+			}
+			return Grant{}, nil
+		}
+	})
+	paths := map[kind]string{
+		kindManifest: "manifests/v", kindBlob: "blobs/" + g.blob("a", "x").String(), kindUploads: "blobs/uploads/", kindUpload: "blobs/uploads/x",
+	}
+	for endpoint, supported := range methods {
+		for _, method := range supported {
+			if method == http.MethodGet || method == http.MethodHead {
+				continue
+			}
+			require.Contains(t, paths, endpoint)
+			missing = "push"
+			if method == http.MethodDelete && endpoint != kindUpload {
+				missing = "delete"
+			}
+			g.refuses(g.do(method, "/v2/a/"+paths[endpoint], nil), http.StatusForbidden, "DENIED")
+		}
+	}
+}
+
 func TestRefusals(t *testing.T) {
 	var refuse func(access []Access) error
 	g := newRegistry(t, func(o *Options) {

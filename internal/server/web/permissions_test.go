@@ -56,7 +56,8 @@ func viewerWho(has func(permission string) bool) access.Viewer {
 // This test must stay among the quick ones, so that a missing check is noticed at once.
 func TestEveryChangeNeedsItsPermissions(t *testing.T) {
 	for pattern := range newSite(t).handler.router.Routes {
-		if name, isChange := strings.CutPrefix(pattern, "POST /ui/"); isChange {
+		if !strings.HasPrefix(pattern, "GET ") {
+			name := strings.TrimPrefix(pattern, "POST /ui/")
 			require.Contains(t, changeRoutes, name)
 			t.Run(name, func(t *testing.T) { checkPermissions(t, name) })
 		}
