@@ -221,7 +221,7 @@ func TestToolsSayWhatIsEvicted(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	s := newEvictedSite(t)
-	require.Regexp(t, `left 4 blobs, 4.0 MiB, only in the bucket; "fsck --download".*\n.*and bucket.local`, s.restored)
+	require.Regexp(t, `left 4 blobs, 4.0 MiB, only in the bucket; .* fsck --download --.*\n.*and bucket.local`, s.restored)
 	var space imageadmin.SpaceReport
 	s.json(0, "du", &space)
 	require.Equal(t, &imageadmin.EvictedSpace{Blobs: evictedLayers, Bytes: evictedBytes}, space.Evicted)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/opencontainers/go-digest"
 	"github.com/spf13/cobra"
@@ -15,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
 // mirrorOperator is a mirroradmin.Operator on the local storage, or an apiclient.Mirror.
@@ -63,6 +65,9 @@ func (t *mirrorTarget) parseImage(cmd *cobra.Command, argument string) (images.I
 
 // expandDigest completes a digest that "ls" or "mirror waiting" has abbreviated.
 func (t *mirrorTarget) expandDigest(cmd *cobra.Command, image images.ImageRef) (images.ImageRef, error) {
+	if t.action == access.ActionUnblock {
+		return t.expandBlocked(cmd, image)
+	}
 	var waiting []digest.Digest
 	_ = t.run(cmd, func(operator mirrorOperator) error { // This fails if no tag is delayed.
 		list, err := operator.Waiting(cmd.Context())
@@ -77,6 +82,24 @@ func (t *mirrorTarget) expandDigest(cmd *cobra.Command, image images.ImageRef) (
 	err := t.registryTarget.run(cmd, func(operator imageOperator) (err error) {
 		image.Digest, err = expandFromTags(cmd.Context(), operator, image, waiting...)
 		return err
+	})
+	return image, err
+}
+
+// expandBlocked completes a digest from the blocks, because a blocked image has no tag.
+func (t *mirrorTarget) expandBlocked(cmd *cobra.Command, image images.ImageRef) (images.ImageRef, error) {
+	err := t.run(cmd, func(operator mirrorOperator) error {
+		list, err := operator.Blocked(cmd.Context())
+		if err != nil {
+			return err
+		}
+		var blocked []digest.Digest
+		for _, b := range list.Blocked {
+			_, d, _ := strings.Cut(b.Image, "@")
+			blocked = append(blocked, digest.Digest(d))
+		}
+		image.Digest, err = imageadmin.Expand(image.Digest, blocked)
+		return asProblem(err)
 	})
 	return image, err
 }

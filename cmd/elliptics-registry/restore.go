@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -158,7 +157,7 @@ func (f *restoreFlags) restore(t *bucketTool, b *layout.Bucket) error {
 	if err := errors.Join(err, f.report.Write(t.cmd.OutOrStdout(), report)); err != nil {
 		return err
 	}
-	f.printNextStep(t.text(), b, report)
+	f.printNextStep(t, b, report)
 	if f.tokens && f.options.Choice != (restore.Choice{}) {
 		warnOfLaterTokens(t.cmd, tokenStore, report.Time)
 	}
@@ -182,7 +181,8 @@ func warnOfLaterTokens(cmd *cobra.Command, store *tokens.Store, taken time.Time)
 	for _, t := range all {
 		// A token records only the second of its creation, so that second counts as later.
 		if !t.Created.Before(taken.Truncate(time.Second)) {
-			fmt.Fprintf(w, "warning: the token %s of %s was created after the snapshot, and stays valid; \"token revoke %[1]s\" revokes it\n", t.ID, t.For.Name)
+			fmt.Fprintf(w, "warning: the token %s of %s was created after the snapshot, and stays valid; to revoke it: %s\n",
+				t.ID, t.For.Name, suggestLocal(cmd, "token revoke", t.ID))
 		}
 	}
 }
@@ -220,13 +220,15 @@ func asChoiceError(err error) error {
 	return err
 }
 
-func (f *restoreFlags) printNextStep(w io.Writer, b *layout.Bucket, report *restore.Report) {
+func (f *restoreFlags) printNextStep(t *bucketTool, b *layout.Bucket, report *restore.Report) {
+	w := t.text()
 	if !f.tokens && report.BackupTokens > 0 {
-		fmt.Fprintf(w, "left out %s; \"import %s --snapshot %s --tokens\" restores them\n", cli.Plural(report.BackupTokens, "token"), b, report.Snapshot)
+		fmt.Fprintf(w, "left out %s; to restore them: %s\n",
+			cli.Plural(report.BackupTokens, "token"), suggestLocal(t.cmd, "import", b.String(), "--snapshot", report.Snapshot.String(), "--tokens"))
 	}
 	if report.EvictedBlobs > 0 {
-		fmt.Fprintf(w, "left %s, %s, only in the bucket; \"fsck --download\" verifies their content\n",
-			cli.Plural(report.EvictedBlobs, "blob"), cli.Size(report.EvictedBytes))
+		fmt.Fprintf(w, "left %s, %s, only in the bucket; to verify their content: %s\n",
+			cli.Plural(report.EvictedBlobs, "blob"), cli.Size(report.EvictedBytes), suggestLocal(t.cmd, "fsck", "--download"))
 	}
 	switch {
 	case f.drill:

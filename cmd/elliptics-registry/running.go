@@ -124,7 +124,8 @@ func (f *callFlags) printReceipt(w io.Writer, r *running.Receipt) error {
 		fmt.Fprintf(w, "denied: the login lacks the report permission for %s; check policy.access, and a token's own repositories\n", firstFew(r.Denied))
 	}
 	if e.Unconfirmed > 0 {
-		fmt.Fprintf(w, "unconfirmed: keeping %s until an administrator runs \"running confirm\"\n", cli.Plural(e.Unconfirmed, "earlier reference"))
+		confirm := commandLine([]string{"running", "confirm", f.url, e.Name}) // without the reporter's token
+		fmt.Fprintf(w, "unconfirmed: keeping %s until an administrator runs: %s\n", cli.Plural(e.Unconfirmed, "earlier reference"), confirm)
 	}
 	for _, m := range r.Missing {
 		switch {

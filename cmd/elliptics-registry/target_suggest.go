@@ -27,15 +27,28 @@ func (t *registryTarget) suggest(command string, args ...string) string {
 	return commandLine(slices.Concat(words, args, flags))
 }
 
+// suggestLocal is like registryTarget.suggest, for a command that takes no URL.
+func suggestLocal(cmd *cobra.Command, command string, args ...string) string {
+	return (&registryTarget{cmd: cmd}).suggest(command, args...)
+}
+
 // advisedCommand matches a command in a message of the registry, which cannot know how the user
 // reaches it.
-var advisedCommand = regexp.MustCompile(`(run "|to allow it: )(dismiss|mirror release|mirror unblock) ((?:--undo )?\w[\w.:/@-]*)`)
+var advisedCommand = regexp.MustCompile(`([Rr]un "|to allow it: )` +
+	`(dismiss|fsck|garbage-collect|mirror release|mirror unblock|running \w+ URL|scrub|token revoke|undelete)((?: [\w.:/@-]+)*)([")])`)
 
-// completeAdvice rewrites the commands in a message as suggest prints them.
+// completeAdvice rewrites the commands in a message as suggest prints them, except for those that
+// must reach the registry in another way.
 func (t *registryTarget) completeAdvice(message string) string {
 	return advisedCommand.ReplaceAllStringFunc(message, func(advice string) string {
 		m := advisedCommand.FindStringSubmatch(advice)
-		return m[1] + t.suggest(m[2], strings.Fields(m[3])...)
+		command, needsURL := strings.CutSuffix(m[2], " URL")
+		needsStorage := slices.Contains([]string{"fsck", "garbage-collect", "scrub"}, command)
+		isOutOfReach := needsURL && t.url == "" || needsStorage && t.url != ""
+		if isOutOfReach {
+			return advice
+		}
+		return m[1] + t.suggest(command, strings.Fields(m[3])...) + m[4]
 	})
 }
 

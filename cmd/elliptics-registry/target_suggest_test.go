@@ -65,6 +65,21 @@ func TestPrintedCommandsWork(t *testing.T) {
 			follow(removal, "mirror block")
 			follow(run("undelete URL docker.io/alpine:3"), "mirror unblock")
 			follow(removal, "undelete")
+
+			short := regexp.MustCompile(`sha256:(\w{12})`).FindStringSubmatch(run("ls URL docker.io/alpine").out)[1]
+			for _, command := range []string{"mirror block", "mirror unblock"} {
+				r := run(command + " URL docker.io/alpine@" + short)
+				require.Zero(t, r.status, r.errOut)
+			}
 		})
 	}
+}
+
+func TestAdviceNamesTheRegistry(t *testing.T) {
+	const advice = `Run "fsck --repair", or run "running rm URL staging".`
+	target := registryTarget{cmd: statusCommand()}
+	require.NoError(t, target.cmd.Flags().Set("data", "store"))
+	require.Equal(t, `Run "elliptics-registry fsck --repair --data store", or run "running rm URL staging".`, target.completeAdvice(advice))
+	target.url = "https://registry.test"
+	require.Equal(t, `Run "fsck --repair", or run "elliptics-registry running rm https://registry.test staging".`, target.completeAdvice(advice))
 }
