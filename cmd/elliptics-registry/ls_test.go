@@ -81,7 +81,7 @@ func TestListAndRemove(t *testing.T) {
 		{"rm shop/app@sha256:0123456789ab", cli.StatusUsage, "no known digest has this prefix"},
 		{"rm shop/app@" + string(app.Digest), cli.StatusProblems, "is used by manifest " + string(index.Digest)},
 		{"rm team/app:v1.0", cli.StatusProblems, `rule "releases"`},
-		{"purge shop/app@" + string(leak.Digest)[:19], cli.StatusUsage, "give the full digest"},
+		{"purge shop/app@0123456789ab", cli.StatusUsage, "give the full digest"},
 		// Docker and other clients write references as name:tag@digest.
 		{"purge shop/web:1.0@" + string(web.Digest), cli.StatusUsage, "to purge it, add --yes"},
 		{"purge shop/app@" + string(leak.Digest), cli.StatusUsage, "to purge it, add --yes"}, // An earlier, finished "undelete" does not prevent the purge.

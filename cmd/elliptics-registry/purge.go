@@ -12,6 +12,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/spf13/cobra"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/purge"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
@@ -87,16 +88,17 @@ blob fail. The bytes stay on disk until "garbage-collect --now" compacts the dat
 			if want.Digest == "" {
 				return cli.Usagef("%q names no digest; expected REPOSITORY@DIGEST", args[0])
 			}
-			if err := want.Digest.Validate(); err != nil { // parseReference accepts an abbreviated digest, but a purge needs the full one.
-				return cli.Usagef("%w: %q; give the full digest", err, want.Digest)
-			}
 			settings, err := flags.loadFor(&report)
 			if err != nil {
 				return err
 			}
 			want.Repository, _ = options.FullName(settings, want.Repository)
-			request := gc.Purge{Repository: want.Repository, Digest: want.Digest, By: images.ByPurge, DryRun: !yes}
 			return withImages(cmd, settings, func(s *backend.Storage, store *images.Store) error {
+				want.Digest, err = imageadmin.Operator{Store: store}.ExpandDigest(cmd.Context(), want)
+				if err != nil {
+					return asProblem(err)
+				}
+				request := gc.Purge{Repository: want.Repository, Digest: want.Digest, By: images.ByPurge, DryRun: !yes}
 				warnBeforeRemoval(cmd, store, want)
 				tool := &bucketTool{cmd, settings, s, store, &report}
 				return withAudit(settings, !yes, auditRecord(access.ActionPurge, want), func() error { return runPurge(tool, request, backups) })
@@ -172,7 +174,7 @@ func newPurgeReport(request gc.Purge, done gc.Purged) purgeReport {
 func printBytesOnDisk(t *bucketTool) {
 	// The trash is emptied by whole hours.
 	emptied := time.Now().Add(t.storage.Store().Options().TrashGrace + time.Hour).UTC().Truncate(time.Hour)
-	collect := (&registryTarget{cmd: t.cmd}).suggest("garbage-collect", "--now")
+	collect := suggestLocal(t.cmd, "garbage-collect", "--now")
 	fmt.Fprintf(t.text(), "purged bytes stay in the data files; to erase them, and all other deleted images, run this on each machine: %s\n", collect)
 	fmt.Fprintf(t.text(), "the trash keeps recent duplicate uploads of a blob until %s, so repeat that command afterwards\n", emptied.Format(time.RFC3339))
 }

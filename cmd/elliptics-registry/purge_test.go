@@ -40,8 +40,9 @@ func TestImportSkipsPurgedContent(t *testing.T) {
 	backup := filepath.Join(t.TempDir(), "backup")
 	run(0, "export", backup)
 	run(0, "rm", "app@"+sibling, "app:0.9")
+	require.Contains(t, run(cli.StatusUsage, "purge", "app@"+sibling[:19]), "would purge manifest app@"+sibling)
 	require.Contains(t, run(0, "purge", "--yes", "app@"+leaked), "backups")
-	run(0, "purge", "--yes", "app@"+attestation)
+	run(0, "purge", "--yes", "app@"+attestation[:19])
 	run(0, "garbage-collect", "--now")
 
 	for _, args := range [][]string{{"import", backup, "--dry-run"}, {"import", backup}} {

@@ -11,7 +11,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/untagged"
 )
 
 var (
@@ -69,7 +68,7 @@ func (o Operator) expandFromHistory(ctx context.Context, image images.ImageRef) 
 		return image.Digest, nil
 	}
 	if image.Tag == "" {
-		return o.expandFromDeleted(ctx, image)
+		return expandFrom(ctx, image, o.deletedDigests)
 	}
 	versions, err := o.Store.History(ctx, image.Repository, image.Tag)
 	if err != nil {
@@ -82,51 +81,73 @@ func (o Operator) expandFromHistory(ctx context.Context, image images.ImageRef) 
 	return Expand(image.Digest, known)
 }
 
-// expandFromDeleted relies on the pending review that every restorable manifest has.
-func (o Operator) expandFromDeleted(ctx context.Context, image images.ImageRef) (digest.Digest, error) {
-	var known []digest.Digest
-	err := gc.New(o.Store, gc.Options{}).EachPendingReview(ctx, []db.ReviewKind{db.ReviewManifest}, func(review db.Review) error {
-		if review.Repository == image.Repository {
-			known = append(known, review.Digest)
-		}
-		return nil
-	})
-	if err != nil {
-		return "", err
+// expandFromRepository completes an image's digest from the tagged images, or else from all
+// manifests.
+func (o Operator) expandFromRepository(ctx context.Context, image images.ImageRef) (digest.Digest, error) {
+	if d, err := expandFrom(ctx, image, o.taggedDigests); !errors.Is(err, errNoMatch) {
+		return d, err
 	}
-	return Expand(image.Digest, known)
+	return expandFrom(ctx, image, o.manifestDigests)
 }
 
-// expandFromRepository completes an image's digest from the tagged images, or else from the
-// untagged ones.
-func (o Operator) expandFromRepository(ctx context.Context, image images.ImageRef) (digest.Digest, error) {
+// ExpandDigest completes an image's digest from all manifests of its repository, including the
+// deleted ones.
+func (o Operator) ExpandDigest(ctx context.Context, image images.ImageRef) (digest.Digest, error) {
+	return expandFrom(ctx, image, o.manifestDigests, o.deletedDigests)
+}
+
+type digestSource func(ctx context.Context, repository string) ([]digest.Digest, error)
+
+func expandFrom(ctx context.Context, image images.ImageRef, sources ...digestSource) (digest.Digest, error) {
 	if !IsShort(image.Digest) {
 		return image.Digest, nil
 	}
 	var known []digest.Digest
-	for after, more := "", true; more; {
-		tags, next, err := o.readTags(ctx, image.Repository, after)
+	for _, source := range sources {
+		found, err := source(ctx, image.Repository)
 		if err != nil {
 			return "", err
 		}
+		known = append(known, found...)
+	}
+	return Expand(image.Digest, known)
+}
+
+// deletedDigests relies on the pending review that every restorable manifest has.
+func (o Operator) deletedDigests(ctx context.Context, repository string) (found []digest.Digest, err error) {
+	err = gc.New(o.Store, gc.Options{}).EachPendingReview(ctx, []db.ReviewKind{db.ReviewManifest}, func(review db.Review) error {
+		if review.Repository == repository {
+			found = append(found, review.Digest)
+		}
+		return nil
+	})
+	return found, err
+}
+
+func (o Operator) taggedDigests(ctx context.Context, repository string) (found []digest.Digest, err error) {
+	for after, more := "", true; more; {
+		tags, next, err := o.readTags(ctx, repository, after)
+		if err != nil {
+			return nil, err
+		}
 		for _, t := range tags {
-			known = append(known, t.Digest)
+			found = append(found, t.Digest)
 		}
 		after = next
 		more = next != ""
 	}
-	if d, err := Expand(image.Digest, known); !errors.Is(err, errNoMatch) {
-		return d, err
-	}
-	listing, err := untagged.List(ctx, o.Store, image.Repository)
+	return found, nil
+}
+
+func (o Operator) manifestDigests(ctx context.Context, repository string) (found []digest.Digest, err error) {
+	manifests, _, err := o.Store.DB().Lists(ctx, repository)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
-	for _, listed := range listing.Images {
-		known = append(known, listed.Digest)
-		for _, part := range listed.Parts {
-			known = append(known, part.Digest)
+	for e := range manifests.All() {
+		if d, err := db.UnpackDigest(e.Name); err == nil {
+			found = append(found, d)
 		}
 	}
-	return Expand(image.Digest, known)
+	return found, nil
 }
