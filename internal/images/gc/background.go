@@ -108,9 +108,6 @@ func (c *Collector) Start() (stop func()) {
 			// Create the shared secret now, before the disks can fill up. A failure is ignored,
 			// because the first use of the secret tries to create it again.
 			_, _ = c.images.SharedSecret(ctx)
-			// A command may apply retention before the first run. After a failure, takeLease tries
-			// again.
-			_ = c.recordDowntime(ctx)
 		}
 		c.readLastRun(ctx)
 		pause := firstPause(c.opt.Now().Sub(c.Stats().Completed))

@@ -31,6 +31,10 @@ func (c *Collector) retainUnlessPaused(ctx context.Context, report func(Expired)
 			return nil
 		}
 	}
+	// A command may apply the rules before any registry has resumed.
+	if err := c.recordDowntime(ctx); err != nil {
+		return err
+	}
 	return c.retainEverywhere(ctx, report)
 }
 
@@ -44,6 +48,9 @@ func (c *Collector) recordDowntime(ctx context.Context) error {
 		return nil
 	}
 	lastRun, _, err := c.LastRun(ctx)
+	if kv.IsUnreadable(err) {
+		return nil // As in takeLease, a damaged lease stops nothing.
+	}
 	if err != nil || lastRun.IsZero() || c.opt.Now().Sub(lastRun) < minDowntime {
 		return err
 	}

@@ -263,7 +263,7 @@ func (r *retainer) expiredTags(ctx context.Context) (expired []Expired, err erro
 			if err != nil {
 				return nil, err
 			}
-			if r.unusedFor(latest(pulled, c.pushed)) < e.Pulled {
+			if r.unusedFor(latest(pulled, c.pushed, c.imported)) < e.Pulled {
 				continue
 			}
 		}
