@@ -458,6 +458,22 @@ func TestUntaggedAllowsForSlowPush(t *testing.T) {
 	require.Empty(t, a.Retain(), "the image may have had the tag until now")
 }
 
+// A backup reads the sightings later than the tags, so a restore can load one for a tagged image.
+func TestUntaggedIgnoresSightingOfTaggedImage(t *testing.T) {
+	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
+	a.SetRules(retentionRule(policy.Retention{Untagged: 7 * imagestest.Day}))
+	m := imagestest.PutImage(t, a.Store, "r", 1, "latest")
+	a.Advance(imagestest.Day)
+	sighting := format.Add(db.PackDigest(m.Digest), a.Records().Now())
+	require.NoError(t, a.Records().Append(t.Context(), db.UntaggedList("r"), sighting))
+	a.Advance(30 * imagestest.Day)
+	imagestest.PutImage(t, a.Store, "r", 2, "latest")
+	require.Empty(t, a.Retain())
+	a.Advance(8 * imagestest.Day)
+	imagestest.PutImage(t, a.Store, "r", 3, "latest")
+	require.Equal(t, []string{string(m.Digest)}, a.Retain())
+}
+
 func TestPeriodsCountFromImport(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	a.SetRules(retentionRule(policy.Retention{Newest: 1, Pushed: 30 * imagestest.Day}))

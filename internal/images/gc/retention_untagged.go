@@ -139,13 +139,15 @@ func isLeftToCollector(p images.Parent) bool { return db.Restorable(p.Record) &&
 // lostLastTag returns an upper bound for the time at which a manifest lost its last tag, or zero if
 // it never had one. If the manifest has no valid sighting, it adds one with the timestamp now.
 func (p *untaggedPass) lostLastTag(d digest.Digest, rec *format.Record, h images.Holds, now format.Timestamp) time.Time {
-	var lastTagChange time.Time
-	for _, t := range h.OtherTags {
-		lastTagChange = latest(lastTagChange, t.Set)
-	}
 	// Every version of the registry renews a back-reference before it sets a tag. Until that push
 	// must have ended, a sighting does not prove that the manifest has stayed untagged.
 	validFrom := max(rec.Timestamp, rec.Mtime, h.NewestBackref).Time().Add(db.PendingUseTimeout)
+	var lastTagChange time.Time
+	for _, t := range h.OtherTags {
+		lastTagChange = latest(lastTagChange, t.Set)
+		// A restore can load a sighting that is newer than the restored tags.
+		validFrom = latest(validFrom, leftAt(t, d))
+	}
 
 	name := db.PackDigest(d)
 	sighting, _ := p.sightings.Get(name)
@@ -161,6 +163,18 @@ func (p *untaggedPass) lostLastTag(d digest.Digest, rec *format.Record, h images
 		return sighted
 	}
 	return lastTagChange
+}
+
+// leftAt returns when a tag last left the manifest d, or zero if its history does not tell.
+func leftAt(t *db.Tag, d digest.Digest) time.Time {
+	next := t.TagChange
+	for _, state := range t.History {
+		if state.Digest == d {
+			return next.Set
+		}
+		next = state
+	}
+	return time.Time{}
 }
 
 func (p *untaggedPass) deleteUnlessRunning(ctx context.Context, e Expired, rec *format.Record) error {
