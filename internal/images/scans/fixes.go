@@ -1,6 +1,7 @@
 package scans
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -91,7 +92,9 @@ func (s *Store) recordFixes(ctx context.Context, report *scan.Report, previous *
 			seen[f.ID] = first.Time().UTC()
 		}
 	}
-	for batch := range slices.Chunk(slices.Collect(maps.Values(added)), db.MaxAppendEntries) {
+	// Append needs the newest entry first.
+	entries := slices.SortedFunc(maps.Values(added), func(a, b format.ListEntry) int { return cmp.Compare(b.Timestamp, a.Timestamp) })
+	for batch := range slices.Chunk(entries, db.MaxAppendEntries) {
 		if err := s.records.Append(ctx, db.FixesList, batch...); err != nil {
 			return nil, err
 		}
