@@ -114,6 +114,7 @@ soak-models: ## run the models and the simulations with many seeds, and with the
 	$(GO) test -timeout 4h ./internal/images/model -run RandomScenarios -registers.walks=1000000
 	$(GO) test -timeout 4h ./internal/backend/cluster -run TestSimulation -sim.seeds=1000 -sim.planted
 	$(GO) test -timeout 4h ./internal/bucket -run TestSimulation -sim.seeds=1000 -sim.planted
+	$(GO) test -timeout 4h ./e2e/calendar -run PlantedBugs -planted
 	$(GO) test -timeout 4h ./internal/replication/follow -run TestSimulation -simulation.runs=2000
 	$(GO) test -timeout 4h ./cmd/elliptics-registry -run TestFeaturesTogether -together.seeds=100 -together.planted
 	$(GO) test -timeout 4h ./internal/server -run 'TestStatusAgreesWithClients|TestStatusAfterEachAccident' -accidents.seeds=1000 -accidents.each
