@@ -168,12 +168,13 @@ func (s *Store) Reload(ctx context.Context, d digest.Digest) (size int64, err er
 	}
 	r := s.ReadRecord(ctx, d, rec, 0, -1) // The reader verifies the digest.
 	defer r.Close()
-	return rec.Size(), s.replaceContent(ctx, *rec, rec, r, func() error { return nil })
+	return rec.Size(), s.replaceContent(ctx, *rec, r, func(next *format.Record) error {
+		return s.records.Replace(ctx, next, rec)
+	})
 }
 
-// replaceContent copies r to the disk. If confirm then succeeds, next gets that content, and
-// replaces the record old by compare-and-swap.
-func (s *Store) replaceContent(ctx context.Context, next format.Record, old *format.Record, r io.Reader, confirm func() error) (err error) {
+// replaceContent copies r to the disk. It then calls commit to store next with that content.
+func (s *Store) replaceContent(ctx context.Context, next format.Record, r io.Reader, commit func(*format.Record) error) (err error) {
 	w := s.records.NewWriter(ctx, next.Name)
 	defer func() {
 		if err != nil {
@@ -183,14 +184,11 @@ func (s *Store) replaceContent(ctx context.Context, next format.Record, old *for
 	if _, err := w.ReadFrom(r); err != nil {
 		return err
 	}
-	if err := confirm(); err != nil {
-		return err
-	}
 	if next.Content, next.Inline, err = w.Flush(ctx); err != nil {
 		return err
 	}
 	next.Evicted = nil
-	return s.records.Replace(ctx, &next, old)
+	return commit(&next)
 }
 
 // EachBlobRecord calls f for the record of each blob, in any state. It scans all records of the

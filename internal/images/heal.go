@@ -9,6 +9,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // CanHeal reports whether Heal accepts a blob's record, which may be nil. Deleted blobs must stay
@@ -38,9 +39,10 @@ func (s *Store) Heal(ctx context.Context, d digest.Digest, damaged *format.Recor
 	if !CanHeal(damaged) {
 		return fmt.Errorf("%s: %w", d, ErrBlobUnknown)
 	}
-	next := format.Record{State: format.StateLive, Mtime: s.records.Now(), Name: db.BlobKey(d)}
+	now := s.records.Now()
+	healed := format.Record{State: format.StateLive, Timestamp: now, Mtime: now, Name: db.BlobKey(d)}
 	verifier := d.Verifier()
-	err := s.replaceContent(ctx, next, damaged, io.TeeReader(intact, verifier), func() error {
+	err := s.replaceContent(ctx, healed, io.TeeReader(intact, verifier), func(next *format.Record) error {
 		if !verifier.Verified() {
 			return ErrDigestMismatch
 		}
@@ -52,7 +54,13 @@ func (s *Store) Heal(ctx context.Context, d digest.Digest, damaged *format.Recor
 		if uses.Current == "" {
 			return fmt.Errorf("%s: %w", d, ErrBlobUnknown)
 		}
-		return s.db.DiscardContent(ctx, damaged)
+		if damaged.Unknown() {
+			return s.overwriteUnreadable(ctx, next)
+		}
+		if err := s.db.DiscardContent(ctx, damaged); err != nil {
+			return err
+		}
+		return s.records.Replace(ctx, next, damaged)
 	})
 	if err == nil && damaged != nil && !damaged.Content.Empty() {
 		// Scrub would report the damaged chunks while they are in the trash, which removes them if
@@ -60,4 +68,17 @@ func (s *Store) Heal(ctx context.Context, d digest.Digest, damaged *format.Recor
 		_, _ = s.records.Destroy(ctx, damaged.Content, damaged.Name)
 	}
 	return err
+}
+
+// overwriteUnreadable stores next if its record is still unreadable. Such a record has no version
+// for a compare-and-swap, and a cluster's members would stop when they tried to compare it.
+func (s *Store) overwriteUnreadable(ctx context.Context, next *format.Record) error {
+	current, err := s.records.Read(ctx, next.Name)
+	if err != nil {
+		return err
+	}
+	if !current.Unknown() {
+		return kv.ErrStale
+	}
+	return s.records.Write(ctx, next)
 }

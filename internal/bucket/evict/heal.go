@@ -15,7 +15,7 @@ import (
 )
 
 // Heal replaces a blob that is damaged on the disk with an intact object, and logs the repair. It
-// does nothing if damaged is no longer the blob's record. Its errors are those of
+// also succeeds if another process has repaired or deleted the blob first. Its errors are those of
 // images.Store.Heal, and of the bucket.
 func Heal(ctx context.Context, store *images.Store, b *layout.Bucket, d digest.Digest, damaged *format.Record) error {
 	objects, err := b.ObjectsOf(ctx, d)
@@ -25,11 +25,17 @@ func Heal(ctx context.Context, store *images.Store, b *layout.Bucket, d digest.D
 	err = errMissingObject
 	for _, o := range objects {
 		err = healFrom(ctx, store, b, o.Key, damaged)
-		if err == nil || errors.Is(err, kv.ErrStale) {
+		wasOvertaken := errors.Is(err, kv.ErrStale) && isRepairedOrDeleted(ctx, store, d)
+		if err == nil || wasOvertaken {
 			return nil
 		}
 	}
 	return err
+}
+
+func isRepairedOrDeleted(ctx context.Context, store *images.Store, d digest.Digest) bool {
+	rec, err := store.BlobRecord(ctx, d)
+	return err == nil && rec != nil && rec.State != format.StateQuarantined
 }
 
 func healFrom(ctx context.Context, store *images.Store, b *layout.Bucket, key string, damaged *format.Record) error {
