@@ -144,6 +144,7 @@ func TestCrashAfterCompaction(t *testing.T) {
 		}
 		r, err := Open("store", opt)
 		require.NoError(t, err)
+		require.Zero(t, r.LastLoss())
 		for i := range 100 {
 			want := pattern(i, 3000)
 			if i%3 > 0 {

@@ -328,6 +328,9 @@ func (r *faultRound) again(disk *vfs.MemFS) {
 	if !damaged {
 		require.Empty(t, bad, where)
 	}
+	if r.rest.name == "nothing" {
+		require.Zero(t, s.LastLoss(), where)
+	}
 
 	// The recovered store accepts writes.
 	for n := range r.histories {

@@ -77,6 +77,7 @@ func withoutIndex(t *testing.T, fs vfs.FS, compact bool) (names []string) {
 
 func requireRebuilt(t *testing.T, s *DB) {
 	t.Helper()
+	require.Zero(t, s.LastLoss())
 	for i := range rebuildRecords {
 		if i%10 == 0 {
 			requireMissing(t, s, key(i))
