@@ -208,7 +208,9 @@ func TestGroupIsRebalancedOnlyAfterARestart(t *testing.T) {
 	f.runOnly(0)
 	appendToLists("meanwhile")
 	f.runOnly(0, 1)
-	defer check.StartRebalancing(records)()
+	for range 3 { // Every registry rebalances.
+		defer check.StartRebalancing(records)()
+	}
 	require.Eventually(t, func() bool { return f.store.CheckBalanced(t.Context(), 1) == nil }, 3*testTimeout, 100*time.Millisecond)
 	for i := range keys {
 		list, err := records.List(t.Context(), fmt.Sprint("list:", i))

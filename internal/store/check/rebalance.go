@@ -50,15 +50,15 @@ func StartRebalancing(s *store.Records) (stop func()) {
 
 // rebalance moves one batch of misplaced records if a group's ring has returned. After the last
 // batch, it marks the group as balanced.
+//
+// In a rolling restart, the next node can stop at any moment. So rebalance leaves the emptied
+// records to "merge": Sweep would delete a write that has just been diverted to one of them.
 func rebalance(ctx context.Context, p kv.Placer, group uint32) error {
 	if !p.RingHasReturned(ctx, group) {
 		return nil
 	}
 	scan, err := p.BeginScan(ctx, group)
 	if err != nil || !p.RingHasReturned(ctx, group) { // Another process may have done the work.
-		return err
-	}
-	if _, err := p.Sweep(ctx, group); err != nil {
 		return err
 	}
 	var strays []kv.Stray
@@ -76,6 +76,9 @@ func rebalance(ctx context.Context, p kv.Placer, group uint32) error {
 		return err
 	}
 	for _, stray := range strays {
+		if !p.RingHasReturned(ctx, group) { // Move would send the record to a temporary owner.
+			return nil
+		}
 		if _, err := p.Move(ctx, stray); err != nil {
 			return err
 		}
