@@ -68,7 +68,7 @@ mkdir -p /etc/docker; echo '{"features": {"containerd-snapshotter": true}}' > /e
 	r.follow(recipesPage, "build")
 	r.onLaptop(forget)
 	require.Contains(t, r.follow(recipesPage, "build"), "CACHED")
-	require.Regexp(t, "buildcache .* build cache", r.onLaptop("elliptics-registry ls"+registry+"team/app"))
+	require.Contains(t, r.onLaptop("elliptics-registry ls"+registry+"team/app:buildcache --json"), `"build cache"`)
 	r.follow(recipesPage, "release")
 	release := digestOf(app + ":v1.0.0")
 

@@ -59,7 +59,7 @@ use.` + urlHelp + cli.ExitHelp,
 				if asJSON {
 					return (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), list)
 				}
-				return table.Print(cmd.OutOrStdout(), imageRows(list))
+				return table.Print(cmd.OutOrStdout(), imageRows(list, cli.IsTerminal(cmd.OutOrStdout())))
 			})
 		}),
 	}
@@ -87,8 +87,9 @@ func listImages(ctx context.Context, operator imageOperator, within images.Image
 	return &list, nil
 }
 
-// imageRows returns the list as a table.
-func imageRows(l *imageadmin.ImageList) (rows [][]string) {
+// imageRows returns the list as a table. Only a terminal gets a column that labels build caches,
+// because scripts rely on the time being the last field.
+func imageRows(l *imageadmin.ImageList, onTerminal bool) (rows [][]string) {
 	if l.Repository == "" {
 		rows = append(rows, []string{"REPOSITORY"})
 		for _, name := range l.Repositories {
@@ -100,7 +101,7 @@ func imageRows(l *imageadmin.ImageList) (rows [][]string) {
 	for _, t := range l.Tags {
 		rows = append(rows, []string{t.Name, string(t.Digest), cli.Size(t.Size), t.Set.Format(time.RFC3339)})
 	}
-	if slices.ContainsFunc(l.Tags, func(t imageadmin.ListedTag) bool { return t.Kind == label.BuildCache }) {
+	if onTerminal && slices.ContainsFunc(l.Tags, func(t imageadmin.ListedTag) bool { return t.Kind == label.BuildCache }) {
 		rows[0] = append(rows[0], "KIND")
 		for i, t := range l.Tags {
 			rows[i+1] = append(rows[i+1], t.Kind)

@@ -25,7 +25,9 @@ func runIn(t *testing.T, dir string, args ...string) result {
 }
 
 func TestListLabelsBuildCaches(t *testing.T) {
-	rows := imageRows(&imageadmin.ImageList{Repository: "app", Tags: []imageadmin.ListedTag{{Kind: "image"}, {Kind: "build cache"}}})
+	list := &imageadmin.ImageList{Repository: "app", Tags: []imageadmin.ListedTag{{Kind: "image"}, {Kind: "build cache"}}}
+	require.Equal(t, []string{"TAG", "DIGEST", "SIZE", "SET"}, imageRows(list, false)[0])
+	rows := imageRows(list, true)
 	require.Equal(t, []string{"KIND", "image", "build cache"}, []string{rows[0][4], rows[1][4], rows[2][4]})
 }
 
