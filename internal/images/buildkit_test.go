@@ -58,6 +58,11 @@ func TestUndeleteReturnsToThePreviousBuild(t *testing.T) {
 			requireUndelete(good)
 			requireUndelete(wrong)
 
+			// A push fails after its first attestation, and the next build succeeds.
+			require.NoError(t, putTagged(t, s, uploadBuild(t, s, "failed").Children[2], "latest"))
+			require.NoError(t, putTagged(t, s, good, "latest"))
+			requireUndelete(wrong)
+
 			// An image that gains further platforms later was a build of its own.
 			require.NoError(t, putTagged(t, s, good.Children[0], "latest"))
 			time.Sleep(time.Hour)

@@ -211,17 +211,12 @@ func (u *undeletion) restoreTag(ctx context.Context) error {
 const maxPartLead = 10 * time.Minute
 
 // previousBuild returns the position in t.History of the tag's previous manifest, or -1. It skips
-// the parts that the push of the current index has set the tag to (see isPartOf).
+// the parts that the push of the current index has set the tag to (see isPartOf), and never moves a
+// tag from an index to an attestation, which a failed or concurrent push may have left there.
 func (u *undeletion) previousBuild(ctx context.Context, t *db.Tag) (int, error) {
-	current := new(db.Document)
-	if t.Digest != "" {
-		// A lost manifest must not prevent moving the tag away from it.
-		m, err := u.Manifest(ctx, u.request.Repository, t.Digest)
-		if err == nil {
-			current = m.Document()
-		} else if !errors.Is(err, ErrManifestUnknown) {
-			return 0, err
-		}
+	current, err := u.documentOrEmpty(ctx, t.Digest)
+	if err != nil {
+		return 0, err
 	}
 	push := t.TagChange
 	for i, c := range t.History {
@@ -230,11 +225,32 @@ func (u *undeletion) previousBuild(ctx context.Context, t *db.Tag) (int, error) 
 		case c.Digest == t.Digest:
 			push = c // The index was pushed more than once.
 		case c.Digest == "", isSamePush && isPartOf(current, c.Digest):
-		default:
+		case !current.IsIndex():
 			return i, nil
+		default:
+			previous, err := u.documentOrEmpty(ctx, c.Digest)
+			if err != nil || !isBuildKitAttestation(previous) {
+				return i, err
+			}
 		}
 	}
 	return -1, nil
+}
+
+// documentOrEmpty returns an empty document if d is "" or unknown, because a missing manifest must
+// not prevent moving a tag.
+func (u *undeletion) documentOrEmpty(ctx context.Context, d digest.Digest) (*db.Document, error) {
+	if d == "" {
+		return new(db.Document), nil
+	}
+	m, err := u.Manifest(ctx, u.request.Repository, d)
+	if errors.Is(err, ErrManifestUnknown) {
+		return new(db.Document), nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	return m.Document(), nil
 }
 
 // maxRestorations limits how often restoreManifest tries to restore a manifest whose blobs or
