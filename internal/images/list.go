@@ -61,6 +61,14 @@ func (s *Store) IsUnused(ctx context.Context) (bool, error) {
 func (s *Store) Referrers(
 	ctx context.Context, repository string, d digest.Digest, artifactType string, after digest.Digest, n int,
 ) (page []v1.Descriptor, more bool, err error) {
+	return s.ReferrersFunc(ctx, repository, d, after, n, func(t string) bool { return artifactType == "" || t == artifactType })
+}
+
+// ReferrersFunc is like Referrers, but returns the manifests whose artifact type satisfies wanted.
+// The others cost no reads, and do not count toward n.
+func (s *Store) ReferrersFunc(
+	ctx context.Context, repository string, d, after digest.Digest, n int, wanted func(artifactType string) bool,
+) (page []v1.Descriptor, more bool, err error) {
 	if err := CheckDigest(d); err != nil {
 		return nil, false, err
 	}
@@ -72,9 +80,7 @@ func (s *Store) Referrers(
 	if after != "" {
 		from = db.PackDigest(after)
 	}
-	entries, more := list.Page(from, n, func(e format.ListEntry) bool {
-		return artifactType == "" || string(e.Value) == artifactType
-	})
+	entries, more := list.Page(from, n, func(e format.ListEntry) bool { return wanted(string(e.Value)) })
 	found := make([]*v1.Descriptor, len(entries))
 	var g errgroup.Group
 	g.SetLimit(64)

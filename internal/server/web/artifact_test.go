@@ -2,6 +2,7 @@ package web
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -225,4 +226,12 @@ func TestIndexShowsOnlyItsOwnProvenance(t *testing.T) {
 	require.ElementsMatch(t, []digest.Digest{own.Digest, sbom.Digest}, []digest.Digest{index.Attached[0].Digest, index.Attached[1].Digest})
 	s.view("/ui/image/app@"+string(image.Digest), &platform)
 	require.Len(t, platform.Attached, 3)
+
+	for i := range inspect.MaxAttached {
+		s.refer("app", image, images.TypeBuildKitAttestation, fmt.Sprint("rebuild ", i))
+	}
+	var later Image
+	s.view("/ui/image/app:release", &later)
+	require.Equal(t, index.Attached, later.Attached)
+	require.Equal(t, index.Notices, later.Notices, "other builds do not count toward the limit")
 }

@@ -36,13 +36,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
-	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
 )
 
 // Images is the part of images.Store that the pages use.
 type Images interface {
 	reports.Images
-	signatures.Images
+	inspect.Images
 	TagList(ctx context.Context, repository string) ([]images.TagEntry, error)
 	Immutable(repository, tag string) bool
 	LastPull(ctx context.Context, repository string, d digest.Digest) (time.Time, error)

@@ -104,16 +104,16 @@ func (in *Inspector) findAttachments(ctx context.Context, t *Target) (list []Att
 		if subject == "" {
 			continue
 		}
-		referrers, more, err := in.opt.Images.Referrers(ctx, t.Repository, subject, "", "", MaxAttached)
+		// Cached rebuilds share a platform. The index has listed its own build's attestations.
+		wanted := func(artifactType string) bool {
+			return subject == t.Digest || artifactType != images.TypeBuildKitAttestation
+		}
+		referrers, more, err := in.opt.Images.ReferrersFunc(ctx, t.Repository, subject, "", MaxAttached, wanted)
 		if err != nil {
 			return nil, nil, err
 		}
 		cut = cut || more
 		for _, x := range referrers {
-			// Cached rebuilds share a platform. The index has listed its own build's attestations.
-			if subject != t.Digest && x.ArtifactType == images.TypeBuildKitAttestation {
-				continue
-			}
 			add(Attached{Digest: x.Digest, Subject: subject, ArtifactType: x.ArtifactType, Bytes: x.Size, Created: x.Annotations[v1.AnnotationCreated], location: signatures.InReferrers})
 		}
 		for _, name := range images.CosignTags(subject) {

@@ -1,9 +1,12 @@
 package inspect
 
 import (
+	"context"
 	"log/slog"
 	"time"
 
+	"github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"golang.org/x/sync/semaphore"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/memo"
@@ -12,9 +15,15 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
 )
 
+// Images is the part of images.Store that an Inspector reads.
+type Images interface {
+	signatures.Images
+	ReferrersFunc(ctx context.Context, repository string, d, after digest.Digest, n int, wanted func(artifactType string) bool) ([]v1.Descriptor, bool, error)
+}
+
 // Options configure an Inspector. All fields are required.
 type Options struct {
-	Images signatures.Images
+	Images Images
 	Scans  *scans.Store
 	Trust  func() *signature.TrustStore // returns the current keys and CAs, or nil
 	Now    func() time.Time
