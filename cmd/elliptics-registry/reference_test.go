@@ -36,7 +36,7 @@ These flags can lose data, so read the command's help first:
 | ~--accept-loss~ of ~serve~, ~node~, ~export~, and ~cluster recover~ | It opens a data directory with missing files, whose records are then lost. |
 | ~cluster rejoin --accept-loss~ | It discards the pushes that only this machine has. |
 | ~garbage-collect --now~ | It frees space immediately, so deleted images can no longer be restored. |
-| ~merge --gone~ | It gives up the unreachable nodes, and the data that only they had. |
+| ~merge --gone~ | It gives up the unreachable or wiped nodes, and the data that only they had. |
 | ~purge --yes~ | It removes a manifest or a blob permanently. |
 | ~purge --backups~ | It also deletes the purged blobs from the bucket, so earlier snapshots lose the images that need them. |
 | ~scrub --accept-loss~ | It discards data that no group can read. |
