@@ -1,15 +1,19 @@
 package main
 
 import (
+	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"net/url"
 	"os"
 	"path"
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
@@ -31,8 +35,9 @@ var (
 	webPage = regexp.MustCompile(`^ui(/repository/|/image/|/status$|$)`)
 )
 
-// cutHost splits HOST[:PORT][/NAME].
+// cutHost splits HOST[:PORT][/NAME], which skopeo writes after "docker://".
 func cutHost(arg string) (host, name string, ok bool) {
+	arg = strings.TrimPrefix(arg, "docker://")
 	host, name, _ = strings.Cut(strings.TrimSuffix(arg, "/"), "/")
 	return host, name, bareAddress.MatchString(host)
 }
@@ -163,5 +168,24 @@ func (t *registryTarget) intendedRegistry(args []string, isUnknown bool) (addres
 	if !isHost || mayBeCached {
 		return "", "", args
 	}
+	if speaksPlainHTTP(t.cmd.Context(), host) {
+		return "http://" + host, name, args[1:]
+	}
 	return "https://" + host, name, args[1:]
+}
+
+// speaksPlainHTTP reports whether host is a port of this machine that answers without TLS, as a
+// registry does before "init".
+func speaksPlainHTTP(ctx context.Context, host string) bool {
+	name, _, _ := net.SplitHostPort(host)
+	if name != "localhost" && !net.ParseIP(name).IsLoopback() {
+		return false
+	}
+	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: 5 * time.Second}}
+	conn, err := dialer.DialContext(ctx, "tcp", host)
+	if err == nil {
+		conn.Close()
+	}
+	_, isPlain := errors.AsType[tls.RecordHeaderError](err)
+	return isPlain
 }

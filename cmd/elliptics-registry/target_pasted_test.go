@@ -48,7 +48,7 @@ func TestPastedNames(t *testing.T) {
 
 	for plain, spellings := range map[string][]string{
 		"ls URL":                   {"ls HOST", "ls URL/ui/", "ls URL/prefix", "ls URL/prefix/ui/"},
-		"ls URL shop/app":          {"ls HOST/shop/app", "ls HOST shop/app", "ls URL/shop/app", "ls URL/prefix/shop/app", "ls URL/ui/repository/shop/app"},
+		"ls URL shop/app":          {"ls HOST/shop/app", "ls docker://HOST/shop/app", "ls HOST shop/app", "ls URL/shop/app", "ls URL/prefix/shop/app", "ls URL/ui/repository/shop/app"},
 		"history URL shop/app:1.0": {"history HOST/shop/app:1.0", "history URL/ui/image/shop/app:1.0"},
 		"running list URL":         {"running list HOST", "running list URL/ui/"},
 		"rm -d URL shop/app:1.0":   {"rm -d URL/shop/app:1.0", "rm -d URL/prefix shop/app:1.0"},
@@ -83,5 +83,6 @@ func TestPastedNames(t *testing.T) {
 	require.Equal(t, 1, run("ls URL typo").status)
 	require.NoError(t, os.WriteFile(localConfig, nil, 0o600))
 	require.Equal(t, run("ls URL shop/app"), paste(t, run("ls HOST/shop/app"), "ls"))
+	require.Equal(t, run("ls URL shop/app"), paste(t, run("ls "+registry.Host+"/shop/app"), "ls"), "without TLS")
 	require.Zero(t, run("rm my.app:2 shop/app:1.0 127.0.0.1/cached:1.0 LOCAL").status, "no mistake has removed an image")
 }
