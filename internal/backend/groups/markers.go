@@ -218,6 +218,10 @@ func (p *placement) markDisks(ctx context.Context, v *view) {
 			continue
 		}
 		entries = append(entries, marker)
+		if !p.replicated {
+			// Do not read the marker back, because a failure of that read would stop the group.
+			p.markers[ref] = topologyLog{marker.Name: marker}
+		}
 		// These markers belong to an earlier node that had the same id.
 		for _, stale := range listed[ref] {
 			entries = append(entries, p.drop(stale.Name))
