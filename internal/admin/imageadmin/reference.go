@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/opencontainers/go-digest"
@@ -140,14 +141,9 @@ func (o Operator) taggedDigests(ctx context.Context, repository string) (found [
 }
 
 func (o Operator) manifestDigests(ctx context.Context, repository string) (found []digest.Digest, err error) {
-	manifests, _, err := o.Store.DB().Lists(ctx, repository)
+	manifests, err := o.Store.ManifestSet(ctx, repository)
 	if err != nil {
 		return nil, err
 	}
-	for e := range manifests.All() {
-		if d, err := db.UnpackDigest(e.Name); err == nil {
-			found = append(found, d)
-		}
-	}
-	return found, nil
+	return slices.Collect(manifests.All()), nil
 }
