@@ -53,7 +53,7 @@ func TestIgnoredFlagsAreReported(t *testing.T) {
 // refuse a combination without effect, or have an entry in flagConditions.
 func TestDependentFlagsHaveACondition(t *testing.T) {
 	t.Parallel()
-	checkedByTheCommand := []string{"cluster status --timeout", "export --keep", "garbage-collect --include-expired", "import --password-file", "rm --yes"}
+	checkedByTheCommand := []string{"cluster status --timeout", "export --keep", "garbage-collect --include-expired", "import --password-file", "rm --yes", "undelete --cleanup"}
 	independent := []string{"elliptics iterate --to", "fsck --dry-run", "health --listen", "node --listen"}
 	otherFlag := regexp.MustCompile(`--[a-z]`)
 	root := command()
