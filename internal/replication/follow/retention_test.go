@@ -41,9 +41,12 @@ func TestChainOfFollowersStaysInSyncUnderRetention(t *testing.T) {
 		if day < 3 {
 			source.push(fmt.Sprint("branch/", day), "latest")
 		}
+		restarted := third.follow(second, withRetention)
+		pass(t, f)
+		pass(t, restarted)
 		source.nextDay()
 		pass(t, f)
-		pass(t, third.follow(second, withRetention)) // restarts every day
+		pass(t, restarted)
 		require.Equal(t, source.tags(), third.tags(), "day %d", day)
 		withoutKey.Pass(t.Context())
 	}
