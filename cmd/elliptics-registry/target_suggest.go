@@ -44,7 +44,7 @@ func (t *registryTarget) completeAdvice(message string) string {
 		m := advisedCommand.FindStringSubmatch(advice)
 		command, needsURL := strings.CutSuffix(m[2], " URL")
 		needsStorage := slices.Contains([]string{"fsck", "garbage-collect", "scrub"}, command)
-		isOutOfReach := needsURL && t.url == "" || needsStorage && t.url != ""
+		isOutOfReach := (needsURL && t.url == "") || (needsStorage && t.url != "")
 		if isOutOfReach {
 			return advice
 		}

@@ -143,7 +143,7 @@ var incidental = regexp.MustCompile(`\d{4}-\d\d-\d\dT[\d:.]+Z|\((rm|undelete|rep
 
 func essence(r result) string {
 	text := incidental.ReplaceAllString(fmt.Sprintf("%d\n%s\n%s", r.status, r.out, r.errOut), "X")
-	text = regexp.MustCompile(` (--config |http://)\S+`).ReplaceAllString(text, "") // in suggested commands
+	text = regexp.MustCompile(`elliptics-registry | (--config |http://)[^\s"]+`).ReplaceAllString(text, "") // in suggested commands
 	return regexp.MustCompile(` +`).ReplaceAllString(text, " ")
 }
 
