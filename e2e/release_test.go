@@ -44,7 +44,7 @@ func buildRelease(t *testing.T, commit string) release {
 	if commit == "" {
 		return release{"elliptics-registry", ".."}
 	}
-	name := "release-" + commit
+	name := "release-" + commit + "-" + t.Name() // Parallel tests must not share the files.
 	require.NoError(t, buildCommit(name, commit))
 	source, err := checkOut(name, commit)
 	require.NoError(t, err)
