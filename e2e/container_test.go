@@ -120,13 +120,12 @@ func TestContainerImageForSkopeo(t *testing.T) {
 		require.Equal(t, "linux/"+runtime.GOARCH, got.Os+"/"+got.Architecture)
 	}
 	p := serve(t, "--data", t.TempDir())
-	all, err := filepath.Glob(filepath.Join(dist(t), "*_image.tar"))
+	must(t, nil, "skopeo", "copy", "--all", "--dest-tls-verify=false", "oci-archive:"+distFile(t, "*_image.tar"), "docker://"+p.addr+"/elliptics-registry:1")
+	built, err := filepath.Glob(filepath.Join(dist(t), "*_image_*.tar"))
 	require.NoError(t, err)
-	if len(all) == 0 {
-		t.Skip("built for one processor only")
-	}
-	must(t, nil, "skopeo", "copy", "--all", "--dest-tls-verify=false", "oci-archive:"+all[0], "docker://"+p.addr+"/elliptics-registry:1")
-	for _, platform := range []string{"linux/amd64", "linux/arm64"} {
+	for _, file := range built {
+		_, architecture, _ := strings.Cut(strings.TrimSuffix(filepath.Base(file), ".tar"), "_image_")
+		platform := "linux/" + architecture
 		must(t, nil, "crane", "validate", "--remote", p.addr+"/elliptics-registry:1", "--platform", platform)
 	}
 }

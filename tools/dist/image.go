@@ -12,7 +12,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/google/go-containerregistry/pkg/v1"
+	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/empty"
 	"github.com/google/go-containerregistry/pkg/v1/layout"
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
@@ -56,7 +56,6 @@ func (r *release) image(targets []target) error {
 // all architectures. kind is a part of their names.
 func (r *release) imageArchives(kind, tag string, targets []target, images []v1.Image) error {
 	index := mutate.IndexMediaType(empty.Index, types.OCIImageIndex)
-	var all []string
 	for i, t := range targets {
 		img := images[i]
 		add := mutate.IndexAddendum{Add: img, Descriptor: v1.Descriptor{Platform: &v1.Platform{OS: t.os, Architecture: t.arch}}}
@@ -71,9 +70,8 @@ func (r *release) imageArchives(kind, tag string, targets []target, images []v1.
 		if err := r.pack(one, kind+"_"+t.arch+".tar"); err != nil {
 			return err
 		}
-		all = append(all, t.arch)
 	}
-	if len(all) < 2 {
+	if len(targets) == 0 {
 		return nil
 	}
 	dir := filepath.Join(r.work, kind)
