@@ -241,16 +241,18 @@ func TestJoin(t *testing.T) {
 	f.client, f.store = f.open()
 	f.await(3)
 	require.NoError(t, f.store.CheckBalanced(t.Context(), 1))
-	before := 0
-	for i := range 3 {
-		before += f.cluster.Requests(i, wire.CmdRead)
+	reads := func() (n int) {
+		for i := range 3 {
+			n += f.cluster.Requests(i, wire.CmdRead)
+		}
+		return n
 	}
-	_, err = f.read("blob:2")
-	require.NoError(t, err)
-	for i := range 3 {
-		before -= f.cluster.Requests(i, wire.CmdRead)
-	}
-	require.Equal(t, -1, before)
+	// The first reads may also check the disks, because the client is still connecting.
+	require.Eventually(t, func() bool {
+		before := reads()
+		_, err := f.read("blob:2")
+		return err == nil && reads() == before+1
+	}, testTimeout, time.Millisecond)
 }
 
 // never is a client CheckTimeout that is long enough that no ring change finishes propagating
