@@ -19,7 +19,7 @@ import (
 var lockedOut = problem.Define("auth-lockout", problem.Critical)
 
 // minLockedOut is the number of denied logins from which a change no longer looks like routine
-// work, such as moving somebody to another team.
+// work, such as moving a user to another team.
 const minLockedOut = 3
 
 // accessChangeHabit has worked if the access rules have changed within the last week.
@@ -44,7 +44,7 @@ func newLockout(s *config.Settings, habits *failure.Regressions) *lockout {
 	return l
 }
 
-// load starts counting anew if the access rules have changed.
+// load resets the counts if the access rules have changed.
 func (l *lockout) load(s *config.Settings) {
 	p := s.Config.Policy
 	digest := config.Digests(map[string]any{"access": []any{p.Access, p.Groups}})["access"]
