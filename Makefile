@@ -98,30 +98,45 @@ chaos: ## inject faults into each kind of cluster while clients work: FOR=1h SEE
 # whole is the previous name of chaos.
 whole: chaos
 
+# These variables set the size of the soak tests. So do the E2E variables of soak-faults, which
+# e2e/doc.go describes.
 SOAK ?= 10m
+SOAK_PACKAGES ?= ./...
+SOAK_PERCENT ?= 100
+seeds = $$(($(1) * $(SOAK_PERCENT) / 100))
+
 soak: soak-race soak-models soak-faults ## run the next three targets, which take much longer than CI: SOAK=1h
 
 # Some packages run a dozen tests at once. With the race detector on two cores, requests would then
 # wait for the CPU until they time out.
-soak-race: ## run all tests with the race detector, and the Elliptics client under load for SOAK
-	$(RACE) -timeout 2h -parallel 4 ./...
+soak-race: ## run all tests of SOAK_PACKAGES with the race detector, and the Elliptics client under load for SOAK
+	$(RACE) -timeout 2h -parallel 4 $(SOAK_PACKAGES)
 	$(RACE) -timeout 0 ./elliptics -run TestSoak -soak $(SOAK)
 
-soak-models: ## run the models and the simulations with many seeds, and with their planted bugs
+soak-models: ## run the models and the simulations with their planted bugs, and with SOAK_PERCENT of many seeds
 	$(GO) test -timeout 4h ./driver -run Suite -big
-	$(GO) test -timeout 4h ./internal/images -run 'TestModel$$|TestModelUndeletes' -model.runs=20000 -undelete.runs=5000
-	$(GO) test -timeout 4h ./internal/distribution/driverfs -run 'TestModel$$' -model.runs=20000
-	$(GO) test -timeout 4h ./internal/images/model -run RandomScenarios -registers.walks=1000000
-	$(GO) test -timeout 4h ./internal/backend/cluster -run TestSimulation -sim.seeds=1000 -sim.planted
-	$(GO) test -timeout 4h ./internal/bucket -run TestSimulation -sim.seeds=1000 -sim.planted
+	$(GO) test -timeout 4h ./internal/images -run 'TestModel$$|TestModelUndeletes' -model.runs=$(call seeds,20000) -undelete.runs=$(call seeds,5000)
+	$(GO) test -timeout 4h ./internal/distribution/driverfs -run 'TestModel$$' -model.runs=$(call seeds,20000)
+	$(GO) test -timeout 4h ./internal/images/model -run RandomScenarios -registers.walks=$(call seeds,1000000)
+	$(GO) test -timeout 4h ./internal/backend/cluster -run TestSimulation -sim.seeds=$(call seeds,1000) -sim.planted
+	$(GO) test -timeout 4h ./internal/bucket -run TestSimulation -sim.seeds=$(call seeds,1000) -sim.planted
 	$(GO) test -timeout 4h ./e2e/calendar -run PlantedBugs -planted
-	$(GO) test -timeout 4h ./internal/replication/follow -run TestSimulation -simulation.runs=2000
-	$(GO) test -timeout 4h ./cmd/elliptics-registry -run TestFeaturesTogether -together.seeds=100 -together.planted
-	$(GO) test -timeout 4h ./internal/server -run 'TestStatusAgreesWithClients|TestStatusAfterEachAccident' -accidents.seeds=1000 -accidents.each
-	$(GO) test -timeout 1h ./internal/replication/follow -run TestPollsProgressUnderRateLimits -count 200 -cpu 1,4
+	$(GO) test -timeout 4h ./internal/replication/follow -run TestSimulation -simulation.runs=$(call seeds,2000)
+	$(GO) test -timeout 4h ./cmd/elliptics-registry -run TestFeaturesTogether -together.seeds=$(call seeds,100) -together.planted
+	$(GO) test -timeout 4h ./internal/server -run 'TestStatusAgreesWithClients|TestStatusAfterEachAccident' -accidents.seeds=$(call seeds,1000) -accidents.each
+	$(GO) test -timeout 1h ./internal/replication/follow -run TestPollsProgressUnderRateLimits -count $(call seeds,200) -cpu 1,4
 
+soak-faults: export E2E_CHAOS ?= $(SOAK)
+soak-faults: export E2E_LIFE ?= $(SOAK)
+soak-faults: export E2E_DAMAGE ?= 250
+soak-faults: export E2E_DISK ?= 50
+soak-faults: export E2E_EVICTION ?= 1024
+soak-faults: export E2E_FULL ?= 1
+soak-faults: export E2E_GROWTH ?= 10240
+soak-faults: export E2E_MEMORY ?= 1024
+soak-faults: export E2E_RECOVERY ?= 100
 soak-faults: ## run each chaos test for SOAK, and the tests of damage and of full disks at a large size
-	E2E_CHAOS=$(SOAK) E2E_LIFE=$(SOAK) E2E_DAMAGE=250 E2E_DISK=50 E2E_EVICTION=1024 E2E_FULL=1 E2E_GROWTH=10240 E2E_MEMORY=1024 E2E_RECOVERY=100 $(GO) test -tags e2e -timeout 0 -parallel 1 -v -run 'Chaos|Life|DamagedData|DiskThatFails|FullDisk|TenDisks|DiskIsLost|GrowAndRejoin|TestMemory' ./e2e -for $(SOAK)
+	$(GO) test -tags e2e -timeout 0 -parallel 1 -v -run 'Chaos|Life|DamagedData|DiskThatFails|FullDisk|TenDisks|DiskIsLost|GrowAndRejoin|TestMemory' ./e2e -for $(SOAK)
 
 nightly: ## run the slow checks: fuzzing, shifted clocks, cross builds, govulncheck, Kubernetes, and soak
 	.ci/run nightly

@@ -23,6 +23,9 @@
 //
 //   - E2E_CLIENTS=DIR enables TestCurrentClients, with a directory from tools/debian-clients.sh.
 //   - E2E_EVICTION=1024 sets the size of the disks in TestEvictionHoldsTenDisks to 1024 MiB.
+//   - E2E_FULL=1 enables the slow tests of full disks.
+//   - E2E_GROWTH=10240 fills the cluster in TestGrowAndRejoinWithData with 10240 MiB.
+//   - E2E_MEMORY=1024 sets the size of each layer in TestMemory to 1024 MiB.
 //   - E2E_RECOVERY=100 makes the tests whose names begin with TestDiskIsLost destroy 100 disks.
 //   - E2E_LIFE=10m runs TestLife for ten minutes, and E2E_LIFE_SEED repeats an earlier run.
 //
