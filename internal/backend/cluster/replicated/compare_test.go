@@ -95,6 +95,9 @@ func TestCompareUnderLoad(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var writers sync.WaitGroup
 	var slowdown atomic.Int64
+	if hasRaceDetector() {
+		slowdown.Store(2) // At full speed, the writers would starve the comparison for minutes.
+	}
 	defer writers.Wait()
 	defer cancel()
 	for _, id := range ms.ids() {
