@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
@@ -85,14 +86,7 @@ func (c Client) Try(method, target string, body io.Reader, header ...string) (Re
 	if err != nil {
 		return Response{}, err
 	}
-	for pair := range slices.Chunk(slices.Concat(c.header, header), 2) {
-		if pair[1] != "" {
-			request.Header.Set(pair[0], pair[1])
-		}
-	}
-	if host := request.Header.Get("Host"); host != "" {
-		request.Host = host
-	}
+	setHeader(request, slices.Concat(c.header, header))
 
 	response, err := c.doer.Do(request)
 	if err != nil {
@@ -147,4 +141,24 @@ func (c Client) GetJSON(target string, result any) {
 	c.t.Helper()
 	r := c.Expect(http.StatusOK, http.MethodGet, target, nil, "Accept", "application/json")
 	require.NoError(c.t, json.Unmarshal(r.Content, result))
+}
+
+// Record passes a request directly to a handler. The headers are given as for [Client.Try].
+func Record(h http.Handler, method, target string, body io.Reader, header ...string) *httptest.ResponseRecorder {
+	request := httptest.NewRequest(method, target, body)
+	setHeader(request, header)
+	response := httptest.NewRecorder()
+	h.ServeHTTP(response, request)
+	return response
+}
+
+func setHeader(request *http.Request, header []string) {
+	for pair := range slices.Chunk(header, 2) {
+		if pair[1] != "" {
+			request.Header.Set(pair[0], pair[1])
+		}
+	}
+	if host := request.Header.Get("Host"); host != "" {
+		request.Host = host
+	}
 }

@@ -6,9 +6,9 @@ package secrettest
 import (
 	"log/slog"
 	"regexp"
-	"strings"
-	"sync"
 	"testing"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/logtest"
 )
 
 // Marker is the text that every secret in a test must contain.
@@ -69,22 +69,7 @@ func check(t testing.TB, secrets []*regexp.Regexp, name, text string) {
 
 // Logger returns a logger that checks messages of all levels with CheckLog when the test ends.
 func Logger(t testing.TB) *slog.Logger {
-	log := new(lockedBuffer)
-	t.Cleanup(func() {
-		log.mu.Lock()
-		defer log.mu.Unlock()
-		CheckLog(t, "the log", log.text.String())
-	})
+	log := new(logtest.Buffer)
+	t.Cleanup(func() { CheckLog(t, "the log", log.String()) })
 	return slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug}))
-}
-
-type lockedBuffer struct {
-	mu   sync.Mutex
-	text strings.Builder
-}
-
-func (b *lockedBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.text.Write(p)
 }

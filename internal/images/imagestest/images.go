@@ -44,15 +44,31 @@ func PutBlobAs(t testing.TB, s *images.Store, repository string, algorithm diges
 	return v1.Descriptor{MediaType: v1.MediaTypeImageLayer, Digest: d, Size: int64(len(content))}
 }
 
-func NewStore(t testing.TB, groups kv.Store, opt db.Options) *images.Store {
+// Open returns a store on the given groups, which is closed when the test ends. Unlike NewStore, it
+// writes nothing.
+func Open(t testing.TB, groups kv.Store, storage store.Options, opt db.Options) *images.Store {
 	t.Helper()
-	records, err := store.New(groups, store.Options{ChunkSize: 128 << 10})
-	require.NoError(t, err)
-	s, err := images.New(records, opt)
+	records, err := store.New(groups, storage)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, records.Close()) })
-	CollectedUntil(t, records, records.Options().Now())
+	s, err := images.New(records, opt)
+	require.NoError(t, err)
 	return s
+}
+
+func NewStore(t testing.TB, groups kv.Store, opt db.Options) *images.Store {
+	t.Helper()
+	s := Open(t, groups, store.Options{ChunkSize: 128 << 10}, opt)
+	CollectedUntil(t, s.DB().Records(), time.Now())
+	return s
+}
+
+// Put pushes a manifest whose references exist.
+func Put(t testing.TB, s *images.Store, repository string, content []byte, tags ...string) *db.Manifest {
+	t.Helper()
+	m, err := s.PutManifest(t.Context(), repository, images.PutManifest{Content: content, Tags: tags})
+	require.NoError(t, err)
+	return m
 }
 
 func Random(n int, seed uint64) []byte {
@@ -97,9 +113,7 @@ func Image(t testing.TB, config v1.Descriptor, change func(*v1.Manifest), layers
 func PutImage(t testing.TB, s *images.Store, repository string, seed uint64, tags ...string) *db.Manifest {
 	t.Helper()
 	config, layer := PutBlob(t, s, repository, Random(100, seed)), PutBlob(t, s, repository, Random(1000, seed+1_000_000))
-	m, err := s.PutManifest(t.Context(), repository, images.PutManifest{Content: Image(t, config, nil, layer), Tags: tags})
-	require.NoError(t, err)
-	return m
+	return Put(t, s, repository, Image(t, config, nil, layer), tags...)
 }
 
 func EachCluster(t *testing.T, f func(t *testing.T, groups *MemStore)) {
@@ -115,14 +129,11 @@ func EachCluster(t *testing.T, f func(t *testing.T, groups *MemStore)) {
 // PutIndex pushes an index of existing manifests. If tag is "", the index gets no tag.
 func PutIndex(t testing.TB, s *images.Store, repository, tag string, children ...*db.Manifest) *db.Manifest {
 	t.Helper()
-	var index v1.Index
-	index.SchemaVersion, index.MediaType = 2, v1.MediaTypeImageIndex
+	var entries []v1.Descriptor
 	for _, m := range children {
-		index.Manifests = append(index.Manifests, v1.Descriptor{MediaType: m.MediaType, Digest: m.Digest, Size: m.Size})
+		entries = append(entries, PointTo(m))
 	}
-	content, err := json.Marshal(index)
-	require.NoError(t, err)
-	put := images.PutManifest{Content: content, By: "anna"}
+	put := images.PutManifest{Content: Index(t, entries...), By: "anna"}
 	if tag != "" {
 		put.Tags = []string{tag}
 	}

@@ -64,9 +64,7 @@ func (a *Registry) Fsck(repair bool, change ...func(*integrity.Options)) (found 
 
 func (a *Registry) Put(repository string, content []byte, tags ...string) *db.Manifest {
 	a.T.Helper()
-	m, err := a.PutManifest(a.T.Context(), repository, images.PutManifest{Content: content, Tags: tags})
-	require.NoError(a.T, err)
-	return m
+	return Put(a.T, a.Store, repository, content, tags...)
 }
 
 // Attach pushes a manifest with a subject.
@@ -178,12 +176,8 @@ func NewRegistry(t *testing.T, groups *MemStore) *Registry {
 		defer a.Mu.Unlock()
 		return a.Now
 	}
-	records, err := store.New(groups, store.Options{ChunkSize: 128 << 10, Now: clock})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, records.Close()) })
-	a.Store, err = images.New(records, db.Options{Grace: 3 * time.Hour, Now: clock})
-	require.NoError(t, err)
-	CollectedUntil(t, records, a.Now)
+	a.Store = Open(t, groups, store.Options{ChunkSize: 128 << 10, Now: clock}, db.Options{Grace: 3 * time.Hour, Now: clock})
+	CollectedUntil(t, a.DB().Records(), a.Now)
 	return a
 }
 

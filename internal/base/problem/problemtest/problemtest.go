@@ -14,6 +14,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // timeout is how long a problem may take to appear or to disappear on a busy machine.
@@ -110,21 +111,12 @@ func (r Registry) await(t testing.TB, message string, done func(problem.Status) 
 
 func (r Registry) get(t testing.TB) (status problem.Status, err error) {
 	t.Helper()
-	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, r.URL+cmp.Or(r.Path, "/ui/status"), nil)
-	require.NoError(t, err)
-	request.Header.Set("Accept", "application/json")
-	if r.Password != "" {
-		request.SetBasicAuth(r.User, r.Password)
-	}
-	response, err := cmp.Or(r.Client, http.DefaultClient).Do(request)
+	client := registrytest.New(t, r.URL).Via(cmp.Or(r.Client, http.DefaultClient)).As(r.User, r.Password)
+	response, err := client.TryExpect(http.StatusOK, http.MethodGet, cmp.Or(r.Path, "/ui/status"), nil, "Accept", "application/json")
 	if err != nil {
 		return status, err
 	}
-	defer response.Body.Close()
-	if response.StatusCode != http.StatusOK {
-		return status, fmt.Errorf("the registry responded with %s", response.Status)
-	}
-	err = json.NewDecoder(response.Body).Decode(&status)
+	err = json.Unmarshal(response.Content, &status)
 	secrettest.CheckLog(t, "the status", fmt.Sprint(status))
 	return status, err
 }
