@@ -25,8 +25,7 @@ func BenchmarkToken(b *testing.B) {
 			for _, url := range []string{open, closed} {
 				pushImage(b, url, "alice", "shop/app", "v1")
 				for _, c := range content {
-					resp, text := as(b, "alice", "POST", url+"/v2/shop/app/blobs/uploads/?digest="+digestOf(c), c)
-					require.Equal(b, http.StatusCreated, resp.StatusCode, "%s", text)
+					as(b, "alice").Expect(http.StatusCreated, "POST", url+"/v2/shop/app/blobs/uploads/?digest="+digestOf(c), c)
 				}
 			}
 			kept := tokenFor(b, closed, "bob", "repository:shop/app:pull")
@@ -62,9 +61,9 @@ func pull(b *testing.B, url, token string, layers [][]byte) {
 	if token == "" {
 		header = nil
 	}
-	request(b, "GET", url+"/v2/", nil, header...)
-	request(b, "HEAD", url+"/v2/shop/app/manifests/v1", nil, header...)
-	request(b, "GET", url+"/v2/shop/app/manifests/v1", nil, header...)
+	anonymous(b).Do("GET", url+"/v2/", nil, header...)
+	anonymous(b).Do("HEAD", url+"/v2/shop/app/manifests/v1", nil, header...)
+	anonymous(b).Do("GET", url+"/v2/shop/app/manifests/v1", nil, header...)
 	for _, layer := range layers {
 		r, err := http.NewRequest("GET", url+"/v2/shop/app/blobs/"+digestOf(layer), nil)
 		require.NoError(b, err)

@@ -93,7 +93,7 @@ func TestAccessModel(t *testing.T) {
 	require.Greater(t, m.granted, n/20, "the model allows something")
 	set := 0
 	for _, name := range m.catalog("root", "?n=10000") {
-		_, b := as(t, "root", "GET", m.url+"/v2/"+name+"/tags/list", nil)
+		b := as(t, "root").Do("GET", m.url+"/v2/"+name+"/tags/list", nil).Content
 		var list struct{ Tags []string }
 		require.NoError(t, json.Unmarshal(b, &list))
 		for _, tag := range list.Tags {
@@ -108,8 +108,7 @@ func TestAccessModel(t *testing.T) {
 }
 
 func (m *accessModel) catalog(user, query string) []string {
-	resp, b := request(m.t, "GET", m.url+"/v2/_catalog"+query, nil, "Authorization", "Bearer "+tokenFor(m.t, m.url, user, "registry:catalog:*"))
-	require.Equal(m.t, http.StatusOK, resp.StatusCode)
+	b := anonymous(m.t).Expect(http.StatusOK, "GET", m.url+"/v2/_catalog"+query, nil, "Authorization", "Bearer "+tokenFor(m.t, m.url, user, "registry:catalog:*")).Content
 	var list struct{ Repositories []string }
 	require.NoError(m.t, json.Unmarshal(b, &list))
 	return list.Repositories
@@ -159,7 +158,7 @@ func (m *accessModel) request() {
 		rest = "/blobs/uploads/?mount=" + layer + one(m.r, "", "&from="+url.QueryEscape(of), "&from="+url.QueryEscape(from), "&from="+url.QueryEscape(of)+"&from=public/app")
 	case 4:
 		method, action = "PUT", "push"
-		rest, body = fmt.Sprint("/manifests/t", len(m.setBy)), `{"schemaVersion":2,"mediaType":"application/vnd.oci.image.index.v1+json","manifests":[]}`
+		rest, body = fmt.Sprint("/manifests/t", len(m.setBy)), index
 		m.setBy = append(m.setBy, user)
 	case 5:
 		method, action, rest = "DELETE", "delete", "/manifests/"+one(m.r, "v1", "missing")
@@ -220,7 +219,7 @@ func (m *accessModel) serve(r *http.Request) *http.Response {
 // deleted finds the repository whose image was deleted, and restores the image.
 func (m *accessModel) deleted(user, what string) {
 	for _, name := range m.names[:10] {
-		if resp, _ := as(m.t, "root", "HEAD", m.url+"/v2/"+name+"/manifests/v1", nil); resp.StatusCode == http.StatusNotFound {
+		if resp := as(m.t, "root").Do("HEAD", m.url+"/v2/"+name+"/manifests/v1", nil); resp.StatusCode == http.StatusNotFound {
 			require.True(m.t, mayInModel(user, name, "delete"), what)
 			pushImage(m.t, m.url, "root", name, "v1")
 		}

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
@@ -38,9 +39,7 @@ func passwords(t testing.TB, users ...string) string {
 		require.NoError(t, err)
 		fmt.Fprintf(&text, "%s:%s\n", user, hash)
 	}
-	file := filepath.Join(t.TempDir(), "htpasswd")
-	require.NoError(t, os.WriteFile(file, []byte(text.String()), 0o600))
-	return file
+	return filetest.Temp(t, "htpasswd", text.String())
 }
 
 func basic(user string) string {
@@ -56,13 +55,9 @@ func clientAs(t testing.TB, url, user string) registrytest.Client {
 	return c.As(user, secrettest.Password(user))
 }
 
-// as sends a request with the password of the given user, or without credentials.
-func as(t testing.TB, user, method, url string, body []byte, header ...string) (*http.Response, []byte) {
-	t.Helper()
-	if user != "" {
-		header = append(header, "Authorization", basic(user))
-	}
-	return request(t, method, url, body, header...)
+// as is like anonymous, but sends the password of the given user unless that is "".
+func as(t testing.TB, user string) registrytest.Client {
+	return clientAs(t, "", user).Via(secretChecker{t})
 }
 
 // pushImage pushes an image whose only layer contains the repository's name, and returns the
@@ -91,10 +86,9 @@ func TestAccessHidesImages(t *testing.T) {
 	catalog := func(user, query string) (names []string, link string) {
 		t.Helper()
 		header := []string{"Authorization", "Bearer " + tokenFor(t, r.url, user, "registry:catalog:*")}
-		resp, b := request(t, "GET", r.url+"/v2/_catalog"+query, nil, header...)
-		require.Equal(t, http.StatusOK, resp.StatusCode, "%s", b)
+		resp := anonymous(t).Expect(http.StatusOK, "GET", r.url+"/v2/_catalog"+query, nil, header...)
 		var list struct{ Repositories []string }
-		require.NoError(t, json.Unmarshal(b, &list))
+		require.NoError(t, json.Unmarshal(resp.Content, &list))
 		return list.Repositories, resp.Header.Get("Link")
 	}
 	names, link := catalog("", "?n=1")
@@ -110,13 +104,13 @@ func TestAccessHidesImages(t *testing.T) {
 	// Existing and nonexistent objects get the same response.
 	for _, path := range []string{"%s/manifests/v1", "%s/manifests/" + secret, "%s/blobs/" + secret, "%s/tags/list", "%s/referrers/" + secret} {
 		for user, want := range map[string]int{"": http.StatusUnauthorized, "bob": http.StatusForbidden} {
-			there, body := as(t, user, "GET", r.url+"/v2/"+fmt.Sprintf(path, "home/alice/app"), nil)
-			missing, other := as(t, user, "GET", r.url+"/v2/"+fmt.Sprintf(path, "home/alice/xxx"), nil)
+			there := as(t, user).Do("GET", r.url+"/v2/"+fmt.Sprintf(path, "home/alice/app"), nil)
+			missing := as(t, user).Do("GET", r.url+"/v2/"+fmt.Sprintf(path, "home/alice/xxx"), nil)
 			require.Equal(t, want, there.StatusCode, path)
 			require.Equal(t, want, missing.StatusCode, path)
-			require.Equal(t, strings.ReplaceAll(string(other), "xxx", "app"), string(body))
+			require.Equal(t, strings.ReplaceAll(missing.Text(), "xxx", "app"), there.Text())
 		}
-		resp, _ := as(t, "bob", "GET", r.url+"/v2/"+fmt.Sprintf(path, "shop/missing"), nil)
+		resp := as(t, "bob").Do("GET", r.url+"/v2/"+fmt.Sprintf(path, "shop/missing"), nil)
 		if !strings.Contains(path, "referrers") {
 			require.Equal(t, http.StatusNotFound, resp.StatusCode, path)
 		}
@@ -131,38 +125,30 @@ func TestAccessHidesImages(t *testing.T) {
 		if strings.Contains(from, "alice") {
 			repository = "home/alice/app"
 		}
-		resp, b := as(t, "bob", "POST", r.url+"/v2/home/bob/mounted/blobs/uploads/?mount="+layer(repository)+from, nil)
-		require.Equal(t, want, resp.StatusCode, "%s: %s", from, b)
+		resp := as(t, "bob").Do("POST", r.url+"/v2/home/bob/mounted/blobs/uploads/?mount="+layer(repository)+from, nil)
+		require.Equal(t, want, resp.StatusCode, "%s: %s", from, resp.Content)
 	}
-	resp, _ := as(t, "bob", "DELETE", r.url+"/v2/shop/app/manifests/v1", nil)
-	require.Equal(t, http.StatusForbidden, resp.StatusCode)
-	resp, _ = as(t, "alice", "DELETE", r.url+"/v2/shop/app/manifests/v1", nil)
-	require.Equal(t, http.StatusAccepted, resp.StatusCode)
+	as(t, "bob").Expect(http.StatusForbidden, "DELETE", r.url+"/v2/shop/app/manifests/v1", nil)
+	as(t, "alice").Expect(http.StatusAccepted, "DELETE", r.url+"/v2/shop/app/manifests/v1", nil)
 
-	text, err := os.ReadFile(audit)
-	require.NoError(t, err)
+	text := filetest.Read(t, audit)
 	for _, want := range []string{
 		`"action":"push","user":"alice","client":"127.0.0.1","repository":"shop/app","tags":["v1"],"digest":"` + secret + `","rule":"shop"`,
 		`"action":"delete","denied":true,"user":"bob","client":"127.0.0.1","repository":"shop/app"`,
 		`"action":"delete","user":"alice","client":"127.0.0.1","repository":"shop/app","tags":["v1"],"rule":"shop"`,
 	} {
-		require.Contains(t, string(text), want)
+		require.Contains(t, text, want)
 	}
 
 	// A reload can revoke permissions, but cannot disable access control.
-	configuration, err := os.ReadFile(file)
-	require.NoError(t, err)
-	before, _, _ := strings.Cut(string(configuration), "policy:")
+	before, _, _ := strings.Cut(filetest.Read(t, file), "policy:")
 	require.NoError(t, os.WriteFile(file, []byte(before), 0o600))
 	require.ErrorContains(t, r.Reload(), "policy.access: adding or removing the section needs a restart")
-	resp, _ = as(t, "", "GET", r.url+"/v2/public/app/tags/list", nil)
-	require.Equal(t, http.StatusOK, resp.StatusCode)
+	anonymous(t).Expect(http.StatusOK, "GET", r.url+"/v2/public/app/tags/list", nil)
 	require.NoError(t, os.WriteFile(file, []byte(before+"policy: {access: []}\n"), 0o600))
 	require.NoError(t, r.Reload())
-	resp, _ = as(t, "", "GET", r.url+"/v2/public/app/tags/list", nil)
-	require.Equal(t, http.StatusUnauthorized, resp.StatusCode)
-	resp, _ = as(t, "alice", "GET", r.url+"/v2/public/app/tags/list", nil)
-	require.Equal(t, http.StatusForbidden, resp.StatusCode)
+	anonymous(t).Expect(http.StatusUnauthorized, "GET", r.url+"/v2/public/app/tags/list", nil)
+	as(t, "alice").Expect(http.StatusForbidden, "GET", r.url+"/v2/public/app/tags/list", nil)
 }
 
 // The web pages refuse a token that is scoped to one repository, because on the web pages the token
@@ -172,27 +158,21 @@ func TestNarrowTokensOpenNoPages(t *testing.T) {
 	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1)), more: fmt.Sprintf(accessRules, passwords(t, "alice", "bob"))}.load(t))
 	pushImage(t, r.url, "alice", "shop/app", "v1")
 	narrow := []string{"Accept", "application/json", "Authorization", "Bearer " + tokenFor(t, r.url, "alice", "repository:public/app:pull")}
-	resp, _ := request(t, "GET", r.url+"/ui/repository/shop/app", nil, narrow...)
-	require.Equal(t, http.StatusUnauthorized, resp.StatusCode)
-	resp, _ = request(t, "POST", r.url+"/ui/delete", []byte("repository=shop/app&tag=v1"), append(narrow, "Content-Type", "application/x-www-form-urlencoded")...)
-	require.Equal(t, http.StatusUnauthorized, resp.StatusCode)
-	resp, _ = as(t, "alice", "GET", r.url+"/ui/repository/shop/app", nil, "Accept", "application/json")
-	require.Equal(t, http.StatusOK, resp.StatusCode)
+	anonymous(t).Expect(http.StatusUnauthorized, "GET", r.url+"/ui/repository/shop/app", nil, narrow...)
+	anonymous(t).Expect(http.StatusUnauthorized, "POST", r.url+"/ui/delete", []byte("repository=shop/app&tag=v1"), append(narrow, "Content-Type", "application/x-www-form-urlencoded")...)
+	as(t, "alice").Expect(http.StatusOK, "GET", r.url+"/ui/repository/shop/app", nil, "Accept", "application/json")
 
 	// A script with an outdated password must get an error, not an empty list.
-	resp, b := request(t, "GET", r.url+"/ui/", nil, "Accept", "application/json", "Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte("alice:old")))
-	require.Equal(t, http.StatusUnauthorized, resp.StatusCode, "%s", b)
+	anonymous(t).Expect(http.StatusUnauthorized, "GET", r.url+"/ui/", nil, "Accept", "application/json", "Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte("alice:old")))
 }
 
 // tokenFor gets a token from the realm that /v2/ advertises.
 func tokenFor(t testing.TB, registry, user, scope string) string {
 	t.Helper()
-	resp, _ := request(t, "GET", registry+"/v2/", nil)
-	require.Equal(t, http.StatusUnauthorized, resp.StatusCode)
+	resp := anonymous(t).Expect(http.StatusUnauthorized, "GET", registry+"/v2/", nil)
 	challenge := resp.Header.Get("WWW-Authenticate")
 	require.True(t, strings.HasPrefix(challenge, `Bearer realm="`+registry+`/v2/token",service="`), challenge)
-	resp, b := as(t, user, "GET", registry+"/v2/token?scope="+scope, nil)
-	require.Equal(t, http.StatusOK, resp.StatusCode, "%s", b)
+	b := as(t, user).Expect(http.StatusOK, "GET", registry+"/v2/token?scope="+scope, nil).Content
 	var answer struct{ Token string }
 	require.NoError(t, json.Unmarshal(b, &answer))
 	return answer.Token
@@ -214,8 +194,8 @@ func TestAccessToMirror(t *testing.T) {
 		"public/app": {"": 200, "bob": 200}, "shop/app": {"": 401, "bob": 200}, "home/alice/app": {"": 401, "bob": 403}, "shop/missing": {"": 401, "bob": 404},
 	} {
 		for user, status := range want {
-			resp, b := as(t, user, "GET", mirror+"/v2/"+path+"/manifests/v1", nil)
-			require.Equal(t, status, resp.StatusCode, "%s by %q: %s", path, user, b)
+			resp := as(t, user).Do("GET", mirror+"/v2/"+path+"/manifests/v1", nil)
+			require.Equal(t, status, resp.StatusCode, "%s by %q: %s", path, user, resp.Content)
 		}
 	}
 }

@@ -342,10 +342,9 @@ func TestMistakesOfClientsAreNoProblems(t *testing.T) {
 	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: more}.load(t), afterFailures(1))
 
 	pushImage(t, r.url, "alice", "signed/app", "1")
-	resp, _ := as(t, "bob", "GET", r.url+"/v2/signed/app/manifests/1", nil)
-	require.Equal(t, http.StatusForbidden, resp.StatusCode)
-	resp, b := as(t, "bob", "GET", r.url+"/v2/shop/app/manifests/"+string(putScannable(t, r.url).Digest), nil)
-	require.Equal(t, http.StatusServiceUnavailable, resp.StatusCode, "the pull awaits a scan: %s", b)
+	as(t, "bob").Expect(http.StatusForbidden, "GET", r.url+"/v2/signed/app/manifests/1", nil)
+	resp := as(t, "bob").Do("GET", r.url+"/v2/shop/app/manifests/"+string(putScannable(t, r.url).Digest), nil)
+	require.Equal(t, http.StatusServiceUnavailable, resp.StatusCode, "the pull awaits a scan: %s", resp.Content)
 
 	random := rand.New(rand.NewPCG(1, 0))
 	pick := func(choices ...string) string { return choices[random.IntN(len(choices))] }
@@ -354,7 +353,7 @@ func TestMistakesOfClientsAreNoProblems(t *testing.T) {
 			pick("", "token", "token?scope=%ff", "manifests/1", "manifests/sha256:0", "blobs/"+digestOf(nil), "blobs/uploads/", "blobs/uploads/x",
 				"tags/list?n=-1", "referrers/x", "login", "delete", "search?q=(((", "image/x@y")
 		login := pick("", basic("alice"), basic("mallory"), "Bearer garbage", "Basic ???", "Bearer ellreg_garbage")
-		request(t, pick("GET", "GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"), r.url+path, []byte(pick("", "{", "{}")), "Authorization", login)
+		anonymous(t).Do(pick("GET", "GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"), r.url+path, []byte(pick("", "{", "{}")), "Authorization", login)
 	}
 
 	// This client gives up while the mirror waits for its upstream.

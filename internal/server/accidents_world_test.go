@@ -9,7 +9,6 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -21,6 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
@@ -98,9 +98,7 @@ func startSite(t *testing.T, storage string) *site {
 	s.bucket = strings.Replace(bucketSection(s3), s3.Options.Endpoint, s.servers["bucket.endpoint"].url, 1)
 
 	newFile := func(content string) string {
-		file := filepath.Join(t.TempDir(), "file")
-		require.NoError(t, os.WriteFile(file, []byte(content), 0o600))
-		return file
+		return filetest.Temp(t, "file", content)
 	}
 	s.files = map[string]string{
 		"log.audit":                        newFile(""),
@@ -141,7 +139,7 @@ func (s *site) storageLines(storage, secret string) (lines []string) {
 	}
 	names := []string{porttest.Address(s.t), porttest.Address(s.t), porttest.Address(s.t)}
 	for _, name := range names {
-		lines = append(lines, fmt.Sprintf("embedded: %s\ncluster: [%s]\nclusterlisten: %s\nsecret: %s\n", s.t.TempDir(), strings.Join(names, ", "), name, secret))
+		lines = append(lines, memberLines(s.t.TempDir(), name, names, secret))
 	}
 	return lines
 }

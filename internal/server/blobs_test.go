@@ -35,8 +35,7 @@ func TestServeBlob(t *testing.T) {
 	dgst := blob[len(blob)-len("sha256:")-64:]
 
 	for _, method := range []string{"GET", "HEAD"} {
-		resp, b := request(t, method, blob, nil)
-		require.Equal(t, http.StatusOK, resp.StatusCode)
+		resp := anonymous(t).Expect(http.StatusOK, method, blob, nil)
 		require.Equal(t, strconv.Itoa(len(content)), resp.Header.Get("Content-Length"))
 		require.Equal(t, dgst, resp.Header.Get("Docker-Content-Digest"))
 		require.Equal(t, `"`+dgst+`"`, resp.Header.Get("Etag"))
@@ -44,9 +43,9 @@ func TestServeBlob(t *testing.T) {
 		require.Equal(t, "bytes", resp.Header.Get("Accept-Ranges"))
 		require.Contains(t, resp.Header.Get("Cache-Control"), "max-age=31536000")
 		if method == "HEAD" {
-			require.Empty(t, b)
+			require.Empty(t, resp.Content)
 		} else {
-			require.True(t, bytes.Equal(content, b))
+			require.True(t, bytes.Equal(content, resp.Content))
 		}
 	}
 
@@ -62,37 +61,34 @@ func TestServeBlob(t *testing.T) {
 		"bytes=10-99999999":          {10, n},
 		fmt.Sprintf("bytes=0-%d", n): {0, n},
 	} {
-		resp, b := request(t, "GET", blob, nil, "Range", header)
+		resp := anonymous(t).Do("GET", blob, nil, "Range", header)
 		require.Equal(t, http.StatusPartialContent, resp.StatusCode, header)
 		require.Equal(t, fmt.Sprintf("bytes %d-%d/%d", want[0], want[1]-1, n), resp.Header.Get("Content-Range"), header)
-		require.True(t, bytes.Equal(content[want[0]:want[1]], b), header)
+		require.True(t, bytes.Equal(content[want[0]:want[1]], resp.Content), header)
 	}
 	for _, header := range []string{fmt.Sprintf("bytes=%d-", n), "bytes=-0"} {
-		resp, _ := request(t, "GET", blob, nil, "Range", header)
+		resp := anonymous(t).Do("GET", blob, nil, "Range", header)
 		require.Equal(t, http.StatusRequestedRangeNotSatisfiable, resp.StatusCode, header)
 	}
 
-	resp, b := request(t, "GET", blob, nil, "If-None-Match", `"`+dgst+`"`)
-	require.Equal(t, http.StatusNotModified, resp.StatusCode)
+	b := anonymous(t).Expect(http.StatusNotModified, "GET", blob, nil, "If-None-Match", `"`+dgst+`"`).Content
 	require.Empty(t, b)
-	resp, b = request(t, "GET", blob, nil, "If-None-Match", `"sha256:another"`)
-	require.Equal(t, http.StatusOK, resp.StatusCode)
+	b = anonymous(t).Expect(http.StatusOK, "GET", blob, nil, "If-None-Match", `"sha256:another"`).Content
 	require.Len(t, b, n)
-	resp, b = request(t, "GET", blob, nil, "Range", "bytes=0-9", "If-Range", `"sha256:another"`)
+	resp := anonymous(t).Do("GET", blob, nil, "Range", "bytes=0-9", "If-Range", `"sha256:another"`)
 	require.Equal(t, http.StatusOK, resp.StatusCode, "another content than the one of which the client has a part")
-	require.Len(t, b, n)
+	require.Len(t, resp.Content, n)
 }
 
 func TestServeSeveralRanges(t *testing.T) {
 	t.Parallel()
 	content := random(10*testChunk + 77)
 	blob := blobOf(t, ellipticstest.Start(t), content)
-	resp, b := request(t, "GET", blob, nil, "Range", "bytes=0-9,65530-200000,-5")
-	require.Equal(t, http.StatusPartialContent, resp.StatusCode)
+	resp := anonymous(t).Expect(http.StatusPartialContent, "GET", blob, nil, "Range", "bytes=0-9,65530-200000,-5")
 	typ, params, err := mime.ParseMediaType(resp.Header.Get("Content-Type"))
 	require.NoError(t, err)
 	require.Equal(t, "multipart/byteranges", typ)
-	parts := multipart.NewReader(bytes.NewReader(b), params["boundary"])
+	parts := multipart.NewReader(bytes.NewReader(resp.Content), params["boundary"])
 	n := len(content)
 	for _, want := range [][2]int{{0, 10}, {65530, 200_001}, {n - 5, n}} {
 		p, err := parts.NextPart()
@@ -109,10 +105,9 @@ func TestServeSeveralRanges(t *testing.T) {
 func TestServeEmptyBlob(t *testing.T) {
 	t.Parallel()
 	blob := blobOf(t, ellipticstest.Start(t), nil)
-	resp, b := request(t, "GET", blob, nil)
-	require.Equal(t, http.StatusOK, resp.StatusCode)
+	resp := anonymous(t).Expect(http.StatusOK, "GET", blob, nil)
 	require.Equal(t, "0", resp.Header.Get("Content-Length"))
-	require.Empty(t, b)
+	require.Empty(t, resp.Content)
 }
 
 // If a blob cannot be read completely, the connection is closed, so that no client mistakes the
@@ -134,20 +129,19 @@ func TestContentThatCannotBeRead(t *testing.T) {
 				// The registry reads the link, the record twice, and then the chunks.
 				return h.Command == wire.CmdRead && reads.Add(1) > 30
 			})
-			resp, b, err := try("GET", blob, nil, header...)
+			resp, err := anonymous(t).Try("GET", blob, nil, header...)
 			require.ErrorIs(t, err, io.ErrUnexpectedEOF, "%s, status %d", name, status)
 			require.Less(t, resp.StatusCode, 300)
-			require.Less(t, len(b), len(content)-100)
+			require.Less(t, len(resp.Content), len(content)-100)
 			if name != "several ranges" {
 				begin := 0
 				if header != nil {
 					begin = 100
 				}
-				require.True(t, bytes.Equal(content[begin:begin+len(b)], b), "wrong bytes were served")
+				require.True(t, bytes.Equal(content[begin:begin+len(resp.Content)], resp.Content), "wrong bytes were served")
 			}
 			damage.Stop()
-			resp, b = request(t, "GET", blob, nil)
-			require.Equal(t, http.StatusOK, resp.StatusCode)
+			b := anonymous(t).Expect(http.StatusOK, "GET", blob, nil).Content
 			require.True(t, bytes.Equal(content, b), "it is read again when the storage is well")
 		}
 	}
@@ -174,7 +168,7 @@ func TestClientThatLeaves(t *testing.T) {
 		leave()
 		resp.Body.Close()
 		// Other clients are still served.
-		_, b := request(t, "GET", blob, nil, "Range", "bytes=0-9")
+		b := anonymous(t).Do("GET", blob, nil, "Range", "bytes=0-9").Content
 		require.Equal(t, content[:10], b)
 		read := settled(t, func() int { return c.Requests(0, wire.CmdRead) }) - before
 		require.Less(t, read, 500, "the whole blob was read")
@@ -184,9 +178,7 @@ func TestClientThatLeaves(t *testing.T) {
 func TestDeletedBlob(t *testing.T) {
 	t.Parallel()
 	blob := blobOf(t, ellipticstest.Start(t), random(1000))
-	resp, _ := request(t, "DELETE", blob, nil)
-	require.Equal(t, http.StatusAccepted, resp.StatusCode)
-	resp, b := request(t, "GET", blob, nil)
-	require.Equal(t, http.StatusNotFound, resp.StatusCode)
-	require.Contains(t, string(b), "BLOB_UNKNOWN")
+	anonymous(t).Expect(http.StatusAccepted, "DELETE", blob, nil)
+	b := anonymous(t).Expect(http.StatusNotFound, "GET", blob, nil).Text()
+	require.Contains(t, b, "BLOB_UNKNOWN")
 }

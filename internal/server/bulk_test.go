@@ -1,9 +1,7 @@
 package server_test
 
 import (
-	"bytes"
 	"crypto/tls"
-	"io"
 	"net/http"
 	"runtime"
 	"testing"
@@ -11,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/bulk"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // In a busy registry, handshakes and the transfers of layers take turns, and small requests do not.
@@ -41,13 +40,7 @@ func TestOnlyBulkWorkTakesTurns(t *testing.T) {
 			for _, lane := range all {
 				before = append(before, scheduler.Turns(lane))
 			}
-			req, err := http.NewRequest(method, "https://"+r.Addr().String()+path, bytes.NewReader(body))
-			require.NoError(t, err)
-			resp, err := transport.RoundTrip(req)
-			require.NoError(t, err)
-			defer resp.Body.Close()
-			_, err = io.Copy(io.Discard, resp.Body)
-			require.NoError(t, err)
+			resp := registrytest.New(t, "https://"+r.Addr().String()).Via(&http.Client{Transport: transport}).Do(method, path, body)
 			require.Less(t, resp.StatusCode, 300)
 			for i, lane := range all {
 				if scheduler.Turns(lane) > before[i] {

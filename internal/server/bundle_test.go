@@ -50,7 +50,7 @@ func TestTokenWithoutCertificates(t *testing.T) {
 		require.NoError(t, err)
 		raw, err := jwt.Signed(signer).Claims(claims).Serialize()
 		require.NoError(t, err)
-		resp, _ := request(t, method, r.url+path, nil, "Authorization", scheme+" "+raw)
+		resp := anonymous(t).Do(method, r.url+path, nil, "Authorization", scheme+" "+raw)
 		if resp.StatusCode == http.StatusUnauthorized {
 			refusal = resp.Header.Get("WWW-Authenticate")
 			require.Contains(t, refusal, "Bearer realm=")

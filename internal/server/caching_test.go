@@ -30,15 +30,14 @@ func TestOnlyPublicContentIsCacheable(t *testing.T) {
 				base + "/tags/list", base + "/referrers/" + d, "/v2/_catalog", "/v2/",
 			}
 			for i, path := range paths {
-				resp, body := as(t, "alice", "GET", r.url+path, nil)
-				require.Equal(t, http.StatusOK, resp.StatusCode, path)
+				resp := as(t, "alice").Expect(http.StatusOK, "GET", r.url+path, nil)
 				got := resp.Header.Get("Cache-Control")
 				if repository == "public" && i < len(want) {
 					require.Equal(t, want[i], got, path)
 				}
 				if !strings.Contains(got, "private") {
-					_, anonymous := request(t, "GET", r.url+path, nil)
-					require.Equal(t, string(body), string(anonymous), path)
+					public := anonymous(t).Do("GET", r.url+path, nil).Text()
+					require.Equal(t, resp.Text(), public, path)
 				}
 			}
 		}

@@ -63,18 +63,17 @@ func TestLostAnonymousPullsAreAProblem(t *testing.T) {
 	t.Parallel()
 	c := startChanging(t, `    - {name: public, repositories: [app], pull: [anonymous]}`)
 	pull := func(repository string) int {
-		_, b := request(t, "GET", c.url+"/v2/token?scope=repository:"+repository+":pull", nil)
+		b := anonymous(t).Do("GET", c.url+"/v2/token?scope=repository:"+repository+":pull", nil).Content
 		var granted struct{ Token string }
 		require.NoError(t, json.Unmarshal(b, &granted), "%s", b)
-		resp, _ := request(t, "GET", c.url+"/v2/"+repository+"/manifests/1", nil, "Authorization", "Bearer "+granted.Token)
-		return resp.StatusCode
+		return anonymous(t).Do("GET", c.url+"/v2/"+repository+"/manifests/1", nil, "Authorization", "Bearer "+granted.Token).StatusCode
 	}
 	require.Equal(t, http.StatusOK, pull("app"))
 	c.restartWith("pull: [anonymous]", "pull: [bob]")
 
 	// Neither a challenge, nor a forged token, nor a pull that has never worked counts.
-	request(t, "GET", c.url+"/v2/app/manifests/1", nil)
-	request(t, "GET", c.url+"/v2/app/manifests/1", nil, "Authorization", "Bearer forged")
+	anonymous(t).Do("GET", c.url+"/v2/app/manifests/1", nil)
+	anonymous(t).Do("GET", c.url+"/v2/app/manifests/1", nil, "Authorization", "Bearer forged")
 	require.Equal(t, http.StatusUnauthorized, pull("private"))
 	c.monitor.RequireHealthy(t)
 
@@ -89,12 +88,12 @@ func TestUserLostInARestartIsAProblem(t *testing.T) {
 		require.NoError(t, os.Rename(passwords(t, "bob"), c.users))
 		require.NoError(t, os.Chtimes(c.users, time.Time{}, time.Now().Add(-time.Hour)))
 	})
-	as(t, "mallory", "GET", c.url+"/v2/", nil)
+	as(t, "mallory").Do("GET", c.url+"/v2/", nil)
 	c.monitor.RequireHealthy(t)
-	as(t, "alice", "GET", c.url+"/v2/", nil)
+	as(t, "alice").Do("GET", c.url+"/v2/", nil)
 	c.rehearseRefusal("no longer in the password file: alice", func() {
 		require.NoError(t, os.Rename(passwords(t, "alice", "bob"), c.users))
-		as(t, "alice", "GET", c.url+"/v2/", nil)
+		as(t, "alice").Do("GET", c.url+"/v2/", nil)
 	})
 }
 
@@ -103,8 +102,7 @@ func TestRestartDoesNotTurnMistakesIntoProblems(t *testing.T) {
 	c := startChanging(t, `    - {name: cleanup, repositories: [app], delete: [alice]}`)
 	send := func(method, path string, want int) (digest string) {
 		t.Helper()
-		resp, b := as(t, "alice", method, c.url+"/v2/app/"+path, nil)
-		require.Equal(t, want, resp.StatusCode, "%s", b)
+		resp := as(t, "alice").Expect(want, method, c.url+"/v2/app/"+path, nil)
 		return resp.Header.Get("Docker-Content-Digest")
 	}
 	pushImage(t, c.url, "alice", "other", "1") // An empty registry would be a problem of its own.
@@ -117,17 +115,16 @@ func TestRestartDoesNotTurnMistakesIntoProblems(t *testing.T) {
 	send("GET", byDigest, http.StatusNotFound)
 
 	_, secret := c.createToken(t, tokens.Token{For: policy.User{Name: "alice"}, Limits: &access.Limits{Actions: []policy.Action{policy.Pull}}}, 0)
-	resp, _ := request(t, "POST", c.url+"/v2/app/blobs/uploads/", nil, "Authorization", "Bearer "+secret)
-	require.Equal(t, http.StatusForbidden, resp.StatusCode)
+	anonymous(t).Expect(http.StatusForbidden, "POST", c.url+"/v2/app/blobs/uploads/", nil, "Authorization", "Bearer "+secret)
 	c.monitor.RequireHealthy(t)
 }
 
 func TestChangedPrefixIsAProblem(t *testing.T) {
 	t.Parallel()
 	c := startChanging(t, "")
-	request(t, "GET", c.url+"/v2/", nil)
+	anonymous(t).Do("GET", c.url+"/v2/", nil)
 	c.restartWith("addr:", "prefix: /new/\n  addr:")
-	request(t, "GET", c.url+"/v2/", nil)
+	anonymous(t).Do("GET", c.url+"/v2/", nil)
 	c.monitor.URL += "/new"
 	require.Contains(t, c.monitor.Await(t, "requests-refused").Cause, "status 404")
 }
@@ -138,9 +135,8 @@ func TestRuleThatARestartTightensIsAProblem(t *testing.T) {
 	overwrite := func(tag string, want int) {
 		t.Helper()
 		blob := []byte(time.Now().String())
-		as(t, "alice", "POST", c.url+"/v2/app/blobs/uploads/?digest="+digestOf(blob), blob)
-		resp, b := as(t, "alice", "PUT", c.url+"/v2/app/manifests/"+tag, smallManifest(blob, 0), "Content-Type", "application/vnd.oci.image.manifest.v1+json")
-		require.Equal(t, want, resp.StatusCode, "%s", b)
+		as(t, "alice").Do("POST", c.url+"/v2/app/blobs/uploads/?digest="+digestOf(blob), blob)
+		as(t, "alice").Expect(want, "PUT", c.url+"/v2/app/manifests/"+tag, smallManifest(blob, 0), "Content-Type", "application/vnd.oci.image.manifest.v1+json")
 	}
 	overwrite("latest", http.StatusCreated)
 	overwrite("v1", http.StatusCreated)
@@ -161,16 +157,15 @@ func TestRefusedReportsAreAProblem(t *testing.T) {
 		t.Helper()
 		_, secret := c.createToken(t, tokens.Token{For: policy.User{Name: robot}}, 0)
 		body := []byte(`{"environment": "production", "hosts": ["registry.test"], "images": ["registry.test/app:1"]}`)
-		resp, b := request(t, "POST", c.url+"/ui/running/report", body, "Content-Type", "application/json", "Authorization", "Bearer "+secret)
-		require.Equal(t, want, resp.StatusCode, "%s", b)
+		anonymous(t).Expect(want, "POST", c.url+"/ui/running/report", body, "Content-Type", "application/json", "Authorization", "Bearer "+secret)
 	}
 	report("robot:old", http.StatusOK)
 	c.monitor.RequireHealthy(t)
 	report("robot:new", http.StatusConflict)
 	c.rehearseRefusal("robot:new (status 409)", func() {
-		resp, b := request(t, "POST", c.url+"/ui/running/remove", []byte(`{"environment": "production"}`),
+		resp := anonymous(t).Do("POST", c.url+"/ui/running/remove", []byte(`{"environment": "production"}`),
 			"Content-Type", "application/json", "Authorization", "Bearer "+c.monitor.Password)
-		require.Equal(t, http.StatusOK, resp.StatusCode, "%s", b)
+		require.Equal(t, http.StatusOK, resp.StatusCode, resp.Text())
 		report("robot:new", http.StatusOK)
 	})
 }
@@ -199,18 +194,17 @@ func TestUploadsWhoseDataNeverArrivesAreAProblem(t *testing.T) {
 	// startUploads starts uploads at r, and continues each with next.
 	startUploads := func(next func(location string)) {
 		for range server.FailedAttempts {
-			resp, _ := request(t, "POST", r.url+"/v2/app/blobs/uploads/", nil)
-			require.Equal(t, http.StatusAccepted, resp.StatusCode)
+			resp := anonymous(t).Expect(http.StatusAccepted, "POST", r.url+"/v2/app/blobs/uploads/", nil)
 			next(resp.Header.Get("Location"))
 		}
 	}
-	startUploads(func(location string) { request(t, "DELETE", location, nil) })
+	startUploads(func(location string) { anonymous(t).Do("DELETE", location, nil) })
 	r.status().RequireHealthy(t)
 
 	// Data that reaches another registry shows that the client's pushes work.
 	startUploads(func(string) {})
 	startUploads(func(location string) {
-		request(t, "PATCH", strings.Replace(location, r.url, other.url, 1), []byte("data"))
+		anonymous(t).Do("PATCH", strings.Replace(location, r.url, other.url, 1), []byte("data"))
 	})
 	r.status().RequireHealthy(t)
 
@@ -220,8 +214,7 @@ func TestUploadsWhoseDataNeverArrivesAreAProblem(t *testing.T) {
 
 	startUploads(func(location string) {
 		withoutQuery, _, _ := strings.Cut(location, "?")
-		resp, _ := request(t, "PATCH", withoutQuery, []byte("data"))
-		require.Equal(t, http.StatusNotFound, resp.StatusCode)
+		anonymous(t).Expect(http.StatusNotFound, "PATCH", withoutQuery, []byte("data"))
 	})
 	r.status().Await(t, "uploads-abandoned")
 }

@@ -3,8 +3,6 @@ package server_test
 import (
 	"fmt"
 	"net/http"
-	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -13,21 +11,26 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 )
+
+// memberLines returns the lines of storage.elliptics for one member of a cluster.
+func memberLines(dir, name string, names []string, secret string) string {
+	return fmt.Sprintf("embedded: %s\ncluster: [%s]\nclusterlisten: %s\nsecret: %s\n", dir, strings.Join(names, ", "), name, secret)
+}
 
 // startTwo starts a cluster of two registries, the first with a debug server. The lines in more are
 // added to both configuration files. It also returns their member names and data directories.
 func startTwo(t *testing.T, debug string, more ...string) (machines []*running, names, dirs []string) {
 	t.Helper()
-	secret := filepath.Join(t.TempDir(), "secret")
-	require.NoError(t, os.WriteFile(secret, []byte(peers.NewSecret()), 0o600))
+	secret := filetest.Temp(t, "secret", peers.NewSecret())
 	names, dirs = []string{porttest.Address(t), porttest.Address(t)}, []string{t.TempDir(), t.TempDir()}
 	machines = make([]*running, len(names))
 	var all sync.WaitGroup
 	for i, name := range names {
-		c := configFile{elliptics: fmt.Sprintf("embedded: %s\ncluster: [%s]\nclusterlisten: %s\nsecret: %s\n", dirs[i], strings.Join(names, ", "), name, secret)}
+		c := configFile{elliptics: memberLines(dirs[i], name, names, secret)}
 		c.more = strings.Join(more, "\n")
 		if i == 0 && debug != "" {
 			c.http = "debug: {addr: " + debug + ", prometheus: {enabled: true}}"
@@ -48,13 +51,11 @@ func TestHealthOfACluster(t *testing.T) {
 	machines, names, _ := startTwo(t, debug)
 	requireReady(t, machines[0], debug, http.StatusOK, `{"status":"ok","groups_needed":1,"groups":[{"group":1,"state":"up"}]}`)
 	page := func() string {
-		_, b := request(t, "GET", machines[0].url+"/ui/cluster", nil, "Accept", "text/html")
-		return string(b)
+		return anonymous(t).Do("GET", machines[0].url+"/ui/cluster", nil, "Accept", "text/html").Text()
 	}
 	// It is random which of the two members becomes the voter.
 	metrics := func() string {
-		_, b := request(t, "GET", "http://"+debug+"/metrics", nil)
-		return string(b)
+		return anonymous(t).Do("GET", "http://"+debug+"/metrics", nil).Text()
 	}
 	// The members poll each other, so a member may be reported as up before it is reported as
 	// complete.
@@ -67,9 +68,9 @@ func TestHealthOfACluster(t *testing.T) {
 
 	machines[1].end(t)()
 	requireSoon(t, func() bool { return strings.Contains(metrics(), "\nelliptics_registry_cluster_machines_up 1\n") }, "metrics do not follow")
-	_, b := request(t, "GET", machines[0].url+"/readyz", nil)
-	require.Contains(t, string(b), "machines of the cluster that are down or unreachable: 1 of 2")
-	require.NotContains(t, string(b), names[1], "names are not public")
+	b := anonymous(t).Do("GET", machines[0].url+"/readyz", nil).Text()
+	require.Contains(t, b, "machines of the cluster that are down or unreachable: 1 of 2")
+	require.NotContains(t, b, names[1], "names are not public")
 	require.Contains(t, page(), names[1])
 }
 
@@ -81,9 +82,8 @@ func TestLeavingACluster(t *testing.T) {
 	machines, names, dirs := startTwo(t, "")
 	require.NoError(t, cluster.Control{Dir: dirs[0]}.Remove(t.Context(), names[1]))
 	requireSoon(t, func() bool {
-		resp, b := request(t, "GET", machines[1].url+"/readyz", nil)
-		return resp.StatusCode == http.StatusServiceUnavailable && strings.Contains(string(b), "this machine is leaving its cluster")
+		resp := anonymous(t).Do("GET", machines[1].url+"/readyz", nil)
+		return resp.StatusCode == http.StatusServiceUnavailable && strings.Contains(resp.Text(), "this machine is leaving its cluster")
 	}, "the machine takes clients until it has left")
-	resp, _ := request(t, "GET", machines[1].url+"/v2/_catalog", nil)
-	require.Equal(t, http.StatusOK, resp.StatusCode)
+	anonymous(t).Expect(http.StatusOK, "GET", machines[1].url+"/v2/_catalog", nil)
 }

@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"io"
-	"math/rand/v2"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -19,6 +17,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // flip flips a bit in a record, and writes the record back through the client, so that the servers'
@@ -63,13 +63,6 @@ func loseChunks(t *testing.T, c *ellipticstest.Cluster, lose func(context.Contex
 	return lost
 }
 
-func randomLayer(size int) []byte {
-	b := make([]byte, size)
-	r := rand.NewChaCha8([32]byte{1})
-	_, _ = r.Read(b)
-	return b
-}
-
 // A layer that is damaged or missing in every group is never served. The pull that detects it is
 // aborted, and later requests get 404, so a client pushes the layer again, which repairs it.
 func TestLostEverywhere(t *testing.T) {
@@ -80,30 +73,26 @@ func TestLostEverywhere(t *testing.T) {
 			t.Run(fmt.Sprint(name, list), func(t *testing.T) {
 				c := ellipticstest.Start(t, list...)
 				registry := start(t, c, list...)
-				content := randomLayer(1 << 20)
+				content := imagestest.Random(1<<20, 1)
 				url := pushBlob(t, registry, content)
-				_, got := request(t, "GET", url, nil)
+				got := anonymous(t).Do("GET", url, nil).Content
 				require.True(t, bytes.Equal(content, got))
 
 				require.NotZero(t, loseChunks(t, c, lose, list...))
-				resp, err := http.Get(url)
-				require.NoError(t, err)
+				resp, err := anonymous(t).Try("GET", url, nil)
+				require.NotNil(t, resp.Response, err)
 				if resp.StatusCode == http.StatusOK {
-					got, err = io.ReadAll(resp.Body)
 					require.Error(t, err, "the pull must not look complete")
-					require.True(t, bytes.HasPrefix(content, got), "wrong bytes were served")
+					require.True(t, bytes.HasPrefix(content, resp.Content), "wrong bytes were served")
 				} else {
 					require.Equal(t, http.StatusServiceUnavailable, resp.StatusCode)
 				}
-				resp.Body.Close()
 
 				for _, method := range []string{"GET", "HEAD"} {
-					resp, _ = request(t, method, url, nil)
-					require.Equal(t, http.StatusNotFound, resp.StatusCode, method)
+					anonymous(t).Expect(http.StatusNotFound, method, url, nil)
 				}
 				require.Equal(t, url, pushBlob(t, registry, content))
-				resp, got = request(t, "GET", url, nil)
-				require.Equal(t, http.StatusOK, resp.StatusCode)
+				got = anonymous(t).Expect(http.StatusOK, "GET", url, nil).Content
 				require.True(t, bytes.Equal(content, got))
 			})
 		}
@@ -121,19 +110,16 @@ func TestLostManifest(t *testing.T) {
 		digestOf([]byte("{}")), strings.Repeat("x", 100<<10))
 	url := registry + "/v2/hello/manifests/latest"
 	put := func() int {
-		resp, _ := request(t, "PUT", url, manifest, "Content-Type", "application/vnd.oci.image.manifest.v1+json")
-		return resp.StatusCode
+		return anonymous(t).Do("PUT", url, manifest, "Content-Type", "application/vnd.oci.image.manifest.v1+json").StatusCode
 	}
 	require.Equal(t, http.StatusCreated, put())
 	require.NotZero(t, loseChunks(t, c, remove, 1))
 	for _, status := range []int{http.StatusServiceUnavailable, http.StatusNotFound} {
-		resp, _ := request(t, "GET", url, nil)
-		require.Equal(t, status, resp.StatusCode)
+		anonymous(t).Expect(status, "GET", url, nil)
 	}
 	require.Equal(t, http.StatusCreated, put())
-	resp, got := request(t, "GET", url, nil)
-	require.Equal(t, http.StatusOK, resp.StatusCode)
-	require.Equal(t, string(manifest), string(got))
+	got := anonymous(t).Expect(http.StatusOK, "GET", url, nil).Text()
+	require.Equal(t, string(manifest), got)
 }
 
 // As long as one group has an intact copy, clients notice nothing, and the other groups are
@@ -142,12 +128,11 @@ func TestDamagedInOneGroup(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2)
 	registry := start(t, c, 1, 2)
-	content := randomLayer(6 << 20)
+	content := imagestest.Random(6<<20, 1)
 	url := pushBlob(t, registry, content)
 	require.NotZero(t, loseChunks(t, c, flip, 1))
 	for range 2 {
-		resp, got := request(t, "GET", url, nil)
-		require.Equal(t, http.StatusOK, resp.StatusCode)
+		got := anonymous(t).Expect(http.StatusOK, "GET", url, nil).Content
 		require.True(t, bytes.Equal(content, got))
 	}
 }
@@ -158,18 +143,15 @@ func TestEverythingLostOnDisk(t *testing.T) {
 	t.Parallel()
 	data := t.TempDir()
 	settings := configFile{elliptics: "embedded: " + data}
-	content := randomLayer(100_000)
-	manifest := fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":"application/vnd.oci.image.manifest.v1+json","config":{"mediaType":"application/vnd.oci.image.config.v1+json","digest":%q,"size":%d},"layers":[]}`, digestOf(content), len(content))
+	content := imagestest.Random(100_000, 1)
+	manifest := registrytest.NewManifest(registrytest.Config(content)).Content
 	push := func(r *running) {
 		pushBlob(t, r.url, content)
-		resp, body := request(t, "PUT", r.url+"/v2/hello/manifests/1", manifest, "Content-Type", "application/vnd.oci.image.manifest.v1+json")
-		require.Equal(t, http.StatusCreated, resp.StatusCode, string(body))
-		resp, got := request(t, "GET", r.url+"/v2/hello/manifests/1", nil)
-		require.Equal(t, http.StatusOK, resp.StatusCode, string(got))
-		require.Equal(t, string(manifest), string(got))
-		resp, got = request(t, "GET", r.url+"/v2/hello/tags/list", nil)
-		require.Equal(t, http.StatusOK, resp.StatusCode, string(got))
-		require.JSONEq(t, `{"name":"hello","tags":["1"]}`, string(got))
+		anonymous(t).Expect(http.StatusCreated, "PUT", r.url+"/v2/hello/manifests/1", manifest, "Content-Type", "application/vnd.oci.image.manifest.v1+json")
+		got := anonymous(t).Expect(http.StatusOK, "GET", r.url+"/v2/hello/manifests/1", nil).Text()
+		require.Equal(t, string(manifest), got)
+		got = anonymous(t).Expect(http.StatusOK, "GET", r.url+"/v2/hello/tags/list", nil).Text()
+		require.JSONEq(t, `{"name":"hello","tags":["1"]}`, got)
 	}
 	r := run(t, settings.load(t))
 	push(r)
@@ -184,7 +166,6 @@ func TestEverythingLostOnDisk(t *testing.T) {
 		require.NoError(t, os.WriteFile(f, make([]byte, info.Size()), 0o600))
 	}
 	r = run(t, settings.load(t))
-	resp, _ := request(t, "GET", r.url+"/v2/hello/manifests/1", nil)
-	require.Equal(t, http.StatusNotFound, resp.StatusCode)
+	anonymous(t).Expect(http.StatusNotFound, "GET", r.url+"/v2/hello/manifests/1", nil)
 	push(r)
 }

@@ -2,7 +2,6 @@ package server_test
 
 import (
 	"net/http"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -28,29 +27,21 @@ func TestDebugEndpoints(t *testing.T) {
 		"/debug/pprof/":             "goroutine",
 		"/debug/pprof/heap?debug=1": "heap profile",
 	} {
-		resp, b := request(t, "GET", "http://"+debug+path, nil)
-		require.Equal(t, http.StatusOK, resp.StatusCode, path)
-		require.Contains(t, string(b), want, path)
-		resp, _ = request(t, "GET", r.url+path, nil)
+		b := anonymous(t).Expect(http.StatusOK, "GET", "http://"+debug+path, nil).Text()
+		require.Contains(t, b, want, path)
+		resp := anonymous(t).Do("GET", r.url+path, nil)
 		require.Equal(t, http.StatusNotFound, resp.StatusCode, "%s for all clients", path)
 	}
 
 	// A load balancer sees the storage fail and recover.
 	c.Stop(0)
-	requireSoon(t, func() bool {
-		resp, b, err := try("GET", "http://"+debug+"/debug/health", nil)
-		return err == nil && resp.StatusCode == http.StatusServiceUnavailable && strings.Contains(string(b), "storagedriver_elliptics")
-	}, "the health check does not fail")
-	resp, b := request(t, "GET", r.url+"/v2/", nil)
-	require.Equal(t, http.StatusServiceUnavailable, resp.StatusCode)
-	require.Contains(t, string(b), "a health check is failing")
-	require.Contains(t, string(b), "storagedriver_elliptics")
+	awaitResponse(t, "http://"+debug+"/debug/health", http.StatusServiceUnavailable, "storagedriver_elliptics", "the health check does not fail")
+	resp := anonymous(t).Expect(http.StatusServiceUnavailable, "GET", r.url+"/v2/", nil)
+	require.Contains(t, resp.Text(), "a health check is failing")
+	require.Contains(t, resp.Text(), "storagedriver_elliptics")
 	require.NotEmpty(t, resp.Header.Get("Retry-After"))
 	c.Restart(0)
-	requireSoon(t, func() bool {
-		resp, _, err := try("GET", r.url+"/v2/", nil)
-		return err == nil && resp.StatusCode == http.StatusOK
-	}, "the health check does not recover")
+	awaitResponse(t, r.url+"/v2/", http.StatusOK, "", "the health check does not recover")
 }
 
 // The health check reports a group without nodes, which the registry tolerates, and the loss of the
@@ -65,22 +56,15 @@ func TestHealthReportsStorageState(t *testing.T) {
 	}.load(t)
 	r := run(t, settings)
 	pushBlob(t, r.url, []byte("hello"))
-	resp, b := request(t, "GET", "http://"+debug+"/debug/health", nil)
-	require.Equal(t, http.StatusOK, resp.StatusCode, "%s", b)
-	require.JSONEq(t, `{"group 4": "no reachable node has it"}`, string(b))
-	_, b = request(t, "GET", "http://"+debug+"/metrics", nil)
-	require.Contains(t, string(b), "elliptics_registry_groups_missing 1\n")
+	b := anonymous(t).Expect(http.StatusOK, "GET", "http://"+debug+"/debug/health", nil).Text()
+	require.JSONEq(t, `{"group 4": "no reachable node has it"}`, b)
+	b = anonymous(t).Do("GET", "http://"+debug+"/metrics", nil).Text()
+	require.Contains(t, b, "elliptics_registry_groups_missing 1\n")
 
 	c.Stop(0)
-	requireSoon(t, func() bool {
-		resp, b, err := try("GET", "http://"+debug+"/debug/health", nil)
-		return err == nil && resp.StatusCode == http.StatusServiceUnavailable && strings.Contains(string(b), `"storage"`)
-	}, "two of three groups are gone, and health is blind")
+	awaitResponse(t, "http://"+debug+"/debug/health", http.StatusServiceUnavailable, `"storage"`, "two of three groups are gone, and health is blind")
 	c.Restart(0)
-	requireSoon(t, func() bool {
-		resp, _, err := try("GET", "http://"+debug+"/debug/health", nil)
-		return err == nil && resp.StatusCode == http.StatusOK
-	}, "health does not recover")
+	awaitResponse(t, "http://"+debug+"/debug/health", http.StatusOK, "", "health does not recover")
 }
 
 func TestMissingGroupIsLoggedAtStartup(t *testing.T) {

@@ -6,7 +6,6 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"regexp"
 	"strings"
 	"sync"
@@ -17,18 +16,18 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 )
 
 // manualBlocks returns the text of a page of the manual, and the page's Markdown code blocks that
 // are in the given language.
 func manualBlocks(t *testing.T, name, language string) (page string, blocks []string) {
 	t.Helper()
-	text, err := os.ReadFile("../../docs/" + name)
-	require.NoError(t, err)
-	for _, m := range regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllStringSubmatch(string(text), -1) {
+	text := filetest.Read(t, "../../docs/"+name)
+	for _, m := range regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllStringSubmatch(text, -1) {
 		blocks = append(blocks, m[1])
 	}
-	return string(text), blocks
+	return text, blocks
 }
 
 type delivery struct {
@@ -58,8 +57,8 @@ func deliveries(t *testing.T, notifications string) (list []delivery) {
 	}.load(t))
 	pushImage(t, r.url, "alice", "shop/checkout", "1.4.2")
 	for _, method := range []string{"GET", "DELETE"} {
-		resp, body := as(t, "alice", method, r.url+"/v2/shop/checkout/manifests/1.4.2", nil, "Accept", "application/vnd.oci.image.manifest.v1+json")
-		require.Less(t, resp.StatusCode, 300, "%s", body)
+		resp := as(t, "alice").Do(method, r.url+"/v2/shop/checkout/manifests/1.4.2", nil, "Accept", "application/vnd.oci.image.manifest.v1+json")
+		require.Less(t, resp.StatusCode, 300, "%s", resp.Content)
 	}
 	r.end(t)() // A shutdown flushes the queue.
 	mu.Lock()

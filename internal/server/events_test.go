@@ -53,8 +53,8 @@ func TestNotifications(t *testing.T) {
 	mu.Lock()
 	broken = false
 	mu.Unlock()
-	request(t, "GET", r.url+"/v2/hello/blobs/"+digestOf(content), nil) // the configuration ignores this event
-	request(t, "DELETE", r.url+"/v2/hello/blobs/"+digestOf(content), nil)
+	anonymous(t).Do("GET", r.url+"/v2/hello/blobs/"+digestOf(content), nil) // the configuration ignores this event
+	anonymous(t).Do("DELETE", r.url+"/v2/hello/blobs/"+digestOf(content), nil)
 	r.end(t)()
 	mu.Lock()
 	require.Len(t, got, 2)
@@ -97,8 +97,7 @@ func TestEventsOfAllRoutes(t *testing.T) {
 			receiver.URL, passwords(t, "alice")),
 	}.load(t))
 	post := func(path, body string) {
-		resp, b := as(t, "alice", "POST", r.url+path, []byte(body), "Content-Type", "application/json", "Accept", "application/json")
-		require.Equal(t, http.StatusOK, resp.StatusCode, "%s", b)
+		as(t, "alice").Expect(http.StatusOK, "POST", r.url+path, []byte(body), "Content-Type", "application/json", "Accept", "application/json")
 	}
 
 	pushImage(t, r.url, "alice", "shop/other", "prod")

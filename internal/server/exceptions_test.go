@@ -20,13 +20,10 @@ policy:
   pull: [{name: production, repositories: ["**"], severity: critical, grace: 0d, mode: enforce, approvers: [lead]}]`, passwords(t, "ci", "node", "lead")))
 	post := func(user, url, body string) []byte {
 		t.Helper()
-		resp, b := as(t, user, "POST", url, []byte(body), "Content-Type", "application/json", "Accept", "application/json")
-		require.Equal(t, http.StatusOK, resp.StatusCode, "%s", b)
-		return b
+		return as(t, user).Expect(http.StatusOK, "POST", url, []byte(body), "Content-Type", "application/json", "Accept", "application/json").Content
 	}
 	pull := func(from *running) int {
-		resp, _ := as(t, "node", "GET", from.url+"/v2/app/manifests/1", nil)
-		return resp.StatusCode
+		return as(t, "node").Do("GET", from.url+"/v2/app/manifests/1", nil).StatusCode
 	}
 	d := pushPlatformImage(t, machines[0].url, "ci", "app")
 	post("ci", machines[0].url+"/ui/scans/app@"+d,

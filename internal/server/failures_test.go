@@ -117,8 +117,7 @@ func TestBrokenLoginsNeedNoCheck(t *testing.T) {
 	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: fmt.Sprintf(monitoredRules, file)}.load(t), server.WithoutDirectChecks, afterFailures(3))
 	status := r.statusForRobot(t)
 	login := func(user string, want int) {
-		resp, b := as(t, user, "GET", r.url+"/v2/token", nil)
-		require.Equal(t, want, resp.StatusCode, "%s", b)
+		as(t, user).Expect(want, "GET", r.url+"/v2/token", nil)
 	}
 	require.NoError(t, os.Rename(file, file+".moved"))
 	login("alice", http.StatusServiceUnavailable)
@@ -144,7 +143,7 @@ func TestDeadUpstreamNeedsNoCheck(t *testing.T) {
 	more := fmt.Sprintf("mirror: {registries: [{name: hub.test, url: %q}]}", upstream.url)
 	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: more}.load(t), server.WithoutDirectChecks, afterFailures(3))
 	pull := func() bool {
-		resp, _ := request(t, "GET", r.url+"/v2/hub.test/private-name/manifests/1", nil)
+		resp := anonymous(t).Do("GET", r.url+"/v2/hub.test/private-name/manifests/1", nil)
 		return resp.StatusCode == http.StatusOK
 	}
 	undo := upstream.failWith(dropConnection)
@@ -190,8 +189,7 @@ func TestFullQuotaIsAProblem(t *testing.T) {
 	r := run(t, settings)
 	push := func(size, want int) {
 		content := random(size)
-		resp, b := request(t, "POST", r.url+"/v2/team/private-name/blobs/uploads/?digest="+digestOf(content), content)
-		require.Equal(t, want, resp.StatusCode, "%s", b)
+		anonymous(t).Expect(want, "POST", r.url+"/v2/team/private-name/blobs/uploads/?digest="+digestOf(content), content)
 	}
 	push(2000, http.StatusForbidden)
 	push(600, http.StatusCreated)

@@ -40,28 +40,28 @@ func TestRefusedChangesLeaveImagesReadable(t *testing.T) {
 		allowWrites(unlimited)
 		digest := pushImage(t, r.url, "", repository, "v1")
 		url := r.url + "/v2/" + repository + "/"
-		_, manifest := request(t, "GET", url+"manifests/v1", nil, "Accept", manifestType)
+		manifest := anonymous(t).Do("GET", url+"manifests/v1", nil, "Accept", manifestType).Content
 		if manifest = append(manifest, ' '); method == "DELETE" {
 			manifest = nil
 		}
 		allowWrites(writes)
-		resp, b := request(t, method, url+"manifests/"+cmp.Or(reference, digest), manifest, "Content-Type", manifestType)
+		resp := anonymous(t).Do(method, url+"manifests/"+cmp.Or(reference, digest), manifest, "Content-Type", manifestType)
 		if resp.StatusCode < http.StatusBadRequest {
 			return true
 		}
-		require.Equal(t, http.StatusServiceUnavailable, resp.StatusCode, "%s: %s", repository, b)
+		require.Equal(t, http.StatusServiceUnavailable, resp.StatusCode, "%s: %s", repository, resp.Content)
 		allowWrites(0)
 		for _, path := range []string{"manifests/v1", "manifests/v2", "manifests/" + digest, "blobs/" + digestOf([]byte(repository)), "tags/list", "referrers/" + digest} {
-			resp, b := request(t, "GET", url+path, nil, "Accept", manifestType)
-			require.Less(t, resp.StatusCode, http.StatusInternalServerError, "%s/%s: %s", repository, path, b)
+			resp := anonymous(t).Do("GET", url+path, nil, "Accept", manifestType)
+			require.Less(t, resp.StatusCode, http.StatusInternalServerError, "%s/%s: %s", repository, path, resp.Content)
 		}
 		if method == "DELETE" { // The manual advises repeating the deletion.
 			allowWrites(unlimited)
-			request(t, "GET", url+"manifests/v1", nil, "Accept", manifestType)
-			resp, b := request(t, method, url+"manifests/"+cmp.Or(reference, digest), nil)
-			require.Contains(t, []int{http.StatusAccepted, http.StatusNotFound}, resp.StatusCode, "%s: %s", repository, b)
-			_, b = request(t, "GET", url+"tags/list", nil)
-			require.NotContains(t, string(b), `"v1"`, repository)
+			anonymous(t).Do("GET", url+"manifests/v1", nil, "Accept", manifestType)
+			resp := anonymous(t).Do(method, url+"manifests/"+cmp.Or(reference, digest), nil)
+			require.Contains(t, []int{http.StatusAccepted, http.StatusNotFound}, resp.StatusCode, "%s: %s", repository, resp.Content)
+			b := anonymous(t).Do("GET", url+"tags/list", nil).Text()
+			require.NotContains(t, b, `"v1"`, repository)
 		}
 		return false
 	}
@@ -91,6 +91,5 @@ func TestFirstLoginOnFullGroups(t *testing.T) {
 	rules := fmt.Sprintf("auth: {htpasswd: {realm: test, path: %s}}\npolicy: {access: [{name: all, repositories: ['**'], pull: [alice]}]}", passwords(t, "alice"))
 	r := run(t, configFile{elliptics: onCluster(c, 1, 2, 3), more: rules}.load(t))
 	token := tokenFor(t, r.url, "alice", "repository:app:pull")
-	resp, b := request(t, "GET", r.url+"/v2/app/manifests/1", nil, "Authorization", "Bearer "+token)
-	require.Equal(t, http.StatusNotFound, resp.StatusCode, "%s", b)
+	anonymous(t).Expect(http.StatusNotFound, "GET", r.url+"/v2/app/manifests/1", nil, "Authorization", "Bearer "+token)
 }

@@ -27,18 +27,9 @@ import (
 
 // image is what a client has pushed.
 type image struct {
-	tag           string
-	config, layer imageBlob
-	bytes         []byte
+	tag string
+	registrytest.Manifest
 }
-
-// imageBlob is the content of a config or a layer, with its digest.
-type imageBlob struct {
-	content []byte
-	digest  string
-}
-
-func newBlob(content []byte) imageBlob { return imageBlob{content, digestOf(content)} }
 
 // load is a set of clients that push and pull until they are stopped.
 type load struct {
@@ -60,28 +51,26 @@ func (l *load) note(format string, args ...any) {
 
 // do sends a request and requires the status want. If retry is set, it retries after a 503, as
 // clients do.
-func (l *load) do(retry bool, want int, method, url string, body []byte, header ...string) (*http.Response, []byte, bool) {
+func (l *load) do(retry bool, want int, method, url string, body []byte, header ...string) (registrytest.Response, bool) {
 	for attempt := 0; ; attempt++ {
-		resp, b, err := try(method, url, body, header...)
+		resp, err := registrytest.New(l, l.url).TryExpect(want, method, url, bytes.NewReader(body), header...)
+		isUnavailable := resp.Response != nil && resp.StatusCode == http.StatusServiceUnavailable
 		switch {
-		case err == nil && resp.StatusCode == want:
-			return resp, b, true
-		case err == nil && resp.StatusCode == http.StatusServiceUnavailable && retry && attempt < 50:
+		case err == nil:
+			return resp, true
+		case isUnavailable && retry && attempt < 50:
 			time.Sleep(20 * time.Millisecond)
-		case err != nil:
-			l.note("%s %s: %v", method, url, err)
-			return nil, nil, false
 		default:
-			l.note("%s %s: %s: %s", method, url, resp.Status, b)
-			return nil, nil, false
+			l.note("%v", err)
+			return resp, false
 		}
 	}
 }
 
-func (l *load) pushBlob(b imageBlob) bool {
-	resp, _, ok := l.do(true, http.StatusAccepted, "POST", l.url+"/v2/hello/blobs/uploads/", nil)
+func (l *load) pushBlob(b registrytest.Blob) bool {
+	resp, ok := l.do(true, http.StatusAccepted, "POST", "/v2/hello/blobs/uploads/", nil)
 	if ok {
-		_, _, ok = l.do(true, http.StatusCreated, "PUT", resp.Header.Get("Location")+"&digest="+b.digest, b.content)
+		_, ok = l.do(true, http.StatusCreated, "PUT", resp.Header.Get("Location")+"&digest="+b.Digest.String(), b.Content)
 	}
 	return ok
 }
@@ -89,12 +78,13 @@ func (l *load) pushBlob(b imageBlob) bool {
 const manifestType = "application/vnd.oci.image.manifest.v1+json"
 
 func (l *load) push(tag string) {
-	i := image{tag: tag, config: newBlob([]byte(`{"tag": "` + tag + `"}`)), layer: newBlob(random(70_000 + rand.IntN(70_000)))}
-	i.bytes = registrytest.NewManifest(registrytest.Config(i.config.content), registrytest.Layer(i.layer.content)).Content
-	if !l.pushBlob(i.config) || !l.pushBlob(i.layer) {
+	config := registrytest.Config(`{"tag": "` + tag + `"}`)
+	layer := registrytest.Layer(random(70_000 + rand.IntN(70_000)))
+	if !l.pushBlob(config) || !l.pushBlob(layer) {
 		return
 	}
-	if _, _, ok := l.do(true, http.StatusCreated, "PUT", l.url+"/v2/hello/manifests/"+tag, i.bytes, "Content-Type", manifestType); ok {
+	i := image{tag, registrytest.NewManifest(config, layer)}
+	if _, ok := l.do(true, http.StatusCreated, "PUT", "/v2/hello/manifests/"+tag, i.Content, "Content-Type", manifestType); ok {
 		l.mu.Lock()
 		l.pushed = append(l.pushed, i)
 		l.mu.Unlock()
@@ -102,12 +92,8 @@ func (l *load) push(tag string) {
 }
 
 func (l *load) pull(i image) {
-	for url, want := range map[string][]byte{
-		"/v2/hello/manifests/" + i.tag: i.bytes, "/v2/hello/blobs/" + i.config.digest: i.config.content, "/v2/hello/blobs/" + i.layer.digest: i.layer.content,
-	} {
-		if _, b, ok := l.do(false, http.StatusOK, "GET", l.url+url, nil, "Accept", manifestType); ok && !bytes.Equal(b, want) {
-			l.note("GET %s: %d bytes, not those that were pushed", url, len(b))
-		}
+	if err := registrytest.New(l, l.url).TryPull("hello", i.tag, i.Manifest); err != nil {
+		l.note("pull of %s: %v", i.tag, err)
 	}
 	l.mu.Lock()
 	l.pulls++
@@ -284,7 +270,7 @@ func grow(t *testing.T, c nodes, groups []uint32, known []string) {
 	}
 	copies := uint64(0)
 	for _, i := range l.pushed {
-		copies += uint64(len(groups) * len(i.layer.content))
+		copies += uint64(len(groups) * len(i.Blobs[1].Content))
 	}
 	require.Less(t, all, copies*5/4, "moved records are still on the old nodes")
 	t.Logf("the old nodes have %d of %d bytes", old, all)

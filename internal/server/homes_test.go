@@ -45,8 +45,7 @@ auth:
 	idToken := func(audience, name string) string {
 		return issuer.Token(oidctest.Claims{"iss": issuer.URL, "aud": audience, "sub": name, "exp": time.Now().Add(time.Hour).Unix()})
 	}
-	resp, exchanged := request(t, "POST", r.url+"/login/exchange", []byte(idToken("company", "ann")))
-	require.Equal(t, http.StatusOK, resp.StatusCode, "%s", exchanged)
+	exchanged := anonymous(t).Expect(http.StatusOK, "POST", r.url+"/login/exchange", []byte(idToken("company", "ann"))).Text()
 	_, robot, err := tokens.New(r.Storage().Store(), tokens.Options{}).Create(t.Context(), tokens.Token{For: policy.User{Name: "robot:ann"}})
 	require.NoError(t, err)
 	require.NoError(t, os.Rename(passwords(t, "root", "ann"), users)) // The local user is added later.
@@ -57,22 +56,22 @@ auth:
 		home  string
 	}{
 		{"the issuer's user", loginWith(idToken("company", "ann")), "people/ann/app"},
-		{"her registry token", loginWith(strings.TrimSpace(string(exchanged))), "people/ann/app"},
+		{"her registry token", loginWith(strings.TrimSpace(exchanged)), "people/ann/app"},
 		{"the local user", []string{"Authorization", basic("ann")}, "home/ann/app"},
 		{"the robot", loginWith(robot), ""},
 		{"another issuer's user", loginWith(idToken("partner", "ann")), ""},
 		{"a name in upper case", loginWith(idToken("company", "Ann")), ""},
 		{"a name with a slash", loginWith(idToken("company", "ann/app")), ""},
 	} {
-		_, catalog := request(t, "GET", r.url+"/v2/_catalog", nil, c.login...)
-		resp, found := request(t, "GET", r.url+"/ui/search?q=app", nil, append(slices.Clone(c.login), "Accept", "application/json")...)
-		require.Equal(t, http.StatusOK, resp.StatusCode, "%s: %s", c.name, found)
+		catalog := anonymous(t).Do("GET", r.url+"/v2/_catalog", nil, c.login...).Content
+		resp := anonymous(t).Do("GET", r.url+"/ui/search?q=app", nil, append(slices.Clone(c.login), "Accept", "application/json")...)
+		require.Equal(t, http.StatusOK, resp.StatusCode, "%s: %s", c.name, resp.Content)
 		for _, repository := range repositories {
 			isHome := repository == c.home
 			require.Equal(t, isHome, strings.Contains(string(catalog), repository), "%s: %s", c.name, catalog)
-			require.Equal(t, isHome, strings.Contains(string(found), repository), "%s: %s", c.name, found)
-			pull, _ := request(t, "GET", r.url+"/v2/"+repository+"/manifests/1", nil, c.login...)
-			push, _ := request(t, "POST", r.url+"/v2/"+repository+"/blobs/uploads/", nil, c.login...)
+			require.Equal(t, isHome, strings.Contains(resp.Text(), repository), "%s: %s", c.name, resp.Content)
+			pull := anonymous(t).Do("GET", r.url+"/v2/"+repository+"/manifests/1", nil, c.login...)
+			push := anonymous(t).Do("POST", r.url+"/v2/"+repository+"/blobs/uploads/", nil, c.login...)
 			want := []int{http.StatusForbidden, http.StatusForbidden}
 			if isHome {
 				want = []int{http.StatusOK, http.StatusAccepted}
@@ -84,8 +83,8 @@ auth:
 	// The repositories of one home share a quota.
 	upload := func(user, repository string) (int, string) {
 		blob := []byte(strings.Repeat("x", 5000) + repository)
-		resp, body := request(t, "POST", r.url+"/v2/"+repository+"/blobs/uploads/?digest="+digestOf(blob), blob, loginWith(idToken("company", user))...)
-		return resp.StatusCode, string(body)
+		resp := anonymous(t).Do("POST", r.url+"/v2/"+repository+"/blobs/uploads/?digest="+digestOf(blob), blob, loginWith(idToken("company", user))...)
+		return resp.StatusCode, resp.Text()
 	}
 	status, body := upload("ann", "people/ann/first")
 	require.Equal(t, http.StatusCreated, status, body)

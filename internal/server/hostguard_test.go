@@ -8,11 +8,12 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/logtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
@@ -56,11 +57,7 @@ func TestUnknownHostsAreRefused(t *testing.T) {
 		"": http.StatusAccepted, "http://localhost:5000": http.StatusAccepted, "http://localhost:3000": http.StatusForbidden,
 		"http://203.0.113.9": http.StatusForbidden, "http://evil.example.org": http.StatusForbidden, "null": http.StatusForbidden,
 	} {
-		header := []string{}
-		if origin != "" {
-			header = []string{"Origin", origin}
-		}
-		status, body := ask(t, r, "POST", "/v2/a/blobs/uploads/", "localhost:5000", header...)
+		status, body := ask(t, r, "POST", "/v2/a/blobs/uploads/", "localhost:5000", "Origin", origin)
 		require.Equal(t, want, status, "%s: %s", origin, body)
 	}
 	status, body := ask(t, r, "POST", "/v2/a/blobs/uploads/", "localhost:5000", "Sec-Fetch-Site", "cross-site")
@@ -71,8 +68,7 @@ func TestUnknownHostsAreRefused(t *testing.T) {
 // authentication, or is configured to accept it.
 func TestAnyHostWhereThatIsSafe(t *testing.T) {
 	t.Parallel()
-	users := filepath.Join(t.TempDir(), "users")
-	require.NoError(t, os.WriteFile(users, []byte("a:$2y$05$J5LyGbPHCTtFt8oSRsnWYOcGf1LBHfJD7OJMdTjnCSdvZTZX1Cu1i\n"), 0o600))
+	users := filetest.Temp(t, "users", "a:$2y$05$J5LyGbPHCTtFt8oSRsnWYOcGf1LBHfJD7OJMdTjnCSdvZTZX1Cu1i\n")
 	for name, file := range map[string]configFile{
 		"beyond loopback": {http: "addr: '0.0.0.0:0'"},
 		"authentication":  {more: "\nauth: {htpasswd: {realm: r, path: " + users + "}}"},
@@ -91,28 +87,10 @@ func TestAnyHostWhereThatIsSafe(t *testing.T) {
 	}
 }
 
-// lines collects log output.
-type lines struct {
-	mu sync.Mutex
-	b  strings.Builder
-}
-
-func (l *lines) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.Write(p)
-}
-
-func (l *lines) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.String()
-}
-
 // logged starts and stops a registry, and returns its log.
 func logged(t *testing.T, s *config.Settings) string {
 	t.Helper()
-	var log lines
+	var log logtest.Buffer
 	ctx, stop := context.WithCancel(t.Context())
 	server, err := server.New(ctx, s, slog.New(slog.NewTextHandler(&log, nil)))
 	require.NoError(t, err)

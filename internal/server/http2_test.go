@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // runWithTLS starts a registry with TLS, and returns its address and a client's TLS configuration.
@@ -38,11 +39,8 @@ func TestHTTP1IsPreferred(t *testing.T) {
 		transport.Protocols.SetHTTP2(true)
 		blob := bytes.Repeat([]byte(want), 1<<18)
 		url := "https://" + address + "/v2/app/blobs/uploads/?digest=" + digest.FromBytes(blob).String()
-		resp, err := (&http.Client{Transport: transport}).Post(url, "application/octet-stream", bytes.NewReader(blob))
-		require.NoError(t, err)
-		resp.Body.Close()
+		resp := registrytest.New(t, "").Via(&http.Client{Transport: transport}).Expect(http.StatusCreated, "POST", url, blob)
 		transport.CloseIdleConnections()
-		require.Equal(t, http.StatusCreated, resp.StatusCode)
 		require.Equal(t, want, resp.Proto)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
@@ -35,7 +36,7 @@ func TestSignOutEverywhere(t *testing.T) {
 	signedIn := func(cookie string) bool {
 		var status [2]int
 		for i, r := range []*running{a, b} {
-			resp, _ := request(t, "GET", r.url+"/ui/access", nil, "Cookie", cookie)
+			resp := anonymous(t).Do("GET", r.url+"/ui/access", nil, "Cookie", cookie)
 			status[i] = resp.StatusCode
 		}
 		require.Equal(t, status[0], status[1])
@@ -43,7 +44,7 @@ func TestSignOutEverywhere(t *testing.T) {
 	}
 	laptop, phone := signIn(), signIn()
 	require.True(t, signedIn(laptop))
-	request(t, "POST", b.url+"/ui/logout", nil, append(form, "Cookie", laptop)...)
+	anonymous(t).Do("POST", b.url+"/ui/logout", nil, append(form, "Cookie", laptop)...)
 	require.False(t, signedIn(laptop))
 	require.True(t, signedIn(phone))
 	require.True(t, signedIn(signIn()))
@@ -60,14 +61,12 @@ func TestNameOfARemovedUser(t *testing.T) {
 	_, secret, err := made.Create(t.Context(), tokens.Token{For: policy.User{Name: "bob"}})
 	require.NoError(t, err)
 	status := func() int {
-		resp, _ := request(t, "GET", r.url+"/v2/", nil, loginWith(secret)...)
-		return resp.StatusCode
+		return anonymous(t).Do("GET", r.url+"/v2/", nil, loginWith(secret)...).StatusCode
 	}
 	require.Equal(t, http.StatusOK, status())
-	both, err := os.ReadFile(file)
-	require.NoError(t, err)
-	alice, _, _ := strings.Cut(string(both), "bob:")
-	for i, text := range []string{alice, string(both)} {
+	both := filetest.Read(t, file)
+	alice, _, _ := strings.Cut(both, "bob:")
+	for i, text := range []string{alice, both} {
 		require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
 		written := now.Add(time.Duration(i-30) * time.Minute)
 		require.NoError(t, os.Chtimes(file, written, written))

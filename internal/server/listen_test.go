@@ -17,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/certtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
@@ -36,17 +37,11 @@ func TestTLSWithClientCertificates(t *testing.T) {
 		elliptics: onCluster(ellipticstest.Start(t)),
 	}.load(t))
 	pool := x509.NewCertPool()
-	pem, err := os.ReadFile(certFile)
-	require.NoError(t, err)
-	require.True(t, pool.AppendCertsFromPEM(pem))
-	get := func(certificates ...tls.Certificate) (*http.Response, error) {
+	pool.AddCert(pair.Leaf)
+	get := func(certificates ...tls.Certificate) (registrytest.Response, error) {
 		transport := &http.Transport{ForceAttemptHTTP2: true, TLSClientConfig: &tls.Config{RootCAs: pool, Certificates: certificates}}
 		defer transport.CloseIdleConnections()
-		resp, err := (&http.Client{Transport: transport}).Get("https://" + r.Addr().String() + "/v2/")
-		if err == nil {
-			resp.Body.Close()
-		}
-		return resp, err
+		return registrytest.New(t, "https://"+r.Addr().String()).Via(&http.Client{Transport: transport}).Try("GET", "/v2/", nil)
 	}
 	resp, err := get(pair)
 	require.NoError(t, err)

@@ -22,8 +22,7 @@ func TestLockoutIsAProblem(t *testing.T) {
 	status := r.statusForRobot(t)
 	pull := func(want int, users ...string) {
 		for _, user := range users {
-			resp, b := as(t, user, "GET", r.url+"/v2/shop/app/manifests/1", nil)
-			require.Equal(t, want, resp.StatusCode, "%s", b)
+			as(t, user).Expect(want, "GET", r.url+"/v2/shop/app/manifests/1", nil)
 		}
 	}
 	reload := func(old, replacement string) {

@@ -11,7 +11,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/sirupsen/logrus"
@@ -19,26 +18,13 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/logtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
 // output collects the process's log or standard output.
-type output struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (o *output) Write(p []byte) (int, error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.b.Write(p)
-}
-
-func (o *output) String() string {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.b.String()
-}
+type output struct{ logtest.Buffer }
 
 // capture collects the log and standard output until the end of the test.
 func capture(t *testing.T) (log, stdout *output) {
@@ -74,14 +60,14 @@ func TestSecretsAreNotLogged(t *testing.T) {
 		elliptics: onCluster(c),
 		more:      "log: {level: debug}\nredis: {addrs: ['127.0.0.1:1'], password: s3cr3t-of-redis}",
 	}.load(t))
-	resp, _ := request(t, "POST", r.url+"/v2/hello/blobs/uploads/", nil)
+	resp := anonymous(t).Do("POST", r.url+"/v2/hello/blobs/uploads/", nil)
 	_, state, found := strings.Cut(resp.Header.Get("Location"), "_state=")
 	require.True(t, found)
-	request(t, "PATCH", resp.Header.Get("Location"), []byte("hello"))
-	request(t, "PUT", resp.Header.Get("Location")+"&digest=sha256:bad", nil)
-	request(t, "GET", r.url+"/v2/hello/tags/list", nil, "Authorization", "Basic YWxpY2U6czNjcjN0LW9mLWFsaWNl", "User-Agent", "alices") // alice:s3cr3t-of-alice
+	anonymous(t).Do("PATCH", resp.Header.Get("Location"), []byte("hello"))
+	anonymous(t).Do("PUT", resp.Header.Get("Location")+"&digest=sha256:bad", nil)
+	anonymous(t).Do("GET", r.url+"/v2/hello/tags/list", nil, "Authorization", "Basic YWxpY2U6czNjcjN0LW9mLWFsaWNl", "User-Agent", "alices") // alice:s3cr3t-of-alice
 	c.Stop(0)
-	request(t, "GET", r.url+"/v2/hello/tags/list", nil)
+	anonymous(t).Do("GET", r.url+"/v2/hello/tags/list", nil)
 	requireSoon(t, func() bool { return strings.Contains(stdout.String(), "alices") }, "no access log")
 	r.end(t)()
 
@@ -116,15 +102,15 @@ func TestAccessLog(t *testing.T) {
 		http:      "trustedproxies: [127.0.0.1, 10.0.0.0/8]",
 		elliptics: onCluster(ellipticstest.Start(t)), more: "log: {level: error, formatter: json, fields: {service: images}}",
 	}.load(t))
-	request(t, "GET", r.url+"/readyz", nil)
-	resp, _ := request(t, "GET", r.url+"/v2/hello/tags/list?n=5&ns=docker.io", nil, "User-Agent", "a \"client\" of mine",
+	anonymous(t).Do("GET", r.url+"/readyz", nil)
+	resp := anonymous(t).Do("GET", r.url+"/v2/hello/tags/list?n=5&ns=docker.io", nil, "User-Agent", "a \"client\" of mine",
 		"X-Forwarded-For", "1.1.1.1, 203.0.113.9, 10.1.2.3", "X-Request-Id", "of-the-proxy")
 	require.Equal(t, http.StatusNotFound, resp.StatusCode)
 	require.Equal(t, "of-the-proxy", resp.Header.Get("X-Request-Id"))
 	stdout.requests(t, 1)
-	resp, _ = request(t, "POST", r.url+"/v2/hello/blobs/uploads/", nil)
+	resp = anonymous(t).Do("POST", r.url+"/v2/hello/blobs/uploads/", nil)
 	stdout.requests(t, 2)
-	request(t, "PATCH", resp.Header.Get("Location"), []byte("hello"))
+	anonymous(t).Do("PATCH", resp.Header.Get("Location"), []byte("hello"))
 
 	lines := stdout.requests(t, 3)
 	for _, line := range lines {
@@ -153,9 +139,9 @@ func TestAccessLogNamesTheDigestOfATag(t *testing.T) {
 	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t)), more: "log: {formatter: json}"}.load(t))
 	d := pushImage(t, r.url, "", "app", "1")
 	stdout.requests(t, 3)
-	request(t, "GET", r.url+"/v2/app/manifests/1", nil)
+	anonymous(t).Do("GET", r.url+"/v2/app/manifests/1", nil)
 	require.Equal(t, d, stdout.requests(t, 4)[3]["digest"])
-	request(t, "GET", r.url+"/v2/app/manifests/2", nil)
+	anonymous(t).Do("GET", r.url+"/v2/app/manifests/2", nil)
 	require.NotContains(t, stdout.requests(t, 5)[4], "digest")
 }
 
@@ -163,7 +149,7 @@ func TestAccessLogNamesTheDigestOfATag(t *testing.T) {
 func TestAccessLogTrustsOnlyProxies(t *testing.T) {
 	_, stdout := capture(t)
 	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t)), more: "log: {formatter: json}"}.load(t))
-	resp, _ := request(t, "GET", r.url+"/v2/", nil, "X-Forwarded-For", "203.0.113.9", "X-Request-Id", "of-the-client")
+	resp := anonymous(t).Do("GET", r.url+"/v2/", nil, "X-Forwarded-For", "203.0.113.9", "X-Request-Id", "of-the-client")
 	line := stdout.requests(t, 1)[0]
 	require.Equal(t, "127.0.0.1", line["client"])
 	require.NotEqual(t, "of-the-client", line["id"])
@@ -174,7 +160,7 @@ func TestAccessLogTrustsOnlyProxies(t *testing.T) {
 func TestAccessLogNamesCutRequests(t *testing.T) {
 	_, stdout := capture(t)
 	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t)), more: "log: {formatter: json}"}.load(t))
-	resp, _ := request(t, "POST", r.url+"/v2/hello/blobs/uploads/", nil)
+	resp := anonymous(t).Do("POST", r.url+"/v2/hello/blobs/uploads/", nil)
 	stdout.requests(t, 1)
 	location, err := resp.Location()
 	require.NoError(t, err)
@@ -203,9 +189,9 @@ func TestAccessLogNamesUsers(t *testing.T) {
 	basic := func(password string) string {
 		return "Basic " + base64.StdEncoding.EncodeToString([]byte("alice:"+password))
 	}
-	request(t, "GET", r.url+"/v2/", nil, "Authorization", basic("wrong-s3cr3t"))
+	anonymous(t).Do("GET", r.url+"/v2/", nil, "Authorization", basic("wrong-s3cr3t"))
 	stdout.requests(t, 1)
-	request(t, "GET", r.url+"/v2/", nil, "Authorization", basic("right-s3cr3t"))
+	anonymous(t).Do("GET", r.url+"/v2/", nil, "Authorization", basic("right-s3cr3t"))
 	lines := stdout.requests(t, 2)
 	require.Equal(t, "", lines[0]["user"])
 	require.Equal(t, 401.0, lines[0]["status"])
@@ -221,10 +207,10 @@ func TestLogAsConfigured(t *testing.T) {
 		elliptics: onCluster(c),
 		more:      "log: {level: warn, formatter: json, fields: {service: images}, accesslog: {disabled: true}}",
 	}.load(t))
-	request(t, "HEAD", r.url+"/v2/hello/blobs/"+digestOf([]byte("nothing")), nil)
+	anonymous(t).Do("HEAD", r.url+"/v2/hello/blobs/"+digestOf([]byte("nothing")), nil)
 	require.Empty(t, log.String(), "a blob that is not there yet")
 	c.Stop(0)
-	request(t, "GET", r.url+"/v2/hello/tags/list", nil)
+	anonymous(t).Do("GET", r.url+"/v2/hello/tags/list", nil)
 	r.end(t)()
 	messages := make(map[string]map[string]any)
 	for line := range strings.Lines(log.String()) {
@@ -290,10 +276,9 @@ func TestReloadNamesKeysThatNeedRestart(t *testing.T) {
 	settings, err := config.Load(file)
 	require.NoError(t, err)
 	r := run(t, settings)
-	text, err := os.ReadFile(file)
-	require.NoError(t, err)
+	text := filetest.Read(t, file)
 	change := func(more string) {
-		changed := strings.NewReplacer("level: warn", "level: error", "127.0.0.1:0", "127.0.0.1:5001").Replace(string(text)) + more
+		changed := strings.NewReplacer("level: warn", "level: error", "127.0.0.1:0", "127.0.0.1:5001").Replace(text) + more
 		require.NoError(t, os.WriteFile(file, []byte(changed), 0o600))
 	}
 	require.NoError(t, r.Reload())
@@ -318,7 +303,7 @@ func TestAccessLogNamesDeniedUsers(t *testing.T) {
 		{"POST", "/v2/shop/app/blobs/uploads/", http.StatusForbidden},
 		{"GET", "/v2/token", http.StatusOK},
 	} {
-		as(t, "bob", c.method, r.url+c.path, nil)
+		as(t, "bob").Do(c.method, r.url+c.path, nil)
 		line := stdout.requests(t, i+1)[i]
 		require.Equal(t, c.status, line["status"], c.path)
 		require.Equal(t, "bob", line["user"], c.path)

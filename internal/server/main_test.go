@@ -11,8 +11,6 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptrace"
-	"os"
-	"path/filepath"
 	"runtime/debug"
 	"strings"
 	"sync"
@@ -26,6 +24,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/envtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
@@ -104,9 +103,7 @@ func (c configFile) write(t testing.TB) string {
 	text := "version: 0.1\nhttp:\n" + indent(2, c.http) + "storage:\n" +
 		"  delete: {enabled: true}\n  maintenance: {uploadpurging: {enabled: false}}\n" +
 		"  elliptics:\n" + indent(4, c.elliptics) + c.more + "\n"
-	file := filepath.Join(t.TempDir(), "config.yml")
-	require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
-	return file
+	return filetest.Temp(t, "config.yml", text)
 }
 
 func indent(n int, text string) string {
@@ -180,37 +177,47 @@ func start(t *testing.T, c *ellipticstest.Cluster, groups ...uint32) string {
 	return run(t, configFile{elliptics: onCluster(c, groups...)}.load(t)).url
 }
 
-// request sends a request and reads the entire response.
-func request(t testing.TB, method, url string, body []byte, header ...string) (*http.Response, []byte) {
-	t.Helper()
-	resp, b, err := try(method, url, body, header...)
-	require.NoError(t, err)
-	checkForSecrets(t, resp, b)
-	return resp, b
-}
+// anonymous returns a client for absolute URLs, which checks the responses for secrets.
+func anonymous(t testing.TB) registrytest.Client { return as(t, "") }
 
-// checkForSecrets fails the test if a response other than a blob contains a secret.
-func checkForSecrets(t testing.TB, resp *http.Response, body []byte) {
-	t.Helper()
-	if resp.Header.Get("Content-Type") != "application/octet-stream" && resp.StatusCode != http.StatusPartialContent {
-		secrettest.CheckOutput(t, "the response for "+resp.Request.URL.Path, fmt.Sprint(resp.Header, string(body)))
+// secretChecker sends requests, and fails the test if a response other than a blob has a secret.
+type secretChecker struct{ t testing.TB }
+
+func (c secretChecker) Do(r *http.Request) (*http.Response, error) {
+	resp, err := http.DefaultClient.Do(r)
+	if err != nil {
+		return nil, err
 	}
+	if resp.Header.Get("Content-Type") == "application/octet-stream" || resp.StatusCode == http.StatusPartialContent {
+		return resp, nil
+	}
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	secrettest.CheckOutput(c.t, "the response for "+r.URL.Path, fmt.Sprint(resp.Header, string(body)))
+	resp.Body = io.NopCloser(bytes.NewReader(body))
+	return resp, err
 }
 
-// try is like request, but returns any error from sending or from reading the body.
-func try(method, url string, body []byte, header ...string) (*http.Response, []byte, error) {
-	r, err := registrytest.New(nil, "").Try(method, url, bytes.NewReader(body), header...)
-	return r.Response, r.Content, err
+// awaitResponse waits until a GET has the given status, and a body that contains text.
+func awaitResponse(t *testing.T, url string, status int, text, message string) {
+	t.Helper()
+	requireSoon(t, func() bool {
+		resp, err := anonymous(t).TryExpect(status, "GET", url, nil)
+		return err == nil && strings.Contains(resp.Text(), text)
+	}, message)
 }
 
-// pushBlob stores a blob in the repository hello and returns its address.
+// startUpload starts an upload to the repository hello, and returns its location.
+func startUpload(t testing.TB, registry string) string {
+	t.Helper()
+	return anonymous(t).Expect(http.StatusAccepted, "POST", registry+"/v2/hello/blobs/uploads/", nil).Header.Get("Location")
+}
+
+// pushBlob stores a blob in the repository hello with a POST and a PUT, and returns its address.
 func pushBlob(t testing.TB, registry string, content []byte) (blob string) {
 	t.Helper()
 	dgst := digestOf(content)
-	resp, b := request(t, "POST", registry+"/v2/hello/blobs/uploads/", nil)
-	require.Equal(t, http.StatusAccepted, resp.StatusCode, "%s", b)
-	resp, b = request(t, "PUT", resp.Header.Get("Location")+"&digest="+dgst, content)
-	require.Equal(t, http.StatusCreated, resp.StatusCode, "%s", b)
+	anonymous(t).Expect(http.StatusCreated, "PUT", startUpload(t, registry)+"&digest="+dgst, content)
 	return registry + "/v2/hello/blobs/" + dgst
 }
 
@@ -266,16 +273,4 @@ func settled(t *testing.T, count func() int) (n int) {
 		return same > 5
 	}, "the value keeps changing")
 	return n
-}
-
-// do sends a request and reads the entire response.
-func do(t *testing.T, r *http.Request) (*http.Response, string) {
-	t.Helper()
-	resp, err := http.DefaultClient.Do(r)
-	require.NoError(t, err)
-	defer resp.Body.Close()
-	b, err := io.ReadAll(resp.Body)
-	require.NoError(t, err)
-	checkForSecrets(t, resp, b)
-	return resp, string(b)
 }

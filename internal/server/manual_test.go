@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
 )
@@ -56,11 +57,9 @@ policy:
 	variable := regexp.MustCompile(`"(id|secret|created|expires|until)": "[^"]+"|\s+`)
 	require.Equal(t, variable.ReplaceAllString(want.String(), "$1"), variable.ReplaceAllString(string(got), "$1"))
 
-	resp, _ := as(t, "alice", "GET", r.url+"/ui/image/shop/checkout:1.4.2", nil)
+	resp := as(t, "alice").Do("GET", r.url+"/ui/image/shop/checkout:1.4.2", nil)
 	require.Equal(t, http.StatusOK, resp.StatusCode, "the image was restored")
-	header, err := os.ReadFile(sh.Dir + "/header")
-	require.NoError(t, err)
-	name, value, _ := strings.Cut(strings.TrimSpace(string(header)), ": ")
-	resp, _ = request(t, "GET", r.url+"/ui/space", nil, name, value, "Accept", "application/json")
+	name, value, _ := strings.Cut(strings.TrimSpace(filetest.Read(t, sh.Dir+"/header")), ": ")
+	resp = anonymous(t).Do("GET", r.url+"/ui/space", nil, name, value, "Accept", "application/json")
 	require.Equal(t, http.StatusUnauthorized, resp.StatusCode, "the token was revoked")
 }

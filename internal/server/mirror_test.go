@@ -8,14 +8,16 @@ import (
 	"os"
 	"path/filepath"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
@@ -43,16 +45,6 @@ func withPassword(t *testing.T) (address string, password *atomic.Value) {
 	return s.URL, password
 }
 
-func helper(t *testing.T, script string) string {
-	file := filepath.Join(t.TempDir(), "docker-credential-test")
-	// A child process that was forked during the write would keep the file open, and running it
-	// would fail.
-	syscall.ForkLock.RLock()
-	defer syscall.ForkLock.RUnlock()
-	require.NoError(t, os.WriteFile(file, []byte("#!/bin/sh\n"+script), 0o700))
-	return file
-}
-
 // The passwords of some registries expire after a few hours. The credential helper is then asked
 // for a new password.
 func TestExpiringPasswords(t *testing.T) {
@@ -64,13 +56,12 @@ func TestExpiringPasswords(t *testing.T) {
 		require.NoError(t, os.WriteFile(file, []byte(p), 0o600))
 	}
 	set("s3cr3t-1")
-	script := helper(t, `read host; printf '{"ServerURL":"%s","Username":"u","Secret":"%s"}' "$host" "$(cat `+file+`)"`)
+	script := filetest.Script(t, "docker-credential-test", `read host; printf '{"ServerURL":"%s","Username":"u","Secret":"%s"}' "$host" "$(cat `+file+`)"`)
 	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t)), more: "proxy: {remoteurl: '" + address + "', exec: {command: " + script + ", lifetime: 1ms}}"}.load(t))
 	for i, p := range []string{"s3cr3t-1", "s3cr3t-2"} {
 		set(p)
 		time.Sleep(2 * time.Millisecond)
-		resp, b := request(t, "GET", fmt.Sprintf("%s/v2/app/manifests/v%d", r.url, i), nil)
-		require.Equal(t, http.StatusOK, resp.StatusCode, string(b))
+		anonymous(t).Expect(http.StatusOK, "GET", fmt.Sprintf("%s/v2/app/manifests/v%d", r.url, i), nil)
 	}
 }
 
@@ -84,8 +75,7 @@ func TestPasswordFiles(t *testing.T) {
 	for i, p := range []string{"s3cr3t-1", "s3cr3t-2"} {
 		password.Store(p)
 		require.NoError(t, os.WriteFile(file, []byte(p+"\n"), 0o600))
-		resp, b := request(t, "GET", fmt.Sprintf("%s/v2/r.example/app/manifests/v%d", r.url, i), nil)
-		require.Equal(t, http.StatusOK, resp.StatusCode, string(b))
+		anonymous(t).Expect(http.StatusOK, "GET", fmt.Sprintf("%s/v2/r.example/app/manifests/v%d", r.url, i), nil)
 	}
 }
 
@@ -99,16 +89,12 @@ func TestAHelperThatHangs(t *testing.T) {
 		return run(t, configFile{elliptics: onCluster(c), more: "proxy: {remoteurl: '" + address + "', " + how + "}"}.load(t))
 	}
 	r := mirror("username: u, password: s3cr3t")
-	resp, _ := request(t, "GET", r.url+"/v2/app/manifests/v1", nil)
-	require.Equal(t, http.StatusOK, resp.StatusCode)
+	anonymous(t).Expect(http.StatusOK, "GET", r.url+"/v2/app/manifests/v1", nil)
 	r.end(t)()
-	r = mirror("exec: {command: " + helper(t, "exec sleep 100") + "}")
-	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Second)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, r.url+"/v2/app/manifests/v1", http.NoBody)
-	require.NoError(t, err)
-	resp, body := do(t, req)
-	require.Equal(t, http.StatusOK, resp.StatusCode, body)
+	r = mirror("exec: {command: " + filetest.Script(t, "docker-credential-test", "exec sleep 100") + "}")
+	impatient := &http.Client{Timeout: 50 * time.Second}
+	served := registrytest.New(t, r.url).Via(impatient).Expect(http.StatusOK, "GET", "/v2/app/manifests/v1", nil)
+	secrettest.CheckOutput(t, "the response", fmt.Sprint(served.Header, served.Text()))
 }
 
 // A mirror refuses to use a storage that contains pushed images, because the mirror would delete
@@ -119,8 +105,7 @@ func TestAMirrorNeedsItsOwnStorage(t *testing.T) {
 	address, _ := withPassword(t)
 	pushed := configFile{elliptics: onCluster(c)}
 	r := run(t, pushed.load(t))
-	resp, b := request(t, "PUT", r.url+"/v2/app/manifests/v1", []byte(index), "Content-Type", "application/vnd.oci.image.index.v1+json")
-	require.Equal(t, http.StatusCreated, resp.StatusCode, string(b))
+	anonymous(t).Expect(http.StatusCreated, "PUT", r.url+"/v2/app/manifests/v1", []byte(index), "Content-Type", "application/vnd.oci.image.index.v1+json")
 	r.end(t)()
 	mirror := configFile{elliptics: onCluster(c), more: "proxy: {remoteurl: '" + address + "'}"}
 	_, err := server.New(t.Context(), mirror.load(t), log)

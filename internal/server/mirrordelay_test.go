@@ -16,6 +16,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -37,35 +39,32 @@ mirror: {registries: [{name: docker.io, url: "%s", check: 0s, delay: 3d}]}
 	}
 	one, two := run(t, file.load(t)), run(t, file.load(t))
 	requireServed := func(r *running) {
-		resp, b := as(t, "alice", "GET", r.url+"/v2/docker.io/app/manifests/1", nil)
-		require.Equal(t, first, resp.Header.Get("Docker-Content-Digest"), string(b))
+		resp := as(t, "alice").Do("GET", r.url+"/v2/docker.io/app/manifests/1", nil)
+		require.Equal(t, first, resp.Header.Get("Docker-Content-Digest"), resp.Text())
 	}
 	requireServed(one)
-	resp, b := request(t, "PUT", upstream.url+"/v2/library/app/manifests/1", []byte(index), "Content-Type", "application/vnd.oci.image.index.v1+json")
-	require.Equal(t, http.StatusCreated, resp.StatusCode, string(b))
+	anonymous(t).Expect(http.StatusCreated, "PUT", upstream.url+"/v2/library/app/manifests/1", []byte(index), "Content-Type", "application/vnd.oci.image.index.v1+json")
 	requireServed(two)
 
 	waiting := digestOf([]byte(index))
 	requireSoon(t, func() bool {
-		_, b := as(t, "alice", "GET", one.url+"/ui/waiting", nil, "Accept", "application/json")
-		return strings.Contains(string(b), waiting)
+		b := as(t, "alice").Do("GET", one.url+"/ui/waiting", nil, "Accept", "application/json").Text()
+		return strings.Contains(b, waiting)
 	}, "no image waits")
 	for _, accept := range []string{"application/json", "text/html"} {
-		_, b = as(t, "alice", "GET", one.url+"/ui/waiting", nil, "Accept", accept)
-		require.Contains(t, string(b), waiting)
-		resp, b = as(t, "bob", "GET", one.url+"/ui/waiting", nil, "Accept", accept)
-		require.Equal(t, http.StatusOK, resp.StatusCode)
-		require.NotContains(t, string(b), "library/app")
+		b := as(t, "alice").Do("GET", one.url+"/ui/waiting", nil, "Accept", accept).Text()
+		require.Contains(t, b, waiting)
+		b = as(t, "bob").Expect(http.StatusOK, "GET", one.url+"/ui/waiting", nil, "Accept", accept).Text()
+		require.NotContains(t, b, "library/app")
 	}
-	_, b = as(t, "alice", "GET", one.url+"/ui/repository/docker.io/library/app", nil, "Accept", "text/html")
-	require.Contains(t, string(b), waiting)
+	b := as(t, "alice").Do("GET", one.url+"/ui/repository/docker.io/library/app", nil, "Accept", "text/html").Text()
+	require.Contains(t, b, waiting)
 	requireServed(one)
 
 	block := fmt.Appendf(nil, `{"image": "docker.io/app@%s"}`, waiting)
-	resp, b = as(t, "alice", "POST", one.url+"/ui/mirror/block", block, "Content-Type", "application/json")
-	require.Equal(t, http.StatusOK, resp.StatusCode, string(b))
+	as(t, "alice").Expect(http.StatusOK, "POST", one.url+"/ui/mirror/block", block, "Content-Type", "application/json")
 	require.Eventually(t, func() bool {
-		resp, _ := as(t, "alice", "GET", two.url+"/v2/docker.io/app/manifests/"+waiting, nil)
+		resp := as(t, "alice").Do("GET", two.url+"/v2/docker.io/app/manifests/"+waiting, nil)
 		return resp.StatusCode == http.StatusForbidden
 	}, time.Minute, 100*time.Millisecond)
 	requireServed(two)
@@ -93,24 +92,20 @@ func (u *delayedUpstream) config(delay string) string {
 func (u *delayedUpstream) push(tag string) string {
 	u.pushes++
 	content := fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":"application/vnd.oci.image.index.v1+json","manifests":[],"annotations":{"n":"%d"}}`, u.pushes)
-	resp, b := request(u.t, "PUT", u.url+"/v2/library/app/manifests/"+tag, content, "Content-Type", "application/vnd.oci.image.index.v1+json")
-	require.Equal(u.t, http.StatusCreated, resp.StatusCode, string(b))
+	anonymous(u.t).Expect(http.StatusCreated, "PUT", u.url+"/v2/library/app/manifests/"+tag, content, "Content-Type", "application/vnd.oci.image.index.v1+json")
 	return digestOf(content)
 }
 
 // pull returns the digest that a mirror serves for a tag.
 func (u *delayedUpstream) pull(r *running, tag string) string {
 	u.t.Helper()
-	resp, b := request(u.t, "GET", r.url+"/v2/docker.io/library/app/manifests/"+tag, nil)
-	require.Equal(u.t, http.StatusOK, resp.StatusCode, string(b))
+	b := anonymous(u.t).Expect(http.StatusOK, "GET", r.url+"/v2/docker.io/library/app/manifests/"+tag, nil).Content
 	return digestOf(b)
 }
 
 // waiting returns a mirror's list of waiting images in JSON.
 func (u *delayedUpstream) waiting(r *running) string {
-	resp, b := request(u.t, "GET", r.url+"/ui/waiting", nil, "Accept", "application/json")
-	require.Equal(u.t, http.StatusOK, resp.StatusCode, string(b))
-	return string(b)
+	return anonymous(u.t).Expect(http.StatusOK, "GET", r.url+"/ui/waiting", nil, "Accept", "application/json").Text()
 }
 
 // release does what "mirror release" does.
@@ -130,10 +125,9 @@ func TestVanishedPlatformIsAProblem(t *testing.T) {
 	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: u.config("3d")}.load(t))
 	const indexType = "application/vnd.oci.image.index.v1+json"
 	child := u.push("child")
-	_, content := request(t, "GET", u.url+"/v2/library/app/manifests/"+child, nil)
-	old := fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":%q,"manifests":[{"mediaType":%[1]q,"digest":%q,"size":%d}]}`, indexType, child, len(content))
-	resp, b := request(t, "PUT", u.url+"/v2/library/app/manifests/1", old, "Content-Type", indexType)
-	require.Equal(t, http.StatusCreated, resp.StatusCode, string(b))
+	content := anonymous(t).Do("GET", u.url+"/v2/library/app/manifests/"+child, nil).Content
+	old := imagestest.Index(t, registrytest.NewBlob(indexType, content).Descriptor)
+	anonymous(t).Expect(http.StatusCreated, "PUT", u.url+"/v2/library/app/manifests/1", old, "Content-Type", indexType)
 	require.Equal(t, digestOf(old), u.pull(r, "1"))
 
 	current := u.push("1")
@@ -144,8 +138,7 @@ func TestVanishedPlatformIsAProblem(t *testing.T) {
 	}
 	require.Equal(t, digestOf(old), u.pull(r, "1"))
 	requireSoon(t, func() bool { return strings.Contains(u.waiting(r), current) }, "no image waits")
-	resp, b = request(t, "GET", r.url+"/v2/docker.io/library/app/manifests/"+child, nil)
-	require.Equal(t, http.StatusForbidden, resp.StatusCode, string(b))
+	anonymous(t).Expect(http.StatusForbidden, "GET", r.url+"/v2/docker.io/library/app/manifests/"+child, nil)
 	r.status().Rehearse(t, "mirror-delay-image-missing", func(p problem.Problem) {
 		require.Contains(t, p.Remedy, `"mirror release docker.io/library/app:1"`)
 		u.release(r, "1")
@@ -242,10 +235,9 @@ func TestDamagedListsAreProblems(t *testing.T) {
 	second := u.push("1")
 	require.Equal(t, first, u.pull(r, "1"))
 	fresh := u.push("new")
-	resp, b := request(t, "GET", r.url+"/v2/docker.io/library/app/manifests/new", nil)
-	require.Equal(t, http.StatusServiceUnavailable, resp.StatusCode)
+	resp := anonymous(t).Expect(http.StatusServiceUnavailable, "GET", r.url+"/v2/docker.io/library/app/manifests/new", nil)
 	require.NotEmpty(t, resp.Header.Get("Retry-After"))
-	require.Contains(t, string(b), "the list of delayed tags is damaged")
+	require.Contains(t, resp.Text(), "the list of delayed tags is damaged")
 	r.status().Rehearse(t, "mirror-delay-damaged", repair)
 	require.Equal(t, fresh, u.pull(r, "new"))
 	require.Equal(t, first, u.pull(r, "1"))

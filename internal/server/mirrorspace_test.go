@@ -80,8 +80,7 @@ func TestMirrorSpace(t *testing.T) {
 	r = serve("space: 1000") // room for two images
 	// If the eviction is slow, the mirror proxies the manifest, and caches it at a later pull.
 	for pulls := 0; pulls < 5 && !slices.Contains(here(), "new"); pulls++ {
-		resp, b := request(t, "GET", r.url+"/v2/docker.io/library/new/manifests/1", nil)
-		require.Equal(t, http.StatusOK, resp.StatusCode, string(b))
+		anonymous(t).Expect(http.StatusOK, "GET", r.url+"/v2/docker.io/library/new/manifests/1", nil)
 	}
 	require.Equal(t, []string{"pushed", "newer", "new"}, here())
 	versions, err := images.History(t.Context(), "docker.io/library/older", "1")

@@ -2,7 +2,6 @@ package server_test
 
 import (
 	"fmt"
-	"io"
 	"net/http"
 	"net/http/cookiejar"
 	"net/url"
@@ -14,9 +13,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 )
@@ -25,14 +26,15 @@ import (
 func TestPagesAreFound(t *testing.T) {
 	t.Parallel()
 	r := run(t, configFile{http: "prefix: /registry/", elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t))
-	resp, b := request(t, "GET", r.url+"/", nil)
-	require.Equal(t, http.StatusOK, resp.StatusCode)
+	b := anonymous(t).Expect(http.StatusOK, "GET", r.url+"/", nil).Content
 	require.Empty(t, b)
-	resp, b = request(t, "GET", r.url+"/", nil, "Accept", "text/html,application/xhtml+xml")
+	resp := anonymous(t).Do("GET", r.url+"/", nil, "Accept", "text/html,application/xhtml+xml")
 	require.Equal(t, "/registry/ui/", resp.Request.URL.Path)
-	require.Contains(t, string(b), "docker push "+strings.TrimPrefix(r.url, "http://")+"/my-image")
-	require.Contains(t, string(b), `href="/registry/ui/assets/style.css`)
+	require.Contains(t, resp.Text(), "docker push "+strings.TrimPrefix(r.url, "http://")+"/my-image")
+	require.Contains(t, resp.Text(), `href="/registry/ui/assets/style.css`)
 }
+
+var withoutRedirects = &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 
 // If a proxy strips a path prefix, the links, redirects, and cookies of the pages must include that
 // prefix.
@@ -41,16 +43,8 @@ func TestPagesUseThePublicPath(t *testing.T) {
 	for settings, forwarded := range map[string]string{"host: 'https://example.com/registry'": "", "host: 'https://example.com'": "/registry"} {
 		r := run(t, configFile{http: settings, elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t))
 		send := func(method, path string) (*http.Response, string) {
-			req, err := http.NewRequestWithContext(t.Context(), method, r.url+path, nil)
-			require.NoError(t, err)
-			req.Header = http.Header{"Accept": {"text/html"}, "X-Forwarded-Prefix": {forwarded}}
-			req.Close = true
-			resp, err := http.DefaultTransport.RoundTrip(req) // without following redirects
-			require.NoError(t, err)
-			defer resp.Body.Close()
-			body, err := io.ReadAll(resp.Body)
-			require.NoError(t, err)
-			return resp, string(body)
+			resp := registrytest.New(t, r.url).Via(withoutRedirects).Do(method, path, nil, "Accept", "text/html", "X-Forwarded-Prefix", forwarded)
+			return resp.Response, resp.Text()
 		}
 		resp, _ := send("GET", "/")
 		require.Equal(t, "/registry/ui/", resp.Header.Get("Location"))
@@ -72,12 +66,12 @@ func TestPagesWithoutAuthentication(t *testing.T) {
 	t.Parallel()
 	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t))
 	pushImage(t, r.url, "", "app", "1")
-	_, b := request(t, "GET", r.url+"/ui/repository/app", nil, "Accept", "text/html")
-	require.Contains(t, string(b), "Delete selected")
+	b := anonymous(t).Do("GET", r.url+"/ui/repository/app", nil, "Accept", "text/html").Text()
+	require.Contains(t, b, "Delete selected")
 	for _, header := range [][]string{{"X-Forwarded-For", "192.0.2.1"}, {"Via", "1.1 proxy"}} {
-		_, b = request(t, "GET", r.url+"/ui/repository/app", nil, append(header, "Accept", "text/html")...)
-		require.NotContains(t, string(b), "Delete selected", header)
-		resp, _ := request(t, "POST", r.url+"/ui/delete", []byte("repository=app&tag=1"), append(header, "Content-Type", "application/x-www-form-urlencoded")...)
+		b = anonymous(t).Do("GET", r.url+"/ui/repository/app", nil, append(header, "Accept", "text/html")...).Text()
+		require.NotContains(t, b, "Delete selected", header)
+		resp := anonymous(t).Do("POST", r.url+"/ui/delete", []byte("repository=app&tag=1"), append(header, "Content-Type", "application/x-www-form-urlencoded")...)
 		require.Equal(t, http.StatusForbidden, resp.StatusCode, header)
 	}
 }
@@ -88,9 +82,8 @@ func TestPagesSayThatDeletionIsDisabled(t *testing.T) {
 	settings.Config.Storage.Delete.Enabled = false
 	r := run(t, settings)
 	pushImage(t, r.url, "", "app", "1")
-	resp, b := request(t, "POST", r.url+"/ui/delete", []byte(`{"repository": "app", "tag": "1"}`), "Content-Type", "application/json")
-	require.Equal(t, http.StatusForbidden, resp.StatusCode)
-	require.Contains(t, string(b), "storage.delete.enabled")
+	b := anonymous(t).Expect(http.StatusForbidden, "POST", r.url+"/ui/delete", []byte(`{"repository": "app", "tag": "1"}`), "Content-Type", "application/json").Text()
+	require.Contains(t, b, "storage.delete.enabled")
 }
 
 // Users have the same permissions on the pages as with docker login, for as long as their
@@ -107,25 +100,15 @@ func TestPeopleSignIn(t *testing.T) {
 
 	jar, err := cookiejar.New(nil)
 	require.NoError(t, err)
-	browser := &http.Client{Jar: jar}
+	browser := registrytest.New(t, r.url).Via(&http.Client{Jar: jar})
 	get := func(path string) (int, string) {
 		t.Helper()
-		q, err := http.NewRequest("GET", r.url+path, nil)
-		require.NoError(t, err)
-		q.Header.Set("Accept", "text/html")
-		resp, err := browser.Do(q)
-		require.NoError(t, err)
-		defer resp.Body.Close()
-		b, err := io.ReadAll(resp.Body)
-		require.NoError(t, err)
-		return resp.StatusCode, string(b)
+		resp := browser.Do("GET", path, nil, "Accept", "text/html")
+		return resp.StatusCode, resp.Text()
 	}
 	post := func(path string, form url.Values) int {
 		t.Helper()
-		resp, err := browser.PostForm(r.url+path, form)
-		require.NoError(t, err)
-		require.NoError(t, resp.Body.Close())
-		return resp.StatusCode
+		return browser.Do("POST", path, []byte(form.Encode()), "Content-Type", "application/x-www-form-urlencoded").StatusCode
 	}
 	status, _ := get("/ui/repository/shop/app")
 	require.Equal(t, http.StatusNotFound, status)
@@ -150,13 +133,12 @@ func TestPeopleSignIn(t *testing.T) {
 	require.Equal(t, http.StatusOK, post("/ui/undelete", url.Values{"repository": {"shop/app"}, "tag": {"1"}}))
 	status, _ = get("/ui/image/shop/app:1")
 	require.Equal(t, http.StatusOK, status)
-	text, err := os.ReadFile(audit)
-	require.NoError(t, err)
+	text := filetest.Read(t, audit)
 	for _, action := range []string{"delete", "undelete"} {
-		require.Contains(t, string(text), `"action":"`+action+`","user":"alice","client":"127.0.0.1","repository":"shop/app","tags":["1"]`)
+		require.Contains(t, text, `"action":"`+action+`","user":"alice","client":"127.0.0.1","repository":"shop/app","tags":["1"]`)
 	}
 
-	require.Contains(t, string(text), `"action":"delete","denied":true,"user":"bob","client":"127.0.0.1","repository":"shop/app"`)
+	require.Contains(t, text, `"action":"delete","denied":true,"user":"bob","client":"127.0.0.1","repository":"shop/app"`)
 
 	require.NoError(t, os.WriteFile(file, nil, 0o600))
 	requireSoon(t, func() bool { status, _ := get("/ui/repository/shop/app"); return status == http.StatusNotFound }, "alice was removed and is still signed in")
@@ -176,21 +158,15 @@ func TestTokensOnThePage(t *testing.T) {
 	signIn := func(name, password string) func(path string, form url.Values) (int, string) {
 		jar, err := cookiejar.New(nil)
 		require.NoError(t, err)
-		browser := &http.Client{Jar: jar}
+		browser := registrytest.New(t, r.url).Via(&http.Client{Jar: jar}).With("Accept", "text/html")
 		send := func(path string, form url.Values) (int, string) {
 			t.Helper()
-			q, err := http.NewRequest("POST", r.url+path, strings.NewReader(form.Encode()))
-			require.NoError(t, err)
-			q.Header.Set("Accept", "text/html")
-			if q.Header.Set("Content-Type", "application/x-www-form-urlencoded"); form == nil {
-				q.Method = "GET"
+			method := "POST"
+			if form == nil {
+				method = "GET"
 			}
-			resp, err := browser.Do(q)
-			require.NoError(t, err)
-			defer resp.Body.Close()
-			b, err := io.ReadAll(resp.Body)
-			require.NoError(t, err)
-			return resp.StatusCode, string(b)
+			resp := browser.Do(method, path, []byte(form.Encode()), "Content-Type", "application/x-www-form-urlencoded")
+			return resp.StatusCode, resp.Text()
 		}
 		_, body := send("/ui/login", url.Values{"name": {name}, "password": {password}})
 		require.Contains(t, body, "Sign out")
@@ -203,8 +179,7 @@ func TestTokensOnThePage(t *testing.T) {
 		return secret
 	}
 	pulls := func(secret string) int {
-		resp, _ := request(t, "GET", r.url+"/v2/shop/app/tags/list", nil, loginWith(secret)...)
-		return resp.StatusCode
+		return anonymous(t).Do("GET", r.url+"/v2/shop/app/tags/list", nil, loginWith(secret)...).StatusCode
 	}
 
 	alice := signIn("alice", secrettest.Password("alice"))
@@ -268,14 +243,14 @@ auth: {htpasswd: {realm: test, path: %s}}
 				_, secret, err := made.Create(t.Context(), tokens.Token{For: policy.User{Name: "robot:ci"}, Limits: limits})
 				require.NoError(t, err)
 				get := func(path string) (int, string) {
-					resp, body := request(t, "GET", r.url+path, nil, append(loginWith(secret), "Accept", "application/json")...)
-					return resp.StatusCode, string(body)
+					resp := anonymous(t).Do("GET", r.url+path, nil, append(loginWith(secret), "Accept", "application/json")...)
+					return resp.StatusCode, resp.Text()
 				}
 				status, _ := get("/ui/cluster")
 				_, log := get("/ui/access")
 				require.Equal(t, status == http.StatusOK, strings.Contains(log, `"audit"`), log)
-				_, page := request(t, "GET", r.url+"/ui/", nil, append(loginWith(secret), "Accept", "text/html")...)
-				require.Equal(t, status == http.StatusOK, strings.Contains(string(page), `href="/ui/status"`))
+				page := anonymous(t).Do("GET", r.url+"/ui/", nil, append(loginWith(secret), "Accept", "text/html")...).Text()
+				require.Equal(t, status == http.StatusOK, strings.Contains(page, `href="/ui/status"`))
 				problems, _ := get("/ui/status")
 				require.Equal(t, status, problems)
 				return status == http.StatusOK

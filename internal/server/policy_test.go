@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
@@ -34,12 +35,11 @@ func smallManifest(config []byte, n int) []byte {
 
 func putTag(t *testing.T, registry, tag string, manifest []byte) (status int, code, message string) {
 	t.Helper()
-	resp, b, err := try("PUT", registry+"/v2/hello/manifests/"+tag, manifest, "Content-Type", "application/vnd.oci.image.manifest.v1+json")
-	require.NoError(t, err)
+	resp := anonymous(t).Do("PUT", registry+"/v2/hello/manifests/"+tag, manifest, "Content-Type", manifestType)
 	var body struct {
 		Errors []struct{ Code, Message string }
 	}
-	if json.Unmarshal(b, &body) == nil && len(body.Errors) > 0 {
+	if json.Unmarshal(resp.Content, &body) == nil && len(body.Errors) > 0 {
 		code, message = body.Errors[0].Code, body.Errors[0].Message
 	}
 	return resp.StatusCode, code, message
@@ -84,7 +84,7 @@ func TestRulesWithRacingClients(t *testing.T) {
 	require.Equal(t, 50, released[http.StatusCreated]+released[http.StatusForbidden], "%v", released)
 	require.LessOrEqual(t, released[http.StatusCreated], 1)
 	require.LessOrEqual(t, tagged+released[http.StatusCreated], 4)
-	_, b := request(t, "GET", registries[1]+"/v2/hello/tags/list", nil)
+	b := anonymous(t).Do("GET", registries[1]+"/v2/hello/tags/list", nil).Content
 	var list struct{ Tags []string }
 	require.NoError(t, json.Unmarshal(b, &list))
 	require.LessOrEqual(t, len(list.Tags), 4, "%s", b)
@@ -105,17 +105,14 @@ func TestReloadOfRules(t *testing.T) {
 	}
 	require.Equal(t, http.StatusCreated, put("v1", 1))
 	require.Equal(t, http.StatusForbidden, put("v1", 2))
-	resp, b := request(t, "DELETE", r.url+"/v2/hello/manifests/v1", nil)
-	require.Equal(t, http.StatusMethodNotAllowed, resp.StatusCode)
-	require.Contains(t, string(b), `rule \"releases\"`)
-	resp, _ = request(t, "DELETE", r.url+"/v2/hello/manifests/"+digestOf(smallManifest(blob, 1)), nil)
-	require.Equal(t, http.StatusMethodNotAllowed, resp.StatusCode)
+	b := anonymous(t).Expect(http.StatusMethodNotAllowed, "DELETE", r.url+"/v2/hello/manifests/v1", nil).Text()
+	require.Contains(t, b, `rule \"releases\"`)
+	anonymous(t).Expect(http.StatusMethodNotAllowed, "DELETE", r.url+"/v2/hello/manifests/"+digestOf(smallManifest(blob, 1)), nil)
 
-	text, err := os.ReadFile(file)
-	require.NoError(t, err)
+	text := filetest.Read(t, file)
 	change := func(from, to string) {
-		changed := strings.ReplaceAll(string(text), from, to)
-		require.NotEqual(t, string(text), changed)
+		changed := strings.ReplaceAll(text, from, to)
+		require.NotEqual(t, text, changed)
 		require.NoError(t, os.WriteFile(file, []byte(changed), 0o600))
 	}
 	change("immutable:", "imutable:")
@@ -137,12 +134,10 @@ func TestRefusalsAreAudited(t *testing.T) {
 		status, _, _ := putTag(t, r.url, "v1", smallManifest(blob, n))
 		require.Equal(t, want, status)
 	}
-	resp, _ := request(t, "DELETE", r.url+"/v2/hello/manifests/v1", nil)
-	require.Equal(t, http.StatusMethodNotAllowed, resp.StatusCode)
-	text, err := os.ReadFile(audit)
-	require.NoError(t, err)
+	anonymous(t).Expect(http.StatusMethodNotAllowed, "DELETE", r.url+"/v2/hello/manifests/v1", nil)
+	text := filetest.Read(t, audit)
 	var got []string
-	for line := range strings.Lines(string(text)) {
+	for line := range strings.Lines(text) {
 		var a access.Record
 		require.NoError(t, json.Unmarshal([]byte(line), &a))
 		require.Equal(t, "hello", a.Repository)

@@ -26,8 +26,8 @@ func TestPrefetchedImages(t *testing.T) {
 	pushImage(t, upstream.url, "", "library/app", "1")
 	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1)), more: mirrorOf(upstream.url, ", images: [docker.io/app:1], platforms: [linux/amd64]")}.load(t))
 	require.Eventually(t, func() bool {
-		_, b := request(t, "GET", r.url+"/v2/_catalog", nil)
-		return strings.Contains(string(b), `"docker.io/library/app"`)
+		b := anonymous(t).Do("GET", r.url+"/v2/_catalog", nil).Text()
+		return strings.Contains(b, `"docker.io/library/app"`)
 	}, time.Minute, 10*time.Millisecond)
 
 	for images, want := range map[string]string{
@@ -53,8 +53,7 @@ func TestFromProxyToMirror(t *testing.T) {
 	r := run(t, configFile{elliptics: onCluster(c), more: "proxy: {remoteurl: '" + upstream.url + "'}"}.load(t))
 	layer := "blobs/" + digestOf([]byte("library/app"))
 	for _, path := range []string{"manifests/1", layer} {
-		resp, b := request(t, "GET", r.url+"/v2/library/app/"+path, nil)
-		require.Equal(t, http.StatusOK, resp.StatusCode, string(b))
+		anonymous(t).Expect(http.StatusOK, "GET", r.url+"/v2/library/app/"+path, nil)
 	}
 	r.end(t)()
 	address := upstream.url
@@ -62,7 +61,7 @@ func TestFromProxyToMirror(t *testing.T) {
 	r = run(t, configFile{elliptics: onCluster(c), more: mirrorOf(address, "")}.load(t))
 	pushImage(t, r.url, "", "library/app", "2")
 	for path, want := range map[string]int{"manifests/1": 200, "manifests/" + image: 200, layer: 200, "manifests/2": 502} {
-		resp, b := request(t, "GET", r.url+"/v2/docker.io/library/app/"+path, nil)
-		require.Equal(t, want, resp.StatusCode, "%s: %s", path, b)
+		resp := anonymous(t).Do("GET", r.url+"/v2/docker.io/library/app/"+path, nil)
+		require.Equal(t, want, resp.StatusCode, "%s: %s", path, resp.Content)
 	}
 }

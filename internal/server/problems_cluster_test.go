@@ -1,10 +1,7 @@
 package server_test
 
 import (
-	"fmt"
 	"os"
-	"path/filepath"
-	"strings"
 	"sync"
 	"testing"
 
@@ -12,6 +9,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
@@ -29,12 +27,11 @@ type trio struct {
 
 func startTrio(t *testing.T, sections string, prepare ...func(*server.Server)) *trio {
 	t.Helper()
-	secret := filepath.Join(t.TempDir(), "secret")
-	require.NoError(t, os.WriteFile(secret, []byte(peers.NewSecret()), 0o600))
+	secret := filetest.Temp(t, "secret", peers.NewSecret())
 	c := &trio{names: [3]string{porttest.Address(t), porttest.Address(t), porttest.Address(t)}}
 	var all sync.WaitGroup
 	for i, name := range c.names {
-		storage := fmt.Sprintf("embedded: %s\ncluster: [%s]\nclusterlisten: %s\nsecret: %s\n", t.TempDir(), strings.Join(c.names[:], ", "), name, secret)
+		storage := memberLines(t.TempDir(), name, c.names[:], secret)
 		c.settings[i] = configFile{elliptics: storage, more: sections}.load(t)
 		c.settings[i].Version = "1.0"
 		all.Go(func() { c.machines[i] = run(t, c.settings[i], prepare...) })
@@ -82,10 +79,9 @@ func TestReplacedClusterSecretIsAProblem(t *testing.T) {
 	t.Parallel()
 	c := startTrio(t, "")
 	file, status := c.settings[0].Storage.Secret, c.machines[0].status()
-	old, err := os.ReadFile(file)
-	require.NoError(t, err)
+	old := filetest.Read(t, file)
 	next := peers.NewSecret()
-	require.NoError(t, os.WriteFile(file, []byte(string(old)+"\n"+next), 0o600))
+	require.NoError(t, os.WriteFile(file, []byte(old+"\n"+next), 0o600))
 	status.RequireHealthy(t) // This is the first step of a rotation.
 
 	require.NoError(t, os.WriteFile(file, []byte(next), 0o600))

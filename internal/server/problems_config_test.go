@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/atomicfile"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
@@ -27,10 +28,9 @@ import (
 // editFile replaces the first occurrence of old in a file. If old is empty, it inserts at the top.
 func editFile(t *testing.T, file, old, replacement string) {
 	t.Helper()
-	text, err := os.ReadFile(file)
-	require.NoError(t, err)
-	require.Contains(t, string(text), old)
-	require.NoError(t, atomicfile.Write(file, []byte(strings.Replace(string(text), old, replacement, 1)), 0o600))
+	text := filetest.Read(t, file)
+	require.Contains(t, text, old)
+	require.NoError(t, atomicfile.Write(file, []byte(strings.Replace(text, old, replacement, 1)), 0o600))
 }
 
 // runFile starts a registry with a configuration file.
@@ -175,8 +175,7 @@ func TestProblemsOfThePasswordFile(t *testing.T) {
 	})
 
 	require.NoError(t, os.Rename(file, file+".moved"))
-	resp, _ := as(t, "alice", "GET", r.url+"/v2/token", nil)
-	require.Equal(t, http.StatusServiceUnavailable, resp.StatusCode)
+	as(t, "alice").Expect(http.StatusServiceUnavailable, "GET", r.url+"/v2/token", nil)
 	require.False(t, hasCode(status.Status(t).Problems, "requests-failing"), "the specific problem explains the failure")
 	status.Rehearse(t, "auth-passwords-unreadable", func(problem.Problem) { require.NoError(t, os.WriteFile(file, nil, 0o600)) })
 	status.Rehearse(t, "auth-no-users", func(problem.Problem) { require.NoError(t, os.Rename(file+".moved", file)) })
@@ -223,12 +222,10 @@ func TestExpiredTokenIsAProblem(t *testing.T) {
 		r.createToken(t, tokens.Token{For: policy.User{Name: "robot:ci"}}, 0)
 	})
 
-	resp, _ := request(t, "GET", r.url+"/v2/token", nil, loginWith(secret)...)
-	require.Equal(t, http.StatusUnauthorized, resp.StatusCode)
+	anonymous(t).Expect(http.StatusUnauthorized, "GET", r.url+"/v2/token", nil, loginWith(secret)...)
 	status.Rehearse(t, "token-expired", func(p problem.Problem) {
 		require.Contains(t, p.Cause, job.ID)
-		resp, b := as(t, "root", "POST", r.url+"/ui/tokens/revoke", fmt.Appendf(nil, `{"id": %q}`, job.ID), "Content-Type", "application/json")
-		require.Equal(t, http.StatusOK, resp.StatusCode, "%s", b)
+		as(t, "root").Expect(http.StatusOK, "POST", r.url+"/ui/tokens/revoke", fmt.Appendf(nil, `{"id": %q}`, job.ID), "Content-Type", "application/json")
 	})
 }
 

@@ -3,7 +3,6 @@ package server_test
 import (
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
 	"fmt"
 	"net/http"
 	"os"
@@ -23,7 +22,7 @@ import (
 
 func writeAuthority(t *testing.T, file string, ca *certtest.Pair) {
 	t.Helper()
-	require.NoError(t, atomicfile.Write(file, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: ca.Cert.Raw}), 0o600))
+	require.NoError(t, atomicfile.Write(file, ca.CertPEM, 0o600))
 }
 
 func expire(c *x509.Certificate) {
@@ -153,18 +152,17 @@ func TestWrongPublicHostIsAProblem(t *testing.T) {
 	address := porttest.Address(t)
 	file := configFile{http: "addr: " + address + "\nhost: http://127.0.0.1:1", elliptics: "embedded: " + t.TempDir()}.write(t)
 	r := runFile(t, file, afterFailures(1))
-	startUpload := func() string {
-		resp, _ := request(t, "POST", r.url+"/v2/app/blobs/uploads/", nil)
-		require.Equal(t, http.StatusAccepted, resp.StatusCode)
+	newLocation := func() string {
+		resp := anonymous(t).Expect(http.StatusAccepted, "POST", r.url+"/v2/app/blobs/uploads/", nil)
 		return resp.Header.Get("Location")
 	}
 	r.status().RequireHealthy(t)
-	require.Contains(t, startUpload(), "127.0.0.1:1/")
+	require.Contains(t, newLocation(), "127.0.0.1:1/")
 	r.status().Rehearse(t, "config-host-unreachable", func(problem.Problem) {
 		r.end(t)()
 		editFile(t, file, "http://127.0.0.1:1\n", "http://"+address+"\n")
 		r = runFile(t, file, afterFailures(1))
 	})
-	startUpload()
+	newLocation()
 	r.status().RequireHealthy(t) // An abandoned upload is the client's business.
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
@@ -38,14 +39,13 @@ func TestUnreachableIssuerIsAProblem(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	issuer := oidctest.Start(t, "")
-	ca := filepath.Join(t.TempDir(), "ca.pem")
-	require.NoError(t, os.WriteFile(ca, issuer.PEM, 0o600))
+	ca := filetest.Temp(t, "ca.pem", issuer.PEM)
 	more := fmt.Sprintf("auth: {oidc: [{name: ci, issuer: %q, audience: registry, ca: %q, claims: {sub: job}}]}\n", issuer.URL, ca) + monitorRule
 	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: more}.load(t), server.WithoutGracePeriods)
 	status := r.statusForRobot(t)
 	job := oidctest.Claims{"iss": issuer.URL, "aud": "registry", "sub": "job", "exp": time.Now().Add(time.Hour).Unix()}
 	canLogIn := func(token string) bool {
-		resp, _ := request(t, "GET", r.url+"/v2/token", nil, loginWith(token)...)
+		resp := anonymous(t).Do("GET", r.url+"/v2/token", nil, loginWith(token)...)
 		return resp.StatusCode == http.StatusOK
 	}
 	require.True(t, canLogIn(issuer.Token(job)))
@@ -88,8 +88,8 @@ func TestUnknownKeyOfTheTokenServerIsANotice(t *testing.T) {
 			status := r.statusForRobot(t)
 			valid := oidctest.Claims{"iss": "i", "aud": "s", "sub": "alice", "exp": time.Now().Add(time.Hour).Unix()}
 			get := func(key *ecdsa.PrivateKey, claims oidctest.Claims) int {
-				resp, body := request(t, "GET", r.url+"/v2/", nil, "Authorization", "Bearer "+oidctest.Sign(t, key, forgedText, "ES256", claims))
-				require.NotContains(t, string(body), "auth.token", "the cause is only for the log")
+				resp := anonymous(t).Do("GET", r.url+"/v2/", nil, "Authorization", "Bearer "+oidctest.Sign(t, key, forgedText, "ES256", claims))
+				require.NotContains(t, resp.Text(), "auth.token", "the cause is only for the log")
 				return resp.StatusCode
 			}
 			require.Equal(t, http.StatusOK, get(oldKey, valid))
@@ -173,8 +173,7 @@ func TestUnknownKeyForAKnownUserIsANotice(t *testing.T) {
 				if kind == "issuer" {
 					header = loginWith(token)
 				}
-				resp, b := request(t, "GET", r.url+"/v2/", nil, append(header, "X-Forwarded-For", from)...)
-				require.Equal(t, want, resp.StatusCode, "%s", b)
+				anonymous(t).Expect(want, "GET", r.url+"/v2/", nil, append(header, "X-Forwarded-For", from)...)
 			}
 			logIn("192.0.2.1", oldKey, alice, http.StatusOK)
 			logIn("192.0.2.2", newKey, alice, http.StatusUnauthorized)
@@ -195,8 +194,7 @@ func TestPermissionThatTheTokenServerWithdrawsIsAProblem(t *testing.T) {
 		t.Helper()
 		claims := oidctest.Claims{"iss": "i", "aud": "s", "sub": user, "exp": time.Now().Add(time.Hour).Unix()}
 		claims["access"] = []any{map[string]any{"type": "repository", "name": "app", "actions": actions}}
-		resp, b := request(t, "POST", r.url+"/v2/app/blobs/uploads/", nil, "Authorization", "Bearer "+oidctest.Sign(t, key, "", "ES256", claims))
-		require.Equal(t, want, resp.StatusCode, "%s", b)
+		anonymous(t).Expect(want, "POST", r.url+"/v2/app/blobs/uploads/", nil, "Authorization", "Bearer "+oidctest.Sign(t, key, "", "ES256", claims))
 	}
 	push("alice", http.StatusAccepted, "pull", "push")
 	push("bob", http.StatusUnauthorized, "pull")

@@ -37,8 +37,7 @@ func TestOutdatedCacheIsAProblem(t *testing.T) {
 			more := fmt.Sprintf("mirror: {registries: [{name: hub.test, url: %q, check: 1ms}]}", upstream.url)
 			r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: more}.load(t), server.WithoutGracePeriods)
 			pull := func(image string) int {
-				resp, _ := request(t, "GET", r.url+"/v2/hub.test/"+image, nil)
-				return resp.StatusCode
+				return anonymous(t).Do("GET", r.url+"/v2/hub.test/"+image, nil).StatusCode
 			}
 			requireNoOutage := func() { require.False(t, hasCode(r.status().Status(t).Problems, "mirror-upstream-failing")) }
 			require.Equal(t, http.StatusNotFound, pull("none/manifests/1"))
@@ -75,8 +74,7 @@ func TestStoppedTokenServerIsAProblem(t *testing.T) {
 	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: more}.load(t), afterFailures(1))
 	status := r.statusForRobot(t)
 	get := func(authorization string, want int) {
-		resp, _ := request(t, "GET", r.url+"/v2/", nil, "Authorization", authorization)
-		require.Equal(t, want, resp.StatusCode)
+		anonymous(t).Expect(want, "GET", r.url+"/v2/", nil, "Authorization", authorization)
 	}
 	valid := "Bearer " + oidctest.Sign(t, key, "", "ES256", oidctest.Claims{"iss": "i", "aud": "s", "sub": "alice", "exp": time.Now().Add(time.Hour).Unix()})
 
@@ -109,12 +107,10 @@ func TestPullWithoutAScannerIsAProblem(t *testing.T) {
 	rules = strings.Replace(rules, "scan: [scanner]", "scan: [scanner], admin: [eve]", 1)
 	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: rules}.load(t), server.WithoutGracePeriods)
 	image := putScannable(t, r.url)
-	resp, _ := as(t, "bob", "GET", r.url+"/v2/shop/app/manifests/v1", nil)
-	require.Equal(t, http.StatusServiceUnavailable, resp.StatusCode)
+	as(t, "bob").Expect(http.StatusServiceUnavailable, "GET", r.url+"/v2/shop/app/manifests/v1", nil)
 	r.statusFor("eve").Rehearse(t, "pull-rule-blocking", func(problem.Problem) {
 		report := []byte(`{"report": {"scanner": "test", "packages": [], "findings": []}}`)
-		resp, b := as(t, "scanner", "POST", r.url+"/ui/scans/shop/app@"+string(image.Digest), report, "Content-Type", "application/json")
-		require.Equal(t, http.StatusOK, resp.StatusCode, "%s", b)
+		as(t, "scanner").Expect(http.StatusOK, "POST", r.url+"/ui/scans/shop/app@"+string(image.Digest), report, "Content-Type", "application/json")
 	})
 }
 
@@ -131,8 +127,7 @@ func TestWrongSigningKeyIsAProblem(t *testing.T) {
 	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: rules}.load(t), server.WithoutGracePeriods)
 	status := r.statusFor("eve")
 	pull := func(user string, want int) {
-		resp, _ := as(t, user, "GET", r.url+"/v2/shop/app/manifests/v1", nil)
-		require.Equal(t, want, resp.StatusCode)
+		as(t, user).Expect(want, "GET", r.url+"/v2/shop/app/manifests/v1", nil)
 	}
 	image := putScannable(t, r.url)
 	pull("signer", http.StatusOK)
@@ -157,8 +152,7 @@ func TestSigningKeyThatARestartReplacesIsAProblem(t *testing.T) {
 	file := configFile{http: "addr: " + porttest.Address(t), elliptics: "embedded: " + t.TempDir(), more: rules}.write(t)
 	r := runFile(t, file, afterFailures(1))
 	pull := func(want int) {
-		resp, _ := as(t, "bob", "GET", r.url+"/v2/shop/app/manifests/v1", nil)
-		require.Equal(t, want, resp.StatusCode)
+		as(t, "bob").Expect(want, "GET", r.url+"/v2/shop/app/manifests/v1", nil)
 	}
 	restart := func(old, replacement string) {
 		r.end(t)()

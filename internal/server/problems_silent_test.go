@@ -57,8 +57,7 @@ func TestUnreachableRealmIsAProblem(t *testing.T) {
 	r := runFile(t, file, afterFailures(1))
 	status := r.statusForRobot(t)
 	challenge := func() {
-		resp, _ := request(t, "GET", r.url+"/v2/", nil)
-		require.Equal(t, http.StatusUnauthorized, resp.StatusCode)
+		anonymous(t).Expect(http.StatusUnauthorized, "GET", r.url+"/v2/", nil)
 	}
 	restart := func(old, replacement string) {
 		r.end(t)()
@@ -87,12 +86,12 @@ func TestPublicHostThatStopsWorkingIsAProblem(t *testing.T) {
 	rules := fmt.Sprintf(monitoredRules, passwords(t, "alice"))
 	r := run(t, configFile{http: "host: http://" + public, elliptics: "embedded: " + t.TempDir(), more: rules}.load(t), afterFailures(1))
 	status := r.statusForRobot(t)
-	as(t, "alice", "GET", r.url+"/v2/token", nil)
-	request(t, "GET", r.url+"/v2/", nil)
+	as(t, "alice").Do("GET", r.url+"/v2/token", nil)
+	anonymous(t).Do("GET", r.url+"/v2/", nil)
 	status.RequireHealthy(t) // That was a health check.
 
-	request(t, "GET", r.url+"/v2/app/manifests/1", nil)
-	status.Rehearse(t, "config-host-unreachable", func(problem.Problem) { as(t, "alice", "GET", r.url+"/v2/token", nil) })
+	anonymous(t).Do("GET", r.url+"/v2/app/manifests/1", nil)
+	status.Rehearse(t, "config-host-unreachable", func(problem.Problem) { as(t, "alice").Do("GET", r.url+"/v2/token", nil) })
 }
 
 func TestTokenOfARehashedPasswordIsAProblem(t *testing.T) {
@@ -109,7 +108,7 @@ func TestTokenOfARehashedPasswordIsAProblem(t *testing.T) {
 	}
 	awaitRefusal := func(secret string) {
 		requireSoon(t, func() bool {
-			resp, _ := request(t, "GET", r.url+"/v2/token", nil, loginWith(secret)...)
+			resp := anonymous(t).Do("GET", r.url+"/v2/token", nil, loginWith(secret)...)
 			return resp.StatusCode == http.StatusUnauthorized
 		}, "the token still works")
 	}

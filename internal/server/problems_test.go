@@ -18,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
@@ -50,9 +51,8 @@ func TestFailedReloadIsAProblem(t *testing.T) {
 		require.NoError(t, os.WriteFile(settings.File, valid, 0o600))
 		require.NoError(t, r.Reload())
 	})
-	records, err := os.ReadFile(audit)
-	require.NoError(t, err)
-	require.Regexp(t, `^\{.*"action":"reload","reason":".*missing.pub.*\}\n\{.*"action":"reload"\}\n$`, string(records))
+	records := filetest.Read(t, audit)
+	require.Regexp(t, `^\{.*"action":"reload","reason":".*missing.pub.*\}\n\{.*"action":"reload"\}\n$`, records)
 }
 
 func TestProblemsOfGroups(t *testing.T) {
@@ -64,8 +64,7 @@ func TestProblemsOfGroups(t *testing.T) {
 	status := r.status()
 	status.RequireHealthy(t)
 	header := func() string {
-		_, page := request(t, "GET", r.url+"/ui/", nil, "Accept", "text/html")
-		return string(page)
+		return anonymous(t).Do("GET", r.url+"/ui/", nil, "Accept", "text/html").Text()
 	}
 	require.Contains(t, header(), `href="/ui/status">No problems</a>`)
 
@@ -162,8 +161,7 @@ func TestExpiringTokenIsAProblem(t *testing.T) {
 	id := create(80*day, 10*day)
 	r.statusFor("root").Rehearse(t, "token-expiring", func(p problem.Problem) {
 		require.Contains(t, p.Cause, id+" of robot:ci")
-		resp, b := as(t, "root", "POST", r.url+"/ui/tokens/revoke", fmt.Appendf(nil, `{"id": %q}`, id), "Content-Type", "application/json")
-		require.Equal(t, http.StatusOK, resp.StatusCode, "%s", b)
+		as(t, "root").Expect(http.StatusOK, "POST", r.url+"/ui/tokens/revoke", fmt.Appendf(nil, `{"id": %q}`, id), "Content-Type", "application/json")
 	})
 }
 
@@ -194,18 +192,17 @@ func TestStoppedScannerIsAProblem(t *testing.T) {
 		require.Contains(t, series, "elliptics_registry_scan_last_timestamp_seconds")
 		for _, user := range []string{"", "alice", "scanner"} {
 			for _, format := range []string{"text/html", "application/json"} {
-				resp, page := as(t, user, "GET", r.url+"/ui/status", nil, "Accept", format)
+				resp := as(t, user).Do("GET", r.url+"/ui/status", nil, "Accept", format)
 				require.Equal(t, http.StatusForbidden, resp.StatusCode, user)
-				require.NotContains(t, string(page), "problem", user)
+				require.NotContains(t, resp.Text(), "problem", user)
 			}
-			resp, _ := as(t, user, "GET", r.url+observe.LocalStatusPath, nil)
+			resp := as(t, user).Do("GET", r.url+observe.LocalStatusPath, nil)
 			require.Equal(t, http.StatusNotFound, resp.StatusCode, user)
 		}
 		require.Equal(t, http.StatusOK, storeScan(t, r.url, "scanner", "shop/second", second))
 	})
-	records, err := os.ReadFile(audit)
-	require.NoError(t, err)
-	require.Regexp(t, `"action":"scan","user":"scanner".*"repository":"shop/second","digest":"`+second, string(records))
+	records := filetest.Read(t, audit)
+	require.Regexp(t, `"action":"scan","user":"scanner".*"repository":"shop/second","digest":"`+second, records)
 }
 
 func TestUpcomingRefusalIsAProblem(t *testing.T) {
@@ -214,8 +211,8 @@ func TestUpcomingRefusalIsAProblem(t *testing.T) {
 	rules := strings.Replace(pullRules(t, signer.KeyFile, "shop/**", "report"), "scan: [scanner]", "admin: [eve]", 1)
 	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: rules}.load(t))
 	pushImage(t, r.url, "alice", "shop/app", "v1")
-	resp, manifest := as(t, "bob", "GET", r.url+"/v2/shop/app/manifests/v1", nil)
+	resp := as(t, "bob").Do("GET", r.url+"/v2/shop/app/manifests/v1", nil)
 	r.statusFor("eve").Rehearse(t, "pull-rule-will-refuse", func(problem.Problem) {
-		signImage(t, r.url, signer, putManifest(t, r.url, "v1", resp.Header.Get("Content-Type"), manifest))
+		signImage(t, r.url, signer, putManifest(t, r.url, "v1", resp.Header.Get("Content-Type"), resp.Content))
 	})
 }

@@ -1,7 +1,6 @@
 package server_test
 
 import (
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"os"
@@ -53,8 +52,7 @@ func putManifest(t testing.TB, url, tag, mediaType string, content []byte) v1.De
 	if tag == "" {
 		tag = digestOf(content)
 	}
-	resp, b := as(t, "alice", "PUT", url+"/v2/shop/app/manifests/"+tag, content, "Content-Type", mediaType)
-	require.Equal(t, http.StatusCreated, resp.StatusCode, "%s", b)
+	as(t, "alice").Expect(http.StatusCreated, "PUT", url+"/v2/shop/app/manifests/"+tag, content, "Content-Type", mediaType)
 	return v1.Descriptor{MediaType: mediaType, Digest: digest.FromBytes(content), Size: int64(len(content))}
 }
 
@@ -79,8 +77,7 @@ func TestPullRuleAppliesToClients(t *testing.T) {
 	other := run(t, configFile{elliptics: onCluster(c), more: rules}.load(t))
 	image := v1.Descriptor{MediaType: v1.MediaTypeImageManifest, Digest: digest.Digest(pushImage(t, r.url, "alice", "shop/app", "v1"))}
 	status := func(user, method, path string, header ...string) int {
-		resp, _ := as(t, user, method, r.url+"/v2/shop/app/"+path, nil, header...)
-		return resp.StatusCode
+		return as(t, user).Do(method, r.url+"/v2/shop/app/"+path, nil, header...).StatusCode
 	}
 	for _, path := range []string{"manifests/v1", "manifests/" + string(image.Digest)} {
 		for user, want := range map[string][2]int{"bob": {403, 403}, "alice": {200, 403}, "signer": {200, 200}, "scanner": {200, 200}} {
@@ -100,16 +97,15 @@ func TestPullRuleAppliesToClients(t *testing.T) {
 	require.Equal(t, 403, status("alice", "GET", "manifests/chart"))
 
 	const reason = `the pull rule \"production\" refuses this image: it is not signed by release`
-	resp, body := as(t, "bob", "GET", r.url+"/v2/shop/app/manifests/v1", nil)
-	require.Contains(t, string(body), `"code":"DENIED","message":"`+reason)
+	resp := as(t, "bob").Do("GET", r.url+"/v2/shop/app/manifests/v1", nil)
+	require.Contains(t, resp.Text(), `"code":"DENIED","message":"`+reason)
 	require.Empty(t, resp.Header.Get("Docker-Content-Digest"))
 	requireSoon(t, func() bool { b, _ := os.ReadFile(audit); return strings.Contains(string(b), reason) }, "the audit log has the refusal")
 
 	signature := signImage(t, other.url, signer, image)
 	require.Equal(t, 200, status("bob", "GET", "manifests/v1"), "after another registry has stored a signature")
 	require.Equal(t, 200, status("bob", "GET", "manifests/"+string(signature.Digest)))
-	resp, _ = as(t, "alice", "DELETE", other.url+"/v2/shop/app/manifests/"+string(signature.Digest), nil)
-	require.Equal(t, http.StatusAccepted, resp.StatusCode)
+	as(t, "alice").Expect(http.StatusAccepted, "DELETE", other.url+"/v2/shop/app/manifests/"+string(signature.Digest), nil)
 	require.Equal(t, 403, status("bob", "GET", "manifests/v1"), "after another registry has deleted it")
 
 	// The file of a key can change without a change to the configuration.
@@ -119,8 +115,8 @@ func TestPullRuleAppliesToClients(t *testing.T) {
 	require.NoError(t, os.Rename(successor.KeyFile, signer.KeyFile))
 	require.NoError(t, r.Reload())
 	require.Equal(t, 200, status("bob", "GET", "manifests/v1"))
-	_, body = as(t, "bob", "GET", r.url+"/ui/repository/shop/app", nil, "Accept", "application/json")
-	require.Contains(t, string(body), `"verified": true`)
+	body := as(t, "bob").Do("GET", r.url+"/ui/repository/shop/app", nil, "Accept", "application/json").Text()
+	require.Contains(t, body, `"verified": true`)
 	require.NoError(t, os.WriteFile(signer.KeyFile, []byte("damaged"), 0o600))
 	require.Error(t, r.Reload())
 	require.Equal(t, 200, status("bob", "GET", "manifests/v1"), "a failed reload keeps the keys")
@@ -133,12 +129,11 @@ func TestRefusalInAPublicRepositoryChallengesTheClient(t *testing.T) {
 	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1)), more: rules}.load(t))
 	pushImage(t, r.url, "alice", "shop/app", "v1")
 	url := r.url + "/v2/shop/app/manifests/v1"
-	resp, body := request(t, "GET", url, nil)
-	require.Equal(t, http.StatusUnauthorized, resp.StatusCode)
+	resp := anonymous(t).Expect(http.StatusUnauthorized, "GET", url, nil)
 	require.Contains(t, resp.Header.Get("Www-Authenticate"), `scope="repository:shop/app:pull"`)
-	require.Contains(t, string(body), "it is not signed by release")
+	require.Contains(t, resp.Text(), "it is not signed by release")
 	for user, want := range map[string]int{"": 403, "bob": 403, "signer": 200, "scanner": 200} {
-		resp, _ = request(t, "GET", url, nil, "Authorization", "Bearer "+tokenFor(t, r.url, user, "repository:shop/app:pull"))
+		resp = anonymous(t).Do("GET", url, nil, "Authorization", "Bearer "+tokenFor(t, r.url, user, "repository:shop/app:pull"))
 		require.Equal(t, want, resp.StatusCode, "user %q", user)
 	}
 }
@@ -154,8 +149,7 @@ policy:
   pull: [{name: production, repositories: ["**"], signers: [release], mode: enforce}]
 `, cert, signaturetest.NewSigner(t).KeyFile)}.load(t))
 	pushImage(t, r.url, "", "shop/app", "v1")
-	resp, _ := request(t, "GET", r.url+"/v2/shop/app/manifests/v1", nil)
-	require.Equal(t, http.StatusUnauthorized, resp.StatusCode)
+	resp := anonymous(t).Expect(http.StatusUnauthorized, "GET", r.url+"/v2/shop/app/manifests/v1", nil)
 	require.Contains(t, resp.Header.Get("Www-Authenticate"), `realm="http://127.0.0.1:1/token",service="s",scope="repository:shop/app:pull"`)
 }
 
@@ -168,15 +162,12 @@ func TestReportedImagesAppearOnThePageAndInTheMetric(t *testing.T) {
 	}.load(t)
 	r := run(t, settings)
 	pushImage(t, r.url, "alice", "shop/app", "v1")
-	resp, _ := as(t, "bob", "GET", r.url+"/v2/shop/app/manifests/v1", nil)
-	require.Equal(t, http.StatusOK, resp.StatusCode)
+	as(t, "bob").Expect(http.StatusOK, "GET", r.url+"/v2/shop/app/manifests/v1", nil)
 	listed := func(user string) (statuses []string) {
 		var page struct {
 			Images []struct{ Violations []struct{ Status string } }
 		}
-		resp, b := as(t, user, "GET", r.url+"/ui/refusals", nil, "Accept", "application/json")
-		require.Equal(t, http.StatusOK, resp.StatusCode, "%s", b)
-		require.NoError(t, json.Unmarshal(b, &page))
+		as(t, user).GetJSON(r.url+"/ui/refusals", &page)
 		for _, image := range page.Images {
 			statuses = append(statuses, image.Violations[0].Status)
 		}
@@ -189,17 +180,15 @@ func TestReportedImagesAppearOnThePageAndInTheMetric(t *testing.T) {
 		"/ui/refusals": ">would be refused<", "/ui/repository/shop/app": ">would be refused<",
 		"/ui/image/shop/app:v1": "<b>Would be refused</b> under the rule “production”: it is not signed by release.",
 	} {
-		_, b := as(t, "bob", "GET", r.url+path, nil, "Accept", "text/html")
+		b := as(t, "bob").Do("GET", r.url+path, nil, "Accept", "text/html").Content
 		require.Contains(t, string(b), want)
 	}
 	requireSoon(t, func() bool {
-		_, b := request(t, "GET", "http://"+debug+"/metrics", nil)
+		b := anonymous(t).Do("GET", "http://"+debug+"/metrics", nil).Content
 		return strings.Contains(string(b), `elliptics_registry_pull_rule_images{rule="production",status="reported"} 1`)
 	}, "the metric counts the image")
 
-	text, err := os.ReadFile(settings.File)
-	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(settings.File, []byte(strings.Replace(string(text), "mode: report", "mode: enforce", 1)), 0o600))
+	editFile(t, settings.File, "mode: report", "mode: enforce")
 	require.NoError(t, r.Reload())
 	require.Equal(t, []string{"refused"}, listed("bob"))
 }
@@ -212,14 +201,11 @@ func TestRefusedPullIsListedAndCounted(t *testing.T) {
 		more: pullRules(t, signaturetest.NewSigner(t).KeyFile, "shop/**", "enforce"),
 	}.load(t))
 	pushImage(t, r.url, "alice", "shop/app", "v1")
-	resp, _ := as(t, "bob", "GET", r.url+"/v2/shop/app/manifests/v1", nil)
-	require.Equal(t, http.StatusForbidden, resp.StatusCode)
-	_, page := as(t, "bob", "GET", r.url+"/ui/refusals", nil, "Accept", "application/json")
-	require.Contains(t, string(page), `"status": "refused"`)
-	requireSoon(t, func() bool {
-		_, b := request(t, "GET", "http://"+debug+"/metrics", nil)
-		return strings.Contains(string(b), `elliptics_registry_pull_rule_images{rule="production",status="refused"} 1`)
-	}, "the metric counts the image")
+	as(t, "bob").Expect(http.StatusForbidden, "GET", r.url+"/v2/shop/app/manifests/v1", nil)
+	page := as(t, "bob").Do("GET", r.url+"/ui/refusals", nil, "Accept", "application/json").Text()
+	require.Contains(t, page, `"status": "refused"`)
+	awaitResponse(t, "http://"+debug+"/metrics", http.StatusOK,
+		`elliptics_registry_pull_rule_images{rule="production",status="refused"} 1`, "the metric counts the image")
 }
 
 func TestPullRuleOnlyReportsInMirroredRepositories(t *testing.T) {
@@ -230,10 +216,10 @@ func TestPullRuleOnlyReportsInMirroredRepositories(t *testing.T) {
 	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1)), more: rules + mirrorOf(upstream.url, "")}.load(t))
 	pushImage(t, r.url, "alice", "shop/app", "1")
 	for path, want := range map[string]int{"docker.io/library/app/manifests/1": 200, "library/app/manifests/1?ns=docker.io": 200, "shop/app/manifests/1": 403} {
-		resp, b := as(t, "bob", "GET", r.url+"/v2/"+path, nil)
-		require.Equal(t, want, resp.StatusCode, "%s: %s", path, b)
+		resp := as(t, "bob").Do("GET", r.url+"/v2/"+path, nil)
+		require.Equal(t, want, resp.StatusCode, "%s: %s", path, resp.Content)
 	}
-	resp, _ := as(t, "bob", "GET", r.url+"/v2/shop/app/manifests/1?ns=registry.example.org", nil)
+	resp := as(t, "bob").Do("GET", r.url+"/v2/shop/app/manifests/1?ns=registry.example.org", nil)
 	require.NotEqual(t, http.StatusOK, resp.StatusCode, "a namespace does not make a repository mirrored")
 }
 
@@ -261,8 +247,7 @@ func BenchmarkPullRule(b *testing.B) {
 				signImage(b, url, signer, top)
 				token := "Bearer " + tokenFor(b, url, "bob", "repository:shop/app:pull")
 				send := func(method, path string) {
-					resp, _ := request(b, method, url+"/v2/shop/app/"+path, nil, "Authorization", token)
-					require.Equal(b, http.StatusOK, resp.StatusCode)
+					anonymous(b).Expect(http.StatusOK, method, url+"/v2/shop/app/"+path, nil, "Authorization", token)
 				}
 				pulls[i] = func() { // These are the requests of containerd.
 					send("HEAD", "manifests/v1")
@@ -295,8 +280,8 @@ func TestUnscannedImageIsAProblem(t *testing.T) {
 	image := "shop/app@" + string(putScannable(t, r.url).Digest)
 	problemtest.Registry{URL: r.url, User: "eve", Password: secrettest.Password("eve")}.Rehearse(t, "pull-rule-unscanned", func(p problem.Problem) {
 		require.Contains(t, p.Cause, "1, such as "+image)
-		resp, b := as(t, "scanner", "POST", r.url+"/ui/scans/"+image, []byte(`{"report": {"scanner": "test", "packages": [], "findings": []}}`), "Content-Type", "application/json")
-		require.Less(t, resp.StatusCode, http.StatusMultipleChoices, "%s", b)
+		resp := as(t, "scanner").Do("POST", r.url+"/ui/scans/"+image, []byte(`{"report": {"scanner": "test", "packages": [], "findings": []}}`), "Content-Type", "application/json")
+		require.Less(t, resp.StatusCode, http.StatusMultipleChoices, "%s", resp.Content)
 	})
 }
 
@@ -307,8 +292,7 @@ func TestPusherReadsBackItsOwnManifest(t *testing.T) {
 	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: rules}.load(t))
 	image := putScannable(t, r.url)
 	status := func(user, reference, accept string) int {
-		resp, _ := as(t, user, "GET", r.url+"/v2/shop/app/manifests/"+reference, nil, "Accept", accept)
-		return resp.StatusCode
+		return as(t, user).Do("GET", r.url+"/v2/shop/app/manifests/"+reference, nil, "Accept", accept).StatusCode
 	}
 	require.Equal(t, 200, status("alice", string(image.Digest), image.MediaType))
 	require.Equal(t, 403, status("alice", string(image.Digest), image.MediaType+", */*"), "a runtime")

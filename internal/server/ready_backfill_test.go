@@ -33,8 +33,8 @@ func markInSync(t *testing.T, c *ellipticstest.Cluster, settings *config.Setting
 func requireReason(t *testing.T, r *running, reason string) {
 	t.Helper()
 	requireSoon(t, func() bool {
-		_, b, err := try("GET", r.url+"/readyz", nil)
-		return err == nil && strings.Contains(string(b), reason)
+		resp, err := anonymous(t).Try("GET", r.url+"/readyz", nil)
+		return err == nil && strings.Contains(resp.Text(), reason)
 	}, fmt.Sprintf("/readyz does not say %q", reason))
 }
 
@@ -59,7 +59,7 @@ func TestReadyNamesWhatHoldsUpABackfill(t *testing.T) {
 			settings := configFile{elliptics: onCluster(c, 1, 2, 3)}.load(t)
 			prepare(t, c, settings)
 			r := run(t, settings)
-			_, _, _ = try("POST", r.url+"/v2/app/blobs/uploads/?digest="+digestOf([]byte("x")), []byte("x")) // reveals a full group
+			_, _ = anonymous(t).Try("POST", r.url+"/v2/app/blobs/uploads/?digest="+digestOf([]byte("x")), strings.NewReader("x")) // reveals a full group
 			requireReason(t, r, reason)
 		})
 	}

@@ -12,15 +12,18 @@ import (
 	"testing"
 	"time"
 
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/goldentest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
@@ -28,10 +31,9 @@ import (
 // addresses are replaced by their index.
 func scrape(t *testing.T, debug string, c *ellipticstest.Cluster) map[string]string {
 	t.Helper()
-	resp, b := request(t, "GET", "http://"+debug+"/metrics", nil)
-	require.Equal(t, http.StatusOK, resp.StatusCode, "%s", b)
+	b := anonymous(t).Expect(http.StatusOK, "GET", "http://"+debug+"/metrics", nil).Text()
 	series := make(map[string]string)
-	for line := range strings.Lines(string(b)) {
+	for line := range strings.Lines(b) {
 		line = strings.TrimSpace(line)
 		if !strings.HasPrefix(line, "elliptics_registry_") || strings.Contains(line, "_bucket{") {
 			continue
@@ -85,16 +87,15 @@ func requireGolden(t *testing.T, name string, scrape func() map[string]string) {
 		time.Sleep(time.Second)
 		require.NoError(t, os.WriteFile(file, []byte(golden(scrape())), 0o600))
 	}
-	want, err := os.ReadFile(file)
-	require.NoError(t, err)
+	want := filetest.Read(t, file)
 	got := ""
 	for range 300 {
-		if got = golden(scrape()); got == string(want) {
+		if got = golden(scrape()); got == want {
 			return
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
-	require.Equal(t, strings.Split(string(want), "\n"), strings.Split(got, "\n"), goldentest.Advice)
+	require.Equal(t, strings.Split(want, "\n"), strings.Split(got, "\n"), goldentest.Advice)
 }
 
 // requireReady waits until /readyz gives the expected response on both the main and the debug
@@ -103,9 +104,9 @@ func requireReady(t *testing.T, r *running, debug string, status int, body strin
 	t.Helper()
 	for _, url := range []string{r.url, "http://" + debug} {
 		require.EventuallyWithT(t, func(t *assert.CollectT) {
-			resp, b, err := try("GET", url+"/readyz", nil)
+			resp, err := registrytest.New(nil, url).Try("GET", "/readyz", nil)
 			require.NoError(t, err)
-			require.Equal(t, body, strings.TrimSpace(string(b)))
+			require.Equal(t, body, strings.TrimSpace(resp.Text()))
 			require.Equal(t, status, resp.StatusCode)
 		}, 30*time.Second, 10*time.Millisecond)
 	}
@@ -123,19 +124,15 @@ func TestReadyAndMetrics(t *testing.T) {
 	}.load(t))
 	// Do exactly one push and one pull, so that the counts are deterministic.
 	blob := pushBlob(t, r.url, []byte("hello"))
-	manifest := `{"schemaVersion":2,"mediaType":"application/vnd.oci.image.manifest.v1+json",` +
-		`"config":{"mediaType":"application/vnd.oci.empty.v1+json","digest":"` + digestOf([]byte("hello")) + `","size":5},"layers":[]}`
-	resp, b := request(t, "PUT", r.url+"/v2/hello/manifests/1", []byte(manifest), "Content-Type", "application/vnd.oci.image.manifest.v1+json")
-	require.Equal(t, http.StatusCreated, resp.StatusCode, "%s", b)
-	request(t, "GET", r.url+"/v2/hello/manifests/1", nil)
-	request(t, "GET", blob, nil)
+	manifest := registrytest.NewManifest(registrytest.NewBlob(v1.MediaTypeEmptyJSON, "hello"))
+	anonymous(t).Expect(http.StatusCreated, "PUT", r.url+"/v2/hello/manifests/1", manifest.Content, "Content-Type", manifest.MediaType)
+	anonymous(t).Do("GET", r.url+"/v2/hello/manifests/1", nil)
+	anonymous(t).Do("GET", blob, nil)
 
 	for _, path := range []string{"/livez", "/startupz"} {
-		resp, b := request(t, "GET", r.url+path, nil)
-		require.Equal(t, http.StatusOK, resp.StatusCode)
-		require.JSONEq(t, `{"status":"ok"}`, string(b))
-		resp, _ = request(t, "POST", r.url+path, nil)
-		require.Equal(t, http.StatusMethodNotAllowed, resp.StatusCode)
+		b := anonymous(t).Expect(http.StatusOK, "GET", r.url+path, nil).Text()
+		require.JSONEq(t, `{"status":"ok"}`, b)
+		anonymous(t).Expect(http.StatusMethodNotAllowed, "POST", r.url+path, nil)
 	}
 	requireReady(t, r, debug, http.StatusOK,
 		`{"status":"ok","groups_needed":2,"groups":[{"group":1,"state":"up"},{"group":2,"state":"up"},{"group":3,"state":"up"}]}`)
@@ -147,9 +144,9 @@ func TestReadyAndMetrics(t *testing.T) {
 	}, "the repository metrics do not appear")
 	require.Equal(t, "1", series[`elliptics_registry_repository_pulls_total{repository="hello"}`])
 	require.Equal(t, "1", series[`elliptics_registry_repository_pushes_total{repository="hello"}`])
-	require.Equal(t, fmt.Sprint(5+len(manifest)), series[`elliptics_registry_repository_size_bytes{repository="hello"}`])
+	require.Equal(t, fmt.Sprint(5+manifest.Size), series[`elliptics_registry_repository_size_bytes{repository="hello"}`])
 	require.Equal(t, "1", series[`elliptics_registry_http_requests_total{code="201",method="PUT",route="manifest"}`])
-	require.Equal(t, fmt.Sprint(len(manifest)), series[`elliptics_registry_http_request_bytes_total{route="manifest"}`])
+	require.Equal(t, fmt.Sprint(manifest.Size), series[`elliptics_registry_http_request_bytes_total{route="manifest"}`])
 	scraped := func() map[string]string { return scrape(t, debug, c) }
 	requireGolden(t, "ok", scraped)
 
@@ -157,9 +154,8 @@ func TestReadyAndMetrics(t *testing.T) {
 	for i := range 3 {
 		full = append(full, c.Fail(i, wire.CmdWrite, -1, node.Fault{Status: wire.ErrNoSpace}))
 	}
-	resp, _ = request(t, "PUT", r.url+"/v2/hello/manifests/2", []byte(manifest), "Content-Type", "application/vnd.oci.image.manifest.v1+json")
-	require.Equal(t, http.StatusServiceUnavailable, resp.StatusCode)
-	resp, _ = request(t, "GET", blob, nil)
+	anonymous(t).Expect(http.StatusServiceUnavailable, "PUT", r.url+"/v2/hello/manifests/2", manifest.Content, "Content-Type", manifest.MediaType)
+	resp := anonymous(t).Do("GET", blob, nil)
 	require.Equal(t, http.StatusOK, resp.StatusCode, "pulls work")
 	requireReady(t, r, debug, http.StatusOK,
 		`{"status":"degraded","groups_needed":2,"groups":[{"group":1,"state":"full"},{"group":2,"state":"full"},{"group":3,"state":"full"}],`+
@@ -181,10 +177,9 @@ func TestReadyAndMetrics(t *testing.T) {
 	requireReady(t, r, debug, http.StatusServiceUnavailable,
 		`{"status":"unavailable","groups_needed":2,"groups":[{"group":1,"state":"up"},{"group":2,"state":"away"},{"group":3,"state":"away"}],`+
 			`"reasons":["group 2 does not answer","group 3 does not answer","unreachable nodes: 2","1 of 3 groups answer, but 2 are needed"]}`)
-	resp, _ = request(t, "GET", r.url+"/livez", nil)
+	resp = anonymous(t).Do("GET", r.url+"/livez", nil)
 	require.Equal(t, http.StatusOK, resp.StatusCode, "the process is live, because a restart would not help")
-	resp, _ = request(t, "GET", blob, nil)
-	require.Equal(t, http.StatusServiceUnavailable, resp.StatusCode)
+	anonymous(t).Expect(http.StatusServiceUnavailable, "GET", blob, nil)
 	requireGolden(t, "majority-unreachable", scraped)
 
 	c.Restart(1)
@@ -220,9 +215,8 @@ func TestReadyWhileBackfilling(t *testing.T) {
 		`{"status":"unavailable","groups_needed":2,"groups":[{"group":1,"state":"backfilling"},{"group":2,"state":"away"},{"group":3,"state":"up"}],"reasons":[`+backfilling+
 			`,"group 2 does not answer","the backfill waits for a node of group 2; start it or, if it is gone permanently, replace it",`+
 			`"unreachable nodes: 1","pulls fail because too few groups are in sync and have all their nodes"]}`)
-	resp, b := request(t, "GET", blob, nil)
-	require.Equal(t, http.StatusServiceUnavailable, resp.StatusCode)
-	require.Contains(t, string(b), "group 1 has a new or wiped disk")
+	b := anonymous(t).Expect(http.StatusServiceUnavailable, "GET", blob, nil).Text()
+	require.Contains(t, b, "group 1 has a new or wiped disk")
 }
 
 // Pulls fail while any node of the only group is down, so the registry is not ready. The result
@@ -232,10 +226,7 @@ func TestNotReadyWithoutANode(t *testing.T) {
 	c := ellipticstest.Start(t, 1, 1)
 	r := run(t, configFile{elliptics: onCluster(c, 1)}.load(t))
 	becomes := func(status int) {
-		requireSoon(t, func() bool {
-			resp, _, err := try("GET", r.url+"/readyz", nil)
-			return err == nil && resp.StatusCode == status
-		}, fmt.Sprint("/readyz does not return ", status))
+		awaitResponse(t, r.url+"/readyz", status, "", fmt.Sprint("/readyz does not return ", status))
 	}
 	for i := range 2 {
 		becomes(http.StatusOK)
@@ -273,8 +264,7 @@ func TestReadyAgain(t *testing.T) {
 			c.Fail(0, wire.CmdWrite, -1, node.Fault{Status: refusal.status}),
 			c.Fail(1, wire.CmdWrite, -1, node.Fault{Status: refusal.status}),
 		}
-		resp, _ := request(t, "POST", r.url+"/v2/hello/blobs/uploads/?digest="+digestOf([]byte("hello")), []byte("hello"))
-		require.Equal(t, http.StatusServiceUnavailable, resp.StatusCode)
+		anonymous(t).Expect(http.StatusServiceUnavailable, "POST", r.url+"/v2/hello/blobs/uploads/?digest="+digestOf([]byte("hello")), []byte("hello"))
 		requireReady(t, r, debug, http.StatusOK, fmt.Sprintf(
 			`{"status":"degraded","groups_needed":2,"groups":[{"group":1,"state":"%[1]s"},{"group":2,"state":"%[1]s"},{"group":3,"state":"up"}],`+
 				`"reasons":["group 1 %[2]s","group 2 %[2]s","too few groups %[3]s: only pulls work"]}`, refusal.state, refusal.reason, refusal.lack))
@@ -299,8 +289,8 @@ func TestHealthWithoutPassword(t *testing.T) {
 		elliptics: onCluster(ellipticstest.Start(t)), more: "auth: {htpasswd: {realm: test, path: " + passwords + "}}",
 	}.load(t))
 	for path, want := range map[string]int{"/registry/v2/": 401, "/readyz": 200, "/livez": 200, "/startupz": 200, "/metrics": 404, "/debug/health": 404} {
-		resp, b := request(t, "GET", r.url+path, nil)
-		require.Equal(t, want, resp.StatusCode, "%s: %s", path, b)
+		resp := anonymous(t).Do("GET", r.url+path, nil)
+		require.Equal(t, want, resp.StatusCode, "%s: %s", path, resp.Content)
 	}
 }
 
@@ -312,12 +302,11 @@ func TestMetricsOfEmbeddedNode(t *testing.T) {
 		http:      "debug: {addr: " + debug + ", prometheus: {enabled: true, path: /numbers}}",
 		elliptics: "embedded: " + t.TempDir(),
 	}.load(t))
-	resp, b := request(t, "GET", "http://"+debug+"/numbers", nil)
-	require.Equal(t, http.StatusOK, resp.StatusCode)
+	b := anonymous(t).Expect(http.StatusOK, "GET", "http://"+debug+"/numbers", nil).Text()
 	for _, name := range []string{"disk_size_bytes", "disk_free_bytes", "store_size_bytes", "store_live_bytes", "store_records", "store_read_only"} {
-		require.Contains(t, string(b), "\nelliptics_registry_"+name+`{group="1"} `)
+		require.Contains(t, b, "\nelliptics_registry_"+name+`{group="1"} `)
 	}
-	require.Contains(t, string(b), "\ngo_goroutines ")
-	require.Contains(t, string(b), "\nprocess_resident_memory_bytes ")
-	require.NotContains(t, string(b), "\nregistry_", "numbers of Distribution, which serves nothing here")
+	require.Contains(t, b, "\ngo_goroutines ")
+	require.Contains(t, b, "\nprocess_resident_memory_bytes ")
+	require.NotContains(t, b, "\nregistry_", "numbers of Distribution, which serves nothing here")
 }

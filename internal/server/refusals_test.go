@@ -48,8 +48,7 @@ func TestRefusalOfWhatWorkedIsAProblem(t *testing.T) {
 	status := r.statusForRobot(t)
 	send := func(user, method, path string, want int) {
 		t.Helper()
-		resp, b := as(t, user, method, r.url+"/v2/private-name/"+path, nil)
-		require.Equal(t, want, resp.StatusCode, "%s", b)
+		as(t, user).Expect(want, method, r.url+"/v2/private-name/"+path, nil)
 	}
 	rehearse := func(cause string, remedy func()) {
 		t.Helper()
@@ -72,11 +71,7 @@ func TestRefusalOfWhatWorkedIsAProblem(t *testing.T) {
 	send("", "GET", "manifests/1", http.StatusUnauthorized)
 	send("bob", "POST", "blobs/uploads/", http.StatusForbidden)
 	send("alice", "GET", "manifests/2", http.StatusNotFound)
-	guess, err := http.NewRequestWithContext(t.Context(), "GET", r.url+"/v2/token", nil)
-	require.NoError(t, err)
-	guess.SetBasicAuth("alice", "a guess")
-	resp, _ := do(t, guess)
-	require.Equal(t, http.StatusUnauthorized, resp.StatusCode)
+	anonymous(t).As("alice", "a guess").Expect(http.StatusUnauthorized, "GET", r.url+"/v2/token", nil)
 	status.RequireHealthy(t)
 
 	reload("push: [alice]", "push: [alcie]")
@@ -123,8 +118,8 @@ func TestWrongNamespaceOnGroupsIsAProblem(t *testing.T) {
 		r.end(t)()
 		editFile(t, file, old, replacement)
 		r = runFile(t, file, afterFailures(1))
-		request(t, "GET", r.url+"/v2/app/manifests/1", nil)
-		request(t, "GET", r.url+"/v2/app/manifests/typo", nil)
+		anonymous(t).Do("GET", r.url+"/v2/app/manifests/1", nil)
+		anonymous(t).Do("GET", r.url+"/v2/app/manifests/typo", nil)
 	}
 	pushImage(t, r.url, "", "app", "1")
 	restart("namespace: right", "namespace: wrong")
@@ -136,9 +131,8 @@ func TestUploadOfAnotherRegistryIsAFailure(t *testing.T) {
 	groups := onCluster(ellipticstest.Start(t, 1))
 	first := run(t, configFile{http: "secret: the-secret-of-the-first-registry", elliptics: groups}.load(t))
 	second := run(t, configFile{elliptics: groups}.load(t), afterFailures(1))
-	resp, _ := request(t, "POST", first.url+"/v2/app/blobs/uploads/", nil)
-	resp, _ = request(t, "PATCH", strings.Replace(resp.Header.Get("Location"), first.url, second.url, 1), []byte("data"))
-	require.Equal(t, http.StatusNotFound, resp.StatusCode)
+	resp := anonymous(t).Do("POST", first.url+"/v2/app/blobs/uploads/", nil)
+	anonymous(t).Expect(http.StatusNotFound, "PATCH", strings.Replace(resp.Header.Get("Location"), first.url, second.url, 1), []byte("data"))
 	require.Contains(t, second.status().Await(t, "requests-failing").Cause, "another http.secret")
 }
 
@@ -157,8 +151,7 @@ func TestIssuerWhoseTokensAreAllRefusedIsAProblem(t *testing.T) {
 	job := oidctest.Claims{"iss": issuer.URL, "aud": "registry", "sub": "job", "owner": "acme", "exp": time.Now().Add(time.Hour).Unix()}
 	logIn := func(token string, want int) {
 		t.Helper()
-		resp, b := request(t, "GET", r.url+"/v2/token", nil, loginWith(token)...)
-		require.Equal(t, want, resp.StatusCode, "%s", b)
+		anonymous(t).Expect(want, "GET", r.url+"/v2/token", nil, loginWith(token)...)
 	}
 	logIn(issuer.Token(job), http.StatusUnauthorized)
 	status.Rehearse(t, "auth-issuer-tokens-refused", func(p problem.Problem) {
@@ -195,7 +188,7 @@ func TestExpiredTokenCAIsAProblem(t *testing.T) {
 	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: more}.load(t), afterFailures(1))
 	status := r.statusForRobot(t)
 	status.RequireHealthy(t) // Tokens without a certificate chain would still work.
-	request(t, "GET", r.url+"/v2/", nil, "Authorization", "Bearer a.refused.token")
+	anonymous(t).Do("GET", r.url+"/v2/", nil, "Authorization", "Bearer a.refused.token")
 	require.Contains(t, status.Await(t, "certificate-invalid").Cause, "auth.token.rootcertbundle")
 }
 
@@ -241,8 +234,7 @@ func TestBrokenBlobStoreOfAnUpstreamIsAProblem(t *testing.T) {
 		more := fmt.Sprintf("mirror: {registries: [{name: hub.test, url: %q}]}", upstream.url)
 		r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: more}.load(t), afterFailures(1))
 		get := func(path string, want int) {
-			resp, b := request(t, "GET", r.url+"/v2/hub.test/private-name/"+path, nil)
-			require.Equal(t, want, resp.StatusCode, "%s", b)
+			anonymous(t).Expect(want, "GET", r.url+"/v2/hub.test/private-name/"+path, nil)
 		}
 		get("blobs/"+digestOf([]byte("garbage")), refusal)
 		r.status().RequireHealthy(t)
@@ -262,7 +254,7 @@ func TestFailureNamesTheBlobHostOfAnUpstream(t *testing.T) {
 	upstream := newFlakyServer(t, http.RedirectHandler("http://"+blobHost+"/signed-path", http.StatusTemporaryRedirect))
 	more := fmt.Sprintf("mirror: {registries: [{name: hub.test, url: %q}]}", upstream.url)
 	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: more}.load(t), afterFailures(1))
-	request(t, "GET", r.url+"/v2/hub.test/app/blobs/"+digestOf([]byte("layer")), nil)
+	anonymous(t).Do("GET", r.url+"/v2/hub.test/app/blobs/"+digestOf([]byte("layer")), nil)
 	cause := r.status().Await(t, "requests-failing").Cause
 	require.Contains(t, cause, "the server "+blobHost)
 	require.NotContains(t, cause, "signed-path")
@@ -309,8 +301,7 @@ func TestChangedPullRuleThatRefusesEverythingIsAProblem(t *testing.T) {
 	status := r.statusFor("eve")
 	pull := func(user string, want int) {
 		t.Helper()
-		resp, b := as(t, user, "GET", r.url+"/v2/shop/app/manifests/v1", nil)
-		require.Equal(t, want, resp.StatusCode, "%s", b)
+		as(t, user).Expect(want, "GET", r.url+"/v2/shop/app/manifests/v1", nil)
 	}
 	reload := func(old, replacement string) {
 		editFile(t, file, old, replacement)
@@ -336,12 +327,10 @@ func TestRefusedPullUnderUnchangedRulesIsNoProblem(t *testing.T) {
 	rules := strings.Replace(pullRules(t, signer.KeyFile, "shop/**", "enforce"), "scan: [scanner]", "admin: [eve]", 1)
 	r := runFile(t, configFile{elliptics: "embedded: " + t.TempDir(), more: rules}.write(t), afterFailures(1))
 	signImage(t, r.url, signer, putScannable(t, r.url))
-	resp, _ := as(t, "bob", "GET", r.url+"/v2/shop/app/manifests/v1", nil)
-	require.Equal(t, http.StatusOK, resp.StatusCode)
+	as(t, "bob").Expect(http.StatusOK, "GET", r.url+"/v2/shop/app/manifests/v1", nil)
 	require.NoError(t, r.Reload())
 	pushLayer(t, r.url, "alice", "shop/app", "unsigned")
-	resp, _ = as(t, "bob", "GET", r.url+"/v2/shop/app/manifests/unsigned", nil)
-	require.Equal(t, http.StatusForbidden, resp.StatusCode)
+	as(t, "bob").Expect(http.StatusForbidden, "GET", r.url+"/v2/shop/app/manifests/unsigned", nil)
 	r.statusFor("eve").RequireHealthy(t)
 }
 
@@ -354,18 +343,18 @@ func TestLostLoginsAreANotice(t *testing.T) {
 	}
 	image := r.url + "/v2/app/manifests/1"
 	pushImage(t, r.url, "alice", "app", "1")
-	as(t, "alice", "GET", image, nil)
-	request(t, "GET", r.url+"/v2/", nil)
-	request(t, "GET", r.url+"/v2/app/manifests/guess", nil)
+	as(t, "alice").Do("GET", image, nil)
+	anonymous(t).Do("GET", r.url+"/v2/", nil)
+	anonymous(t).Do("GET", r.url+"/v2/app/manifests/guess", nil)
 	require.False(t, hasNotice())
 	// Repeat the requests, because the registry records each one after its response.
 	requireSoon(t, func() bool {
-		request(t, "GET", image, nil)
+		anonymous(t).Do("GET", image, nil)
 		return hasNotice()
 	}, "there is no notice")
 	status.RequireHealthy(t)
 	requireSoon(t, func() bool {
-		as(t, "alice", "GET", image, nil)
+		as(t, "alice").Do("GET", image, nil)
 		return !hasNotice()
 	}, "the notice remains")
 }
@@ -393,13 +382,12 @@ func TestProxyThatDropsLoginsIsAProblem(t *testing.T) {
 			run(t, configFile{http: listener, elliptics: "embedded: " + dir, more: sections}.load(t), afterFailures(1))
 			status := localStatus(t, "http://"+address, dir)
 			image := proxy.URL + "/registry/v2/app/manifests/1"
-			request(t, "GET", image, nil)
+			anonymous(t).Do("GET", image, nil)
 			status.RequireHealthy(t)
 
 			drops.Store(true)
-			resp, _ := as(t, "alice", "GET", image, nil)
-			require.Equal(t, http.StatusUnauthorized, resp.StatusCode)
-			resp, _ = as(t, "alice", "GET", "http://localhost:"+strings.Split(address, ":")[1]+"/registry/v2/app/manifests/1", nil)
+			as(t, "alice").Expect(http.StatusUnauthorized, "GET", image, nil)
+			resp := as(t, "alice").Do("GET", "http://localhost:"+strings.Split(address, ":")[1]+"/registry/v2/app/manifests/1", nil)
 			require.Equal(t, http.StatusNotFound, resp.StatusCode, "a client that bypasses the proxy")
 			status.Rehearse(t, "auth-header-dropped", func(problem.Problem) { drops.Store(false) })
 		})
@@ -415,7 +403,7 @@ func TestStrangersCannotDisplaceHabits(t *testing.T) {
 	const variants = 100
 	for i := range variants {
 		for _, path := range []string{"/v2/?x=", "/v2/?ns=", "/v2/app/manifests/1?x=", "/v2/app/manifests/1?ns="} {
-			request(t, "GET", fmt.Sprint(r.url, path, i), nil)
+			anonymous(t).Do("GET", fmt.Sprint(r.url, path, i), nil)
 		}
 	}
 	r.end(t)()

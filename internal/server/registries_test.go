@@ -33,21 +33,18 @@ mirror:
 	for _, path := range []string{
 		"/v2/docker.io/library/app/manifests/1", "/v2/library/app/manifests/1?ns=docker.io", "/docker.io/v2/library/app/manifests/1", "/v2/docker.io/app/manifests/1",
 	} {
-		resp, b := request(t, "GET", r.url+path, nil)
-		require.Equal(t, http.StatusOK, resp.StatusCode, "%s: %s", path, b)
+		resp := anonymous(t).Do("GET", r.url+path, nil)
+		require.Equal(t, http.StatusOK, resp.StatusCode, "%s: %s", path, resp.Content)
 		require.Equal(t, image, resp.Header.Get("Docker-Content-Digest"), path)
 	}
-	resp, _ := request(t, "GET", r.url+"/docker.io/v2/", nil)
+	resp := anonymous(t).Do("GET", r.url+"/docker.io/v2/", nil)
 	require.Equal(t, http.StatusOK, resp.StatusCode, "Docker sends no password to a mirror")
-	resp, _ = request(t, "GET", r.url+"/docker.io/v2/library/app/manifests/1", nil, "Authorization", basic("a login for Docker Hub"))
-	require.Equal(t, http.StatusOK, resp.StatusCode)
-	resp, _ = request(t, "GET", r.url+"/v2/library/app/manifests/1", nil)
+	anonymous(t).Expect(http.StatusOK, "GET", r.url+"/docker.io/v2/library/app/manifests/1", nil, "Authorization", basic("a login for Docker Hub"))
+	resp = anonymous(t).Do("GET", r.url+"/v2/library/app/manifests/1", nil)
 	require.Equal(t, http.StatusUnauthorized, resp.StatusCode, "without a registry, it is an image of this one")
 	pushImage(t, r.url, "alice", "library/app", "1")
-	resp, _ = request(t, "GET", r.url+"/v2/docker.io/app/blobs/"+digestOf([]byte("{}")), nil)
-	require.Equal(t, http.StatusOK, resp.StatusCode)
-	resp, _ = as(t, "alice", "POST", r.url+"/v2/team/app/blobs/uploads/?from=docker.io/app&mount="+digestOf([]byte("{}")), nil)
+	anonymous(t).Expect(http.StatusOK, "GET", r.url+"/v2/docker.io/app/blobs/"+digestOf([]byte("{}")), nil)
+	resp = as(t, "alice").Do("POST", r.url+"/v2/team/app/blobs/uploads/?from=docker.io/app&mount="+digestOf([]byte("{}")), nil)
 	require.Equal(t, http.StatusCreated, resp.StatusCode, "the rule for docker.io/library permits the source")
-	resp, _ = as(t, "alice", "PUT", r.url+"/v2/docker.io/library/app/manifests/1", []byte("{}"))
-	require.Equal(t, http.StatusForbidden, resp.StatusCode)
+	as(t, "alice").Expect(http.StatusForbidden, "PUT", r.url+"/v2/docker.io/library/app/manifests/1", []byte("{}"))
 }

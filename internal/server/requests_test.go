@@ -37,19 +37,16 @@ func TestRequestsForABlob(t *testing.T) {
 			windows = size>>20 + 4 // allow a few extra reads at chunk boundaries
 		}
 		limit("GET", 3+windows, func() {
-			resp, b := request(t, "GET", blob, nil)
-			require.Equal(t, http.StatusOK, resp.StatusCode)
+			b := anonymous(t).Expect(http.StatusOK, "GET", blob, nil).Content
 			require.True(t, bytes.Equal(content, b))
 		})
 		limit("HEAD", 2, func() {
-			resp, b := request(t, "HEAD", blob, nil)
-			require.Equal(t, http.StatusOK, resp.StatusCode)
+			resp := anonymous(t).Expect(http.StatusOK, "HEAD", blob, nil)
 			require.Equal(t, fmt.Sprint(size), resp.Header.Get("Content-Length"))
-			require.Empty(t, b)
+			require.Empty(t, resp.Content)
 		})
 		limit("range", 4, func() {
-			resp, b := request(t, "GET", blob, nil, "Range", "bytes=10-29")
-			require.Equal(t, http.StatusPartialContent, resp.StatusCode)
+			b := anonymous(t).Expect(http.StatusPartialContent, "GET", blob, nil, "Range", "bytes=10-29").Content
 			require.Equal(t, content[10:30], b)
 		})
 		return excess

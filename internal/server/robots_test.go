@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
@@ -39,21 +40,20 @@ func TestTeamRobots(t *testing.T) {
 	}.load(t))
 	post := func(status int, user, action, body string) (token web.NewToken) {
 		t.Helper()
-		resp, b := as(t, user, "POST", r.url+"/ui/tokens/"+action, []byte(body), "Content-Type", "application/json")
-		require.Equal(t, status, resp.StatusCode, "%s: %s: %s", user, body, b)
-		require.NoError(t, json.Unmarshal(b, &token))
+		resp := as(t, user).Do("POST", r.url+"/ui/tokens/"+action, []byte(body), "Content-Type", "application/json")
+		require.Equal(t, status, resp.StatusCode, "%s: %s: %s", user, body, resp.Content)
+		require.NoError(t, json.Unmarshal(resp.Content, &token))
 		return token
 	}
 	list := func(login ...string) (v web.Access) {
 		t.Helper()
-		_, b := request(t, "GET", r.url+"/ui/access", nil, login...)
+		b := anonymous(t).Do("GET", r.url+"/ui/access", nil, login...).Content
 		require.NoError(t, json.Unmarshal(b, &v))
 		return v
 	}
 	bearer := func(token web.NewToken) []string { return []string{"Authorization", "Bearer " + token.Secret} }
 	upload := func(token web.NewToken, repository string) int {
-		resp, _ := request(t, "POST", r.url+"/v2/"+repository+"/blobs/uploads/", nil, bearer(token)...)
-		return resp.StatusCode
+		return anonymous(t).Do("POST", r.url+"/v2/"+repository+"/blobs/uploads/", nil, bearer(token)...).StatusCode
 	}
 
 	ci := post(http.StatusCreated, "lead", "create", `{"robot": "shop/ci"}`)
@@ -70,9 +70,7 @@ func TestTeamRobots(t *testing.T) {
 	}
 	post(http.StatusForbidden, "bob", "create", `{"robot": "shop/ci"}`)
 	post(http.StatusCreated, "root", "create", `{"robot": "shop/operator"}`)
-	records, err := os.ReadFile(audit)
-	require.NoError(t, err)
-	require.Contains(t, string(records), `"action":"token create","denied":true,"user":"lead"`)
+	require.Contains(t, filetest.Read(t, audit), `"action":"token create","denied":true,"user":"lead"`)
 
 	// A manager sees and revokes only the team's tokens, and cannot pass these rights to a token.
 	payments := post(http.StatusCreated, "root", "create", `{"robot": "payments/ci"}`)
@@ -84,8 +82,7 @@ func TestTeamRobots(t *testing.T) {
 	require.Empty(t, list("Authorization", basic("bob")).Tokens)
 	require.Len(t, list(bearer(post(http.StatusCreated, "lead", "create", `{"actions": "pull"}`))...).Tokens, 1)
 	personal := append(bearer(post(http.StatusCreated, "lead", "create", `{}`)), "Content-Type", "application/json")
-	resp, _ := request(t, "POST", r.url+"/ui/tokens/create", []byte(`{"robot": "shop/ci"}`), personal...)
-	require.Equal(t, http.StatusForbidden, resp.StatusCode)
+	anonymous(t).Expect(http.StatusForbidden, "POST", r.url+"/ui/tokens/create", []byte(`{"robot": "shop/ci"}`), personal...)
 	post(http.StatusNotFound, "lead", "revoke", `{"id": "`+payments.ID+`"}`)
 	post(http.StatusNotFound, "bob", "revoke", `{"id": "`+ci.ID+`"}`)
 	post(http.StatusOK, "lead", "revoke", `{"id": "`+ci.ID+`"}`)
@@ -97,12 +94,12 @@ func TestTeamRobots(t *testing.T) {
 	for _, token := range list("Authorization", basic("root")).Tokens {
 		require.Equal(t, token.ID == typo.ID, token.ExpiresSoon, token.For)
 	}
-	_, page := as(t, "lead", "GET", r.url+"/ui/access", nil, "Accept", "text/html")
+	page := as(t, "lead").Do("GET", r.url+"/ui/access", nil, "Accept", "text/html").Text()
 	for _, want := range []string{"1 token will expire within 14 days", "names robot:shop/typo", `name="robot"`, "last at most 30 days", "selected>30 days<"} {
-		require.Contains(t, string(page), want)
+		require.Contains(t, page, want)
 	}
 	requireSoon(t, func() bool {
-		_, b := request(t, "GET", "http://"+debug+"/metrics", nil)
+		b := anonymous(t).Do("GET", "http://"+debug+"/metrics", nil).Content
 		return strings.Contains(string(b), fmt.Sprintf(`token_expiry_timestamp_seconds{id=%q,owner="robot:shop/typo"}`, typo.ID))
 	}, "the token has no metric")
 }
@@ -126,22 +123,21 @@ policy:
 	secrets := make(map[string]string)
 	for _, creator := range []string{"lead", "root"} {
 		var token web.NewToken
-		_, b := as(t, creator, "POST", r.url+"/ui/tokens/create", []byte(`{"robot": "shop/ci"}`), "Content-Type", "application/json")
+		b := as(t, creator).Do("POST", r.url+"/ui/tokens/create", []byte(`{"robot": "shop/ci"}`), "Content-Type", "application/json").Content
 		require.NoError(t, json.Unmarshal(b, &token))
 		secrets[creator] = token.Secret
 	}
-	text, err := os.ReadFile(settings.File)
-	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(settings.File, []byte(strings.ReplaceAll(string(text), "robot:later", "robot:shop/ci")), 0o600))
+	text := filetest.Read(t, settings.File)
+	require.NoError(t, os.WriteFile(settings.File, []byte(strings.ReplaceAll(text, "robot:later", "robot:shop/ci")), 0o600))
 	require.NoError(t, r.Reload())
 
 	for creator, secret := range secrets {
 		allows := func(bearer, method, path, body string) bool {
-			resp, _ := request(t, method, r.url+path, []byte(body), "Authorization", "Bearer "+bearer, "Content-Type", "application/json")
+			resp := anonymous(t).Do(method, r.url+path, []byte(body), "Authorization", "Bearer "+bearer, "Content-Type", "application/json")
 			return resp.StatusCode < http.StatusMultipleChoices
 		}
 		var exchanged struct{ Token string }
-		_, b := request(t, "GET", r.url+"/v2/token?scope=repository:shop/app:pull", nil, "Authorization", "Bearer "+secret)
+		b := anonymous(t).Do("GET", r.url+"/v2/token?scope=repository:shop/app:pull", nil, "Authorization", "Bearer "+secret).Content
 		require.NoError(t, json.Unmarshal(b, &exchanged))
 		for _, bearer := range []string{secret, exchanged.Token} {
 			require.True(t, allows(bearer, "GET", "/v2/shop/app/tags/list", ""), creator)
@@ -150,8 +146,8 @@ policy:
 		require.Equal(t, creator == "root", allows(secret, "GET", "/ui/cluster", ""), creator)
 		require.Equal(t, creator == "root", allows(secret, "POST", "/ui/scans/shop/app@"+image, `{"failure": "none"}`), creator)
 	}
-	_, page := as(t, "root", "GET", r.url+"/ui/access", nil)
-	require.Equal(t, 1, strings.Count(string(page), "the manager lead has created the token"))
+	page := as(t, "root").Do("GET", r.url+"/ui/access", nil).Text()
+	require.Equal(t, 1, strings.Count(page, "the manager lead has created the token"))
 }
 
 // Without rules, everybody has the permission admin, but a leaked token of a build job must not be
@@ -162,12 +158,12 @@ func TestRobotNeedsARuleToRevokeTokens(t *testing.T) {
 		elliptics: onCluster(ellipticstest.Start(t, 1)), more: "auth: {htpasswd: {realm: test, path: " + passwords(t, "alice") + "}}",
 	}.load(t))
 	create := func(body string) (token web.NewToken) {
-		_, b := as(t, "alice", "POST", r.url+"/ui/tokens/create", []byte(body), "Content-Type", "application/json")
+		b := as(t, "alice").Do("POST", r.url+"/ui/tokens/create", []byte(body), "Content-Type", "application/json").Content
 		require.NoError(t, json.Unmarshal(b, &token))
 		return token
 	}
 	revoke := func(by, token web.NewToken) int {
-		resp, _ := request(t, "POST", r.url+"/ui/tokens/revoke", fmt.Appendf(nil, `{"id": %q}`, token.ID),
+		resp := anonymous(t).Do("POST", r.url+"/ui/tokens/revoke", fmt.Appendf(nil, `{"id": %q}`, token.ID),
 			"Content-Type", "application/json", "Authorization", "Bearer "+by.Secret)
 		return resp.StatusCode
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/goldentest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
@@ -50,8 +51,7 @@ func answer(t *testing.T, r *running, prefix, host, line string) string {
 	path, header, _ := strings.Cut(rest, " ")
 	path = strings.Replace(path, "PREFIX", prefix, 1)
 	key, value, _ := strings.Cut(header, ": ")
-	client := &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
-	resp := registrytest.New(t, "").Via(client).Do(method, r.url+path, nil, key, value, "Host", host)
+	resp := registrytest.New(t, "").Via(withoutRedirects).Do(method, r.url+path, nil, key, value, "Host", host)
 	require.NotEmpty(t, resp.Header.Get("X-Request-Id"), line)
 	var b strings.Builder
 	fmt.Fprint(&b, resp.StatusCode)
@@ -121,10 +121,7 @@ func TestRoutes(t *testing.T) {
 	pushImage(t, r.url+prefix, "", "app", "1")
 	becomes := func(r *running, status int) {
 		t.Helper()
-		requireSoon(t, func() bool {
-			resp, _, err := try("GET", r.url+prefix+"/v2/", nil)
-			return err == nil && resp.StatusCode == status
-		}, fmt.Sprint("/v2/ does not become ", status))
+		awaitResponse(t, r.url+prefix+"/v2/", status, "", fmt.Sprint("/v2/ does not become ", status))
 	}
 	list := answers{}
 	in := func(state string, r *running) {
@@ -135,14 +132,13 @@ func TestRoutes(t *testing.T) {
 	full := c.Fail(0, wire.CmdWrite, -1, node.Fault{Status: wire.ErrNoSpace})
 	// The registry learns that the storage is full from a failed write. None of routeRequests
 	// writes, and a background task may do so at any time, so cause the failure now.
-	resp, _ := request(t, "POST", r.url+prefix+"/v2/app/blobs/uploads/?digest="+digestOf([]byte("hello")), []byte("hello"))
-	require.Equal(t, http.StatusServiceUnavailable, resp.StatusCode)
+	anonymous(t).Expect(http.StatusServiceUnavailable, "POST", r.url+prefix+"/v2/app/blobs/uploads/?digest="+digestOf([]byte("hello")), []byte("hello"))
 	in("full", r)
 	full.Stop()
 	pushBlob(t, r.url+prefix, random(1000))
 	requireSoon(t, func() bool {
-		_, b, err := try("GET", r.url+"/readyz", nil)
-		return err == nil && strings.HasPrefix(string(b), `{"status":"ok"`)
+		resp, err := anonymous(t).Try("GET", r.url+"/readyz", nil)
+		return err == nil && strings.HasPrefix(resp.Text(), `{"status":"ok"`)
 	}, "the storage is still reported as full")
 	require.NoError(t, os.WriteFile(failing, nil, 0o600))
 	becomes(r, http.StatusServiceUnavailable)
@@ -162,7 +158,7 @@ func TestRoutes(t *testing.T) {
 	other.Restart(0)
 	becomes(r, http.StatusServiceUnavailable)
 	requireSoon(t, func() bool {
-		resp, _ := request(t, "GET", r.url+"/readyz", nil)
+		resp := anonymous(t).Do("GET", r.url+"/readyz", nil)
 		return resp.StatusCode == http.StatusOK
 	}, "/readyz does not become 200")
 	in("incompatible", r)
@@ -175,17 +171,15 @@ func TestRoutesFromTheConfiguration(t *testing.T) {
 	c := ellipticstest.Start(t)
 	for _, prefix := range []string{"/livez", "/ui/", "/a//{b}/", "/a b/{$}"} {
 		r := run(t, configFile{http: "prefix: '" + prefix + "'", elliptics: onCluster(c)}.load(t))
-		resp, b := request(t, "GET", r.url+strings.TrimSuffix(prefix, "/")+"/v2/", nil)
-		require.Equal(t, http.StatusOK, resp.StatusCode, "%s: %s", prefix, b)
-		resp, b = request(t, "GET", r.url+"/livez", nil)
-		require.Equal(t, http.StatusOK, resp.StatusCode)
+		resp := anonymous(t).Do("GET", r.url+strings.TrimSuffix(prefix, "/")+"/v2/", nil)
+		require.Equal(t, http.StatusOK, resp.StatusCode, "%s: %s", prefix, resp.Content)
+		b := anonymous(t).Expect(http.StatusOK, "GET", r.url+"/livez", nil).Content
 		require.Contains(t, string(b), "ok")
 	}
 	for _, path := range []string{"/numbers/", "/", "/{a}"} {
 		debug := porttest.Address(t)
 		run(t, configFile{http: "debug: {addr: " + debug + ", prometheus: {enabled: true, path: '" + path + "'}}", elliptics: onCluster(c)}.load(t))
-		resp, b := request(t, "GET", "http://"+debug+path, nil)
-		require.Equal(t, http.StatusOK, resp.StatusCode, path)
+		b := anonymous(t).Expect(http.StatusOK, "GET", "http://"+debug+path, nil).Content
 		require.Contains(t, string(b), "go_goroutines", path)
 	}
 	for _, path := range []string{"/livez", "/debug/vars"} {
@@ -199,8 +193,7 @@ func TestRoutesFromTheConfiguration(t *testing.T) {
 func TestRoutesForLogins(t *testing.T) {
 	t.Parallel()
 	issuer := oidctest.Start(t, "")
-	ca := filepath.Join(t.TempDir(), "ca.pem")
-	require.NoError(t, os.WriteFile(ca, issuer.PEM, 0o600))
+	ca := filetest.Temp(t, "ca.pem", issuer.PEM)
 	address := porttest.Address(t)
 	r := run(t, configFile{
 		http: "addr: " + address + "\nhost: http://" + address + "\nheaders: {X-Team: [one]}", elliptics: onCluster(ellipticstest.Start(t)),
@@ -222,23 +215,20 @@ func TestRequestsEndDuringAStop(t *testing.T) {
 	c := ellipticstest.Start(t)
 	debug := porttest.Address(t)
 	r := run(t, configFile{http: "draintimeout: 1m\ndebug: {addr: " + debug + "}", elliptics: onCluster(c)}.load(t))
-	resp, _ := request(t, "POST", r.url+"/v2/app/blobs/uploads/", nil)
+	resp := anonymous(t).Do("POST", r.url+"/v2/app/blobs/uploads/", nil)
 	feed, response := startPatch(t, resp.Header.Get("Location"))
 	_, err := feed.Write([]byte("he"))
 	require.NoError(t, err)
 	r.stop()
-	requireSoon(t, func() bool {
-		resp, b, err := try("GET", "http://"+debug+"/readyz", nil)
-		return err == nil && resp.StatusCode == http.StatusServiceUnavailable && strings.Contains(string(b), "the registry is stopping")
-	}, "/readyz does not say that the registry stops")
+	awaitResponse(t, "http://"+debug+"/readyz", http.StatusServiceUnavailable, "the registry is stopping", "/readyz does not say that the registry stops")
 	requireSoon(t, func() bool { // The listener is closed after /readyz has changed.
-		_, _, err := try("GET", r.url+"/v2/", nil)
+		_, err := anonymous(t).Try("GET", r.url+"/v2/", nil)
 		return err != nil
 	}, "new requests are still served")
 	_, err = feed.Write([]byte("llo"))
 	require.NoError(t, err)
 	require.NoError(t, feed.Close())
-	resp = <-response
-	require.NotNil(t, resp)
-	require.Equal(t, http.StatusAccepted, resp.StatusCode)
+	patched := <-response
+	require.NotNil(t, patched)
+	require.Equal(t, http.StatusAccepted, patched.StatusCode)
 }

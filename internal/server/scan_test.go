@@ -1,7 +1,6 @@
 package server_test
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -42,8 +41,7 @@ func runWithScanner(t *testing.T, more string) *running {
 func wasPulled(t *testing.T, url, user string) bool {
 	t.Helper()
 	var page struct{ Repositories []struct{ Pulled string } }
-	_, b := as(t, user, "GET", url+"/ui/", nil, "Accept", "application/json")
-	require.NoError(t, json.Unmarshal(b, &page))
+	as(t, user).GetJSON(url+"/ui/", &page)
 	require.Len(t, page.Repositories, 1)
 	return page.Repositories[0].Pulled != ""
 }
@@ -53,8 +51,7 @@ func TestPullsOfAScannerDoNotCount(t *testing.T) {
 	for user, counts := range map[string]bool{"scanner": false, "bob": true, "carol": true} {
 		r := runWithScanner(t, "")
 		pushImage(t, r.url, "alice", "shop/app", "1")
-		resp, _ := as(t, user, "GET", r.url+"/v2/shop/app/manifests/1", nil)
-		require.Equal(t, http.StatusOK, resp.StatusCode)
+		as(t, user).Expect(http.StatusOK, "GET", r.url+"/v2/shop/app/manifests/1", nil)
 		require.Equal(t, counts, wasPulled(t, r.url, "alice"), user)
 	}
 }
@@ -63,8 +60,7 @@ func TestScannerHeaderWorksWithoutRules(t *testing.T) {
 	t.Parallel()
 	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t))
 	d := pushPlatformImage(t, r.url, "", "app")
-	resp, _ := request(t, "GET", r.url+"/v2/app/manifests/1", nil, scans.Header, "1")
-	require.Equal(t, http.StatusOK, resp.StatusCode)
+	anonymous(t).Expect(http.StatusOK, "GET", r.url+"/v2/app/manifests/1", nil, scans.Header, "1")
 	require.False(t, wasPulled(t, r.url, ""))
 	require.Equal(t, http.StatusOK, storeScan(t, r.url, "", "app", d))
 	require.Equal(t, http.StatusForbidden, storeScan(t, r.url, "", "app", d, "Via", "1.1 proxy"), "without authentication, only local clients make changes")
@@ -82,8 +78,7 @@ func storeScan(t *testing.T, url, user, repository, d string, header ...string) 
 	t.Helper()
 	body := fmt.Appendf(nil, `{"report": {"scanner": "s", "packages": [{"name": "log4j-core"}, {"name": "lib-%s"}],
 		"findings": [{"id": "CVE-2021-44228", "severity": "critical", "package": "log4j-core", "fix": "2.15.0"}]}}`, repository)
-	resp, _ := as(t, user, "POST", url+"/ui/scans/"+repository+"@"+d, body, append(header, "Content-Type", "application/json")...)
-	return resp.StatusCode
+	return as(t, user).Do("POST", url+"/ui/scans/"+repository+"@"+d, body, append(header, "Content-Type", "application/json")...).StatusCode
 }
 
 // For every user, adding repositories that the user may not pull changes no byte of any response.
@@ -114,12 +109,12 @@ func TestSearchAndFindingsRevealNothingHidden(t *testing.T) {
 		all := make(map[string]string)
 		for _, path := range paths {
 			for _, accept := range []string{"application/json", "text/html"} {
-				resp, b := as(t, user, "GET", r.url+"/ui/"+path, nil, "Accept", accept)
+				resp := as(t, user).Do("GET", r.url+"/ui/"+path, nil, "Accept", accept)
 				// The size of a repository is computed in the background.
 				if strings.HasPrefix(path, "repository/") && resp.StatusCode == http.StatusOK {
-					b = nil
+					resp.Content = nil
 				}
-				all[accept+" "+path] = resp.Status + relativeTimes.ReplaceAllString(string(b), "")
+				all[accept+" "+path] = resp.Status + relativeTimes.ReplaceAllString(resp.Text(), "")
 			}
 		}
 		return all

@@ -52,17 +52,17 @@ health:
 				if c.more == withLogins {
 					pushImage(t, r.url, "", "app", "1")
 				}
-				request(t, "GET", r.url+"/v2/example.com/app/manifests/1", nil)
+				anonymous(t).Do("GET", r.url+"/v2/example.com/app/manifests/1", nil)
 				requireSoon(t, func() bool {
-					_, metrics := request(t, "GET", "http://"+debug+"/metrics", nil)
+					metrics := anonymous(t).Do("GET", "http://"+debug+"/metrics", nil).Content
 					return regexp.MustCompile(c.failure).Match(metrics)
 				}, "the failure does not appear in the metrics")
 				for _, path := range []string{"/readyz", "/v2/", "/ui/", "/ui/cluster", "/ui/space"} {
-					request(t, "GET", r.url+path, nil, "Accept", "text/html")
-					request(t, "GET", r.url+path, nil, "Accept", "application/json")
+					anonymous(t).Do("GET", r.url+path, nil, "Accept", "text/html")
+					anonymous(t).Do("GET", r.url+path, nil, "Accept", "application/json")
 				}
-				request(t, "GET", "http://"+debug+"/debug/health", nil)
-				request(t, "GET", "http://"+debug+"/debug/vars", nil)
+				anonymous(t).Do("GET", "http://"+debug+"/debug/health", nil)
+				anonymous(t).Do("GET", "http://"+debug+"/debug/vars", nil)
 			})
 		}
 	}

@@ -4,17 +4,14 @@ import (
 	"bufio"
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
-	"net/http/httptrace"
 	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -26,6 +23,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/logtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/driverfs"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
@@ -35,27 +34,9 @@ import (
 func TestShutdownDrainsRequests(t *testing.T) {
 	t.Parallel()
 	r := run(t, configFile{http: "draintimeout: 1m", elliptics: onCluster(ellipticstest.Start(t))}.load(t))
-	resp, _ := request(t, "POST", r.url+"/v2/hello/blobs/uploads/", nil)
-	body, feed := io.Pipe()
-	begun := make(chan struct{})
-	ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{Got100Continue: func() { close(begun) }})
-	req, err := http.NewRequestWithContext(ctx, "PATCH", resp.Header.Get("Location"), body)
+	feed, response := startPatch(t, startUpload(t, r.url))
+	_, err := feed.Write(make([]byte, 100_000))
 	require.NoError(t, err)
-	req.Header.Set("Expect", "100-continue")
-	answered := make(chan error, 1)
-	go func() {
-		resp, err := http.DefaultClient.Do(req)
-		if err == nil {
-			resp.Body.Close()
-			if resp.StatusCode != http.StatusAccepted || resp.Header.Get("Range") != "0-100999" {
-				err = errors.New(resp.Status + " " + resp.Header.Get("Range"))
-			}
-		}
-		answered <- err
-	}()
-	_, err = feed.Write(make([]byte, 100_000))
-	require.NoError(t, err)
-	<-begun
 	r.stop()
 	requireSoon(t, func() bool {
 		c, err := net.Dial("tcp", r.Addr().String())
@@ -67,29 +48,21 @@ func TestShutdownDrainsRequests(t *testing.T) {
 	_, err = feed.Write(make([]byte, 1000))
 	require.NoError(t, err)
 	require.NoError(t, feed.Close())
-	require.NoError(t, <-answered)
+	resp := <-response
+	require.NotNil(t, resp)
+	require.Equal(t, http.StatusAccepted, resp.StatusCode)
+	require.Equal(t, "0-100999", resp.Header.Get("Range"))
 }
 
 func TestShutdownTimesOut(t *testing.T) {
 	t.Parallel()
 	r := run(t, configFile{http: "draintimeout: 200ms", elliptics: onCluster(ellipticstest.Start(t))}.load(t))
-	resp, _ := request(t, "POST", r.url+"/v2/hello/blobs/uploads/", nil)
-	body, feed := io.Pipe()
-	req, err := http.NewRequest("PATCH", resp.Header.Get("Location"), body)
-	require.NoError(t, err)
-	answered := make(chan error, 1)
-	go func() {
-		resp, err := http.DefaultClient.Do(req)
-		if err == nil {
-			resp.Body.Close()
-		}
-		answered <- err
-	}()
-	_, err = feed.Write(make([]byte, 1000))
+	feed, response := startPatch(t, startUpload(t, r.url))
+	_, err := feed.Write(make([]byte, 1000))
 	require.NoError(t, err)
 	r.end(t)() // returns although the request never finishes
 	require.NoError(t, feed.Close())
-	require.Error(t, <-answered)
+	require.Nil(t, <-response)
 }
 
 func TestAddressInUse(t *testing.T) {
@@ -117,8 +90,8 @@ func TestDataDirectoryInUse(t *testing.T) {
 	require.Equal(t, os.Getpid(), inUse.PID)
 	require.ErrorContains(t, err, data)
 	require.ErrorContains(t, err, first.Storage().Node.Remote())
-	_, b := request(t, "GET", blob, nil)
-	require.Equal(t, "hello", string(b))
+	b := anonymous(t).Do("GET", blob, nil).Text()
+	require.Equal(t, "hello", b)
 }
 
 // A command connects to the node of a running registry. If none is running, it opens the directory
@@ -143,8 +116,8 @@ func TestOpenStorageBeside(t *testing.T) {
 	require.Equal(t, "unix:"+filepath.Join(data, "node.sock"), r.Storage().Node.Remote(), "nothing that other users of the machine could connect to")
 	blob := pushBlob(t, r.url, content)
 	find(true)
-	_, b := request(t, "GET", blob, nil)
-	require.Equal(t, "hello", string(b), "the registry keeps serving")
+	b := anonymous(t).Do("GET", blob, nil).Text()
+	require.Equal(t, "hello", b, "the registry keeps serving")
 	r.end(t)()
 	find(false)
 }
@@ -211,18 +184,15 @@ func TestUploadOnSeveralRegistries(t *testing.T) {
 	one := run(t, configFile{elliptics: onCluster(c, 1, 2, 3)}.load(t))
 	two := run(t, configFile{elliptics: onCluster(c, 1, 2, 3)}.load(t))
 	content := random(300_000)
-	resp, _ := request(t, "POST", one.url+"/v2/hello/blobs/uploads/", nil)
-	location := resp.Header.Get("Location")
+	location := startUpload(t, one.url)
 	for i, r := range []*running{two, one, two} {
 		location = strings.Replace(location, one.url, r.url, 1)
-		resp, b := request(t, "PATCH", location, content[i*100_000:(i+1)*100_000])
-		require.Equal(t, http.StatusAccepted, resp.StatusCode, "%s", b)
+		resp := anonymous(t).Expect(http.StatusAccepted, "PATCH", location, content[i*100_000:(i+1)*100_000])
 		location = strings.Replace(resp.Header.Get("Location"), r.url, one.url, 1)
 	}
 	dgst := digestOf(content)
-	resp, b := request(t, "PUT", location+"&digest="+dgst, nil)
-	require.Equal(t, http.StatusCreated, resp.StatusCode, "%s", b)
-	_, b = request(t, "GET", two.url+"/v2/hello/blobs/"+dgst, nil)
+	anonymous(t).Expect(http.StatusCreated, "PUT", location+"&digest="+dgst, nil)
+	b := anonymous(t).Do("GET", two.url+"/v2/hello/blobs/"+dgst, nil).Content
 	require.True(t, bytes.Equal(content, b))
 }
 
@@ -230,7 +200,7 @@ func TestUploadOnSeveralRegistries(t *testing.T) {
 func TestFilesComeFirst(t *testing.T) {
 	data := filepath.Join(t.TempDir(), "data")
 	text := "version: 0.1\nlog: {level: error}\nstorage: {elliptics: {embedded: " + data + "}}\nhttp: {addr: '127.0.0.1:0'}\n"
-	s, err := config.Load(file(t, text))
+	s, err := config.Load(filetest.Temp(t, "config.yml", text))
 	require.NoError(t, err)
 	s.Config.HTTP.TLS.Certificate, s.Config.HTTP.TLS.Key = "/no/such.pem", "/no/such.key" // as if deleted after the configuration was checked
 	_, err = server.New(t.Context(), s, log)
@@ -242,45 +212,20 @@ func TestFilesComeFirst(t *testing.T) {
 // A registry starts with an old configuration file, and logs the ignored settings once.
 func TestServeWithAnOldFile(t *testing.T) {
 	c := ellipticstest.Start(t)
-	s, err := config.Load(file(t, "dev:\n  storage: elliptics\n  elliptics_nodes: "+strings.Join(c.Remotes(), " ")+
+	s, err := config.Load(filetest.Temp(t, "config.yml", "dev:\n  storage: elliptics\n  elliptics_nodes: "+strings.Join(c.Remotes(), " ")+
 		"\n  loglevel: error\n  bugsnag: a-secret\n  cache: {host: redis}\n"))
 	require.NoError(t, err)
 	s.Config.HTTP.Addr = "127.0.0.1:0"
 	s.Config.Log.Level = "warn"
 	s.Config.Log.AccessLog.Disabled = true
-	var log syncBuffer
+	var log logtest.Buffer
 	logrus.SetOutput(&log)
 	defer logrus.SetOutput(os.Stderr)
 	address := run(t, s).url
-	resp, _ := request(t, "GET", address+"/v2/_catalog", nil)
-	require.Equal(t, 200, resp.StatusCode)
+	anonymous(t).Expect(200, "GET", address+"/v2/_catalog", nil)
 	require.Equal(t, 1, strings.Count(log.String(), "ignored="), log.String())
 	require.Contains(t, log.String(), "bugsnag: watch the log instead; cache: no cache is needed")
 	require.NotContains(t, log.String(), "a-secret")
-}
-
-type syncBuffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (s *syncBuffer) Write(p []byte) (int, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.b.Write(p)
-}
-
-func (s *syncBuffer) String() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.b.String()
-}
-
-func file(t *testing.T, text string) string {
-	t.Helper()
-	name := filepath.Join(t.TempDir(), "config.yml")
-	require.NoError(t, os.WriteFile(name, []byte(text), 0o600))
-	return name
 }
 
 // countedBody adds the number of bytes that are read from a request body to n.
@@ -312,19 +257,9 @@ func TestShutdownStoresReceivedBytes(t *testing.T) {
 	for i := range content {
 		content[i] = byte(i >> 10)
 	}
-	resp, _ := request(t, "POST", r.url+"/v2/hello/blobs/uploads/", nil)
-	location := resp.Header.Get("Location")
-	body, feed := io.Pipe()
-	req, err := http.NewRequest("PATCH", location, body)
-	require.NoError(t, err)
-	answered := make(chan struct{})
-	go func() {
-		defer close(answered)
-		if resp, err := http.DefaultClient.Do(req); err == nil {
-			resp.Body.Close()
-		}
-	}()
-	_, err = feed.Write(content[:7<<20])
+	location := startUpload(t, r.url)
+	feed, answered := startPatch(t, location)
+	_, err := feed.Write(content[:7<<20])
 	require.NoError(t, err)
 	requireSoon(t, func() bool { return received.Load() == 7<<20 }, "the registry does not read the body")
 	r.end(t)()
@@ -333,23 +268,20 @@ func TestShutdownStoresReceivedBytes(t *testing.T) {
 
 	again := run(t, settings.load(t))
 	path := strings.TrimPrefix(location, r.url)
-	resp, _ = request(t, "GET", again.url+path, nil)
-	require.Equal(t, http.StatusNoContent, resp.StatusCode)
+	resp := anonymous(t).Expect(http.StatusNoContent, "GET", again.url+path, nil)
 	var last int
 	_, err = fmt.Sscanf(resp.Header.Get("Range"), "0-%d", &last)
 	require.NoError(t, err)
 	require.Greater(t, last, 6<<20, "the received part of the upload is lost")
-	resp, _ = request(t, "PATCH", again.url+path, content[last+1:], "Content-Range", fmt.Sprintf("%d-%d", last+1, len(content)-1))
-	require.Equal(t, http.StatusAccepted, resp.StatusCode)
+	anonymous(t).Expect(http.StatusAccepted, "PATCH", again.url+path, content[last+1:], "Content-Range", fmt.Sprintf("%d-%d", last+1, len(content)-1))
 	d := digest.FromBytes(content)
 	to, err := url.Parse(again.url + path)
 	require.NoError(t, err)
 	q := to.Query()
 	q.Set("digest", d.String())
 	to.RawQuery = q.Encode()
-	resp, _ = request(t, "PUT", to.String(), nil)
-	require.Equal(t, http.StatusCreated, resp.StatusCode)
-	_, got := request(t, "GET", again.url+"/v2/hello/blobs/"+d.String(), nil)
+	anonymous(t).Expect(http.StatusCreated, "PUT", to.String(), nil)
+	got := anonymous(t).Do("GET", again.url+"/v2/hello/blobs/"+d.String(), nil).Content
 	require.True(t, bytes.Equal(content, got))
 }
 
@@ -357,8 +289,7 @@ func TestShutdownStoresReceivedBytes(t *testing.T) {
 func TestStallTimeout(t *testing.T) {
 	t.Parallel()
 	r := run(t, configFile{elliptics: "embedded: " + t.TempDir() + "\nstalltimeout: 300ms"}.load(t))
-	resp, _ := request(t, "POST", r.url+"/v2/hello/blobs/uploads/", nil)
-	location := resp.Header.Get("Location")
+	location := startUpload(t, r.url)
 	client, err := net.Dial("tcp", r.Addr().String())
 	require.NoError(t, err)
 	defer client.Close()
@@ -367,10 +298,10 @@ func TestStallTimeout(t *testing.T) {
 	// them.
 	_, err = fmt.Fprintf(client, "PATCH %s HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2000\r\n\r\n%s", strings.TrimPrefix(location, r.url), make([]byte, 1000))
 	require.NoError(t, err)
-	resp, err = http.ReadResponse(bufio.NewReader(client), nil)
+	aborted, err := http.ReadResponse(bufio.NewReader(client), nil)
 	require.NoError(t, err)
-	resp.Body.Close()
-	require.Equal(t, http.StatusRequestTimeout, resp.StatusCode)
-	resp, _ = request(t, "GET", location, nil)
+	aborted.Body.Close()
+	require.Equal(t, http.StatusRequestTimeout, aborted.StatusCode)
+	resp := anonymous(t).Do("GET", location, nil)
 	require.Equal(t, "0-999", resp.Header.Get("Range"))
 }

@@ -5,7 +5,6 @@ import (
 	"encoding/base64"
 	"fmt"
 	"html"
-	"io"
 	"net/http"
 	"net/http/cookiejar"
 	"net/url"
@@ -18,9 +17,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidctest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
@@ -50,24 +51,21 @@ func TestTokenOnACluster(t *testing.T) {
 	})
 	require.NoError(t, err)
 	get := func(r *running, repository string) int {
-		resp, _ := request(t, "GET", r.url+"/v2/"+repository+"/tags/list", nil, loginWith(secret)...)
-		return resp.StatusCode
+		return anonymous(t).Do("GET", r.url+"/v2/"+repository+"/tags/list", nil, loginWith(secret)...).StatusCode
 	}
 	for _, r := range []*running{a, b} {
 		require.Equal(t, http.StatusOK, get(r, "shop/app"))
 		require.Equal(t, http.StatusOK, get(r, "public/app"), "everybody may pull it")
 		for _, repository := range []string{"shop/app", "public/app"} {
-			resp, _ := request(t, "POST", r.url+"/v2/"+repository+"/blobs/uploads/", nil, loginWith(secret)...)
+			resp := anonymous(t).Do("POST", r.url+"/v2/"+repository+"/blobs/uploads/", nil, loginWith(secret)...)
 			require.Equal(t, http.StatusForbidden, resp.StatusCode, "the token is for pulls from shop/** only")
 		}
 	}
-	resp, body := request(t, "GET", b.url+"/v2/token?scope=repository:shop/app:pull", nil, loginWith(secret)...)
-	require.Equal(t, http.StatusOK, resp.StatusCode)
-	_, bearer, _ := strings.Cut(string(body), `"token":"`)
+	body := anonymous(t).Expect(http.StatusOK, "GET", b.url+"/v2/token?scope=repository:shop/app:pull", nil, loginWith(secret)...).Text()
+	_, bearer, _ := strings.Cut(body, `"token":"`)
 	bearer, _, _ = strings.Cut(bearer, `"`)
 	withBearer := func() int {
-		resp, _ := request(t, "GET", b.url+"/v2/shop/app/tags/list", nil, "Authorization", "Bearer "+bearer)
-		return resp.StatusCode
+		return anonymous(t).Do("GET", b.url+"/v2/shop/app/tags/list", nil, "Authorization", "Bearer "+bearer).StatusCode
 	}
 	require.Equal(t, http.StatusOK, withBearer())
 
@@ -98,34 +96,30 @@ policy:
 
 	job := oidctest.Claims{"iss": issuer.URL, "aud": "registry", "owner": 7, "project": "acme/shop", "teams": []string{"leads"}, "exp": time.Now().Add(5 * time.Minute).Unix()}
 	push := func(password string) int {
-		resp, _ := request(t, "POST", url+"/v2/shop/blobs/uploads/", nil, loginWith(password)...)
-		return resp.StatusCode
+		return anonymous(t).Do("POST", url+"/v2/shop/blobs/uploads/", nil, loginWith(password)...).StatusCode
 	}
 	require.Equal(t, http.StatusAccepted, push(issuer.Token(job)))
 	require.Equal(t, http.StatusUnauthorized, push(issuer.Token(job.With(oidctest.Claims{"owner": 8}))))
 	require.Equal(t, http.StatusForbidden, push(issuer.Token(job.With(oidctest.Claims{"project": "alice"}))))
-	resp, _ := request(t, "POST", url+"/v2/shop/blobs/uploads/", nil, "Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte("alice:"+issuer.Token(job))))
+	resp := anonymous(t).Do("POST", url+"/v2/shop/blobs/uploads/", nil, "Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte("alice:"+issuer.Token(job))))
 	require.Equal(t, http.StatusAccepted, resp.StatusCode, "any name will do, also that of a user with a password")
-	resp, _ = as(t, "alice", "GET", url+"/v2/shop/tags/list", nil)
+	resp = as(t, "alice").Do("GET", url+"/v2/shop/tags/list", nil)
 	require.Equal(t, http.StatusNotFound, resp.StatusCode, "alice logs in as before")
 
-	resp, secret := request(t, "POST", url+"/login/exchange", []byte(issuer.Token(job)))
-	require.Equal(t, http.StatusOK, resp.StatusCode, "%s", secret)
-	password := strings.TrimSpace(string(secret))
+	secret := anonymous(t).Expect(http.StatusOK, "POST", url+"/login/exchange", []byte(issuer.Token(job))).Text()
+	password := strings.TrimSpace(secret)
 	require.Equal(t, http.StatusAccepted, push(password))
-	resp, _ = request(t, "DELETE", url+"/v2/shop/manifests/none", nil, loginWith(password)...)
+	resp = anonymous(t).Do("DELETE", url+"/v2/shop/manifests/none", nil, loginWith(password)...)
 	require.Equal(t, http.StatusNotFound, resp.StatusCode, "the password carries the user's groups")
-	resp, _ = request(t, "POST", url+"/login/exchange", []byte("alice"))
-	require.Equal(t, http.StatusUnauthorized, resp.StatusCode)
+	anonymous(t).Expect(http.StatusUnauthorized, "POST", url+"/login/exchange", []byte("alice"))
 
 	issuer.SetDown(true)
 	url = run(t, settings).url
 	require.Equal(t, http.StatusAccepted, push(issuer.Token(job)), "another registry starts while the issuer is down")
 
-	text, err := os.ReadFile(audit)
-	require.NoError(t, err)
-	require.Regexp(t, `"action":"token create","user":"ci:acme/shop","client":"127.0.0.1","credential":"token:[0-9a-f]{16}","for":"ci:acme/shop"`, string(text))
-	require.NotContains(t, string(text), password)
+	text := filetest.Read(t, audit)
+	require.Regexp(t, `"action":"token create","user":"ci:acme/shop","client":"127.0.0.1","credential":"token:[0-9a-f]{16}","for":"ci:acme/shop"`, text)
+	require.NotContains(t, text, password)
 }
 
 // A user who signs in through an issuer sees the web pages with the permissions that the rules
@@ -134,8 +128,7 @@ func TestIssuerOpensPages(t *testing.T) {
 	t.Parallel()
 	issuer := oidctest.Start(t, "")
 	issuer.Person = func() oidctest.Claims { return oidctest.Claims{"sub": "ann"} }
-	ca := filepath.Join(t.TempDir(), "ca.pem")
-	require.NoError(t, os.WriteFile(ca, issuer.PEM, 0o600))
+	ca := filetest.Temp(t, "ca.pem", issuer.PEM)
 	address := porttest.Address(t)
 	r := run(t, configFile{http: "addr: " + address + "\nhost: http://" + address, elliptics: onCluster(ellipticstest.Start(t, 1)), more: fmt.Sprintf(`
 auth:
@@ -152,15 +145,8 @@ policy:
 	defer browser.CloseIdleConnections()
 	get := func(path string) (string, string) {
 		t.Helper()
-		q, err := http.NewRequestWithContext(t.Context(), http.MethodGet, r.url+path, nil)
-		require.NoError(t, err)
-		q.Header.Set("Accept", "text/html")
-		resp, err := browser.Do(q)
-		require.NoError(t, err)
-		defer resp.Body.Close()
-		text, err := io.ReadAll(resp.Body)
-		require.NoError(t, err)
-		return resp.Request.URL.Path, string(text)
+		resp := registrytest.New(t, r.url).Via(browser).Do("GET", path, nil, "Accept", "text/html")
+		return resp.Request.URL.Path, resp.Text()
 	}
 	_, page := get("/ui/")
 	require.NotContains(t, page, "shop/app")

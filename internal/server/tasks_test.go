@@ -32,7 +32,7 @@ func TestFailingTaskIsVisible(t *testing.T) {
 	requireMetric := func(pattern string) {
 		t.Helper()
 		requireSoon(t, func() bool {
-			_, text := request(t, "GET", "http://"+debug+"/metrics", nil)
+			text := anonymous(t).Do("GET", "http://"+debug+"/metrics", nil).Content
 			return regexp.MustCompile(`(?m)^elliptics_registry_` + pattern + `$`).Match(text)
 		}, pattern)
 	}
@@ -41,8 +41,8 @@ func TestFailingTaskIsVisible(t *testing.T) {
 	requireMetric(`task_failing_seconds{target="deploy",task="webhook"} \d.*[1-9].*`)
 	requireMetric(`notifications_queued{endpoint="deploy"} 1`)
 	for _, format := range []string{"text/html", "application/json"} {
-		_, page := request(t, "GET", r.url+"/ui/cluster", nil, "Accept", format)
-		require.Contains(t, string(page), "the endpoint responds with 503")
+		page := anonymous(t).Do("GET", r.url+"/ui/cluster", nil, "Accept", format).Text()
+		require.Contains(t, page, "the endpoint responds with 503")
 	}
 
 	broken.Store(false)

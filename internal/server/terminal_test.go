@@ -2,7 +2,6 @@ package server_test
 
 import (
 	"context"
-	"io"
 	"net/http"
 	"strings"
 	"testing"
@@ -31,35 +30,29 @@ func TestShowPushes(t *testing.T) {
 	go func() { r.ended <- server.Run(ctx) }()
 	end := r.end(t)
 
-	request(t, "HEAD", r.url+"/v2/hello/blobs/"+digestOf([]byte("{}")), nil)
+	anonymous(t).Do("HEAD", r.url+"/v2/hello/blobs/"+digestOf([]byte("{}")), nil)
 	pushBlob(t, r.url, []byte("{}"))
 	kind := []string{"Content-Type", "application/vnd.oci.image.manifest.v1+json"}
-	resp, b := request(t, "PUT", r.url+"/v2/hello/manifests/1", []byte(emptyManifest), kind...)
-	require.Equal(t, http.StatusCreated, resp.StatusCode, "%s", b)
+	anonymous(t).Expect(http.StatusCreated, "PUT", r.url+"/v2/hello/manifests/1", []byte(emptyManifest), kind...)
 	requireSoon(t, func() bool { return strings.Count(shown.String(), "\n") == 1 }, "a push is not shown")
 	require.Regexp(t, `^\d\d:\d\d:\d\d  pushed hello:1  \d+ B in [\d.]+m?s from 127\.0\.0\.1\n$`, shown.String())
 
 	// A pause of one second would end a pull, unless another request of the client is still in
 	// progress.
-	startUpload := func() (io.WriteCloser, <-chan *http.Response) {
-		resp, _ := request(t, "POST", r.url+"/v2/hello/blobs/uploads/", nil)
-		return startPatch(t, resp.Header.Get("Location"))
-	}
-	feed, answered := startUpload()
-	request(t, "HEAD", r.url+"/v2/hello/manifests/1", nil)
-	request(t, "GET", r.url+"/v2/hello/manifests/"+digestOf([]byte(emptyManifest)), nil)
-	request(t, "GET", r.url+"/v2/hello/blobs/"+digestOf([]byte("{}")), nil)
+	feed, answered := startPatch(t, startUpload(t, r.url))
+	anonymous(t).Do("HEAD", r.url+"/v2/hello/manifests/1", nil)
+	anonymous(t).Do("GET", r.url+"/v2/hello/manifests/"+digestOf([]byte(emptyManifest)), nil)
+	anonymous(t).Do("GET", r.url+"/v2/hello/blobs/"+digestOf([]byte("{}")), nil)
 	require.NoError(t, feed.Close())
 	<-answered
 	requireSoon(t, func() bool { return strings.Count(shown.String(), "\n") == 2 }, "a pull is not shown")
 	require.Regexp(t, `\n\d\d:\d\d:\d\d  pulled hello:1  \d+ B in [\d.]+m?s from 127\.0\.0\.1\n$`, shown.String())
 
 	// skopeo resolves the tag, and then deletes the manifest by digest.
-	feed, answered = startUpload()
-	request(t, "GET", r.url+"/v2/hello/manifests/1", nil)
-	resp, b = request(t, "DELETE", r.url+"/v2/hello/manifests/"+digestOf([]byte(emptyManifest)), nil)
-	require.Equal(t, http.StatusAccepted, resp.StatusCode, "%s", b)
-	request(t, "DELETE", r.url+"/v2/hello/manifests/1", nil) // 404
+	feed, answered = startPatch(t, startUpload(t, r.url))
+	anonymous(t).Do("GET", r.url+"/v2/hello/manifests/1", nil)
+	anonymous(t).Expect(http.StatusAccepted, "DELETE", r.url+"/v2/hello/manifests/"+digestOf([]byte(emptyManifest)), nil)
+	anonymous(t).Do("DELETE", r.url+"/v2/hello/manifests/1", nil) // 404
 	requireSoon(t, func() bool { return strings.Contains(shown.String(), "deleted") }, "a deletion is not shown")
 	require.Regexp(t, `\n\d\d:\d\d:\d\d  deleted hello@sha256:[0-9a-f]{12} from 127\.0\.0\.1\n$`, shown.String())
 

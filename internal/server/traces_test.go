@@ -1,13 +1,10 @@
 package server_test
 
 import (
-	"encoding/base64"
 	"encoding/hex"
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,7 +13,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	spans "go.opentelemetry.io/proto/otlp/trace/v1"
-	"golang.org/x/crypto/bcrypt"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
@@ -56,23 +52,16 @@ func newTraces(t *testing.T) *traces {
 func TestTraces(t *testing.T) {
 	c := newTraces(t)
 	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", c.URL)
-	hash, err := bcrypt.GenerateFromPassword([]byte("s3cr3t"), bcrypt.MinCost)
-	require.NoError(t, err)
-	passwords := filepath.Join(t.TempDir(), "htpasswd")
-	require.NoError(t, os.WriteFile(passwords, append([]byte("ali:"), hash...), 0o600))
 	r := run(t, configFile{
 		elliptics: onCluster(ellipticstest.Start(t, 1, 2, 3), 1, 2, 3),
-		more:      "auth: {htpasswd: {realm: test, path: " + passwords + "}}",
+		more:      "auth: {htpasswd: {realm: test, path: " + passwords(t, "ali") + "}}",
 	}.load(t))
-	ali := "Basic " + base64.StdEncoding.EncodeToString([]byte("ali:s3cr3t"))
+	ali := basic("ali")
 	content := []byte("hello")
-	resp, b := request(t, "POST", r.url+"/v2/hello/blobs/uploads/", nil, "Authorization", ali)
-	require.Equal(t, http.StatusAccepted, resp.StatusCode, "%s", b)
+	resp := anonymous(t).Expect(http.StatusAccepted, "POST", r.url+"/v2/hello/blobs/uploads/", nil, "Authorization", ali)
 	location := resp.Header.Get("Location")
-	resp, b = request(t, "PUT", location+"&digest="+digestOf(content), content, "Authorization", ali)
-	require.Equal(t, http.StatusCreated, resp.StatusCode, "%s", b)
-	resp, _ = request(t, "GET", r.url+"/v2/hello/blobs/"+digestOf(content), nil, "Authorization", ali)
-	require.Equal(t, http.StatusOK, resp.StatusCode)
+	anonymous(t).Expect(http.StatusCreated, "PUT", location+"&digest="+digestOf(content), content, "Authorization", ali)
+	anonymous(t).Expect(http.StatusOK, "GET", r.url+"/v2/hello/blobs/"+digestOf(content), nil, "Authorization", ali)
 	r.end(t)()
 
 	c.mu.Lock()
@@ -110,8 +99,7 @@ func TestTracesAreDisabled(t *testing.T) {
 	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", c.URL)
 	t.Setenv("OTEL_SDK_DISABLED", "True")
 	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t))}.load(t))
-	resp, _ := request(t, "GET", r.url+"/v2/", nil)
-	require.Equal(t, http.StatusOK, resp.StatusCode)
+	anonymous(t).Expect(http.StatusOK, "GET", r.url+"/v2/", nil)
 	r.end(t)()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -125,7 +113,7 @@ func TestSpanOfARequest(t *testing.T) {
 	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", c.URL)
 	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t))}.load(t))
 	const traceID, spanID = "0af7651916cd43dd8448eb211c80319c", "b7ad6b7169203331"
-	resp, body := request(t, "GET", r.url+"/v2/hello/manifests/none?secret=1", nil,
+	resp := anonymous(t).Do("GET", r.url+"/v2/hello/manifests/none?secret=1", nil,
 		"Traceparent", "00-"+traceID+"-"+spanID+"-01", "User-Agent", "test/1", "X-Forwarded-For", "192.0.2.1")
 	require.Equal(t, http.StatusNotFound, resp.StatusCode)
 	r.end(t)()
@@ -151,6 +139,6 @@ func TestSpanOfARequest(t *testing.T) {
 		"http.request.method": "GET", "url.scheme": "http", "url.path": "/v2/hello/manifests/none", "network.protocol.version": "1.1",
 		"server.address": "127.0.0.1", "server.port": resp.Request.URL.Port(),
 		"network.peer.address": "127.0.0.1", "client.address": "127.0.0.1", "user_agent.original": "test/1",
-		"http.route": "/v2/{name}/manifests/{reference}", "http.response.status_code": "404", "http.response.body.size": strconv.Itoa(len(body)),
+		"http.route": "/v2/{name}/manifests/{reference}", "http.response.status_code": "404", "http.response.body.size": strconv.Itoa(len(resp.Content)),
 	}, attributes)
 }

@@ -12,14 +12,16 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 const storageIsFull = `the storage is full (0 of 1 groups answered, 1 needed); delete images, such as the untagged ones ` +
 	`that /ui/space shows ("rm REPOSITORY --untagged"), and then run "garbage-collect --now"`
 
 // requireUnavailable requires a 503 response that gives the reason and says when to retry.
-func requireUnavailable(t *testing.T, resp *http.Response, body []byte, reason string) {
+func requireUnavailable(t *testing.T, resp registrytest.Response, reason string) {
 	t.Helper()
+	body := resp.Content
 	require.Equal(t, http.StatusServiceUnavailable, resp.StatusCode, "%s", body)
 	require.Equal(t, "5", resp.Header.Get("Retry-After"))
 	require.Contains(t, resp.Header.Get("Content-Type"), "application/json")
@@ -41,12 +43,11 @@ func TestStorageCannotBeReached(t *testing.T) {
 	blob := pushBlob(t, r.url, content)
 
 	c.Stop(0) // clients do not notice the loss of a minority
-	_, b := request(t, "GET", blob, nil)
+	b := anonymous(t).Do("GET", blob, nil).Content
 	require.True(t, bytes.Equal(content, b))
 	pushBlob(t, r.url, random(100_000))
 
-	resp, _ := request(t, "POST", r.url+"/v2/hello/blobs/uploads/", nil)
-	location := resp.Header.Get("Location")
+	location := startUpload(t, r.url)
 	c.Stop(1)
 	const reason = "the storage cannot be reached (1 of 3 groups answered, 2 needed)"
 	for _, q := range []struct{ method, url string }{
@@ -56,19 +57,18 @@ func TestStorageCannotBeReached(t *testing.T) {
 		{"PATCH", location},
 		{"DELETE", blob},
 	} {
-		resp, b := request(t, q.method, q.url, []byte("hello"))
-		requireUnavailable(t, resp, b, reason)
+		resp := anonymous(t).Do(q.method, q.url, []byte("hello"))
+		requireUnavailable(t, resp, reason)
 	}
-	resp, b = request(t, "HEAD", blob, nil)
-	require.Equal(t, http.StatusServiceUnavailable, resp.StatusCode)
+	b = anonymous(t).Expect(http.StatusServiceUnavailable, "HEAD", blob, nil).Content
 	require.Empty(t, b)
-	resp, _ = request(t, "GET", r.url+"/", nil)
+	resp := anonymous(t).Do("GET", r.url+"/", nil)
 	require.Equal(t, http.StatusOK, resp.StatusCode, "the process lives")
 
 	c.Restart(1)
 	requireSoon(t, func() bool {
-		resp, b, err := try("GET", blob, nil)
-		return err == nil && resp.StatusCode == http.StatusOK && bytes.Equal(content, b)
+		resp, err := anonymous(t).Try("GET", blob, nil)
+		return err == nil && resp.StatusCode == http.StatusOK && bytes.Equal(content, resp.Content)
 	}, "the registry did not recover")
 	pushBlob(t, r.url, random(100_000))
 }
@@ -83,10 +83,10 @@ func TestMistakesAreNotUnavailable(t *testing.T) {
 		"/v2/hello/blobs/sha256:" + "00" + "11":           "",
 		"/v2/hello/blobs/uploads/0000-not-an-upload-0000": "",
 	} {
-		resp, b := request(t, "GET", r+url, nil)
-		require.Less(t, resp.StatusCode, 500, "%s: %s", url, b)
-		require.GreaterOrEqual(t, resp.StatusCode, 400, "%s: %s", url, b)
-		require.Contains(t, string(b), code)
+		resp := anonymous(t).Do("GET", r+url, nil)
+		require.Less(t, resp.StatusCode, 500, "%s: %s", url, resp.Content)
+		require.GreaterOrEqual(t, resp.StatusCode, 400, "%s: %s", url, resp.Content)
+		require.Contains(t, resp.Text(), code)
 		require.Empty(t, resp.Header.Get("Retry-After"))
 	}
 }
@@ -105,11 +105,11 @@ func TestStorageTakesNoWrites(t *testing.T) {
 		wire.ErrAgain:    "the storage is busy, or stops (0 of 1 groups answered, 1 needed)",
 		wire.ErrIO:       "the storage refuses (0 of 1 groups answered, 1 needed)",
 	} {
-		resp, _ := request(t, "POST", r.url+"/v2/hello/blobs/uploads/", nil)
+		resp := anonymous(t).Do("POST", r.url+"/v2/hello/blobs/uploads/", nil)
 		broken := c.Fail(0, wire.CmdWrite, -1, node.Fault{Status: status})
-		resp, b := request(t, "PATCH", resp.Header.Get("Location"), []byte("hello"))
-		requireUnavailable(t, resp, b, reason)
-		_, b = request(t, "GET", blob, nil)
+		resp = anonymous(t).Do("PATCH", resp.Header.Get("Location"), []byte("hello"))
+		requireUnavailable(t, resp, reason)
+		b := anonymous(t).Do("GET", blob, nil).Content
 		require.True(t, bytes.Equal(content, b))
 		broken.Stop()
 		pushBlob(t, r.url, random(1000))
@@ -122,13 +122,12 @@ func TestStorageFullDuringPush(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t)
 	r := run(t, configFile{elliptics: onCluster(c) + "chunksize: 64KiB"}.load(t))
-	resp, _ := request(t, "POST", r.url+"/v2/hello/blobs/uploads/", nil)
-	location := resp.Header.Get("Location")
+	location := startUpload(t, r.url)
 	full := c.FailIf(0, -1, node.Fault{Status: wire.ErrNoSpace}, func(h wire.Header) bool {
 		return h.Command == wire.CmdWrite && h.Size > 64<<10
 	})
-	resp, b := request(t, "PATCH", location, random(1<<20))
-	requireUnavailable(t, resp, b, storageIsFull)
+	resp := anonymous(t).Do("PATCH", location, random(1<<20))
+	requireUnavailable(t, resp, storageIsFull)
 	require.NotZero(t, full.Hits())
 	full.Stop()
 	pushBlob(t, r.url, random(1<<20))
@@ -141,16 +140,14 @@ func TestStorageFullAtTheEndOfAPart(t *testing.T) {
 	c := ellipticstest.Start(t)
 	r := run(t, configFile{elliptics: onCluster(c)}.load(t))
 	for _, size := range []int{10_000, 500_000} {
-		resp, _ := request(t, "POST", r.url+"/v2/hello/blobs/uploads/", nil)
-		location := resp.Header.Get("Location")
+		location := startUpload(t, r.url)
 		full := c.Fail(0, wire.CmdWrite, -1, node.Fault{Status: wire.ErrNoSpace})
-		resp, b := request(t, "PATCH", location, random(size))
-		requireUnavailable(t, resp, b, storageIsFull)
+		resp := anonymous(t).Do("PATCH", location, random(size))
+		requireUnavailable(t, resp, storageIsFull)
 		full.Stop()
-		resp, _ = request(t, "GET", location, nil)
+		resp = anonymous(t).Do("GET", location, nil)
 		require.Equal(t, "0-0", resp.Header.Get("Range"), "nothing was stored, and nothing was said to be")
-		resp, _ = request(t, "PATCH", resp.Header.Get("Location"), random(size))
-		require.Equal(t, http.StatusAccepted, resp.StatusCode)
+		anonymous(t).Expect(http.StatusAccepted, "PATCH", resp.Header.Get("Location"), random(size))
 	}
 }
 
@@ -159,19 +156,17 @@ func TestTwoWritersOfAnUpload(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t)
 	r := run(t, configFile{elliptics: onCluster(c)}.load(t))
-	resp, _ := request(t, "POST", r.url+"/v2/hello/blobs/uploads/", nil)
-	location := resp.Header.Get("Location")
+	location := startUpload(t, r.url)
 	feed, slow := startPatch(t, location)
 	_, err := feed.Write(random(1000))
 	require.NoError(t, err)
-	resp, _ = request(t, "PATCH", location, []byte("another"))
-	require.Equal(t, http.StatusAccepted, resp.StatusCode)
+	anonymous(t).Expect(http.StatusAccepted, "PATCH", location, []byte("another"))
 	require.NoError(t, feed.Close())
 	late := <-slow
 	require.NotNil(t, late)
 	require.Equal(t, http.StatusRequestedRangeNotSatisfiable, late.StatusCode)
 	require.Equal(t, "0-6", late.Header.Get("Range"), "the offset at which the upload resumes")
-	resp, _ = request(t, "GET", location, nil)
+	resp := anonymous(t).Do("GET", location, nil)
 	require.Equal(t, "0-6", resp.Header.Get("Range"))
 }
 
@@ -184,13 +179,13 @@ func TestStorageDoesNotAnswer(t *testing.T) {
 	r := run(t, configFile{elliptics: "nodes: " + c.Remote(0) + "\nwaittimeout: 200ms"}.load(t))
 	blob := r.url + "/v2/hello/blobs/" + path.Base(pushBlob(t, start(t, c), []byte("hello")))
 	isServed := func() bool {
-		_, b, err := try("GET", blob, nil)
-		return err == nil && string(b) == "hello"
+		resp, err := anonymous(t).Try("GET", blob, nil)
+		return err == nil && resp.Text() == "hello"
 	}
 	requireSoon(t, isServed, "the blob is not served")
 	silent := c.Fail(0, wire.CmdRead, -1, node.Fault{DropAnswer: true})
-	resp, b := request(t, "GET", blob, nil)
-	requireUnavailable(t, resp, b, "the storage does not answer in time (0 of 1 groups answered, 1 needed)")
+	resp := anonymous(t).Do("GET", blob, nil)
+	requireUnavailable(t, resp, "the storage does not answer in time (0 of 1 groups answered, 1 needed)")
 	silent.Stop()
 	requireSoon(t, isServed, "the registry did not recover")
 }
@@ -201,12 +196,9 @@ func TestStartsWithoutStorage(t *testing.T) {
 	c := ellipticstest.Start(t)
 	c.Stop(0)
 	r := run(t, configFile{elliptics: onCluster(c)}.load(t))
-	resp, b := request(t, "GET", r.url+"/v2/hello/tags/list", nil)
-	requireUnavailable(t, resp, b, "the storage cannot be reached (0 of 1 groups answered, 1 needed)")
+	resp := anonymous(t).Do("GET", r.url+"/v2/hello/tags/list", nil)
+	requireUnavailable(t, resp, "the storage cannot be reached (0 of 1 groups answered, 1 needed)")
 	c.Restart(0)
-	requireSoon(t, func() bool {
-		resp, _, err := try("GET", r.url+"/v2/hello/tags/list", nil)
-		return err == nil && resp.StatusCode == http.StatusNotFound
-	}, "the registry did not recover")
+	awaitResponse(t, r.url+"/v2/hello/tags/list", http.StatusNotFound, "", "the registry did not recover")
 	pushBlob(t, r.url, []byte("hello"))
 }
