@@ -2,11 +2,12 @@ package access
 
 import (
 	"log/slog"
-	"os"
 	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 )
 
 // A name must not be able to reverse the rest of its line for somebody who reads the log.
@@ -15,7 +16,5 @@ func TestAuditEscapesTextDirection(t *testing.T) {
 	audit, err := OpenAudit(file, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	audit.Write(Record{Action: "push", User: "ann\u202e"})
-	line, err := os.ReadFile(file)
-	require.NoError(t, err)
-	require.Contains(t, string(line), `"ann\u202e"`)
+	require.Contains(t, filetest.Read(t, file), `"ann\u202e"`)
 }

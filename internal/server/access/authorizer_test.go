@@ -1,18 +1,15 @@
 package access
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -21,7 +18,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
@@ -197,8 +196,7 @@ func testTokenByForm(t *testing.T) {
 		require.NoError(t, json.Unmarshal(w.Body.Bytes(), &body))
 		require.NotEmpty(t, body.Errors[0].Message)
 	}
-	w := httptest.NewRecorder()
-	f.ServeHTTP(w, httptest.NewRequest(http.MethodDelete, "/v2/token", nil))
+	w := registrytest.Record(f, http.MethodDelete, "/v2/token", nil)
 	require.Equal(t, http.StatusMethodNotAllowed, w.Code)
 }
 
@@ -305,32 +303,15 @@ func TestRealm(t *testing.T) {
 	for host, want := range map[string]string{ // ssh -L 5001:localhost:5000
 		"localhost:5001": "http", "127.0.0.1:5001": "http", "[::1]:5001": "http", "localhost": "https", "registry.example.org:" + port: "https",
 	} {
-		r, err := http.NewRequest(http.MethodGet, server.URL, nil)
-		require.NoError(t, err)
-		r.Host = host
-		resp, err := http.DefaultClient.Do(r)
-		require.NoError(t, err)
-		b, err := io.ReadAll(resp.Body)
-		require.NoError(t, errors.Join(err, resp.Body.Close()))
-		require.Equal(t, want+"://"+host+"/v2/token", string(b))
+		resp := registrytest.New(t, server.URL).Do(http.MethodGet, "/", nil, "Host", host)
+		require.Equal(t, want+"://"+host+"/v2/token", resp.Text())
 	}
-	for header, want := range map[string]string{"": server.URL, "Connection": server.URL, "X-Forwarded-For": strings.Replace(server.URL, "http:", "https:", 1)} {
-		r, err := http.NewRequest(http.MethodGet, server.URL, nil)
-		require.NoError(t, err)
-		switch header {
-		case "":
-		case "Connection": // podman sends this header
-			r.Close = true
-		default:
-			r.Header.Set(header, "192.0.2.1")
-		}
-		resp, err := http.DefaultClient.Do(r)
-		require.NoError(t, err)
-		var b bytes.Buffer
-		_, err = b.ReadFrom(resp.Body)
-		require.NoError(t, errors.Join(err, resp.Body.Close()))
-		require.Equal(t, want+"/v2/token", b.String())
+	served := func(header ...string) string {
+		return registrytest.New(t, server.URL).Do(http.MethodGet, "/", nil, header...).Text()
 	}
+	require.Equal(t, server.URL+"/v2/token", served())
+	require.Equal(t, server.URL+"/v2/token", served("Connection", "close")) // podman sends this header
+	require.Equal(t, strings.Replace(server.URL, "http:", "https:", 1)+"/v2/token", served("X-Forwarded-For", "192.0.2.1"))
 }
 
 // The audit log records the user, address, action, and reason, but no secrets.
@@ -346,11 +327,10 @@ func testAuditLog(t *testing.T) {
 	f.status("bob:bob", of("shop/app", "push"))
 	f.status("bob:hunter2", nil)
 	f.status("hunter2:x", nil) // a password typed into the user name field
-	text, err := os.ReadFile(f.audit)
-	require.NoError(t, err)
-	require.NotContains(t, string(text), "hunter2")
+	text := filetest.Read(t, f.audit)
+	require.NotContains(t, text, "hunter2")
 	var got []string
-	for line := range strings.Lines(string(text)) {
+	for line := range strings.Lines(text) {
 		var r Record
 		require.NoError(t, json.Unmarshal([]byte(line), &r))
 		require.WithinDuration(t, time.Now(), r.Time, time.Minute)
@@ -361,7 +341,7 @@ func testAuditLog(t *testing.T) {
 	require.Equal(t, []string{
 		"login false bob  ", "push true bob shop/app no rule permits it", "login true bob  wrong user or password", "login true   wrong user or password",
 	}, got)
-	_, err = OpenAudit(filepath.Join(f.audit, "x"), slog.New(slog.DiscardHandler))
+	_, err := OpenAudit(filepath.Join(f.audit, "x"), slog.New(slog.DiscardHandler))
 	require.ErrorContains(t, err, "log.audit: ")
 }
 
@@ -382,10 +362,9 @@ func TestDeniedByTheToken(t *testing.T) {
 	require.EqualError(t, err, "robot:ci may not push here with this token")
 	_, err = f.Authorize(request("ci:x"), of("shop/app", "pull"))
 	require.EqualError(t, err, "robot:ci may not pull here")
-	text, err := os.ReadFile(f.audit)
-	require.NoError(t, err)
-	require.Contains(t, string(text), `"repository":"public/app","reason":"the token does not allow it"`)
-	require.Contains(t, string(text), `"repository":"shop/app","reason":"no rule permits it"`)
+	text := filetest.Read(t, f.audit)
+	require.Contains(t, text, `"repository":"public/app","reason":"the token does not allow it"`)
+	require.Contains(t, text, `"repository":"shop/app","reason":"no rule permits it"`)
 }
 
 func BenchmarkAuthorize(b *testing.B) {

@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"net/http"
-	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -18,6 +17,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
@@ -198,9 +198,8 @@ func TestTokensDoNotCountAsGuesses(t *testing.T) {
 		for i := range 500 {
 			require.Equal(t, http.StatusUnauthorized, f.try(t, fmt.Sprint("bob:token", i), "192.0.2.1"))
 		}
-		text, err := os.ReadFile(f.audit)
-		require.NoError(t, err)
-		require.Equal(t, int(perClient.burst), strings.Count(string(text), "\n"), "made-up tokens do not fill the disk")
+		text := filetest.Read(t, f.audit)
+		require.Equal(t, int(perClient.burst), strings.Count(text, "\n"), "made-up tokens do not fill the disk")
 		require.Equal(t, http.StatusOK, f.try(t, "bob:bob", "192.0.2.1"))
 		f.verify(t, "robot", "192.0.2.1")
 		f.verify(t, "alice", "192.0.2.1")

@@ -13,6 +13,8 @@ import (
 
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 func TestBlobs(t *testing.T) {
@@ -23,15 +25,14 @@ func TestBlobs(t *testing.T) {
 			path := "/v2/a/b/blobs/" + d.String()
 			g.refuses(g.do("GET", path, nil), http.StatusNotFound, "BLOB_UNKNOWN")
 			g.refuses(g.do("HEAD", path, nil), http.StatusNotFound, "")
-			a := g.do("POST", "/v2/a/b/blobs/uploads/?digest="+d.String(), strings.NewReader(content))
-			require.Equal(t, http.StatusCreated, a.StatusCode, string(a.body))
+			a := g.Expect(http.StatusCreated, "POST", "/v2/a/b/blobs/uploads/?digest="+d.String(), []byte(content))
 			require.Equal(t, g.url+path, a.Header.Get("Location"))
 			require.Equal(t, d.String(), a.Header.Get("Docker-Content-Digest"))
 
 			get, head := g.do("GET", path, nil), g.do("HEAD", path, nil)
-			require.Equal(t, content, string(get.body))
-			require.Empty(t, head.body)
-			for _, a := range []answer{get, head} {
+			require.Equal(t, content, get.Text())
+			require.Empty(t, head.Content)
+			for _, a := range []registrytest.Response{get, head} {
 				require.Equal(t, http.StatusOK, a.StatusCode)
 				require.EqualValues(t, len(content), a.ContentLength)
 				require.Equal(t, d.String(), a.Header.Get("Docker-Content-Digest"))
@@ -96,7 +97,7 @@ func TestRangesOfBlobs(t *testing.T) {
 			require.Equal(t, "bytes */2000", a.Header.Get("Content-Range"))
 			continue
 		}
-		require.Equal(t, content[test.from:test.to], string(a.body), test.header)
+		require.Equal(t, content[test.from:test.to], a.Text(), test.header)
 		require.EqualValues(t, test.to-test.from, a.ContentLength)
 		if test.status == 206 {
 			require.Equal(t, fmt.Sprintf("bytes %d-%d/2000", test.from, test.to-1), a.Header.Get("Content-Range"))
@@ -104,13 +105,12 @@ func TestRangesOfBlobs(t *testing.T) {
 			require.Empty(t, a.Header.Get("Content-Range"))
 		}
 		// RFC 9110, 14.2: the Range header of a HEAD request is ignored.
-		head := g.do("HEAD", path, nil, "Range", test.header)
-		require.Equal(t, http.StatusOK, head.StatusCode)
+		head := g.Expect(http.StatusOK, "HEAD", path, nil, "Range", test.header)
 		require.EqualValues(t, 2000, head.ContentLength)
 
 		a = g.do("GET", empty, nil, "Range", test.header)
 		require.Equal(t, http.StatusOK, a.StatusCode, test.header)
-		require.Empty(t, a.body)
+		require.Empty(t, a.Content)
 	}
 }
 
@@ -118,13 +118,12 @@ func TestSeveralRanges(t *testing.T) {
 	g := newRegistry(t)
 	content := strings.Repeat("0123456789", 200)
 	path := "/v2/a/blobs/" + g.blob("a", content).String()
-	a := g.do("GET", path, nil, "Range", "bytes=0-9,100-149,5000-,-7")
-	require.Equal(t, http.StatusPartialContent, a.StatusCode)
-	require.EqualValues(t, len(a.body), a.ContentLength)
+	a := g.Expect(http.StatusPartialContent, "GET", path, nil, "Range", "bytes=0-9,100-149,5000-,-7")
+	require.EqualValues(t, len(a.Content), a.ContentLength)
 	mediaType, params, err := mime.ParseMediaType(a.Header.Get("Content-Type"))
 	require.NoError(t, err)
 	require.Equal(t, "multipart/byteranges", mediaType)
-	parts := multipart.NewReader(bytes.NewReader(a.body), params["boundary"])
+	parts := multipart.NewReader(bytes.NewReader(a.Content), params["boundary"])
 	for _, want := range []struct{ header, body string }{
 		{"bytes 0-9/2000", content[:10]}, {"bytes 100-149/2000", content[100:150]}, {"bytes 1993-1999/2000", content[1993:]},
 	} {
@@ -163,10 +162,13 @@ func TestConditionsOnBlobs(t *testing.T) {
 		{"If-Match", "W/" + tag, 412},
 	} {
 		for _, method := range []string{"GET", "HEAD"} {
-			a := g.do(method, path, nil, test.name, test.value)
+			r, err := http.NewRequest(method, g.url+path, nil)
+			require.NoError(t, err)
+			r.Header.Set(test.name, test.value)
+			a := g.send(r)
 			require.Equal(t, test.status, a.StatusCode, test.name+": "+test.value)
 			if test.status == 304 {
-				require.Empty(t, a.body)
+				require.Empty(t, a.Content)
 				require.Equal(t, tag, a.Header.Get("ETag"))
 			}
 		}
@@ -190,22 +192,16 @@ func TestContentThatCannotBeRead(t *testing.T) {
 	}
 	for _, header := range []string{"", "bytes=5-", "bytes=5-200000", "bytes=0-9,100-200000"} {
 		g.store.read, g.store.readMax = 0, 100000 // a failure in the middle closes the connection
-		r, err := http.NewRequest("GET", g.url+path, nil)
-		require.NoError(t, err)
-		if header != "" {
-			r.Header.Set("Range", header)
-		}
-		resp, err := g.client.Do(r)
-		require.NoError(t, err)
-		got, err := io.ReadAll(resp.Body)
+		got, err := g.Try("GET", path, nil, "Range", header)
 		require.Error(t, err)
-		require.NotContains(t, string(got), "error")
+		require.NotNil(t, got.Response, "the header arrives")
+		require.NotContains(t, got.Text(), "error")
 	}
 	require.Contains(t, g.log.String(), "incomplete response")
 
 	g.store.readErr, g.store.read, g.store.readMax = errors.New("a bug"), 0, 0
 	g.refuses(g.do("GET", path, nil), http.StatusInternalServerError, "UNKNOWN")
-	require.NotContains(t, string(g.do("GET", path, nil).body), "a bug")
+	require.NotContains(t, g.do("GET", path, nil).Text(), "a bug")
 	require.Contains(t, g.log.String(), "a bug")
 }
 
@@ -235,8 +231,7 @@ func FuzzParseRange(f *testing.F) {
 func TestBlobLocationForOllama(t *testing.T) {
 	g := newRegistry(t)
 	path := "/v2/ai/tiny/blobs/" + g.blob("ai/tiny", "weights").String()
-	a := g.do("GET", path, nil, "User-Agent", "ollama/0.24.0 (amd64 linux) Go/go1.26.3")
-	require.Equal(t, http.StatusOK, a.StatusCode)
+	a := g.Expect(http.StatusOK, "GET", path, nil, "User-Agent", "ollama/0.24.0 (amd64 linux) Go/go1.26.3")
 	require.Equal(t, g.url+path, g.resolve(a))
 	require.Empty(t, g.do("GET", path, nil).Header.Get("Location"))
 }
@@ -246,6 +241,6 @@ func TestMissingPrefixIsExplained(t *testing.T) {
 	for _, path := range []string{"/v2", "/v2/", "/v2/app/tags/list"} {
 		a := g.do("GET", path, nil)
 		g.refuses(a, http.StatusNotFound, "UNSUPPORTED")
-		require.Contains(t, string(a.body), "the API is at /registry/v2/")
+		require.Contains(t, a.Text(), "the API is at /registry/v2/")
 	}
 }

@@ -25,7 +25,7 @@ func TestCatalogChecksFewNamesBeyondItsPage(t *testing.T) {
 	}
 	checks.Store(0)
 	a := g.do("GET", "/v2/_catalog?n=2", nil)
-	require.JSONEq(t, `{"repositories":["r05","r06"]}`, string(a.body))
+	require.JSONEq(t, `{"repositories":["r05","r06"]}`, a.Text())
 	require.Contains(t, next(t, a), "last=r06")
 	require.Less(t, checks.Load(), int32(16))
 }

@@ -105,7 +105,7 @@ func TestRefusals(t *testing.T) {
 			if test.status == 401 {
 				require.Equal(t, `Basic realm="r"`, a.Header.Get("WWW-Authenticate"))
 			}
-			require.NotContains(t, string(a.body), "file of passwords")
+			require.NotContains(t, a.Text(), "file of passwords")
 		}
 		// Authorization comes before the digest is validated.
 		g.refuses(g.do("GET", "/v2/secret/blobs/sha256:x", nil), test.status, test.code)
@@ -231,7 +231,7 @@ func TestErrorsHaveTheirCodes(t *testing.T) {
 			method, path, _ := strings.Cut(request, " ")
 			a := g.do(method, path, strings.NewReader("{}"))
 			require.NotNil(t, g.refuses(a, test.status, test.code), "the name is in the detail")
-			require.NotContains(t, string(a.body), "10.0.0.1")
+			require.NotContains(t, a.Text(), "10.0.0.1")
 			if test.status == 503 {
 				require.Equal(t, "5", a.Header.Get("Retry-After"))
 			}
@@ -247,7 +247,7 @@ func TestPanicsAreLoggedWithTheirRequest(t *testing.T) {
 	})
 	a := g.do("POST", "/v2/a/blobs/uploads/?digest="+digest.FromString("x").String(), strings.NewReader("x"))
 	g.refuses(a, http.StatusInternalServerError, "UNKNOWN")
-	require.NotContains(t, string(a.body), "a mistake")
+	require.NotContains(t, a.Text(), "a mistake")
 	require.Empty(t, a.Header.Get("Location"))
 	for _, want := range []string{"a mistake", "level=ERROR", "path=/v2/a/blobs/uploads/", "hooks_test.go"} {
 		require.Contains(t, g.log.String(), want)

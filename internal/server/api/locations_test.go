@@ -2,16 +2,16 @@ package api
 
 import (
 	"bufio"
-	"crypto/tls"
 	"fmt"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"net/url"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 func TestLocations(t *testing.T) {
@@ -101,13 +101,7 @@ func TestThePrefixIsPartOfThePath(t *testing.T) {
 func TestLocationsOverTLS(t *testing.T) {
 	h := New(newFaulty(t), Options{Secret: []byte("0123456789abcdef")})
 	for proxied, want := range map[string]string{"": "https://r.example/v2/", "192.0.2.1": "/v2/"} {
-		r := httptest.NewRequest("POST", "https://r.example/v2/a/blobs/uploads/", nil)
-		r.TLS = &tls.ConnectionState{}
-		if proxied != "" {
-			r.Header.Set("X-Forwarded-For", proxied)
-		}
-		w := httptest.NewRecorder()
-		h.ServeHTTP(w, r)
+		w := registrytest.Record(h, "POST", "https://r.example/v2/a/blobs/uploads/", nil, "X-Forwarded-For", proxied)
 		require.Equal(t, http.StatusAccepted, w.Code)
 		require.True(t, strings.HasPrefix(w.Header().Get("Location"), want))
 	}

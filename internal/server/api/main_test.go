@@ -1,14 +1,12 @@
 package api
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"io"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -17,19 +15,23 @@ import (
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/logtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 const typeSchema2 = "application/vnd.docker.distribution.manifest.v2+json"
 
 // registry is a Handler behind a real server.
 type registry struct {
+	registrytest.Client
 	t       *testing.T
 	store   *faulty
 	handler *Handler
 	url     string
 	http    *httptest.Server
 	client  *http.Client
-	log     *lockedBuffer
+	log     *logtest.Buffer
 
 	serving atomic.Int32 // the number of requests in progress
 
@@ -49,23 +51,6 @@ func (g *registry) awaitEnd() {
 	require.Eventually(g.t, func() bool { return g.serving.Load() == 0 }, 20*time.Second, time.Millisecond)
 }
 
-type lockedBuffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (l *lockedBuffer) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.Write(p)
-}
-
-func (l *lockedBuffer) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.String()
-}
-
 var errUnreachable = errors.New("group 1 at 10.0.0.1:1025: connection refused")
 
 func newRegistry(t *testing.T, change ...func(*Options)) *registry {
@@ -76,7 +61,7 @@ func newRegistry(t *testing.T, change ...func(*Options)) *registry {
 
 // unserved returns a registry whose server has not been started yet.
 func unserved(t *testing.T, change ...func(*Options)) *registry {
-	g := &registry{t: t, store: newFaulty(t), log: &lockedBuffer{}}
+	g := &registry{t: t, store: newFaulty(t), log: &logtest.Buffer{}}
 	opt := Options{
 		Secret: []byte("a secret of the test that is long"),
 		Logger: slog.New(slog.NewTextHandler(g.log, nil)),
@@ -107,48 +92,34 @@ func (g *registry) serve(s *httptest.Server) {
 	g.http = s
 	g.t.Cleanup(s.Close)
 	g.url, g.client = g.http.URL, g.http.Client()
+	g.Client = registrytest.New(g.t, g.url).Via(g.client)
 	g.client.Transport.(*http.Transport).ExpectContinueTimeout = time.Minute // wait for 100 Continue, as curl does
 	g.client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 }
 
-// answer is a response together with its complete body.
-type answer struct {
-	*http.Response
-	body []byte
-}
-
-func (g *registry) send(r *http.Request) answer {
+// send sends a request that registrytest cannot build, as with an empty or repeated header.
+func (g *registry) send(r *http.Request) registrytest.Response {
 	g.t.Helper()
 	resp, err := g.client.Do(r)
 	require.NoError(g.t, err)
 	defer resp.Body.Close()
-	b := bytes.NewBuffer(make([]byte, 0, max(resp.ContentLength, 0)+bytes.MinRead)) // allocated once, also for large blobs
-	_, err = b.ReadFrom(resp.Body)
+	content, err := io.ReadAll(resp.Body)
 	require.NoError(g.t, err)
-	return answer{resp, b.Bytes()}
+	return registrytest.Response{Response: resp, Content: content}
 }
 
-// do sends a request. Headers are pairs of names and values.
-func (g *registry) do(method, path string, body io.Reader, headers ...string) answer {
+// do is like Do, but streams the body.
+func (g *registry) do(method, path string, body io.Reader, headers ...string) registrytest.Response {
 	g.t.Helper()
-	if !strings.HasPrefix(path, "http") {
-		path = g.url + path
-	}
-	r, err := http.NewRequest(method, path, body)
+	a, err := g.Try(method, path, body, headers...)
 	require.NoError(g.t, err)
-	for i := 0; i < len(headers); i += 2 {
-		if headers[i] == "Host" {
-			r.Host = headers[i+1]
-		}
-		r.Header.Add(headers[i], headers[i+1])
-	}
-	return g.send(r)
+	return a
 }
 
 // refuses checks that a response is an OCI error with the given status and code.
-func (g *registry) refuses(a answer, status int, code string) map[string]any {
+func (g *registry) refuses(a registrytest.Response, status int, code string) map[string]any {
 	g.t.Helper()
-	require.Equal(g.t, status, a.StatusCode, string(a.body))
+	require.Equal(g.t, status, a.StatusCode, a.Text())
 	if a.Request.Method == http.MethodHead {
 		return nil
 	}
@@ -158,9 +129,9 @@ func (g *registry) refuses(a answer, status int, code string) map[string]any {
 			Detail        map[string]any
 		}
 	}
-	require.NoError(g.t, json.Unmarshal(a.body, &doc), string(a.body))
+	require.NoError(g.t, json.Unmarshal(a.Content, &doc), a.Text())
 	require.NotEmpty(g.t, doc.Errors)
-	require.Equal(g.t, code, doc.Errors[0].Code, string(a.body))
+	require.Equal(g.t, code, doc.Errors[0].Code, a.Text())
 	require.NotEmpty(g.t, doc.Errors[0].Message)
 	require.NotContains(g.t, doc.Errors[0].Message, "\n")
 	require.Equal(g.t, "application/json", a.Header.Get("Content-Type"))
@@ -171,22 +142,18 @@ func (g *registry) refuses(a answer, status int, code string) map[string]any {
 func (g *registry) blob(repository, content string) digest.Digest {
 	g.t.Helper()
 	d := digest.FromString(content)
-	a := g.do("POST", "/v2/"+repository+"/blobs/uploads/?digest="+d.String(), strings.NewReader(content))
-	require.Equal(g.t, http.StatusCreated, a.StatusCode, string(a.body))
+	g.Expect(http.StatusCreated, "POST", "/v2/"+repository+"/blobs/uploads/?digest="+d.String(), []byte(content))
 	return d
 }
 
 // image stores a config blob, and returns a manifest that references it.
 func (g *registry) image(repository string, change ...func(*v1.Manifest)) []byte {
 	g.t.Helper()
-	m := v1.Manifest{MediaType: v1.MediaTypeImageManifest, Config: v1.Descriptor{MediaType: v1.MediaTypeImageConfig, Digest: g.blob(repository, "{}"), Size: 2}, Layers: []v1.Descriptor{}}
-	m.SchemaVersion = 2
+	m := registrytest.ManifestOf(v1.Descriptor{MediaType: v1.MediaTypeImageConfig, Digest: g.blob(repository, "{}"), Size: 2})
 	for _, f := range change {
 		f(&m)
 	}
-	b, err := json.Marshal(m)
-	require.NoError(g.t, err)
-	return b
+	return registrytest.JSON(m.MediaType, m).Content
 }
 
 // push puts a manifest, and returns its digest.
@@ -195,13 +162,12 @@ func (g *registry) push(repository, ref string, manifest []byte, mediaType strin
 	if ref == "" {
 		ref = digest.FromBytes(manifest).String()
 	}
-	a := g.do("PUT", "/v2/"+repository+"/manifests/"+ref, bytes.NewReader(manifest), "Content-Type", mediaType)
-	require.Equal(g.t, http.StatusCreated, a.StatusCode, string(a.body))
+	a := g.Expect(http.StatusCreated, "PUT", "/v2/"+repository+"/manifests/"+ref, manifest, "Content-Type", mediaType)
 	return digest.Digest(a.Header.Get("Docker-Content-Digest"))
 }
 
 // resolve returns a response's Location as an absolute URL.
-func (g *registry) resolve(a answer) string {
+func (g *registry) resolve(a registrytest.Response) string {
 	g.t.Helper()
 	u, err := a.Location()
 	require.NoError(g.t, err)

@@ -2,7 +2,6 @@ package api
 
 import (
 	"bytes"
-	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -14,10 +13,13 @@ import (
 
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/semaphore"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 func TestManifests(t *testing.T) {
@@ -26,16 +28,15 @@ func TestManifests(t *testing.T) {
 	for _, algorithm := range []digest.Algorithm{digest.SHA256, digest.SHA384, digest.SHA512} {
 		d := algorithm.FromBytes(content)
 		path := "/v2/a/manifests/" + d.String()
-		a := g.do("PUT", path, bytes.NewReader(content), "Content-Type", v1.MediaTypeImageManifest+"; charset=utf-8")
-		require.Equal(t, http.StatusCreated, a.StatusCode, string(a.body))
+		a := g.Expect(http.StatusCreated, "PUT", path, content, "Content-Type", v1.MediaTypeImageManifest+"; charset=utf-8")
 		require.Equal(t, d.String(), a.Header.Get("Docker-Content-Digest"))
 		require.Equal(t, g.url+path, a.Header.Get("Location"))
 		require.Empty(t, a.Header.Values("OCI-Tag"))
 		require.Empty(t, a.Header.Values("OCI-Subject"))
 		get, head := g.do("GET", path, nil), g.do("HEAD", path, nil)
-		require.Equal(t, content, get.body)
-		require.Empty(t, head.body)
-		for _, a := range []answer{get, head} {
+		require.Equal(t, content, get.Content)
+		require.Empty(t, head.Content)
+		for _, a := range []registrytest.Response{get, head} {
 			require.Equal(t, http.StatusOK, a.StatusCode)
 			require.EqualValues(t, len(content), a.ContentLength)
 			require.Equal(t, d.String(), a.Header.Get("Docker-Content-Digest"))
@@ -48,7 +49,7 @@ func TestManifests(t *testing.T) {
 	}
 	d := g.push("a", "v1", content, v1.MediaTypeImageManifest)
 	require.Equal(t, digest.FromBytes(content), d)
-	require.Equal(t, content, g.do("GET", "/v2/a/manifests/v1", nil).body)
+	require.Equal(t, content, g.do("GET", "/v2/a/manifests/v1", nil).Content)
 	require.Equal(t, d.String(), g.do("HEAD", "/v2/a/manifests/v1", nil).Header.Get("Docker-Content-Digest"))
 	g.refuses(g.do("GET", "/v2/a/manifests/v2", nil), http.StatusNotFound, "MANIFEST_UNKNOWN")
 	g.refuses(g.do("GET", "/v2/a/manifests/"+digest.FromString("no").String(), nil), http.StatusNotFound, "MANIFEST_UNKNOWN")
@@ -72,16 +73,15 @@ func TestMissingReferencesAreNamed(t *testing.T) {
 	content := g.image("a", func(m *v1.Manifest) { m.Layers = []v1.Descriptor{{Digest: one}, {Digest: two}} })
 	a := g.do("PUT", "/v2/a/manifests/v1", bytes.NewReader(content))
 	require.Equal(t, one.String(), g.refuses(a, http.StatusBadRequest, "MANIFEST_BLOB_UNKNOWN")["digest"])
-	require.Equal(t, 2, strings.Count(string(a.body), "MANIFEST_BLOB_UNKNOWN"))
-	require.Contains(t, string(a.body), two.String())
+	require.Equal(t, 2, strings.Count(a.Text(), "MANIFEST_BLOB_UNKNOWN"))
+	require.Contains(t, a.Text(), two.String())
 }
 
 func TestTagsByParameter(t *testing.T) {
 	g := newRegistry(t)
 	content := g.image("a")
 	d := digest.FromBytes(content).String()
-	a := g.do("PUT", "/v2/a/manifests/"+d+"?tag=1.2.3&tag=1.2&tag=1&tag=1&tag=latest", bytes.NewReader(content), "Content-Type", v1.MediaTypeImageManifest)
-	require.Equal(t, http.StatusCreated, a.StatusCode, string(a.body))
+	a := g.Expect(http.StatusCreated, "PUT", "/v2/a/manifests/"+d+"?tag=1.2.3&tag=1.2&tag=1&tag=1&tag=latest", content, "Content-Type", v1.MediaTypeImageManifest)
 	require.Equal(t, []string{"1.2.3", "1.2", "1", "latest"}, a.Header.Values("OCI-Tag"))
 	for _, tag := range a.Header.Values("OCI-Tag") {
 		require.Equal(t, d, g.do("HEAD", "/v2/a/manifests/"+tag, nil).Header.Get("Docker-Content-Digest"))
@@ -104,11 +104,9 @@ func TestAcceptOfManifests(t *testing.T) {
 	docker := g.image("a", func(m *v1.Manifest) { m.MediaType = typeSchema2 })
 	dockerDigest := g.push("a", "docker", docker, typeSchema2)
 	list := func(mediaType string, manifests ...v1.Descriptor) []byte {
-		index := v1.Index{MediaType: mediaType, Manifests: manifests}
-		index.SchemaVersion = 2
-		b, err := json.Marshal(index)
-		require.NoError(t, err)
-		return b
+		index := registrytest.IndexOf(manifests...)
+		index.MediaType = mediaType
+		return registrytest.JSON(mediaType, index).Content
 	}
 	arm := v1.Descriptor{MediaType: v1.MediaTypeImageManifest, Digest: digest.FromBytes(oci), Platform: &v1.Platform{OS: "linux", Architecture: "arm64"}}
 	amd := v1.Descriptor{MediaType: typeSchema2, Digest: dockerDigest, Platform: &v1.Platform{OS: "linux", Architecture: "amd64"}}
@@ -152,7 +150,7 @@ func TestAcceptOfManifests(t *testing.T) {
 				require.Equal(t, http.StatusOK, a.StatusCode, fmt.Sprint(test.accept, tag))
 				require.Equal(t, want, a.Header.Get("Content-Type"), fmt.Sprint(test.accept, tag))
 				if method == "GET" {
-					require.Equal(t, digest.FromBytes(a.body).String(), a.Header.Get("Docker-Content-Digest"))
+					require.Equal(t, digest.FromBytes(a.Content).String(), a.Header.Get("Docker-Content-Digest"))
 				}
 				require.Equal(t, "Accept", a.Header.Get("Vary"))
 			}
@@ -160,7 +158,7 @@ func TestAcceptOfManifests(t *testing.T) {
 	}
 	// A request by digest returns that manifest, whatever the Accept header says.
 	a := g.do("GET", "/v2/a/manifests/"+plainDigest.String(), nil, "Accept", typeSchema2)
-	require.Equal(t, plain, a.body)
+	require.Equal(t, plain, a.Content)
 }
 
 func FuzzParseAccept(f *testing.F) {
@@ -195,9 +193,8 @@ func TestConditionsOnManifests(t *testing.T) {
 		for _, method := range []string{"GET", "HEAD"} {
 			a := g.do(method, path, nil)
 			require.Equal(t, tag, a.Header.Get("ETag"))
-			a = g.do(method, path, nil, "If-None-Match", tag)
-			require.Equal(t, http.StatusNotModified, a.StatusCode)
-			require.Empty(t, a.body)
+			a = g.Expect(http.StatusNotModified, method, path, nil, "If-None-Match", tag)
+			require.Empty(t, a.Content)
 			require.Equal(t, d.String(), a.Header.Get("Docker-Content-Digest"))
 			require.Equal(t, http.StatusOK, g.do(method, path, nil, "If-None-Match", `"other"`).StatusCode)
 			require.Equal(t, http.StatusPreconditionFailed, g.do(method, path, nil, "If-Match", `"other"`).StatusCode)
@@ -217,7 +214,7 @@ func TestConditionsOnManifests(t *testing.T) {
 	require.Equal(t, 412, put("new", two, "If-Match", "*"))
 	require.Equal(t, 412, put("v", two, "If-None-Match", "*"))
 	require.Equal(t, 412, put("v", two, "If-None-Match", tag))
-	require.Equal(t, one, g.do("GET", "/v2/a/manifests/v", nil).body)
+	require.Equal(t, one, g.do("GET", "/v2/a/manifests/v", nil).Content)
 	require.Equal(t, 412, put(digest.FromBytes(two).String(), two, "If-Match", "*"))
 	require.Equal(t, 201, put("v", two, "If-Match", other+", "+tag))
 	require.Equal(t, 412, put("v", two, "If-Match", tag))
@@ -245,14 +242,14 @@ func TestConditionWithFurtherTags(t *testing.T) {
 	}
 	overtake := onRead(func() { g.push("a", "v", theirs, v1.MediaTypeImageManifest) })
 	require.Equal(t, 412, put("v?tag=extra", io.MultiReader(overtake, bytes.NewReader(mine)), "If-None-Match", "*"))
-	require.Equal(t, theirs, g.do("GET", "/v2/a/manifests/v", nil).body)
+	require.Equal(t, theirs, g.do("GET", "/v2/a/manifests/v", nil).Content)
 	require.Equal(t, 404, g.do("GET", "/v2/a/manifests/extra", nil).StatusCode)
 
 	require.Equal(t, 201, put("v?tag=extra", bytes.NewReader(mine), "If-Match", strconv.Quote(digest.FromBytes(theirs).String())))
-	require.Equal(t, mine, g.do("GET", "/v2/a/manifests/v", nil).body)
-	require.Equal(t, mine, g.do("GET", "/v2/a/manifests/extra", nil).body)
+	require.Equal(t, mine, g.do("GET", "/v2/a/manifests/v", nil).Content)
+	require.Equal(t, mine, g.do("GET", "/v2/a/manifests/extra", nil).Content)
 	require.Equal(t, 201, put("new?tag=extra", bytes.NewReader(theirs), "If-None-Match", "*"))
-	require.Equal(t, theirs, g.do("GET", "/v2/a/manifests/extra", nil).body)
+	require.Equal(t, theirs, g.do("GET", "/v2/a/manifests/extra", nil).Content)
 }
 
 // A conditional DELETE deletes only the version that the client has seen.
@@ -295,9 +292,9 @@ func TestLargeManifests(t *testing.T) {
 		require.Len(t, content, size)
 		for _, body := range []io.Reader{bytes.NewReader(content), io.MultiReader(bytes.NewReader(content))} {
 			a := g.do("PUT", "/v2/a/manifests/v", body, "Content-Type", v1.MediaTypeImageManifest)
-			require.Equal(t, http.StatusCreated, a.StatusCode, string(a.body))
+			require.Equal(t, http.StatusCreated, a.StatusCode, a.Text())
 		}
-		require.Equal(t, content, g.do("GET", "/v2/a/manifests/v", nil).body)
+		require.Equal(t, content, g.do("GET", "/v2/a/manifests/v", nil).Content)
 	}
 	for _, size := range []int{1<<20 + 1, 5 << 20} {
 		for _, body := range []io.Reader{bytes.NewReader(of(size)), io.MultiReader(bytes.NewReader(of(size)))} {
@@ -313,20 +310,10 @@ func TestLargeManifests(t *testing.T) {
 	for range 8 {
 		wait.Go(func() {
 			for _, method := range []string{"PUT", "GET"} {
-				r, err := http.NewRequest(method, g.url+path, bytes.NewReader(content))
-				if err != nil {
-					t.Error(err)
-					return
+				a, err := g.Try(method, path, bytes.NewReader(content))
+				if assert.NoError(t, err) {
+					assert.Less(t, a.StatusCode, 300)
 				}
-				resp, err := g.client.Do(r)
-				if err != nil {
-					t.Error(err)
-					return
-				}
-				if _, err := io.Copy(io.Discard, resp.Body); err != nil || resp.StatusCode >= 300 {
-					t.Error(resp.Status, err)
-				}
-				resp.Body.Close()
 			}
 		})
 	}
@@ -361,7 +348,7 @@ func TestUserContentIsNeitherPageNorScript(t *testing.T) {
 	}
 	g := newRegistry(t)
 	a := g.do("GET", "/v2/a/manifests/<script>alert(1)</script>", nil)
-	require.NotContains(t, string(a.body), "<script>")
+	require.NotContains(t, a.Text(), "<script>")
 	require.Equal(t, "nosniff", a.Header.Get("X-Content-Type-Options"))
 }
 
@@ -371,11 +358,12 @@ func TestDeletionOfAPartOfAnIndexSaysWhatToDo(t *testing.T) {
 	g := newRegistry(t)
 	content := g.image("a")
 	child := g.push("a", "v", content, v1.MediaTypeImageManifest)
-	index := g.push("a", "all", []byte(`{"schemaVersion":2,"mediaType":"`+v1.MediaTypeImageIndex+`","manifests":[{"mediaType":"`+v1.MediaTypeImageManifest+`","digest":"`+child.String()+`","size":`+strconv.Itoa(len(content))+`}]}`), v1.MediaTypeImageIndex)
+	entry := registrytest.NewBlob(v1.MediaTypeImageManifest, content).Descriptor
+	index := g.push("a", "all", imagestest.Index(t, entry), v1.MediaTypeImageIndex)
 	a := g.do("DELETE", "/v2/a/manifests/"+child.String(), nil)
 	require.Equal(t, index.String(), g.refuses(a, http.StatusMethodNotAllowed, "UNSUPPORTED")["user"])
-	require.Contains(t, string(a.body), "is part of index "+index.String())
-	require.Contains(t, string(a.body), "DELETE the tag")
+	require.Contains(t, a.Text(), "is part of index "+index.String())
+	require.Contains(t, a.Text(), "DELETE the tag")
 	require.Equal(t, http.StatusOK, g.do("GET", "/v2/a/manifests/v", nil).StatusCode, "nothing was deleted")
 	require.Equal(t, http.StatusAccepted, g.do("DELETE", "/v2/a/manifests/v", nil).StatusCode)
 	require.Equal(t, http.StatusOK, g.do("GET", "/v2/a/manifests/"+child.String(), nil).StatusCode)

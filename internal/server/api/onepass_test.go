@@ -21,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
@@ -41,11 +42,7 @@ func (l *evictedLayer) Get(_ context.Context, _ string, offset, length int64) (i
 }
 
 func newEvictedLayer(t *testing.T, size int, cacheSize int64) *evictedLayer {
-	records, err := store.New(kvtest.NewMem(1), store.Options{})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, records.Close()) })
-	stored, err := images.New(records, images.Options{})
-	require.NoError(t, err)
+	stored := imagestest.Open(t, kvtest.NewMem(1), store.Options{}, images.Options{})
 	cache, err := blobcache.New(t.TempDir(), cacheSize)
 	require.NoError(t, err)
 	t.Cleanup(cache.Close)

@@ -99,8 +99,7 @@ func TestOpenRangesThatAreReadToTheirEnd(t *testing.T) {
 	content := strings.Repeat("0123456789abcdef", (openSteps+2)<<16) + "end"
 	path := "/v2/a/blobs/" + g.blob("a", content).String()
 	for _, from := range []int{0, 1, 12345678, len(content) - openStep, len(content) - openStep - 1, len(content) - 1} {
-		a := g.do("GET", path, nil, "Range", fmt.Sprintf("bytes=%d-", from))
-		require.Equal(t, http.StatusPartialContent, a.StatusCode)
-		require.True(t, content[from:] == string(a.body), "wrong content from %d", from)
+		a := g.Expect(http.StatusPartialContent, "GET", path, nil, "Range", fmt.Sprintf("bytes=%d-", from))
+		require.True(t, content[from:] == a.Text(), "wrong content from %d", from)
 	}
 }

@@ -1,7 +1,6 @@
 package api
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -14,10 +13,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // next returns the target of a page's Link header, or "".
-func next(t *testing.T, a answer) string {
+func next(t *testing.T, a registrytest.Response) string {
 	t.Helper()
 	link := a.Header.Get("Link")
 	if link == "" {
@@ -37,20 +37,19 @@ func TestPagesOfTags(t *testing.T) {
 	g.refuses(g.do("GET", "/v2/a/tags/list", nil), http.StatusNotFound, "NAME_UNKNOWN")
 	content := g.image("a")
 	g.push("a", "", content, v1.MediaTypeImageManifest)
-	require.JSONEq(t, `{"name":"a","tags":[]}`, string(g.do("GET", "/v2/a/tags/list", nil).body))
+	require.JSONEq(t, `{"name":"a","tags":[]}`, g.do("GET", "/v2/a/tags/list", nil).Text())
 	for _, tag := range []string{"b", "B", "_", "a", "Z", "1.0", "1-0", "10"} {
 		g.push("a", tag, content, v1.MediaTypeImageManifest)
 	}
 	sorted := []string{"1-0", "1.0", "10", "B", "Z", "_", "a", "b"} // ASCII order
-	list := func(query string) (tags []string, a answer) {
-		a = g.do("GET", "/v2/a/tags/list"+query, nil)
-		require.Equal(t, http.StatusOK, a.StatusCode, string(a.body))
+	list := func(query string) (tags []string, a registrytest.Response) {
+		a = g.Expect(http.StatusOK, "GET", "/v2/a/tags/list"+query, nil)
 		require.Equal(t, "application/json", a.Header.Get("Content-Type"))
 		var doc struct {
 			Name string
 			Tags []string
 		}
-		require.NoError(t, json.Unmarshal(a.body, &doc))
+		require.NoError(t, json.Unmarshal(a.Content, &doc))
 		require.Equal(t, "a", doc.Name)
 		require.NotNil(t, doc.Tags)
 		return doc.Tags, a
@@ -72,7 +71,7 @@ func TestPagesOfTags(t *testing.T) {
 			a = g.do("GET", address, nil)
 			require.NotContains(t, a.Header, "Oci-Namespace", "only a proxy looks at ns")
 			var doc struct{ Tags []string }
-			require.NoError(t, json.Unmarshal(a.body, &doc))
+			require.NoError(t, json.Unmarshal(a.Content, &doc))
 			require.LessOrEqual(t, len(doc.Tags), 4, "a page that is too large is cut")
 			all = append(all, doc.Tags...)
 		}
@@ -98,26 +97,25 @@ func TestPagesAreAsLongAsAskedFor(t *testing.T) {
 			m.Subject = &v1.Descriptor{MediaType: v1.MediaTypeImageManifest, Digest: subject, Size: 1}
 			m.Annotations = map[string]string{"first": part[0]}
 		})
-		a := g.do("PUT", "/v2/a/manifests/"+digest.FromBytes(content).String()+"?tag="+strings.Join(part, "&tag="), bytes.NewReader(content), "Content-Type", v1.MediaTypeImageManifest)
-		require.Equal(t, http.StatusCreated, a.StatusCode, string(a.body))
+		g.Expect(http.StatusCreated, "PUT", "/v2/a/manifests/"+digest.FromBytes(content).String()+"?tag="+strings.Join(part, "&tag="), content, "Content-Type", v1.MediaTypeImageManifest)
 	}
 	for _, query := range []string{"", "?n=1100", "?n=10000", "?n=99999999999999999999"} {
 		a := g.do("GET", "/v2/a/tags/list"+query, nil)
 		var doc struct{ Tags []string }
-		require.NoError(t, json.Unmarshal(a.body, &doc))
+		require.NoError(t, json.Unmarshal(a.Content, &doc))
 		require.Equal(t, tags, doc.Tags, query)
 		require.Empty(t, next(t, a), query)
 	}
 	a := g.do("GET", "/v2/a/referrers/"+subject.String()+"?n=10000", nil)
 	var index v1.Index
-	require.NoError(t, json.Unmarshal(a.body, &index))
+	require.NoError(t, json.Unmarshal(a.Content, &index))
 	require.Len(t, index.Manifests, 11)
 }
 
 // A path with an extra slash is redirected, as in Distribution.
 func TestListsSuitShellScripts(t *testing.T) {
 	a := newRegistry(t).do("GET", "/v2/_catalog?n=5;last=%", nil)
-	require.Equal(t, `{"repositories":[]}`+"\n", string(a.body))
+	require.Equal(t, `{"repositories":[]}`+"\n", a.Text())
 }
 
 func TestExtraSlash(t *testing.T) {
@@ -145,7 +143,7 @@ func TestPagesOfTheCatalog(t *testing.T) {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
 	g := newRegistry(t, func(o *Options) { o.CatalogMax = 150 })
-	require.JSONEq(t, `{"repositories":[]}`, string(g.do("GET", "/v2/_catalog", nil).body))
+	require.JSONEq(t, `{"repositories":[]}`, g.do("GET", "/v2/_catalog", nil).Text())
 	var names []string
 	for i := range 320 {
 		name := fmt.Sprintf("p/r%03d", i)
@@ -154,31 +152,29 @@ func TestPagesOfTheCatalog(t *testing.T) {
 	}
 	for query, most := range map[string]int{"": 100, "?n=7": 7, "?n=10000": 150} {
 		var all []string
-		var a answer
+		var a registrytest.Response
 		for address := "/v2/_catalog" + query; address != ""; address = next(t, a) {
-			a = g.do("GET", address, nil)
-			require.Equal(t, http.StatusOK, a.StatusCode)
+			a = g.Expect(http.StatusOK, "GET", address, nil)
 			var doc struct{ Repositories []string }
-			require.NoError(t, json.Unmarshal(a.body, &doc))
+			require.NoError(t, json.Unmarshal(a.Content, &doc))
 			require.LessOrEqual(t, len(doc.Repositories), most)
 			all = append(all, doc.Repositories...)
 		}
 		require.Equal(t, names, all)
 	}
-	require.JSONEq(t, `{"repositories":[]}`, string(g.do("GET", "/v2/_catalog?n=0", nil).body))
+	require.JSONEq(t, `{"repositories":[]}`, g.do("GET", "/v2/_catalog?n=0", nil).Text())
 	require.Equal(t, http.StatusOK, g.do("HEAD", "/v2/_catalog", nil).StatusCode)
 }
 
 func TestReferrers(t *testing.T) {
 	g := newRegistry(t)
 	subject := g.push("a", "v", g.image("a"), v1.MediaTypeImageManifest)
-	index := func(path string) (v1.Index, answer) {
+	index := func(path string) (v1.Index, registrytest.Response) {
 		t.Helper()
-		a := g.do("GET", path, nil)
-		require.Equal(t, http.StatusOK, a.StatusCode, string(a.body))
+		a := g.Expect(http.StatusOK, "GET", path, nil)
 		require.Equal(t, v1.MediaTypeImageIndex, a.Header.Get("Content-Type"))
 		var doc v1.Index
-		require.NoError(t, json.Unmarshal(a.body, &doc))
+		require.NoError(t, json.Unmarshal(a.Content, &doc))
 		require.Equal(t, 2, doc.SchemaVersion)
 		require.Equal(t, v1.MediaTypeImageIndex, doc.MediaType)
 		require.NotNil(t, doc.Manifests)
@@ -196,8 +192,7 @@ func TestReferrers(t *testing.T) {
 			m.ArtifactType = fmt.Sprintf("application/x.%d+json", i%3)
 			m.Annotations = map[string]string{"i": fmt.Sprint(i)}
 		})
-		a := g.do("PUT", "/v2/a/manifests/"+digest.FromBytes(content).String(), strings.NewReader(string(content)), "Content-Type", v1.MediaTypeImageManifest)
-		require.Equal(t, http.StatusCreated, a.StatusCode)
+		a := g.Expect(http.StatusCreated, "PUT", "/v2/a/manifests/"+digest.FromBytes(content).String(), content, "Content-Type", v1.MediaTypeImageManifest)
 		require.Equal(t, subject.String(), a.Header.Get("OCI-Subject"))
 		want = append(want, digest.FromBytes(content).String())
 	}
@@ -218,7 +213,7 @@ func TestReferrers(t *testing.T) {
 	for query, count := range map[string]int{"application/x.0+json": 34, "application/x.1%2Bjson": 33, "application/none": 0, "": 1} {
 		for _, n := range []string{"", "&n=10", "&n=1"} {
 			found := 0
-			var a answer
+			var a registrytest.Response
 			for address := path + "?artifactType=" + query + n; address != ""; address = next(t, a) {
 				doc, a = index(address)
 				require.Equal(t, "artifactType", a.Header.Get("OCI-Filters-Applied"))
@@ -251,13 +246,13 @@ func TestPagesOfReferrersAreBoundedInBytes(t *testing.T) {
 		g.push("a", "", content, v1.MediaTypeImageManifest)
 	}
 	seen := map[digest.Digest]bool{}
-	var a answer
+	var a registrytest.Response
 	pages := 0
 	for address := "/v2/a/referrers/" + subject.String(); address != ""; address = next(t, a) {
 		a = g.do("GET", address, nil)
-		require.Less(t, len(a.body), maxReferrersBytes+2<<20)
+		require.Less(t, len(a.Content), maxReferrersBytes+2<<20)
 		var doc v1.Index
-		require.NoError(t, json.Unmarshal(a.body, &doc))
+		require.NoError(t, json.Unmarshal(a.Content, &doc))
 		for _, d := range doc.Manifests {
 			require.False(t, seen[d.Digest])
 			seen[d.Digest] = true

@@ -73,8 +73,7 @@ func TestMethodsOfPaths(t *testing.T) {
 			g.refuses(a, http.StatusMethodNotAllowed, "UNSUPPORTED")
 			require.Equal(t, allow+", OPTIONS", a.Header.Get("Allow"))
 		}
-		a := g.do("OPTIONS", path, nil)
-		require.Equal(t, http.StatusOK, a.StatusCode)
+		a := g.Expect(http.StatusOK, "OPTIONS", path, nil)
 		require.Equal(t, allow+", OPTIONS", a.Header.Get("Allow"))
 	}
 }
@@ -82,12 +81,11 @@ func TestMethodsOfPaths(t *testing.T) {
 func TestBaseAndUnknownPaths(t *testing.T) {
 	g := newRegistry(t, func(o *Options) { o.Header = http.Header{"x-own": {"1", "2"}, "x-content-type-options": {"nosniff"}} })
 	for _, path := range []string{"/v2/", "/v2"} {
-		a := g.do("GET", path, nil)
-		require.Equal(t, http.StatusOK, a.StatusCode)
+		a := g.Expect(http.StatusOK, "GET", path, nil)
 		require.Equal(t, "registry/2.0", a.Header.Get("Docker-Distribution-API-Version"))
 		require.Equal(t, []string{"nosniff"}, a.Header.Values("X-Content-Type-Options"))
 		require.Equal(t, []string{"1", "2"}, a.Header.Values("X-Own"))
-		require.JSONEq(t, "{}", string(a.body))
+		require.JSONEq(t, "{}", a.Text())
 	}
 	for _, path := range []string{"/", "/v1/_ping", "/v2/a", "/favicon.ico", "/v2/../etc/passwd"} {
 		g.refuses(g.do("GET", path, nil), http.StatusNotFound, "UNSUPPORTED")

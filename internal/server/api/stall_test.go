@@ -2,7 +2,6 @@ package api
 
 import (
 	"bufio"
-	"context"
 	"fmt"
 	"io"
 	"net"
@@ -17,37 +16,10 @@ import (
 
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/pipetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
-
-// memoryListener is an in-memory network between clients and a server. Real connections would stop
-// synctest's clock from advancing.
-type memoryListener struct {
-	accepted chan net.Conn
-	open     context.Context
-	close    context.CancelFunc
-}
-
-func (m *memoryListener) Accept() (net.Conn, error) {
-	select {
-	case c := <-m.accepted:
-		return c, nil
-	case <-m.open.Done():
-		return nil, net.ErrClosed
-	}
-}
-
-func (m *memoryListener) Close() error   { m.close(); return nil }
-func (m *memoryListener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1} }
-
-func (m *memoryListener) dial(ctx context.Context, _, _ string) (net.Conn, error) {
-	client, server := net.Pipe()
-	select {
-	case m.accepted <- server:
-		return client, nil
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
-}
 
 // inMemory is like newRegistry, but works inside synctest.
 func inMemory(t *testing.T, stall time.Duration) *registry { return inMemoryWith(t, stall, nil) }
@@ -55,11 +27,10 @@ func inMemory(t *testing.T, stall time.Duration) *registry { return inMemoryWith
 // inMemoryWith is like inMemory, but the server and its client speak the given protocols.
 func inMemoryWith(t *testing.T, stall time.Duration, protocols *http.Protocols) *registry {
 	g := unserved(t, func(o *Options) { o.StallTimeout = stall })
-	m := &memoryListener{accepted: make(chan net.Conn)}
-	m.open, m.close = context.WithCancel(context.Background())
+	m := pipetest.Listen()
 	g.serve(&httptest.Server{Listener: m, Config: &http.Server{Handler: g, Protocols: protocols}})
 	transport := g.client.Transport.(*http.Transport)
-	transport.DialContext, transport.Protocols = m.dial, protocols
+	transport.DialContext, transport.Protocols = m.Dial, protocols
 	return g
 }
 
@@ -187,18 +158,10 @@ func testStallsOverHTTP2(t *testing.T) {
 
 	body, stalled := io.Pipe()
 	defer stalled.Close()
-	r, err := http.NewRequest("POST", s.URL+"/v2/a/blobs/uploads/?digest="+d.String(), body)
-	require.NoError(t, err)
-	resp, err = s.Client().Do(r)
-	require.NoError(t, err)
-	require.Equal(t, http.StatusRequestTimeout, resp.StatusCode)
-	resp.Body.Close()
+	require.Equal(t, http.StatusRequestTimeout, g.do("POST", "/v2/a/blobs/uploads/?digest="+d.String(), body).StatusCode)
 
 	// Other streams on the connection keep working.
-	resp, err = s.Client().Get(s.URL + "/v2/")
-	require.NoError(t, err)
-	require.Equal(t, http.StatusOK, resp.StatusCode)
-	resp.Body.Close()
+	g.Expect(http.StatusOK, "GET", "/v2/", nil)
 }
 
 // An upload cut off by a shutdown or a connection reset gets no response. The log and the metrics
@@ -207,9 +170,7 @@ func TestStatusOfAnUploadWithoutAConnection(t *testing.T) {
 	g := newRegistry(t)
 	location := g.start("a", "")
 	for i, err := range []error{&net.OpError{Op: "read", Err: net.ErrClosed}, &net.OpError{Op: "read", Err: syscall.ECONNRESET}} {
-		r := httptest.NewRequest("PATCH", location, io.MultiReader(strings.NewReader("01234"), iotest.ErrReader(err)))
-		w := httptest.NewRecorder()
-		g.handler.ServeHTTP(w, r)
+		w := registrytest.Record(g.handler, "PATCH", location, io.MultiReader(strings.NewReader("01234"), iotest.ErrReader(err)))
 		require.Equal(t, statusClientGone, w.Code)
 		require.Equal(t, fmt.Sprintf("0-%d", (i+1)*5-1), g.do("GET", location, nil).Header.Get("Range"))
 	}
@@ -225,8 +186,7 @@ func TestPartialUploadIsStored(t *testing.T) {
 		want := fmt.Sprintf("0-%d", (i+1)*5-1)
 		require.Eventually(t, func() bool { return g.do("GET", location, nil).Header.Get("Range") == want }, 10*time.Second, time.Millisecond)
 	}
-	a := g.do("PUT", with(location, "digest", digest.FromString("0123401234").String()), nil)
-	require.Equal(t, http.StatusCreated, a.StatusCode, string(a.body))
+	g.Expect(http.StatusCreated, "PUT", with(location, "digest", digest.FromString("0123401234").String()), nil)
 }
 
 // deadlines records the read deadline that the code under test sets.

@@ -10,10 +10,10 @@ import (
 	"testing"
 
 	"github.com/opencontainers/go-digest"
-	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -33,11 +33,7 @@ type faulty struct {
 
 func newFaulty(t *testing.T) *faulty {
 	g := &group{values: map[string]value{}}
-	records, err := store.New(g, store.Options{ChunkSize: 4 << 20})
-	require.NoError(t, err)
-	s, err := images.New(records, images.Options{})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, records.Close()) })
+	s := imagestest.Open(t, g, store.Options{ChunkSize: 4 << 20}, images.Options{})
 	return &faulty{ImageStore: s, group: g}
 }
 

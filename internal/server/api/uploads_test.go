@@ -12,13 +12,14 @@ import (
 
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // start begins an upload and returns its location.
 func (g *registry) start(repository, query string) string {
 	g.t.Helper()
-	a := g.do("POST", "/v2/"+repository+"/blobs/uploads/"+query, nil)
-	require.Equal(g.t, http.StatusAccepted, a.StatusCode, string(a.body))
+	a := g.Expect(http.StatusAccepted, "POST", "/v2/"+repository+"/blobs/uploads/"+query, nil)
 	require.Equal(g.t, "0-0", a.Header.Get("Range"))
 	require.NotEmpty(g.t, a.Header.Get("Docker-Upload-UUID"))
 	require.Contains(g.t, a.Header.Get("Location"), a.Header.Get("Docker-Upload-UUID"))
@@ -35,54 +36,50 @@ func TestUploadsInAllTheirForms(t *testing.T) {
 	half := len(content) / 2
 	for _, algorithm := range []digest.Algorithm{digest.SHA256, digest.SHA512} {
 		d := algorithm.FromString(content)
-		for name, push := range map[string]func() answer{
-			"post": func() answer {
+		for name, push := range map[string]func() registrytest.Response{
+			"post": func() registrytest.Response {
 				return g.do("POST", "/v2/a/blobs/uploads/?digest="+d.String(), strings.NewReader(content))
 			},
-			"stream": func() answer {
+			"stream": func() registrytest.Response {
 				return g.do("POST", "/v2/a/blobs/uploads/?digest="+d.String(), io.MultiReader(strings.NewReader(content)))
 			},
-			"post and put": func() answer {
+			"post and put": func() registrytest.Response {
 				return g.do("PUT", with(g.start("a", ""), "digest", d.String()), strings.NewReader(content), "Content-Type", "application/octet-stream")
 			},
-			"a form, as curl says": func() answer {
+			"a form, as curl says": func() registrytest.Response {
 				return g.do("PUT", with(g.start("a", ""), "digest", d.String()), strings.NewReader(content), "Content-Type", "application/x-www-form-urlencoded")
 			},
-			"post with a digest, put with the body": func() answer {
+			"post with a digest, put with the body": func() registrytest.Response {
 				return g.do("PUT", with(g.start("a", "?digest="+d.String()), "digest", d.String()), strings.NewReader(content))
 			},
-			"expect": func() answer {
+			"expect": func() registrytest.Response {
 				return g.do("PUT", with(g.start("a", "?digest-algorithm="+algorithm.String()), "digest", d.String()), strings.NewReader(content), "Expect", "100-continue")
 			},
-			"patch without length": func() answer {
+			"patch without length": func() registrytest.Response {
 				a := g.do("PATCH", g.start("a", ""), io.MultiReader(strings.NewReader(content)), "Content-Type", "text/html")
-				require.Equal(t, http.StatusAccepted, a.StatusCode, string(a.body))
+				require.Equal(t, http.StatusAccepted, a.StatusCode, a.Text())
 				require.Equal(t, fmt.Sprintf("0-%d", len(content)-1), a.Header.Get("Range"))
 				return g.do("PUT", with(g.resolve(a), "digest", d.String()), nil)
 			},
-			"parts": func() answer {
-				a := g.do("PATCH", g.start("a", ""), strings.NewReader(content[:half]), "Content-Range", fmt.Sprintf("0-%d", half-1))
-				require.Equal(t, http.StatusAccepted, a.StatusCode, string(a.body))
+			"parts": func() registrytest.Response {
+				a := g.Expect(http.StatusAccepted, "PATCH", g.start("a", ""), []byte(content[:half]), "Content-Range", fmt.Sprintf("0-%d", half-1))
 				require.Equal(t, fmt.Sprintf("0-%d", half-1), a.Header.Get("Range"))
-				status := g.do("GET", g.resolve(a), nil)
-				require.Equal(t, http.StatusNoContent, status.StatusCode)
+				status := g.Expect(http.StatusNoContent, "GET", g.resolve(a), nil)
 				require.Equal(t, a.Header.Get("Range"), status.Header.Get("Range"))
 				require.Equal(t, http.StatusNoContent, g.do("HEAD", g.resolve(a), nil).StatusCode)
-				a = g.do("PATCH", g.resolve(status), strings.NewReader(content[half:]), "Content-Range", fmt.Sprintf("%d-%d", half, len(content)-1))
-				require.Equal(t, http.StatusAccepted, a.StatusCode, string(a.body))
+				a = g.Expect(http.StatusAccepted, "PATCH", g.resolve(status), []byte(content[half:]), "Content-Range", fmt.Sprintf("%d-%d", half, len(content)-1))
 				return g.do("PUT", with(g.resolve(a), "digest", d.String()), nil)
 			},
-			"the last part in the put": func() answer {
-				a := g.do("PATCH", g.start("a", ""), strings.NewReader(content[:half]))
-				require.Equal(t, http.StatusAccepted, a.StatusCode, string(a.body))
+			"the last part in the put": func() registrytest.Response {
+				a := g.Expect(http.StatusAccepted, "PATCH", g.start("a", ""), []byte(content[:half]))
 				return g.do("PUT", with(g.resolve(a), "digest", d.String()), io.MultiReader(strings.NewReader(content[half:])), "Content-Range", fmt.Sprintf("bytes %d-%d/%d", half, len(content)-1, len(content)))
 			},
 		} {
 			a := push()
-			require.Equal(t, http.StatusCreated, a.StatusCode, name+": "+string(a.body))
+			require.Equal(t, http.StatusCreated, a.StatusCode, name+": "+a.Text())
 			require.Equal(t, g.url+"/v2/a/blobs/"+d.String(), a.Header.Get("Location"))
 			require.Equal(t, d.String(), a.Header.Get("Docker-Content-Digest"))
-			require.Equal(t, content, string(g.do("GET", g.resolve(a), nil).body), name)
+			require.Equal(t, content, g.do("GET", g.resolve(a), nil).Text(), name)
 			require.Equal(t, http.StatusAccepted, g.do("DELETE", g.resolve(a), nil).StatusCode)
 		}
 	}
@@ -91,8 +88,7 @@ func TestUploadsInAllTheirForms(t *testing.T) {
 func TestTheLargestPartOfAnUpload(t *testing.T) {
 	for most, want := range map[int64]string{0: "", 100 << 20: "104857600"} {
 		g := newRegistry(t, func(o *Options) { o.MaxChunk = most })
-		a := g.do("POST", "/v2/a/blobs/uploads/", nil)
-		require.Equal(t, http.StatusAccepted, a.StatusCode)
+		a := g.Expect(http.StatusAccepted, "POST", "/v2/a/blobs/uploads/", nil)
 		require.Equal(t, want, a.Header.Get("OCI-Chunk-Max-Length"))
 	}
 }
@@ -200,8 +196,7 @@ func TestLocationsOfUploadsAreSigned(t *testing.T) {
 	require.Equal(t, http.StatusAccepted, g.do("PATCH", location, strings.NewReader("x")).StatusCode)
 	require.Equal(t, http.StatusNoContent, g.do("GET", bare, nil).StatusCode)
 	now = now.Add(8 * 24 * time.Hour)
-	a := g.do("PATCH", location, strings.NewReader("y"))
-	require.Equal(t, http.StatusAccepted, a.StatusCode)
+	a := g.Expect(http.StatusAccepted, "PATCH", location, []byte("y"))
 	require.NotEqual(t, location, g.resolve(a))
 
 	require.Equal(t, http.StatusNoContent, g.do("DELETE", g.resolve(a), nil).StatusCode)
@@ -243,12 +238,11 @@ func FuzzOpenState(f *testing.F) {
 func TestMounts(t *testing.T) {
 	g := newRegistry(t)
 	d := g.blob("from/here", "layer").String()
-	a := g.do("POST", "/v2/to/blobs/uploads/?mount="+d+"&from=from/here", nil)
-	require.Equal(t, http.StatusCreated, a.StatusCode)
+	a := g.Expect(http.StatusCreated, "POST", "/v2/to/blobs/uploads/?mount="+d+"&from=from/here", nil)
 	require.Equal(t, g.url+"/v2/to/blobs/"+d, a.Header.Get("Location"))
 	require.Equal(t, d, a.Header.Get("Docker-Content-Digest"))
 	require.Equal(t, http.StatusCreated, g.do("POST", "/v2/any/blobs/uploads/?mount="+d, nil).StatusCode)
-	require.Equal(t, "layer", string(g.do("GET", "/v2/any/blobs/"+d, nil).body))
+	require.Equal(t, "layer", g.do("GET", "/v2/any/blobs/"+d, nil).Text())
 	for _, query := range []string{"mount=" + d + "&from=elsewhere", "mount=" + d + "&from=Not%20A%20Name", "mount=" + digest.FromString("no").String(), "mount=" + digest.FromString("no").String() + "&from=to"} {
 		a := g.do("POST", "/v2/third/blobs/uploads/?"+query, nil)
 		require.Equal(t, http.StatusAccepted, a.StatusCode, query)
@@ -256,14 +250,12 @@ func TestMounts(t *testing.T) {
 	}
 	// A failed mount falls back to uploading the request body, if there is one.
 	d2 := digest.FromString("body").String()
-	a = g.do("POST", "/v2/third/blobs/uploads/?from=to&mount="+d2+"&digest="+d2, strings.NewReader("body"))
-	require.Equal(t, http.StatusCreated, a.StatusCode)
+	g.Expect(http.StatusCreated, "POST", "/v2/third/blobs/uploads/?from=to&mount="+d2+"&digest="+d2, []byte("body"))
 }
 
 func TestLargeUploadsPassThrough(t *testing.T) {
 	g := newRegistry(t)
 	content := bytes.Repeat([]byte{1, 2, 3, 4, 5}, 1<<20)
-	a := g.do("POST", "/v2/a/blobs/uploads/?digest="+digest.FromBytes(content).String(), bytes.NewReader(content))
-	require.Equal(t, http.StatusCreated, a.StatusCode)
-	require.True(t, bytes.Equal(content, g.do("GET", g.resolve(a), nil).body))
+	a := g.Expect(http.StatusCreated, "POST", "/v2/a/blobs/uploads/?digest="+digest.FromBytes(content).String(), content)
+	require.True(t, bytes.Equal(content, g.do("GET", g.resolve(a), nil).Content))
 }

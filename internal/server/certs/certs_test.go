@@ -24,6 +24,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/crypto/acme"
 	"golang.org/x/crypto/acme/autocert"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 )
 
 // These tests need no working authority. The tests in e2e/golive_test.go obtain real certificates.
@@ -180,8 +182,7 @@ func TestOldCertificateIsServedWhileRenewalFails(t *testing.T) {
 
 func TestUnusableSettings(t *testing.T) {
 	url, requests := refusingAuthority(t, http.StatusForbidden, "unauthorized", "no")
-	file := filepath.Join(t.TempDir(), "letsencrypt.json")
-	require.NoError(t, os.WriteFile(file, []byte("{}"), 0o600))
+	file := filetest.Temp(t, "letsencrypt.json", "{}")
 	bad := []string{name + ":5000", "*.example.test", "localhost", "192.0.2.1", "https://" + name}
 	m, stop := start(t, Options{Hosts: append(bad, name), Cache: file, DirectoryURL: url})
 	<-m.hosts[0].ecdsa.attempted

@@ -1,8 +1,6 @@
 package certs
 
 import (
-	"crypto/rand"
-	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"fmt"
@@ -15,6 +13,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/crypto/acme/autocert"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/certtest"
 )
 
 // ordersAtStart reports whether a registry tries to replace its cached certificate. The authority
@@ -50,14 +50,10 @@ func TestChangedAuthorityCausesAnOrder(t *testing.T) {
 func TestAuthorityCanAdvanceTheRenewal(t *testing.T) {
 	// The identifiers are those of the example in RFC 9773, section 4.1.
 	const id = "aYhba4dGQEHhs3uEe6CuLN4ByNQ.AIdlQyE"
-	key, err := newKey(false)
-	require.NoError(t, err)
-	template := &x509.Certificate{
+	pair := certtest.Issue(t, nil, x509.Certificate{
 		DNSNames: []string{name}, NotBefore: time.Now(), NotAfter: time.Now().AddDate(0, 0, 90), SerialNumber: big.NewInt(0x87654321),
 		AuthorityKeyId: []byte("\x69\x88\x5b\x6b\x87\x46\x40\x41\xe1\xb3\x7b\x84\x7b\xa0\xae\x2c\xde\x01\xc8\xd4"),
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
-	require.NoError(t, err)
+	}).TLS()
 
 	window := func(startDay, endDay int) string {
 		day := func(n int) string { return time.Now().AddDate(0, 0, n).Format(time.RFC3339) }
@@ -72,7 +68,7 @@ func TestAuthorityCanAdvanceTheRenewal(t *testing.T) {
 		server := httptest.NewServer(mux)
 		t.Cleanup(server.Close)
 		cache := t.TempDir()
-		put(t, cache, name, &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key})
+		put(t, cache, name, &pair)
 		require.Equal(t, want, ordersAtStart(t, cache, server.URL+"/directory"), answer)
 	}
 }

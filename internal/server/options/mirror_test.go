@@ -8,29 +8,17 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
-	"os"
-	"path/filepath"
-	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 )
-
-func helper(t *testing.T, script string) string {
-	file := filepath.Join(t.TempDir(), "docker-credential-test")
-	// A child process that was forked during the write would keep the file open, and running it
-	// would fail.
-	syscall.ForkLock.RLock()
-	defer syscall.ForkLock.RUnlock()
-	require.NoError(t, os.WriteFile(file, []byte("#!/bin/sh\n"+script), 0o700))
-	return file
-}
 
 // docker login saves the password for Docker Hub under the address of an older API.
 func TestTheHelperKnowsDockerHub(t *testing.T) {
@@ -41,7 +29,7 @@ func TestTheHelperKnowsDockerHub(t *testing.T) {
 		"not known":       {"", "https://docker.io", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			file := helper(t, "read h; s=; "+c.script+"\n"+`[ "$s" ] || { echo "credentials not found in native keychain"; exit 1; }; printf '{"ServerURL":"%s","Username":"u","Secret":"%s"}' "$h" "$s"`)
+			file := filetest.Script(t, "docker-credential-test", "read h; s=; "+c.script+"\n"+`[ "$s" ] || { echo "credentials not found in native keychain"; exit 1; }; printf '{"ServerURL":"%s","Username":"u","Secret":"%s"}' "$h" "$s"`)
 			user, password, err := newCredentialHelper(file, remote.LoginNames(c.url), nil).get(t.Context(), false)
 			if c.want == "" {
 				require.ErrorContains(t, err, "proxy.exec.command")
@@ -69,8 +57,7 @@ func TestCacheTrustsConfiguredCA(t *testing.T) {
 	upstream.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
 	upstream.StartTLS()
 	t.Cleanup(upstream.Close)
-	file := filepath.Join(t.TempDir(), "ca.pem")
-	require.NoError(t, os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: upstream.Certificate().Raw}), 0o600))
+	file := filetest.Temp(t, "ca.pem", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: upstream.Certificate().Raw}))
 	log := slog.New(slog.DiscardHandler)
 	for _, ca := range []string{"", file} {
 		c := &config.Config{Proxy: config.Proxy{RemoteURL: upstream.URL, CA: ca}}

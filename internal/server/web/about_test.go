@@ -6,12 +6,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/opencontainers/image-spec/specs-go"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 func TestDescriptionsStayTextAndOnlyWebAddressesAreLinks(t *testing.T) {
@@ -19,11 +19,9 @@ func TestDescriptionsStayTextAndOnlyWebAddressesAreLinks(t *testing.T) {
 	for source, isLink := range map[string]bool{
 		"https://git.example.com/app": true, "javascript:alert(1)": false, "//example.com": false, "mailto:a@example.com": false,
 	} {
-		s.put("chart", v1.Manifest{
-			Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest, Layers: []v1.Descriptor{},
-			Config:      s.blob("chart", []byte("{}"), "application/vnd.cncf.helm.config.v1+json"),
-			Annotations: map[string]string{v1.AnnotationDescription: "<b>Shop</b>", v1.AnnotationSource: source},
-		}, "ci", "1")
+		chart := registrytest.ManifestOf(s.blob("chart", []byte("{}"), "application/vnd.cncf.helm.config.v1+json"))
+		chart.Annotations = map[string]string{v1.AnnotationDescription: "<b>Shop</b>", v1.AnnotationSource: source}
+		s.put("chart", chart, "ci", "1")
 		_, html := s.get("/ui/repository/chart")
 		require.Contains(t, html, source)
 		require.Equal(t, isLink, strings.Contains(html, "Source: <a "), source)

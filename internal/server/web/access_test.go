@@ -56,8 +56,7 @@ func TestSearchAuditLog(t *testing.T) {
 	}
 	_, body := s.get("/ui/access?q=carol")
 	require.Contains(t, body, "Nothing matches")
-	status, _ := s.get("/ui/access?since=yesterday")
-	require.Equal(t, http.StatusBadRequest, status)
+	s.expect(http.StatusBadRequest, "/ui/access?since=yesterday")
 }
 
 // Revoking a token asks for confirmation, which works without JavaScript.

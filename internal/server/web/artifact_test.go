@@ -4,13 +4,11 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/opencontainers/go-digest"
-	"github.com/opencontainers/image-spec/specs-go"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
@@ -28,7 +26,7 @@ func TestPlatforms(t *testing.T) {
 	image := s.image("app", "ci", armv7, []string{"RUN"}, [][]byte{[]byte("one")}, "image")
 	other := s.image("app", "ci", arm64, []string{"RUN"}, [][]byte{[]byte("two")})
 	image.Platform = nil
-	s.put("app", v1.Index{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageIndex, Manifests: []v1.Descriptor{image, other}}, "ci", "index")
+	s.put("app", registrytest.IndexOf(image, other), "ci", "index")
 	s.image("app", "ci", v1.Platform{OS: strings.Repeat("x", 1000), Architecture: "y"}, []string{"RUN"}, [][]byte{[]byte("three")}, "nonsense")
 	var list RepositoryPage
 	s.view("/ui/repository/app?sort=version", &list)
@@ -53,13 +51,11 @@ func TestAttachedInIndex(t *testing.T) {
 	s := newSite(t)
 	image := s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("one")})
 	other := s.image("app", "ci", arm64, []string{"RUN"}, [][]byte{[]byte("two")})
-	provenance := s.put("app", v1.Manifest{
-		Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest, Config: s.blob("app", []byte(`{"os":"unknown"}`), v1.MediaTypeImageConfig),
-		Layers: []v1.Descriptor{s.blob("app", []byte(`{"predicateType":"https://slsa.dev/provenance/v1"}`), "application/vnd.in-toto+json")},
-	}, "ci")
+	statement := s.blob("app", []byte(`{"predicateType":"https://slsa.dev/provenance/v1"}`), "application/vnd.in-toto+json")
+	provenance := s.put("app", s.manifestWith(`{"os":"unknown"}`, statement), "ci")
 	provenance.Platform = &v1.Platform{OS: "unknown", Architecture: "unknown"}
 	provenance.Annotations = map[string]string{"vnd.docker.reference.type": "attestation-manifest", "vnd.docker.reference.digest": string(image.Digest)}
-	index := s.put("app", v1.Index{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageIndex, Manifests: []v1.Descriptor{image, other, provenance}}, "ci", "1")
+	index := s.put("app", registrytest.IndexOf(image, other, provenance), "ci", "1")
 	var v Image
 	s.view("/ui/image/app:1", &v)
 	require.Len(t, v.Attached, 1)
@@ -88,8 +84,7 @@ func TestDownload(t *testing.T) {
 	_, body := s.get("/ui/image/app@" + string(sbom.Digest))
 	_, link, _ := strings.Cut(body, `<a href="/ui/file/`)
 	link, _, _ = strings.Cut(link, `"`)
-	w := httptest.NewRecorder()
-	s.handler.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/ui/file/"+link, nil))
+	w := registrytest.Record(s.handler, http.MethodGet, "/ui/file/"+link, nil)
 	require.Equal(t, http.StatusOK, w.Code)
 	require.Equal(t, content, w.Body.String())
 	require.Equal(t, "attachment", w.Header().Get("Content-Disposition"))
@@ -99,15 +94,12 @@ func TestDownload(t *testing.T) {
 	require.NotContains(t, body, "/ui/file/app@"+string(digest.FromString("one")), "layers are for clients")
 
 	large := s.blob("app", []byte("large"), "application/octet-stream")
-	status, _ := s.get("/ui/file/app@" + string(large.Digest))
-	require.Equal(t, http.StatusForbidden, status)
+	s.expect(http.StatusForbidden, "/ui/file/app@"+string(large.Digest))
 	for _, path := range []string{"app", "app@x", "app@sha256:" + strings.Repeat("0", 64), "none@" + string(large.Digest)} {
-		status, _ = s.get("/ui/file/" + path)
-		require.Equal(t, http.StatusNotFound, status, path)
+		s.expect(http.StatusNotFound, "/ui/file/"+path)
 	}
 	s.people.viewer.May = func(string, string) bool { return false }
-	status, _ = s.get("/ui/file/" + link)
-	require.Equal(t, http.StatusNotFound, status)
+	s.expect(http.StatusNotFound, "/ui/file/"+link)
 }
 
 // An artifact that is not an image shows its kind and the names of its files.
@@ -120,10 +112,9 @@ func TestKinds(t *testing.T) {
 	} {
 		layer := s.blob("app", []byte("a file"), "application/octet-stream")
 		layer.Annotations = map[string]string{"org.cncf.model.filepath": "weights.gguf"}
-		s.put("app", v1.Manifest{
-			Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest, Config: s.blob("app", []byte("{}"), config), Layers: []v1.Descriptor{layer},
-			Annotations: map[string]string{v1.AnnotationDescription: "It is a " + want},
-		}, "ci", "1")
+		m := registrytest.ManifestOf(s.blob("app", []byte("{}"), config), layer)
+		m.Annotations = map[string]string{v1.AnnotationDescription: "It is a " + want}
+		s.put("app", m, "ci", "1")
 		var v Image
 		s.view("/ui/image/app:1", &v)
 		require.Equal(t, want, v.Kind)
@@ -142,10 +133,8 @@ func TestModel(t *testing.T) {
 		"application/vnd.cncf.model.config.v1+json":        `{"descriptor":{"name":"tiny"},"config":{"architecture":"transformer","format":"gguf","paramSize":"1.5b","quantization":"Q4_0"},"modelfs":{"type":"layers"}}`,
 		"application/vnd.docker.ai.model.config.v0.1+json": `{"config":{"format":"gguf","quantization":"Q4_0","parameters":"1.5b","architecture":"transformer","size":"256.35 MiB"},"rootfs":{}}`,
 	} {
-		s.put("ai", v1.Manifest{
-			Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest, Config: s.blob("ai", []byte(content), config),
-			Layers: []v1.Descriptor{s.blob("ai", []byte("weights"), "application/vnd.docker.ai.gguf.v3")},
-		}, "ci", "1")
+		weights := s.blob("ai", []byte("weights"), "application/vnd.docker.ai.gguf.v3")
+		s.put("ai", registrytest.ManifestOf(s.blob("ai", []byte(content), config), weights), "ci", "1")
 		var v Image
 		s.view("/ui/image/ai:1", &v)
 		require.Equal(t, []inspect.Field{{Name: "Architecture", Value: "transformer"}, {Name: "Parameters", Value: "1.5b"}, {Name: "Quantization", Value: "Q4_0"}, {Name: "Format", Value: "gguf"}}, v.Config, config)

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
-	"github.com/opencontainers/image-spec/specs-go"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
@@ -23,6 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
@@ -84,7 +84,7 @@ func newGuardedSite(t *testing.T) *site {
 		}
 		s.storeFindings(repository, platforms[0].Digest)
 		s.storeFindings(repository, platforms[1].Digest, findings...)
-		index := s.put(repository, v1.Index{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageIndex, Manifests: platforms}, "ci", tag)
+		index := s.put(repository, registrytest.IndexOf(platforms...), "ci", tag)
 		s.refer(repository, index, bundleType, string(signer.Bundle(index)))
 		s.images.Pulled(repository, index.Digest)
 		return index

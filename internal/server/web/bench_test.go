@@ -49,8 +49,7 @@ func BenchmarkPages(b *testing.B) {
 		s.get(path)
 		b.Run(path, func(b *testing.B) {
 			for b.Loop() {
-				status, _ := s.get(path)
-				require.Equal(b, http.StatusOK, status)
+				s.expect(http.StatusOK, path)
 			}
 		})
 	}

@@ -39,8 +39,7 @@ func TestFreePageSaysThatItIsCounting(t *testing.T) {
 	s.image("team/app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("layer")}, "1")
 
 	const counting = "/ui/free?scope=team/"
-	status, body := s.get(counting)
-	require.Equal(t, http.StatusOK, status)
+	body := s.expect(http.StatusOK, counting)
 	require.Contains(t, body, "data-reload>The deletions are being counted")
 	require.NotContains(t, body, "Remove permanently")
 
@@ -84,8 +83,7 @@ func TestReloadedStatusPageWaitsForSlowChecks(t *testing.T) {
 		o.Status = func(ctx context.Context) problem.Status { return problem.NewStatus(monitor.Check(ctx), nil) }
 	})
 	s.people.viewer = access.Viewer{Name: "root", Admin: true, May: func(string, string) bool { return true }}
-	status, body := s.get("/ui/status?wait=1")
-	require.Equal(t, http.StatusOK, status)
+	body := s.expect(http.StatusOK, "/ui/status?wait=1")
 	require.NotContains(t, body, "has not finished yet")
 	require.NotContains(t, body, "data-reload")
 }

@@ -5,12 +5,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/opencontainers/image-spec/specs-go"
-	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/sbom"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/label"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 )
@@ -23,11 +22,11 @@ func TestDocumentsOfBuildKit(t *testing.T) {
 	s := newSite(t)
 	image := s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("one")})
 	other := s.image("app", "ci", arm64, []string{"RUN"}, [][]byte{[]byte("two")})
-	s.put("app", v1.Index{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageIndex, Manifests: []v1.Descriptor{
+	s.put("app", registrytest.IndexOf(
 		image, other,
 		s.attest("app", image, map[string]string{"https://spdx.dev/Document": spdx("1.3"), "https://slsa.dev/provenance/v1": built}),
 		s.attest("app", other, map[string]string{"https://spdx.dev/Document": spdx("1.2")}),
-	}}, "ci", "1")
+	), "ci", "1")
 	var v Image
 	s.view("/ui/image/app:1", &v)
 	require.Equal(t, &inspect.Provenance{Provenance: sbom.Provenance{Source: "https://git.example.com/app.git#v1", Commit: "4b220de5", Builder: "javascript:alert(1)"}}, v.Provenance)
@@ -43,8 +42,7 @@ func TestDocumentsOfBuildKit(t *testing.T) {
 		s.view("/ui/packages/app:1?q=ZLIB+deb&platform="+platform, &p)
 		require.Equal(t, []sbom.Package{{Name: "zlib", Version: version, Type: "deb", License: "Zlib"}}, p.Packages)
 		require.Equal(t, platform, p.Platform)
-		status, file := s.get("/ui/file/app@" + string(p.Selected))
-		require.Equal(t, http.StatusOK, status)
+		file := s.expect(http.StatusOK, "/ui/file/app@"+string(p.Selected))
 		require.Contains(t, file, `"versionInfo":"`+version+`"`)
 	}
 }
@@ -52,8 +50,7 @@ func TestDocumentsOfBuildKit(t *testing.T) {
 func TestPackagesOfReferrers(t *testing.T) {
 	s := newSite(t)
 	image := s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("one")}, "1")
-	status, body := s.get("/ui/packages/app:1")
-	require.Equal(t, http.StatusOK, status)
+	body := s.expect(http.StatusOK, "/ui/packages/app:1")
 	require.Contains(t, body, "No SBOM is attached")
 	_, body = s.get("/ui/image/app:1")
 	require.NotContains(t, body, "/ui/packages/")
@@ -86,7 +83,6 @@ func TestPackagesOfReferrers(t *testing.T) {
 
 	s.people.viewer.May = func(string, string) bool { return false }
 	for _, path := range []string{"app:1", "app@" + string(attached.Digest), "", "app", strings.Repeat("x", 5000)} {
-		status, _ = s.get("/ui/packages/" + path)
-		require.Equal(t, http.StatusNotFound, status, path)
+		s.expect(http.StatusNotFound, "/ui/packages/"+path)
 	}
 }

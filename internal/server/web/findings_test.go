@@ -4,16 +4,15 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 
 	"github.com/opencontainers/go-digest"
-	"github.com/opencontainers/image-spec/specs-go"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/adminapi"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 )
@@ -30,10 +29,7 @@ const (
 
 // upload sends the outcome of a scan in the repository "app".
 func (s *site) upload(d digest.Digest, body string) (int, string) {
-	r := httptest.NewRequest(http.MethodPost, "/ui/scans/app@"+string(d), strings.NewReader(body))
-	r.Header.Set("Content-Type", "application/json")
-	w := httptest.NewRecorder()
-	s.handler.ServeHTTP(w, r)
+	w := registrytest.Record(s.handler, http.MethodPost, "/ui/scans/app@"+string(d), strings.NewReader(body), "Content-Type", "application/json")
 	return w.Code, w.Body.String()
 }
 
@@ -59,7 +55,7 @@ func TestPagesDistinguishTheStatesOfScans(t *testing.T) {
 	s.scanned("empty", amd64, emptyReport)
 	s.scanned("failed", amd64, vulnerableReport, `{"failure": "<script>out of memory"}`)
 	index := func(tag string, children ...v1.Descriptor) v1.Descriptor {
-		return s.put("app", v1.Index{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageIndex, Manifests: children}, "ci", tag)
+		return s.put("app", registrytest.IndexOf(children...), "ci", tag)
 	}
 	index("nested", clean, index("both", vulnerable, clean, s.attest("app", clean, nil)))
 	index("half", vulnerable, unscanned)
@@ -90,8 +86,7 @@ func TestPagesDistinguishTheStatesOfScans(t *testing.T) {
 		"compare?from=app:clean&to=app:vulnerable": "<h3>Added</h3>",
 		"compare?from=app:vulnerable&to=app:empty": "Not compared: both images need a scan",
 	} {
-		status, html := s.get("/ui/" + path)
-		require.Equal(t, http.StatusOK, status, path)
+		html := s.expect(http.StatusOK, "/ui/"+path)
 		require.Contains(t, html, want, path)
 		require.NotRegexp(t, "<b>bold|<i>|<script>", html, path)
 	}

@@ -9,13 +9,11 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"net/http"
-	"net/http/httptest"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/opencontainers/go-digest"
-	"github.com/opencontainers/image-spec/specs-go"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
@@ -26,6 +24,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
@@ -110,21 +109,23 @@ func newSiteOfAge(t testing.TB, age time.Duration, change ...func(*Options)) *si
 
 // get returns a page's status and body.
 func (s *site) get(path string, header ...string) (int, string) {
-	r := httptest.NewRequest(http.MethodGet, path, nil)
-	r.Header.Set("Accept", "text/html")
-	for i := 0; i < len(header); i += 2 {
-		r.Header.Set(header[i], header[i+1])
-	}
-	w := httptest.NewRecorder()
-	s.handler.ServeHTTP(w, r)
+	header = append([]string{"Accept", "text/html"}, header...)
+	w := registrytest.Record(s.handler, http.MethodGet, path, nil, header...)
 	return w.Code, w.Body.String()
+}
+
+// expect requires a page to have the given status, and returns its body.
+func (s *site) expect(want int, path string, header ...string) string {
+	s.t.Helper()
+	status, body := s.get(path, header...)
+	require.Equal(s.t, want, status, "GET %s: %s", path, body)
+	return body
 }
 
 // view reads the JSON of a page.
 func (s *site) view(path string, v any) {
 	s.t.Helper()
-	status, body := s.get(path, "Accept", "application/json")
-	require.Equal(s.t, http.StatusOK, status, body)
+	body := s.expect(http.StatusOK, path, "Accept", "application/json")
 	require.NoError(s.t, json.Unmarshal([]byte(body), v), body)
 }
 
@@ -156,7 +157,7 @@ func (s *site) image(repository, by string, platform v1.Platform, commands []str
 	if s.describe != nil {
 		config.Config.Labels[v1.AnnotationDescription] = s.describe(repository)
 	}
-	m := v1.Manifest{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest}
+	m := registrytest.ManifestOf(v1.Descriptor{})
 	for i, layer := range layers {
 		config.History = append(config.History, v1.History{CreatedBy: commands[i]})
 		m.Layers = append(m.Layers, s.blob(repository, layer, v1.MediaTypeImageLayerGzip))
@@ -173,11 +174,11 @@ func (s *site) image(repository, by string, platform v1.Platform, commands []str
 // refer attaches an artifact to a manifest.
 func (s *site) refer(repository string, subject v1.Descriptor, artifactType, content string) v1.Descriptor {
 	subject.Platform = nil
-	return s.put(repository, v1.Manifest{
-		Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest, ArtifactType: artifactType, Subject: &subject,
-		Config: s.blob(repository, []byte("{}"), v1.MediaTypeEmptyJSON), Layers: []v1.Descriptor{s.blob(repository, []byte(content), artifactType)},
-		Annotations: map[string]string{v1.AnnotationCreated: time.Now().Add(-time.Duration(s.ago.Load())).UTC().Format(time.RFC3339)},
-	}, "ci")
+	m := registrytest.ManifestOf(s.blob(repository, []byte("{}"), v1.MediaTypeEmptyJSON), s.blob(repository, []byte(content), artifactType))
+	m.ArtifactType = artifactType
+	m.Subject = &subject
+	m.Annotations = map[string]string{v1.AnnotationCreated: time.Now().Add(-time.Duration(s.ago.Load())).UTC().Format(time.RFC3339)}
+	return s.put(repository, m, "ci")
 }
 
 // spdx returns an SBOM that lists the given version of zlib.
@@ -190,10 +191,9 @@ func spdx(zlib string) string {
 
 // attest pushes an attestation of an image, as BuildKit does, and returns its entry for the index.
 func (s *site) attest(repository string, image v1.Descriptor, statements map[string]string) v1.Descriptor {
-	m := v1.Manifest{
-		Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest, ArtifactType: "application/vnd.docker.attestation.manifest.v1+json",
-		Config: s.blob(repository, []byte("{}"), v1.MediaTypeEmptyJSON), Subject: &v1.Descriptor{MediaType: image.MediaType, Digest: image.Digest, Size: image.Size},
-	}
+	m := registrytest.ManifestOf(s.blob(repository, []byte("{}"), v1.MediaTypeEmptyJSON))
+	m.ArtifactType = "application/vnd.docker.attestation.manifest.v1+json"
+	m.Subject = &v1.Descriptor{MediaType: image.MediaType, Digest: image.Digest, Size: image.Size}
 	for predicateType, predicate := range statements {
 		layer := s.blob(repository, fmt.Appendf(nil, `{"_type":"https://in-toto.io/Statement/v1","predicateType":%q,"predicate":%s}`, predicateType, predicate), "application/vnd.in-toto+json")
 		layer.Annotations = map[string]string{"in-toto.io/predicate-type": predicateType}
@@ -263,10 +263,9 @@ func (s *site) fill(repositories, baseSize int) {
 			}
 		}
 		tags := []string{fmt.Sprintf("1.%d.%d", i%9, version), "latest"}
-		index := s.put(repository, v1.Index{
-			Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageIndex, Manifests: children,
-			Annotations: map[string]string{v1.AnnotationRevision: fmt.Sprintf("%x", random.Uint64())},
-		}, by, tags...)
+		document := registrytest.IndexOf(children...)
+		document.Annotations = map[string]string{v1.AnnotationRevision: fmt.Sprintf("%x", random.Uint64())}
+		index := s.put(repository, document, by, tags...)
 		if s.signer != nil && i%11 != 5 {
 			s.refer(repository, index, bundleType, string(s.signer.Bundle(index)))
 		} else if s.signer == nil && i%2 == 0 {
@@ -277,11 +276,9 @@ func (s *site) fill(repositories, baseSize int) {
 		}
 		if i%7 == 3 {
 			name := "charts/" + services[(i/2)%len(services)]
-			s.put(name, v1.Manifest{
-				Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest,
-				Config: s.blob(name, []byte(`{"name":"chart","version":"0.9.3"}`), "application/vnd.cncf.helm.config.v1+json"),
-				Layers: []v1.Descriptor{s.blob(name, bytesOf(6000), "application/vnd.cncf.helm.chart.content.v1.tar+gzip")},
-			}, by, "0.9.3")
+			config := s.blob(name, []byte(`{"name":"chart","version":"0.9.3"}`), "application/vnd.cncf.helm.config.v1+json")
+			chart := s.blob(name, bytesOf(6000), "application/vnd.cncf.helm.chart.content.v1.tar+gzip")
+			s.put(name, registrytest.ManifestOf(config, chart), by, "0.9.3")
 		}
 		if s.ago.Load() < int64(20*time.Hour) && version > 0 && i%3 > 0 {
 			_, err := s.images.RemoveImage(s.t.Context(), images.RemoveImage{Repository: repository, Tag: fmt.Sprintf("1.%d.0", i%9), By: "bob"})

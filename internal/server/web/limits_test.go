@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"os"
 	"reflect"
 	"slices"
 	"strings"
@@ -14,14 +13,15 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
-	"github.com/opencontainers/image-spec/specs-go"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/sbom"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
@@ -29,14 +29,7 @@ import (
 
 // manifestWith returns an image manifest in the repository "app".
 func (s *site) manifestWith(config string, layers ...v1.Descriptor) v1.Manifest {
-	return v1.Manifest{
-		Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest,
-		Config: s.blob("app", []byte(config), v1.MediaTypeImageConfig), Layers: append([]v1.Descriptor{}, layers...),
-	}
-}
-
-func indexOf(children ...v1.Descriptor) v1.Index {
-	return v1.Index{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageIndex, Manifests: children}
+	return registrytest.ManifestOf(s.blob("app", []byte(config), v1.MediaTypeImageConfig), layers...)
 }
 
 // requireNotice checks that the HTML and the JSON of a page both contain a text. It returns the
@@ -45,8 +38,7 @@ func (s *site) requireNotice(path, text string) string {
 	s.t.Helper()
 	_, document := s.get(path, "Accept", "application/json")
 	require.Contains(s.t, document, text, path)
-	status, body := s.get(path)
-	require.Equal(s.t, http.StatusOK, status, body)
+	body := s.expect(http.StatusOK, path)
 	require.Contains(s.t, body, text, path)
 	return body
 }
@@ -117,7 +109,7 @@ func TestLongListsAreCutWithANotice(t *testing.T) {
 
 	children := slices.Repeat([]v1.Descriptor{s.put("app", s.manifestWith("{}", layer), "ci")}, inspect.MaxPlatforms)
 	small.Platform = &amd64
-	s.put("app", indexOf(append(children, small)...), "ci", "index")
+	s.put("app", registrytest.IndexOf(append(children, small)...), "ci", "index")
 	var v Image
 	s.view("/ui/image/app:index", &v)
 	require.Equal(t, display.Notices{"Only 100 of the 101 platforms are shown."}, v.Notices)
@@ -140,8 +132,7 @@ func TestLongListsAreCutWithANotice(t *testing.T) {
 	}{s.manifestWith("{}"), []byte("[" + repeat("0", inspect.MaxManifestEntries) + "]")}, "ci", "huge")
 	s.requireNotice("/ui/image/app:huge", "it has more than 100,000 entries")
 
-	status, _ := s.get("/ui/packages/app:small?q=" + strings.Repeat("a+", 21))
-	require.Equal(t, http.StatusBadRequest, status)
+	s.expect(http.StatusBadRequest, "/ui/packages/app:small?q="+strings.Repeat("a+", 21))
 }
 
 func TestUnreadSBOMIsNeverAnEmptyList(t *testing.T) {
@@ -173,7 +164,7 @@ func TestUnreadAttestationsAreReported(t *testing.T) {
 func TestCompareDoesNotCallUnreadImagesTheSame(t *testing.T) {
 	s := newSite(t)
 	image := s.put("app", s.manifestWith("{}"), "ci", "image")
-	s.put("app", indexOf(s.put("app", indexOf(image), "ci")), "ci", "nested")
+	s.put("app", registrytest.IndexOf(s.put("app", registrytest.IndexOf(image), "ci")), "ci", "nested")
 	var v Comparison
 	s.view("/ui/compare?from=app:image&to=app:nested", &v)
 	require.False(t, v.LayersCompared || v.ConfigCompared || v.PackagesCompared)
@@ -231,10 +222,9 @@ func TestCutSharingAndHistoryAreReported(t *testing.T) {
 // Every list in a JSON document is either complete, or has a field in the same document that says
 // when it was truncated. testdata/lists.txt records which, so that no new list is added unexamined.
 func TestEveryListIsCompleteOrSaysSo(t *testing.T) {
-	text, err := os.ReadFile("testdata/lists.txt")
-	require.NoError(t, err)
+	text := filetest.Read(t, "testdata/lists.txt")
 	signals := make(map[string]string)
-	for line := range strings.Lines(string(text)) {
+	for line := range strings.Lines(text) {
 		if list, signal, ok := strings.Cut(strings.TrimSpace(line), "[] "); ok && line[0] != '#' {
 			signals[list] = strings.TrimSpace(signal)
 		}

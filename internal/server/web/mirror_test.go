@@ -64,8 +64,7 @@ func (s *site) submit(path string, form url.Values) string {
 	s.t.Helper()
 	status, location, body := s.post(path, form)
 	require.Equal(s.t, http.StatusSeeOther, status, body)
-	status, body = s.get(location)
-	require.Equal(s.t, http.StatusOK, status, body)
+	body = s.expect(http.StatusOK, location)
 	return body
 }
 

@@ -1,12 +1,12 @@
 package web
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"iter"
 	"maps"
 	"net/http"
-	"net/http/httptest"
 	"net/url"
 	"slices"
 	"strings"
@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 )
 
@@ -55,14 +56,8 @@ func mutations(value any) iter.Seq2[string, any] {
 func (s *site) status(method, target string, body any, header ...string) int {
 	encoded, err := json.Marshal(body)
 	require.NoError(s.t, err)
-	r := httptest.NewRequest(method, target, strings.NewReader(string(encoded)))
-	r.Header.Set("Content-Type", route.JSONType)
-	for pair := range slices.Chunk(header, 2) {
-		r.Header.Set(pair[0], pair[1])
-	}
-	w := httptest.NewRecorder()
-	s.handler.ServeHTTP(w, r)
-	return w.Code
+	header = append([]string{"Content-Type", route.JSONType}, header...)
+	return registrytest.Record(s.handler, method, target, bytes.NewReader(encoded), header...).Code
 }
 
 // Every body that the file forbids is refused. The examples have all fields that the file lists.

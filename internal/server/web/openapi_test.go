@@ -29,6 +29,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
@@ -69,8 +70,7 @@ type apiClient struct {
 
 func newAPIClient(t *testing.T, change ...func(*Options)) *apiClient {
 	c := &apiClient{site: newOldSite(t, change...), compiler: jsonschema.NewCompiler(), succeeded: make(map[string]string)}
-	status, text := c.get("/ui/openapi.yaml")
-	require.Equal(t, http.StatusOK, status)
+	text := c.expect(http.StatusOK, "/ui/openapi.yaml")
 	require.NoError(t, yaml.Unmarshal([]byte(text), &c.file))
 	var document map[string]any
 	require.NoError(t, yaml.Unmarshal([]byte(text), &document))
@@ -221,8 +221,7 @@ func (c *apiClient) checkQueries() {
 			query := u.Query()
 			query[name] = values
 			u.RawQuery = query.Encode()
-			w := httptest.NewRecorder()
-			c.handler.ServeHTTP(w, httptest.NewRequest(http.MethodGet, u.String(), nil))
+			w := registrytest.Record(c.handler, http.MethodGet, u.String(), nil)
 			return w.Code >= 400, strings.Contains(w.Header().Get("Warning"), " "+name+" ")
 		}
 		reported := func(name string, values ...string) bool {

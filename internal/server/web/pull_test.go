@@ -1,16 +1,14 @@
 package web
 
 import (
-	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 
-	"github.com/opencontainers/image-spec/specs-go"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/label"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 )
 
@@ -43,17 +41,15 @@ func TestPullCommands(t *testing.T) {
 
 	s := newSite(t)
 	image := s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("1")}, "1")
-	s.put("artifact", v1.Manifest{
-		Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest, ArtifactType: "application/vnd.example",
-		Config: s.blob("artifact", []byte("{}"), v1.MediaTypeEmptyJSON), Layers: []v1.Descriptor{s.blob("artifact", []byte(d), "text/plain")},
-	}, "ci", "1")
+	artifact := registrytest.ManifestOf(s.blob("artifact", []byte("{}"), v1.MediaTypeEmptyJSON), s.blob("artifact", []byte(d), "text/plain"))
+	artifact.ArtifactType = "application/vnd.example"
+	s.put("artifact", artifact, "ci", "1")
 	var v Image
 	s.view("/ui/image/artifact:1", &v)
 	for path, want := range map[string]string{
 		"app:1": "By digest, or with podman", "app@" + string(image.Digest): "With podman", "artifact:1": "By digest", "artifact@" + string(v.Digest): "",
 	} {
-		status, body := s.get("/ui/image/" + path)
-		require.Equal(t, 200, status)
+		body := s.expect(200, "/ui/image/"+path)
 		_, summary, _ := strings.Cut(body, "<summary>")
 		summary, _, _ = strings.Cut(summary, "</summary>")
 		require.Equal(t, want, summary, path)
@@ -80,11 +76,8 @@ func TestHostHeaderCannotInjectACommand(t *testing.T) {
 	s := newSite(t, func(o *Options) { o.Host = "" })
 	s.put("app", s.manifestWith("{}"), "ci", "1")
 	for header, want := range map[string]string{"a;id": "HOST", "$(id)": "HOST", "-v": "HOST", "reg1.example.com:5000": "reg1.example.com:5000", "[::1]:5000": "[::1]:5000"} {
-		r, w := httptest.NewRequest(http.MethodGet, "/ui/image/app:1", nil), httptest.NewRecorder()
-		r.Header.Set("Accept", "text/html")
-		r.Host = header
-		s.handler.ServeHTTP(w, r)
-		require.Contains(t, w.Body.String(), "docker pull "+want+"/app:1")
+		_, body := s.get("/ui/image/app:1", "Host", header)
+		require.Contains(t, body, "docker pull "+want+"/app:1")
 	}
 }
 

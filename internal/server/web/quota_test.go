@@ -42,9 +42,8 @@ func TestTeamFreesItsQuota(t *testing.T) {
 	_, body = s.get("/ui/free?scope=team/")
 	require.Contains(t, body, "Remove permanently")
 
-	status, _ := s.get("/ui/free?scope=other/")
-	require.Equal(t, http.StatusNotFound, status)
-	status, _, _ = s.post("/ui/free", url.Values{"repository": {"team/app", "other/app"}})
+	s.expect(http.StatusNotFound, "/ui/free?scope=other/")
+	status, _, _ := s.post("/ui/free", url.Values{"repository": {"team/app", "other/app"}})
 	require.Equal(t, http.StatusForbidden, status)
 	status, _, body = s.post("/ui/free", url.Values{"repository": {"team/app"}})
 	require.Equal(t, http.StatusOK, status, body)

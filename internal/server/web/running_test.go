@@ -38,8 +38,7 @@ func TestEnvironmentPage(t *testing.T) {
 	require.Equal(t, map[string]string{"shop/app:1": "running"}, states())
 	_, html := s.get(path)
 	require.Contains(t, html, "The list omits 1 reference")
-	status, _ := s.get("/ui/running?environment=staging")
-	require.Equal(t, http.StatusNotFound, status)
+	s.expect(http.StatusNotFound, "/ui/running?environment=staging")
 
 	s.people.viewer = everything("alice")
 	_, html = s.get("/ui/running")
@@ -53,6 +52,5 @@ func TestEnvironmentPage(t *testing.T) {
 	require.Contains(t, s.submit("/ui/running/confirm", form), "eu/production keeps 1 reference for seven more days.")
 	require.Equal(t, "departed", states()["secret/app:1"])
 	require.Contains(t, s.submit("/ui/running/remove", form), "Removed eu/production, which protected 2 references.")
-	status, _ = s.get(path)
-	require.Equal(t, http.StatusNotFound, status)
+	s.expect(http.StatusNotFound, path)
 }

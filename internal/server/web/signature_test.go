@@ -9,20 +9,19 @@ import (
 	"encoding/base64"
 	"encoding/pem"
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
-	"github.com/opencontainers/image-spec/specs-go"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/label"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
 )
@@ -63,10 +62,9 @@ func TestSignatures(t *testing.T) {
 			image.Platform = nil
 			layer := s.blob("app", []byte(test.content), test.layerType)
 			layer.Annotations = test.annotations
-			m := v1.Manifest{
-				Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest, ArtifactType: test.artifactType, Subject: &image,
-				Config: s.blob("app", []byte("{}"), v1.MediaTypeEmptyJSON), Layers: []v1.Descriptor{layer},
-			}
+			m := registrytest.ManifestOf(s.blob("app", []byte("{}"), v1.MediaTypeEmptyJSON), layer)
+			m.ArtifactType = test.artifactType
+			m.Subject = &image
 			s.put("app", m, "ci")
 			s.requireAttached("app", test.want)
 
@@ -110,8 +108,7 @@ func TestVerified(t *testing.T) {
 	require.NoError(t, err)
 	der, err := x509.MarshalPKIXPublicKey(key.Public())
 	require.NoError(t, err)
-	file := filepath.Join(t.TempDir(), "release.pub")
-	require.NoError(t, os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}), 0o600))
+	file := filetest.Temp(t, "release.pub", pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}))
 	trusted, err := signature.New([]signature.Source{{File: file}})
 	require.NoError(t, err)
 	s := newSite(t, func(o *Options) { o.Trust = func() *signature.TrustStore { return trusted } })
@@ -124,7 +121,7 @@ func TestVerified(t *testing.T) {
 	require.NoError(t, err)
 	layer := s.blob("app", payload, signatures.TypeCosign)
 	layer.Annotations = map[string]string{"dev.cosignproject.cosign/signature": base64.StdEncoding.EncodeToString(signature)}
-	m := v1.Manifest{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest, Config: s.blob("app", []byte("{}"), v1.MediaTypeImageConfig), Layers: []v1.Descriptor{layer}}
+	m := s.manifestWith("{}", layer)
 	attached := s.put("app", m, "ci", images.AttachedTags(image.Digest)[0], images.AttachedTags(other.Digest)[0])
 	again := m
 	again.ArtifactType = signatures.TypeCosignReferrer
@@ -161,7 +158,7 @@ func TestSignedImageDoesNotVerifyItsIndex(t *testing.T) {
 	trusted, err := signature.New([]signature.Source{{File: signed.Key}})
 	require.NoError(t, err)
 
-	index := s.put("app", indexOf(image, s.image("app", "ci", arm64, nil, nil)), "ci", "1")
+	index := s.put("app", registrytest.IndexOf(image, s.image("app", "ci", arm64, nil, nil)), "ci", "1")
 	layer := s.blob("app", signed.Content, signatures.TypeCosign)
 	layer.Annotations = signed.Annotations
 	attach := func(tag string) { s.put("app", s.manifestWith("{}", layer), "ci", tag) }

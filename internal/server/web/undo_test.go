@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 )
@@ -98,11 +99,9 @@ func TestMoveBack(t *testing.T) {
 		status, _ = s.get("/ui/undelete?repository=app&" + q)
 		require.Equal(t, http.StatusConflict, status, q)
 	}
-	status, _ = s.get("/ui/undelete?repository=app&tag=none&version=" + string(first.Digest))
-	require.Equal(t, http.StatusNotFound, status)
+	s.expect(http.StatusNotFound, "/ui/undelete?repository=app&tag=none&version="+string(first.Digest))
 	s.people.viewer.May = func(action, _ string) bool { return action == access.Pull }
-	status, _ = s.get("/ui/undelete?repository=app&tag=latest&version=" + string(first.Digest))
-	require.Equal(t, http.StatusForbidden, status)
+	s.expect(http.StatusForbidden, "/ui/undelete?repository=app&tag=latest&version="+string(first.Digest))
 }
 
 // Undoing a restore deletes exactly what the restore brought back.
@@ -188,8 +187,7 @@ func TestDeletedImagePage(t *testing.T) {
 
 	s.people.viewer.May = func(action, _ string) bool { return action != access.Push }
 	for _, path := range []string{"app:1", "app:never", "app@" + string(tagged.Digest)} {
-		status, page := s.get("/ui/image/"+path, "Accept", "application/json")
-		require.Equal(t, http.StatusNotFound, status)
+		page := s.expect(http.StatusNotFound, "/ui/image/"+path, "Accept", "application/json")
 		require.NotContains(t, page, "bob")
 		require.NotContains(t, page, "deleted")
 	}
@@ -203,8 +201,7 @@ func TestNoticesAreSigned(t *testing.T) {
 	_, page := s.get(location)
 	require.Contains(t, page, ">Undo</button>")
 	for _, forged := range []string{strings.Replace(location, "tag=1", "tag=2", 1), strings.Replace(location, "seal=", "seal=A", 1), "/ui/?done=restored&repository=app&tag=1", location + "&tag=2"} {
-		status, page := s.get(forged)
-		require.Equal(t, http.StatusOK, status)
+		page := s.expect(http.StatusOK, forged)
 		require.NotContains(t, page, `class="note"`, forged)
 	}
 }
@@ -214,7 +211,7 @@ func TestPartialDeletionByDigestIsReported(t *testing.T) {
 	s := newSite(t)
 	first := s.put("app", s.manifestWith(`{"author":"first"}`), "ci")
 	used := s.put("app", s.manifestWith("{}"), "ci")
-	s.put("app", indexOf(used), "ci")
+	s.put("app", registrytest.IndexOf(used), "ci")
 	status, location, _ := s.post("/ui/delete", url.Values{"repository": {"app"}, "digest": {string(first.Digest), string(used.Digest)}})
 	require.Equal(t, http.StatusSeeOther, status)
 	_, body := s.get(location)

@@ -9,24 +9,22 @@ import (
 	"testing"
 
 	"github.com/opencontainers/go-digest"
-	"github.com/opencontainers/image-spec/specs-go"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
 // overwrite pushes n+1 images with the tag latest, and returns the n that have lost it.
 func (s *site) overwrite(repository string, n int) (old []digest.Digest) {
-	config := s.blob(repository, []byte("{}"), v1.MediaTypeImageConfig)
+	m := registrytest.ManifestOf(s.blob(repository, []byte("{}"), v1.MediaTypeImageConfig))
 	for i := range n + 1 {
-		old = append(old, s.put(repository, v1.Manifest{
-			Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest, Config: config, Layers: []v1.Descriptor{},
-			Annotations: map[string]string{"build": strconv.Itoa(i)},
-		}, "ci", "latest").Digest)
+		m.Annotations = map[string]string{"build": strconv.Itoa(i)}
+		old = append(old, s.put(repository, m, "ci", "latest").Digest)
 	}
 	return old[:n]
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"math/rand/v2"
 	"net/http"
-	"net/http/httptest"
 	"net/url"
 	"regexp"
 	"slices"
@@ -15,7 +14,6 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
-	"github.com/opencontainers/image-spec/specs-go"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
@@ -23,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/reports"
@@ -30,14 +29,8 @@ import (
 
 // post submits a form as a browser does, and returns the response and its redirect target.
 func (s *site) post(path string, form url.Values, header ...string) (status int, location, body string) {
-	r := httptest.NewRequest(http.MethodPost, path, strings.NewReader(form.Encode()))
-	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-	r.Header.Set("Sec-Fetch-Site", "same-origin")
-	for i := 0; i < len(header); i += 2 {
-		r.Header.Set(header[i], header[i+1])
-	}
-	w := httptest.NewRecorder()
-	s.handler.ServeHTTP(w, r)
+	header = append([]string{"Content-Type", "application/x-www-form-urlencoded", "Sec-Fetch-Site", "same-origin"}, header...)
+	w := registrytest.Record(s.handler, http.MethodPost, path, strings.NewReader(form.Encode()), header...)
 	return w.Code, w.Header().Get("Location"), w.Body.String()
 }
 
@@ -49,14 +42,12 @@ func TestPages(t *testing.T) {
 		"/ui/image/shop/checkout:latest", "/ui/image/shop/checkout:latest?platform=linux/arm64", "/ui/deleted", "/ui/space", "/ui/login",
 		"/ui/delete?repository=shop/checkout&tag=latest",
 	} {
-		status, body := s.get(path)
-		require.Equal(t, http.StatusOK, status, path)
+		body := s.expect(http.StatusOK, path)
 		require.True(t, strings.HasSuffix(strings.TrimSpace(body), "</html>"), path+"\n"+body)
 		require.NotContains(t, body, "ZgotmplZ", path)
 	}
 	for _, path := range []string{"/ui/nothing", "/ui/repository/no/such", "/ui/repository/UPPER", "/ui/image/shop/checkout:none", "/ui/image/shop/checkout@sha256:12", "/ui/image/shop", "/ui/assets/none"} {
-		status, _ := s.get(path)
-		require.Equal(t, http.StatusNotFound, status, path)
+		s.expect(http.StatusNotFound, path)
 	}
 	require.Empty(t, s.log.String())
 }
@@ -113,14 +104,12 @@ func TestTextStaysText(t *testing.T) {
 	s := newSite(t)
 	const evil = `"><script>alert(1)</script>'` + "\u202e\x1b[31m"
 	config := s.blob("a", []byte(`{"config":{"Env":["X=<img src=x onerror=alert(1)>"],"Labels":{"<b>":"<i>"}},"history":[{"created_by":"<script>alert(2)</script>"}]}`), v1.MediaTypeImageConfig)
-	s.put("a", v1.Manifest{
-		Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest, Config: config,
-		Layers: []v1.Descriptor{s.blob("a", []byte("layer"), v1.MediaTypeImageLayerGzip)}, Annotations: map[string]string{evil: evil, "url": "javascript:alert(1)"},
-	}, evil, "1")
+	m := registrytest.ManifestOf(config, s.blob("a", []byte("layer"), v1.MediaTypeImageLayerGzip))
+	m.Annotations = map[string]string{evil: evil, "url": "javascript:alert(1)"}
+	s.put("a", m, evil, "1")
 	s.people.viewer.Name = evil
 	for _, path := range []string{"/ui/", "/ui/?q=" + url.QueryEscape(evil), "/ui/repository/a", "/ui/image/a:1", "/ui/login?next=" + url.QueryEscape(evil), "/ui/?done=deleted&tag=" + url.QueryEscape(evil)} {
-		status, body := s.get(path)
-		require.Equal(t, http.StatusOK, status, path)
+		body := s.expect(http.StatusOK, path)
 		for _, tag := range []string{"<script>", "<img", "<b>:", "<i>", `href="javascript:`} {
 			require.NotContains(t, body, tag, path)
 		}
@@ -139,8 +128,7 @@ func TestNothingIsRevealed(t *testing.T) {
 	require.NoError(t, err)
 	s.people.viewer = access.Viewer{Name: "carol", May: func(_, repository string) bool { return strings.HasPrefix(repository, "public/") }}
 	for _, path := range []string{"/ui/", "/ui/?q=secret", "/ui/?in=secret/", "/ui/repository/public/app", "/ui/image/public/app:1", "/ui/deleted", "/ui/space"} {
-		status, body := s.get(path, "Accept", "application/json")
-		require.Equal(t, http.StatusOK, status, path)
+		body := s.expect(http.StatusOK, path, "Accept", "application/json")
 		require.NotContains(t, body, "secret/app", path)
 		require.NotContains(t, body, "bob", path)
 	}
@@ -151,8 +139,7 @@ func TestNothingIsRevealed(t *testing.T) {
 	hidden := make(map[string]string)
 	for _, repository := range []string{"secret/app", "secret/none"} {
 		for _, path := range []string{"/ui/repository/" + repository, "/ui/image/" + repository + ":1", "/ui/delete?tag=1&repository=" + repository} {
-			status, body := s.get(path, "Accept", "application/json")
-			require.Equal(t, http.StatusNotFound, status, path)
+			body := s.expect(http.StatusNotFound, path, "Accept", "application/json")
 			key := strings.TrimSuffix(strings.TrimSuffix(path, ":1"), repository)
 			if before, ok := hidden[key]; ok {
 				require.Equal(t, before, body, "the answer tells what exists")
@@ -164,8 +151,7 @@ func TestNothingIsRevealed(t *testing.T) {
 		status, _, _ = s.post("/ui/undelete", url.Values{"repository": {repository}, "tag": {"2"}})
 		require.Equal(t, http.StatusNotFound, status)
 	}
-	status, _ := s.get("/ui/cluster")
-	require.Equal(t, http.StatusNotFound, status)
+	s.expect(http.StatusNotFound, "/ui/cluster")
 }
 
 // A deletion does not affect what was pushed after its confirmation page was shown.
@@ -203,8 +189,7 @@ func TestDeleteAndRestore(t *testing.T) {
 	require.Equal(t, http.StatusSeeOther, status, body)
 	_, err := s.images.Manifest(t.Context(), "shop/app", image.Digest)
 	require.ErrorIs(t, err, images.ErrManifestUnknown)
-	status, body = s.get(location)
-	require.Equal(t, http.StatusOK, status)
+	body = s.expect(http.StatusOK, location)
 	require.Contains(t, body, "Deleted 2 tags.")
 
 	var deleted Deleted
@@ -263,8 +248,7 @@ func (away) Repositories(context.Context, string, int) ([]string, bool, error) {
 
 func TestStorageAway(t *testing.T) {
 	s := newSite(t, func(o *Options) { o.Images = away{o.Images} })
-	status, body := s.get("/ui/")
-	require.Equal(t, http.StatusServiceUnavailable, status)
+	body := s.expect(http.StatusServiceUnavailable, "/ui/")
 	require.Contains(t, body, "The storage is unavailable")
 	require.NotContains(t, body, "10.0.0.1", "addresses are for the log")
 	require.Contains(t, s.log.String(), "10.0.0.1")
@@ -307,8 +291,7 @@ func TestCluster(t *testing.T) {
 			}
 		}
 	})
-	status, body := s.get("/ui/cluster")
-	require.Equal(t, http.StatusOK, status)
+	body := s.expect(http.StatusOK, "/ui/cluster")
 	for _, want := range []string{"2 of 3 replicas", "group 2 does not answer", "refused", "<code>docker.io</code>, <code>quay.io</code>", "Garbage was collected", "<code>fsck</code>"} {
 		require.Contains(t, body, want)
 	}
@@ -316,8 +299,7 @@ func TestCluster(t *testing.T) {
 	require.Regexp(t, `2\.0.MiB.* of layers are only in the bucket`, body)
 	require.Regexp(t, `(?s)it has local images.*Repositories and patterns with problems.*copied with a login`, body)
 	s.people.viewer.Admin = false
-	status, body = s.get("/ui/cluster")
-	require.Equal(t, http.StatusForbidden, status)
+	body = s.expect(http.StatusForbidden, "/ui/cluster")
 	require.NotContains(t, body, "a:1")
 }
 
@@ -407,7 +389,6 @@ func (unreadable) Blob(context.Context, string, digest.Digest) (*images.Blob, er
 func TestUnreadableConfiguration(t *testing.T) {
 	s := newSite(t, func(o *Options) { o.Images = unreadable{o.Images} })
 	s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("layer")}, "1")
-	status, body := s.get("/ui/image/app:1")
-	require.Equal(t, http.StatusOK, status, body)
+	s.expect(http.StatusOK, "/ui/image/app:1")
 	require.Contains(t, s.log.String(), "damaged")
 }

@@ -3,7 +3,6 @@ package signin
 import (
 	"context"
 	"encoding/json"
-	"io"
 	"log/slog"
 	"net"
 	"net/http"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidc"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidctest"
@@ -87,14 +87,10 @@ func newSite(t *testing.T) *site {
 	return s
 }
 
-func (s *site) get(t *testing.T, address string) (status int, body string, r *http.Response) {
+func (s *site) get(t *testing.T, address string, header ...string) (status int, body string, r *http.Response) {
 	t.Helper()
-	resp, err := s.browser.Get(address)
-	require.NoError(t, err)
-	defer resp.Body.Close()
-	text, err := io.ReadAll(resp.Body)
-	require.NoError(t, err)
-	return resp.StatusCode, string(text), resp
+	resp := registrytest.New(t, s.url).Via(s.browser).Do(http.MethodGet, address, nil, header...)
+	return resp.StatusCode, resp.Text(), resp.Response
 }
 
 var secret = regexp.MustCompile(`ellreg_[A-Z2-7]{33}`)
@@ -215,13 +211,8 @@ func TestForeignSignIns(t *testing.T) {
 	refused(s.url+"/login/with/company", "a token for another registry")
 	require.Empty(t, s.made)
 
-	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, s.url+"/login/with/company", nil)
-	require.NoError(t, err)
-	r.Header.Set("Sec-Fetch-Site", "cross-site")
 	s.browser.CheckRedirect = stop
-	resp, err := s.browser.Do(r)
-	require.NoError(t, err)
-	require.NoError(t, resp.Body.Close())
+	_, _, resp := s.get(t, s.url+"/login/with/company", "Sec-Fetch-Site", "cross-site")
 	require.Equal(t, http.StatusOK, resp.StatusCode, "a page from elsewhere begins nothing")
 
 	for path, want := range map[string]int{"/login/with/ci": http.StatusNotFound, "/login/with/none": http.StatusNotFound, "/login/x": http.StatusNotFound} {
@@ -238,15 +229,8 @@ func TestForeignSignIns(t *testing.T) {
 func TestExchange(t *testing.T) {
 	s := newSite(t)
 	post := func(body, accept string) (*http.Response, string) {
-		r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, s.url+"/login/exchange", strings.NewReader(body))
-		require.NoError(t, err)
-		r.Header.Set("Accept", accept)
-		resp, err := s.browser.Do(r)
-		require.NoError(t, err)
-		defer resp.Body.Close()
-		text, err := io.ReadAll(resp.Body)
-		require.NoError(t, err)
-		return resp, string(text)
+		resp := registrytest.New(t, s.url).Via(s.browser).Do(http.MethodPost, "/login/exchange", []byte(body), "Accept", accept)
+		return resp.Response, resp.Text()
 	}
 	job := s.issuer.Token(oidctest.Claims{"iss": keycloak, "aud": "jobs", "sub": "build", "exp": time.Now().Add(time.Minute).Unix()})
 	resp, body := post(job+"\n", "*/*")
