@@ -1,12 +1,12 @@
 package cli
 
 import (
-	"bytes"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/logtest"
 )
 
 func TestStageInWords(t *testing.T) {
@@ -25,27 +25,9 @@ func TestStageInWords(t *testing.T) {
 	}
 }
 
-// lockedBuffer is a buffer that is safe for concurrent writes.
-type lockedBuffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (l *lockedBuffer) Write(b []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.Write(b)
-}
-
-func (l *lockedBuffer) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.String()
-}
-
 // Without a terminal, progress is printed as periodic lines, and stops when the work ends.
 func TestProgressInLines(t *testing.T) {
-	var out, errOut lockedBuffer
+	var out, errOut logtest.Buffer
 	p := newProgress("scrub", &out, &errOut, false, time.Millisecond)
 	p.Update(Stage{Name: "copies", Done: 1 << 20, Total: 2 << 20, Unit: UnitBytes})
 	require.Eventually(t, func() bool { return errOut.String() != "" }, 30*time.Second, time.Millisecond)
@@ -57,7 +39,7 @@ func TestProgressInLines(t *testing.T) {
 	time.Sleep(10 * time.Millisecond)
 	require.Equal(t, text, errOut.String())
 
-	var quiet lockedBuffer
+	var quiet logtest.Buffer
 	p = newProgress("scrub", &out, &quiet, true, time.Millisecond)
 	p.Follow(func() Stage { return Stage{Name: "copies"} })
 	time.Sleep(10 * time.Millisecond)

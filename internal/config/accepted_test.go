@@ -2,7 +2,6 @@ package config_test
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
 	"reflect"
 	"regexp"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
@@ -48,9 +48,7 @@ func withStorage(section string) string {
 // Every syntax that an earlier version accepted in a configuration is still accepted, with the same
 // meaning.
 func TestAcceptedForms(t *testing.T) {
-	text, err := os.ReadFile("testdata/accepted.txt")
-	require.NoError(t, err)
-	for line := range strings.Lines(string(text)) {
+	for line := range strings.Lines(filetest.Read(t, "testdata/accepted.txt")) {
 		if strings.HasPrefix(line, "#") {
 			continue
 		}
@@ -90,9 +88,7 @@ func TestFilesOfTheProject(t *testing.T) {
 		if filepath.Base(filepath.Dir(path)) == "distribution" {
 			continue // the file belongs to another program
 		}
-		text, err := os.ReadFile(path)
-		require.NoError(t, err)
-		changed := string(text)
+		changed := filetest.Read(t, path)
 		for key, existing := range map[string]string{"certificate": certificate, "key": key, "path": certificate, "rootcertbundle": certificate, "jwks": certificate} {
 			changed = regexp.MustCompile(`(?m)^(\s+`+key+`: )/[^\s]*`).ReplaceAllString(changed, "${1}"+existing)
 		}

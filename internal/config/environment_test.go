@@ -7,13 +7,14 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 )
 
 // Environment variables override storage.maintenance, whether or not the file has that section.
 func TestMaintenanceFromEnvironment(t *testing.T) {
 	for _, maintenance := range []string{"", ", maintenance: {readonly: {enabled: false}}", ", maintenance: {uploadpurging: {enabled: false}}"} {
-		file := filepath.Join(t.TempDir(), "config.yml")
-		require.NoError(t, os.WriteFile(file, []byte("version: 0.1\nstorage: {elliptics: {nodes: ['db1:1025:2']}"+maintenance+"}\n"), 0o600))
+		file := filetest.Temp(t, "config.yml", "version: 0.1\nstorage: {elliptics: {nodes: ['db1:1025:2']}"+maintenance+"}\n")
 		t.Setenv("REGISTRY_STORAGE_MAINTENANCE_READONLY_ENABLED", "true")
 		t.Setenv("REGISTRY_STORAGE_MAINTENANCE_UPLOADPURGING_AGE", "48h")
 		s, err := Load(file)
@@ -119,8 +120,7 @@ func TestUnknownVariables(t *testing.T) {
 func TestEmptyVariables(t *testing.T) {
 	password := filepath.Join(t.TempDir(), "htpasswd")
 	require.NoError(t, os.WriteFile(password, nil, 0o600))
-	file := filepath.Join(t.TempDir(), "config.yml")
-	require.NoError(t, os.WriteFile(file, []byte("version: 0.1\nstorage: {elliptics: {embedded: /data}}\nauth: {htpasswd: {realm: a, path: "+password+"}}\n"), 0o600))
+	file := filetest.Temp(t, "config.yml", "version: 0.1\nstorage: {elliptics: {embedded: /data}}\nauth: {htpasswd: {realm: a, path: "+password+"}}\n")
 	for name, where := range map[string]string{
 		"REGISTRY_AUTH": "auth", "REGISTRY_AUTH_HTPASSWD_PATH": "auth.htpasswd.path", "REGISTRY_HTTP_TLS": "http.tls",
 		"REGISTRY_HTTP_ADDR": "http.addr", "REGISTRY_POLICY": "policy", "REGISTRY_STORAGE_MAINTENANCE_READONLY_ENABLED": "storage.maintenance.readonly.enabled",
@@ -141,8 +141,7 @@ func TestEmptyVariables(t *testing.T) {
 
 // An error about a value from the environment names the variable, not a line of the file.
 func TestErrorsNameTheVariable(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "config.yml")
-	require.NoError(t, os.WriteFile(file, []byte("version: 0.1\nhttp: {addr: nowhere}\nstorage: {elliptics: {embedded: /data}}\n"), 0o600))
+	file := filetest.Temp(t, "config.yml", "version: 0.1\nhttp: {addr: nowhere}\nstorage: {elliptics: {embedded: /data}}\n")
 	t.Setenv("REGISTRY_METRICS_REPOSITORIES", "-1")
 	t.Setenv("REGISTRY_AUTH", "htpasswd")
 	_, err := Load(file)
@@ -164,8 +163,7 @@ func TestVariablesThatReplaceRulesAreListed(t *testing.T) {
 }
 
 func TestStatusVariablesOfScriptsAreIgnored(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "config.yml")
-	require.NoError(t, os.WriteFile(file, []byte("version: 0.1\nstorage: {elliptics: {embedded: /data}}\n"), 0o600))
+	file := filetest.Temp(t, "config.yml", "version: 0.1\nstorage: {elliptics: {embedded: /data}}\n")
 	for _, name := range []string{"REGISTRY_STATUS", "REGISTRY_STATS", "REGISTRY_STATUS_URL", "registry_status"} {
 		t.Setenv(name, "up")
 	}

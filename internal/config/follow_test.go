@@ -1,21 +1,19 @@
 package config_test
 
 import (
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
 func TestFollowSection(t *testing.T) {
 	load := func(sections string) (*config.Settings, error) {
-		path := filepath.Join(t.TempDir(), "config.yml")
-		require.NoError(t, os.WriteFile(path, []byte("version: 0.1\nstorage: {elliptics: {embedded: data}}\n"+sections), 0o600))
+		path := filetest.Temp(t, "config.yml", "version: 0.1\nstorage: {elliptics: {embedded: data}}\n"+sections)
 		return config.Load(path)
 	}
 	const hq = "follow: [{name: hq, url: 'https://hq.example.com'"

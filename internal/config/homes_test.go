@@ -1,8 +1,6 @@
 package config_test
 
 import (
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -10,6 +8,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 )
@@ -22,8 +21,7 @@ func homeLogins(t *testing.T, local bool) string {
 	if !local {
 		return text
 	}
-	passwords := filepath.Join(t.TempDir(), "htpasswd")
-	require.NoError(t, os.WriteFile(passwords, []byte("alice:$2y$05$J5LyGbPHCTtFt8oSRsnWYOcGf1LBHfJD7OJMdTjnCSdvZTZX1Cu1i\n"), 0o600))
+	passwords := filetest.Temp(t, "htpasswd", "alice:$2y$05$J5LyGbPHCTtFt8oSRsnWYOcGf1LBHfJD7OJMdTjnCSdvZTZX1Cu1i\n")
 	return text + "  htpasswd: {realm: r, path: " + passwords + "}\n"
 }
 

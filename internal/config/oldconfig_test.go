@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
@@ -30,9 +31,7 @@ func environment(t *testing.T, env ...string) {
 
 func file(t *testing.T, text string) string {
 	t.Helper()
-	name := filepath.Join(t.TempDir(), "config.yml")
-	require.NoError(t, os.WriteFile(name, []byte(text), 0o600))
-	return name
+	return filetest.Temp(t, "config.yml", text)
 }
 
 func TestOldConfigurations(t *testing.T) {
@@ -252,10 +251,9 @@ func TestOldFileRefusesCurrentSections(t *testing.T) {
 }
 
 func TestOlderThanMergeKeys(t *testing.T) {
-	text, err := os.ReadFile("testdata/old/before-merge-keys.yml")
-	require.NoError(t, err)
+	text := filetest.Read(t, "testdata/old/before-merge-keys.yml")
 	environment(t, "SETTINGS_FLAVOR", "prod")
-	s, err := config.Load(file(t, strings.ReplaceAll(string(text), "logfle", "logfile")))
+	s, err := config.Load(file(t, strings.ReplaceAll(text, "logfle", "logfile")))
 	require.NoError(t, err)
 	require.Equal(t, []string{"db1:1025:10", "db2:1026:10"}, s.Storage.Nodes)
 	require.Equal(t, []uint32{4, 5, 6}, s.Storage.Groups)

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -14,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
@@ -343,9 +343,7 @@ func TestWindow(t *testing.T) {
 func TestDocumentation(t *testing.T) {
 	var tables string
 	for page, heading := range map[string]string{"reference/configuration.md": "storage.elliptics", "elliptics/driver.md": "Options"} {
-		text, err := os.ReadFile("../../docs/" + page)
-		require.NoError(t, err)
-		_, section, _ := strings.Cut(string(text), "\n## "+heading+"\n")
+		_, section, _ := strings.Cut(filetest.Read(t, "../../docs/"+page), "\n## "+heading+"\n")
 		section, _, _ = strings.Cut(section, "\n| flag |")
 		tables += section
 	}

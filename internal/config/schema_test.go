@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.yaml.in/yaml/v3"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
@@ -79,8 +80,7 @@ func TestSchema(t *testing.T) {
 // The complete example is valid and mentions every key, at least in a comment.
 func TestCompleteExample(t *testing.T) {
 	path := filepath.Join("..", "..", "examples", "complete", "config.yml")
-	text, err := os.ReadFile(path)
-	require.NoError(t, err)
+	text := filetest.Read(t, path)
 	var schema map[string]any
 	require.NoError(t, json.Unmarshal(config.Schema(), &schema))
 	var look func(schema map[string]any, where string)
@@ -94,7 +94,7 @@ func TestCompleteExample(t *testing.T) {
 			case where == "" && (name == "redis" || name == "loglevel"): // redis is for Distribution's cache, and loglevel is an old name
 			case strings.HasPrefix(name, "elliptics_"): // an old name
 			default:
-				require.Regexp(t, `[\s{#]`+name+`:`, string(text), "%s%s stands in no line of %s", where, name, path)
+				require.Regexp(t, `[\s{#]`+name+`:`, text, "%s%s stands in no line of %s", where, name, path)
 				look(below.(map[string]any), where+name+".")
 			}
 		}
@@ -108,8 +108,7 @@ func TestCompleteExample(t *testing.T) {
 // Each commented-out section of the complete example is valid when uncommented, unless it conflicts
 // with the rest of the file.
 func TestCompleteExampleUncommented(t *testing.T) {
-	text, err := os.ReadFile(filepath.Join("..", "..", "examples", "complete", "config.yml"))
-	require.NoError(t, err)
+	text := filetest.Read(t, filepath.Join("..", "..", "examples", "complete", "config.yml"))
 	dir := t.TempDir()
 	certificate, key := keyPair(t)
 	for name, from := range map[string]string{"cert.pem": certificate, "ca.pem": certificate, "auth.pem": certificate, "cosign.pub": certificate, "tsa.pem": certificate, "key.pem": key} {
@@ -123,7 +122,7 @@ func TestCompleteExampleUncommented(t *testing.T) {
 	require.NoError(t, err)
 	root := fmt.Sprintf(`{"certificateAuthorities": [{"certChain": {"certificates": [{"rawBytes": %q}]}}]}`, base64.StdEncoding.EncodeToString(pair.Certificate[0]))
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "trusted_root.json"), []byte(root), 0o600))
-	lines := strings.Split(strings.ReplaceAll(string(text), "/etc/elliptics-registry/", dir+"/"), "\n")
+	lines := strings.Split(strings.ReplaceAll(text, "/etc/elliptics-registry/", dir+"/"), "\n")
 	exceptions := map[string]string{
 		"tls":    "letsencrypt",
 		"nodes":  "are both given",
@@ -148,8 +147,7 @@ func TestCompleteExampleUncommented(t *testing.T) {
 			}
 			changed[i] = strings.Replace(lines[i], "#", "", 1)
 		}
-		file := filepath.Join(t.TempDir(), "config.yml")
-		require.NoError(t, os.WriteFile(file, []byte(strings.Join(changed, "\n")), 0o600))
+		file := filetest.Temp(t, "config.yml", strings.Join(changed, "\n"))
 		_, err := config.Load(file)
 		if want := exceptions[first[3]]; want != "" {
 			require.ErrorContains(t, err, want, first[3])

@@ -3,13 +3,13 @@ package config_test
 import (
 	"encoding/json"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
 )
@@ -22,9 +22,8 @@ func TestKeysAreStable(t *testing.T) {
 	lines := keys(nil, schema, "")
 	require.Greater(t, len(lines), 100)
 	// An ignored key accepts any value, including all values that it accepted before.
-	listed, err := os.ReadFile("../../testdata/stable/configuration.txt")
-	require.NoError(t, err)
-	for _, line := range strings.Split(strings.TrimSpace(string(listed)), "\n") {
+	listed := filetest.Read(t, "../../testdata/stable/configuration.txt")
+	for _, line := range strings.Split(strings.TrimSpace(listed), "\n") {
 		if !slices.Contains(lines, line) && isIgnored(schema, line) {
 			lines = append(lines, line)
 		}

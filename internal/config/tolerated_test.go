@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 )
@@ -23,8 +24,7 @@ auth:
 // Probable mistakes are reported with their line. They do not prevent a start, because an earlier
 // version started despite them.
 func TestTolerated(t *testing.T) {
-	passwords := filepath.Join(t.TempDir(), "htpasswd")
-	require.NoError(t, os.WriteFile(passwords, []byte("alice:$2y$05$J5LyGbPHCTtFt8oSRsnWYOcGf1LBHfJD7OJMdTjnCSdvZTZX1Cu1i\n"), 0o600))
+	passwords := filetest.Temp(t, "htpasswd", "alice:$2y$05$J5LyGbPHCTtFt8oSRsnWYOcGf1LBHfJD7OJMdTjnCSdvZTZX1Cu1i\n")
 	local := "\nauth: {htpasswd: {realm: r, path: " + passwords + "}}\n"
 	immutable := func(tags string) string {
 		return "policy: {immutable: [{name: a, repositories: ['**'], tags: " + tags + "}]}"

@@ -1,11 +1,9 @@
 package images_test
 
 import (
-	"encoding/json"
 	"testing"
 
 	"github.com/opencontainers/go-digest"
-	"github.com/opencontainers/image-spec/specs-go"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
@@ -59,15 +57,8 @@ func TestAppendingCannotReplace(t *testing.T) {
 	a.SetRules(&policy.Rules{Immutable: []policy.Immutable{{Name: "all", Repositories: policy.Patterns{"**"}, Tags: policy.Patterns{"*"}}}})
 	blob := func(s string) v1.Descriptor { return imagestest.PutBlob(t, a.Store, "r", []byte(s)) }
 	image := func(layers ...v1.Descriptor) []byte { return imagestest.Image(t, blob("{}"), nil, layers...) }
-	index := func(entries ...v1.Descriptor) []byte {
-		content, err := json.Marshal(v1.Index{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageIndex, Manifests: entries})
-		require.NoError(t, err)
-		return content
-	}
-	child := func(s string) v1.Descriptor {
-		m := a.Put("r", image(blob(s)))
-		return v1.Descriptor{MediaType: m.MediaType, Digest: m.Digest, Size: m.Size}
-	}
+	index := func(entries ...v1.Descriptor) []byte { return imagestest.Index(t, entries...) }
+	child := func(s string) v1.Descriptor { return imagestest.PointTo(a.Put("r", image(blob(s)))) }
 	layer, first, second := blob("signature"), child("first"), child("second")
 	retyped, embedded, hidden, platform := layer, layer, first, second
 	retyped.MediaType = "text/plain"

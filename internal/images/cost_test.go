@@ -3,7 +3,6 @@ package images_test
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
 	"strings"
 	"testing"
@@ -184,11 +183,9 @@ func TestCostsOfPushes(t *testing.T) {
 				require.NoError(t, err)
 				blobs = append(blobs, v1.Descriptor{MediaType: v1.MediaTypeImageLayer, Digest: d, Size: b.Size})
 			}
-			_, err := s.PutManifest(t.Context(), "docker", images.PutManifest{Content: imagestest.Image(t, blobs[0], nil, blobs[1:]...), Tags: []string{"latest"}})
-			require.NoError(t, err)
+			imagestest.Put(t, s, "docker", imagestest.Image(t, blobs[0], nil, blobs[1:]...), "latest")
 		})
-		var cache v1.Index
-		cache.SchemaVersion, cache.MediaType = 2, v1.MediaTypeImageIndex
+		var cache []v1.Descriptor
 		// Blobs that have dropped out of the process's cache are read again.
 		count("BuildKit's cache of 100 entries", cost{100*(2+3+3) + 15, 100*2 + 3, 100*(4+1) + 8}, func() {
 			for i := range 100 { // HEAD, POST, and a monolithic PUT
@@ -197,30 +194,23 @@ func TestCostsOfPushes(t *testing.T) {
 				require.ErrorIs(t, err, images.ErrBlobUnknown)
 				b, err := s.Finish(t.Context(), "cache", images.NewUploadID(), -1, bytes.NewReader(content), digest.FromBytes(content), "")
 				require.NoError(t, err)
-				cache.Manifests = append(cache.Manifests, v1.Descriptor{MediaType: v1.MediaTypeImageLayerGzip, Digest: b.Digest, Size: b.Size})
+				cache = append(cache, v1.Descriptor{MediaType: v1.MediaTypeImageLayerGzip, Digest: b.Digest, Size: b.Size})
 			}
-			content, err := json.Marshal(cache)
-			require.NoError(t, err)
-			_, err = s.PutManifest(t.Context(), "cache", images.PutManifest{Content: content, Tags: []string{"buildcache"}})
-			require.NoError(t, err)
+			imagestest.Put(t, s, "cache", imagestest.Index(t, cache...), "buildcache")
 		})
 		count("thirty mounts", cost{4 * 30, 2 * 30, 3 * 30}, func() {
 			for i := range 30 {
-				_, err := s.Mount(t.Context(), fmt.Sprint("r", i), "cache", cache.Manifests[i].Digest, "")
+				_, err := s.Mount(t.Context(), fmt.Sprint("r", i), "cache", cache[i].Digest, "")
 				require.NoError(t, err)
 			}
 		})
-		var index v1.Index
-		index.SchemaVersion, index.MediaType = 2, v1.MediaTypeImageIndex
 		count("an index of eight platforms with attestations", cost{16*(2*3+2*2+5+1) + 5, 16*(2*2+3) + 3, 16*(2*4+2+7+1) + 8}, func() {
+			var children []v1.Descriptor
 			for i := range 16 { // a config, a layer and a manifest each
 				child := imagestest.PutImage(t, s, "multi", uint64(1000+i))
-				index.Manifests = append(index.Manifests, v1.Descriptor{MediaType: child.MediaType, Digest: child.Digest, Size: child.Size})
+				children = append(children, imagestest.PointTo(child))
 			}
-			content, err := json.Marshal(index)
-			require.NoError(t, err)
-			_, err = s.PutManifest(t.Context(), "multi", images.PutManifest{Content: content, Tags: []string{"latest"}})
-			require.NoError(t, err)
+			imagestest.Put(t, s, "multi", imagestest.Index(t, children...), "latest")
 		})
 	})
 }

@@ -40,11 +40,7 @@ func TestQuotaCostDoesNotGrow(t *testing.T) {
 	bytesRead := func(stored int) (bytes int64) {
 		synctest.Test(t, func(t *testing.T) {
 			meter := &readMeter{Store: imagestest.NewMemStore(1)}
-			records, err := store.New(meter, store.Options{ListMemory: 64 << 10})
-			require.NoError(t, err)
-			defer func() { require.NoError(t, records.Close()) }()
-			s, err := images.New(records, db.Options{Rules: imagestest.Quota(policy.Quota{Name: "q", Prefix: "team", Tags: int64(stored + 1)})})
-			require.NoError(t, err)
+			s := imagestest.Open(t, meter, store.Options{ListMemory: 64 << 10}, db.Options{Rules: imagestest.Quota(policy.Quota{Name: "q", Prefix: "team", Tags: int64(stored + 1)})})
 			for i := range stored {
 				imagestest.PutImage(t, s, "team/old", uint64(i), fmt.Sprint("v", i))
 			}
@@ -52,7 +48,7 @@ func TestQuotaCostDoesNotGrow(t *testing.T) {
 				imagestest.TagsOf(t, s, "team/old")
 				meter.bytes.Store(0)
 				m := imagestest.PutImage(t, s, "team/new", 5000+round, "latest")
-				_, err = s.PutManifest(t.Context(), "team/new", images.PutManifest{Content: m.Content, Tags: []string{"refused"}})
+				_, err := s.PutManifest(t.Context(), "team/new", images.PutManifest{Content: m.Content, Tags: []string{"refused"}})
 				var refused *db.PolicyError
 				require.ErrorAs(t, err, &refused)
 				require.Equal(t, "team/", refused.Scope)
@@ -69,10 +65,9 @@ func TestQuotaCostDoesNotGrow(t *testing.T) {
 func TestLayersAreClaimedOnce(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1), db.Options{Rules: imagestest.Quota(policy.Quota{Name: "q", Prefix: "team", Tags: 9})})
 	m := imagestest.PutImage(t, s, "team/a", 1, "v1")
-	_, err := s.PutManifest(t.Context(), "team/a", images.PutManifest{Content: m.Content, Tags: []string{"latest"}})
-	require.NoError(t, err)
+	imagestest.Put(t, s, "team/a", m.Content, "latest")
 	claims := 0
-	_, _, err = s.DB().Records().EachEntry(t.Context(), "ledger:team/", func(e format.ListEntry) {
+	_, _, err := s.DB().Records().EachEntry(t.Context(), "ledger:team/", func(e format.ListEntry) {
 		if item, id, _ := db.ParseItem(e.Name); item.Kind == db.ItemBlob && id != "" && !e.Dropped() {
 			claims++
 		}
@@ -110,8 +105,7 @@ func TestRelinkedLayerCounts(t *testing.T) {
 		imagestest.PutBlob(t, imagestest.NewStore(t, groups, db.Options{}), "team/a", imagestest.Random(5000, 1))
 	}
 	manifest := imagestest.Image(t, config, nil, layer)
-	_, err := s.PutManifest(t.Context(), "team/a", images.PutManifest{Content: manifest})
-	require.NoError(t, err)
+	imagestest.Put(t, s, "team/a", manifest)
 	require.Nil(t, interrupted.interrupt)
 	require.EqualValues(t, 5100+len(manifest), quotaUsed(t, s).Bytes)
 }

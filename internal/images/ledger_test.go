@@ -60,16 +60,13 @@ func TestQuotaOfAPrefix(t *testing.T) {
 	require.NoError(t, err)
 	_, err = s.Tag(t.Context(), "team/b", "v1")
 	require.ErrorIs(t, err, images.ErrTagUnknown)
-	_, err = s.PutManifest(t.Context(), "team/b", images.PutManifest{Content: m.Content, Tags: []string{"v1"}})
-	require.NoError(t, err)
+	imagestest.Put(t, s, "team/b", m.Content, "v1")
 	_, err = s.PutManifest(t.Context(), "team/b", images.PutManifest{Content: m.Content, Tags: []string{"v1"}})
 	require.NoError(t, err, "the same again is not more")
 	require.NoError(t, s.DeleteTag(t.Context(), "team/a", "v2", ""))
-	_, err = s.PutManifest(t.Context(), "team/b", images.PutManifest{Content: m.Content, Tags: []string{"v9"}})
-	require.NoError(t, err)
+	imagestest.Put(t, s, "team/b", m.Content, "v9")
 	require.NoError(t, s.DeleteManifest(t.Context(), "team/a", m.Digest, ""))
-	_, err = s.PutManifest(t.Context(), "team/a", images.PutManifest{Content: m.Content, Tags: []string{"v1"}})
-	require.NoError(t, err)
+	imagestest.Put(t, s, "team/a", m.Content, "v1")
 	require.ErrorContains(t, push(t, s, "team/c", imagestest.Random(9000, 3)), "rule \"team\"")
 	require.NoError(t, push(t, s, "team/c", imagestest.Random(8000, 3)))
 }
@@ -110,8 +107,7 @@ func TestQuotaCountsExistingContent(t *testing.T) {
 	a.Mu.Lock()
 	a.Now = a.Now.Add(3 * time.Hour)
 	a.Mu.Unlock()
-	_, err = a.PutManifest(t.Context(), "team/c", images.PutManifest{Content: m.Content, Tags: []string{"v1"}})
-	require.NoError(t, err)
+	imagestest.Put(t, a.Store, "team/c", m.Content, "v1")
 }
 
 // Fifty clients push concurrently through two registries, under a quota that has room for only a
@@ -259,9 +255,8 @@ func TestQuotaAfterARefusal(t *testing.T) {
 	both := *rules
 	both.Immutable = imagestest.Releases.Immutable
 	s.DB().SetRules(&both)
-	_, err := s.PutManifest(t.Context(), "r", images.PutManifest{Content: first.Content, Tags: []string{"v1"}})
-	require.NoError(t, err)
-	_, err = s.DB().Records().Decide(t.Context(), db.BallotKey("r", "v1"), []byte(first.Digest))
+	imagestest.Put(t, s, "r", first.Content, "v1")
+	_, err := s.DB().Records().Decide(t.Context(), db.BallotKey("r", "v1"), []byte(first.Digest))
 	require.NoError(t, err)
 	s.DB().SetRules(rules)
 	require.NoError(t, s.DeleteManifest(t.Context(), "r", first.Digest, ""))

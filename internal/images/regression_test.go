@@ -3,7 +3,6 @@ package images_test
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"slices"
 	"strings"
 	"sync"
@@ -11,7 +10,6 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
-	"github.com/opencontainers/image-spec/specs-go"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
@@ -29,12 +27,7 @@ import (
 // storeAt returns a registry whose clock runs ahead by the given duration.
 func storeAt(t *testing.T, groups kv.Store, ahead time.Duration) *images.Store {
 	now := func() time.Time { return time.Now().Add(ahead) }
-	records, err := store.New(groups, store.Options{Now: now})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, records.Close()) })
-	s, err := images.New(records, db.Options{Now: now})
-	require.NoError(t, err)
-	return s
+	return imagestest.Open(t, groups, store.Options{Now: now}, db.Options{Now: now})
 }
 
 // Regression test: a registry with a slow clock wrote a tombstone that was older than the tag. The
@@ -70,14 +63,9 @@ func deleting(t *testing.T, s *images.Store, repository string, d digest.Digest)
 func TestIndexCanReadChildBeingDeleted(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1, 2, 3), db.Options{})
 	child := imagestest.PutImage(t, s, "r", 1)
-	index := v1.Index{MediaType: v1.MediaTypeImageIndex, Manifests: []v1.Descriptor{{MediaType: child.MediaType, Digest: child.Digest, Size: child.Size}}}
-	index.SchemaVersion = 2
-	content, err := json.Marshal(index)
-	require.NoError(t, err)
-	_, err = s.PutManifest(t.Context(), "r", images.PutManifest{Content: content})
-	require.NoError(t, err)
+	imagestest.PutIndex(t, s, "r", "", child)
 	deleting(t, s, "r", child.Digest)
-	_, err = s.Manifest(t.Context(), "r", child.Digest)
+	_, err := s.Manifest(t.Context(), "r", child.Digest)
 	require.NoError(t, err)
 	var used *images.InUseError
 	require.ErrorAs(t, s.DeleteManifest(t.Context(), "r", child.Digest, ""), &used)
@@ -88,8 +76,7 @@ func TestIndexCanReadChildBeingDeleted(t *testing.T) {
 func TestManifestBeingDeletedProtectsBlob(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1, 2, 3), db.Options{Grace: time.Nanosecond})
 	config, layer := imagestest.PutBlob(t, s, "r", imagestest.Random(10, 1)), imagestest.PutBlob(t, s, "r", imagestest.Random(10, 2))
-	m, err := s.PutManifest(t.Context(), "r", images.PutManifest{Content: imagestest.Image(t, config, nil, layer)})
-	require.NoError(t, err)
+	m := imagestest.Put(t, s, "r", imagestest.Image(t, config, nil, layer))
 	deleting(t, s, "r", m.Digest)
 	var used *images.InUseError
 	require.ErrorAs(t, s.DeleteBlob(t.Context(), "r", layer.Digest), &used)
@@ -103,13 +90,8 @@ func TestIndexKeepsAChildThatIsBeingDeleted(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1, 2, 3), db.Options{})
 	child := imagestest.PutImage(t, s, "r", 1)
 	rec := deleting(t, s, "r", child.Digest)
-	index := v1.Index{MediaType: v1.MediaTypeImageIndex, Manifests: []v1.Descriptor{{MediaType: child.MediaType, Digest: child.Digest, Size: child.Size}}}
-	index.SchemaVersion = 2
-	content, err := json.Marshal(index)
-	require.NoError(t, err)
-	_, err = s.PutManifest(t.Context(), "r", images.PutManifest{Content: content})
-	require.NoError(t, err)
-	_, err = s.DB().SetState(t.Context(), rec, format.StateDeleted, db.StepDeleted)
+	imagestest.PutIndex(t, s, "r", "", child)
+	_, err := s.DB().SetState(t.Context(), rec, format.StateDeleted, db.StepDeleted)
 	require.NoError(t, err)
 	_, err = s.Manifest(t.Context(), "r", child.Digest)
 	require.NoError(t, err)
@@ -212,8 +194,7 @@ func TestPushOfDisconnectedClient(t *testing.T) {
 				if strings.HasPrefix(key, at) {
 					once.Do(func() {
 						giveUp()
-						_, err := other.PutManifest(t.Context(), "r", images.PutManifest{Content: m.Content, Tags: []string{"latest"}})
-						require.NoError(t, err)
+						imagestest.Put(t, other, "r", m.Content, "latest")
 					})
 				}
 			},
@@ -333,8 +314,7 @@ func TestRefusedPutLeavesNoRepository(t *testing.T) {
 	groups := imagestest.NewMemStore(1, 2, 3)
 	other := imagestest.NewStore(t, groups, db.Options{})
 	config, layer := imagestest.PutBlob(t, other, "r", imagestest.Random(10, 1)), imagestest.PutBlob(t, other, "r", imagestest.Random(10, 2))
-	m, err := other.PutManifest(t.Context(), "r", images.PutManifest{Content: imagestest.Image(t, config, nil, layer)})
-	require.NoError(t, err)
+	m := imagestest.Put(t, other, "r", imagestest.Image(t, config, nil, layer))
 	var once sync.Once
 	var deleted error
 	var written sync.WaitGroup // waits for the manifest's new version, which the deletion must see
@@ -361,7 +341,7 @@ func TestRefusedPutLeavesNoRepository(t *testing.T) {
 		},
 	}, db.Options{})
 	var missing *images.MissingError
-	_, err = s.PutManifest(t.Context(), "r", images.PutManifest{Content: m.Content, Tags: []string{"v1"}})
+	_, err := s.PutManifest(t.Context(), "r", images.PutManifest{Content: m.Content, Tags: []string{"v1"}})
 	require.ErrorAs(t, err, &missing)
 	require.NoError(t, deleted)
 	_, _, err = s.Tags(t.Context(), "r", "", 10)
@@ -547,8 +527,7 @@ func TestRepushResetsChildAge(t *testing.T) {
 	for hours := range 12 {
 		a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 		child := imagestest.PutImage(t, a.Store, "r", 1)
-		index, err := json.Marshal(v1.Index{Versioned: specs.Versioned{SchemaVersion: 2}, Manifests: []v1.Descriptor{{MediaType: child.MediaType, Digest: child.Digest, Size: child.Size}}})
-		require.NoError(t, err)
+		index := imagestest.Index(t, imagestest.PointTo(child))
 		put := images.PutManifest{Content: index, MediaType: v1.MediaTypeImageIndex}
 		m, err := a.PutManifest(t.Context(), "r", put)
 		require.NoError(t, err)

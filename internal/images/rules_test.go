@@ -59,8 +59,7 @@ func TestImmutableTagStays(t *testing.T) {
 		tags, _, err := s.Tags(t.Context(), "r", "", 10)
 		require.NoError(t, err)
 		require.Equal(t, []string{"latest"}, tags, "a refused push leaves no tag")
-		_, err = s.PutManifest(t.Context(), "r", images.PutManifest{Content: first.Content, Tags: []string{"v1"}})
-		require.NoError(t, err)
+		imagestest.Put(t, s, "r", first.Content, "v1")
 	})
 }
 

@@ -3,7 +3,6 @@ package images_test
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -148,8 +147,7 @@ func TestConcurrentIdenticalPushes(t *testing.T) {
 			wg.Go(func() {
 				s := registries[i%2]
 				manifest := imagestest.Image(t, imagestest.PutBlob(t, s, "r", config), nil, imagestest.PutBlob(t, s, "r", layer))
-				_, err := s.PutManifest(t.Context(), "r", images.PutManifest{Content: manifest, Tags: []string{fmt.Sprint("v", i), "latest"}})
-				require.NoError(t, err)
+				imagestest.Put(t, s, "r", manifest, fmt.Sprint("v", i), "latest")
 			})
 		}
 		wg.Wait()
@@ -291,18 +289,12 @@ func TestDelete(t *testing.T) {
 		m := imagestest.PutImage(t, s, "r", 1, "a", "b")
 		other := imagestest.PutImage(t, s, "r", 2, "c")
 		imagestest.PutImage(t, s, "r", 2, "b") // moves b
-		var index v1.Index
-		index.SchemaVersion, index.MediaType = 2, v1.MediaTypeImageIndex
-		index.Manifests = []v1.Descriptor{{MediaType: m.MediaType, Digest: m.Digest, Size: m.Size}}
-		content, err := json.Marshal(index)
-		require.NoError(t, err)
-		list, err := s.PutManifest(t.Context(), "r", images.PutManifest{Content: content, Tags: []string{"index"}})
-		require.NoError(t, err)
+		list := imagestest.PutIndex(t, s, "r", "index", m)
 
 		var inUse *images.InUseError
 		require.ErrorAs(t, s.DeleteManifest(t.Context(), "r", m.Digest, ""), &inUse)
 		require.Equal(t, string(list.Digest), inUse.User)
-		_, err = s.Manifest(t.Context(), "r", m.Digest)
+		_, err := s.Manifest(t.Context(), "r", m.Digest)
 		require.NoError(t, err)
 		layer := digest.FromBytes(imagestest.Random(1000, 1_000_001))
 		require.ErrorAs(t, s.DeleteBlob(t.Context(), "r", layer), &inUse)

@@ -71,8 +71,7 @@ func TestPushOverDeletedManifestLeavesNoContent(t *testing.T) {
 		m.Annotations = map[string]string{"a": string(bytes.Repeat([]byte("x"), 100_000))}
 	})
 	for range 3 {
-		m, err := a.PutManifest(t.Context(), "r", images.PutManifest{Content: large, Tags: []string{"v1"}})
-		require.NoError(t, err)
+		m := imagestest.Put(t, a.Store, "r", large, "v1")
 		got, err := a.Tagged(t.Context(), "r", "v1")
 		require.NoError(t, err)
 		require.Equal(t, large, got.Content)
@@ -90,12 +89,7 @@ func TestRegistryOfEarlierVersion(t *testing.T) {
 	groups, now := imagestest.NewMemStore(1, 2, 3), time.Now()
 	open := func(logs *bytes.Buffer) *images.Store {
 		clock := func() time.Time { return now }
-		records, err := store.New(groups, store.Options{Now: clock, Logger: slog.New(slog.NewTextHandler(logs, nil))})
-		require.NoError(t, err)
-		t.Cleanup(func() { require.NoError(t, records.Close()) })
-		s, err := images.New(records, db.Options{Now: clock})
-		require.NoError(t, err)
-		return s
+		return imagestest.Open(t, groups, store.Options{Now: clock, Logger: slog.New(slog.NewTextHandler(logs, nil))}, db.Options{Now: clock})
 	}
 	var logs bytes.Buffer
 	s := open(&logs)
@@ -106,8 +100,7 @@ func TestRegistryOfEarlierVersion(t *testing.T) {
 		require.NoError(t, err)
 	}
 	now = now.Add(2 * format.MaxAhead)
-	_, err := s.PutManifest(t.Context(), "r", images.PutManifest{Content: m.Content, Tags: []string{"v1"}})
-	require.NoError(t, err)
+	imagestest.Put(t, s, "r", m.Content, "v1")
 	pull(s)
 	require.Empty(t, logs.String())
 

@@ -30,10 +30,9 @@ func foreign(t testing.TB, config v1.Descriptor, layers ...digest.Digest) []byte
 func TestUndeleteOpensNoLayerOfAnotherRepository(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3))
 	secret := imagestest.PutBlob(t, a.Store, "secret", imagestest.Random(5000, 1)).Digest
-	m, err := a.PutManifest(t.Context(), "r", images.PutManifest{Content: foreign(t, imagestest.PutBlob(t, a.Store, "r", []byte("{}")), secret), Tags: []string{"v1"}})
-	require.NoError(t, err)
+	m := imagestest.Put(t, a.Store, "r", foreign(t, imagestest.PutBlob(t, a.Store, "r", []byte("{}")), secret), "v1")
 	for _, undelete := range []images.Undelete{{Repository: "r", Digest: m.Digest}, {Repository: "r", Tag: "v1"}, {Repository: "r"}} {
-		_, err = a.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r"})
+		_, err := a.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r"})
 		require.NoError(t, err)
 		done, err := a.Undelete(t.Context(), undelete)
 		require.NoError(t, err)
@@ -50,9 +49,8 @@ const purgeDelay = 2 * time.Hour
 func TestUndeleteBringsBackNothingPurged(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	layer := imagestest.PutBlob(t, a.Store, "r", imagestest.Random(5000, 1))
-	m, err := a.PutManifest(t.Context(), "r", images.PutManifest{Content: imagestest.Image(t, imagestest.PutBlob(t, a.Store, "r", []byte("{}")), nil, layer)})
-	require.NoError(t, err)
-	_, err = a.Mount(t.Context(), "other", "r", layer.Digest, "")
+	m := imagestest.Put(t, a.Store, "r", imagestest.Image(t, imagestest.PutBlob(t, a.Store, "r", []byte("{}")), nil, layer))
+	_, err := a.Mount(t.Context(), "other", "r", layer.Digest, "")
 	require.NoError(t, err)
 	a.Advance(purgeDelay)
 	require.NoError(t, a.DeleteManifest(t.Context(), "r", m.Digest, ""))

@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 func TestUndeleteBringsBackAnImage(t *testing.T) {
@@ -252,12 +253,11 @@ func TestUndeleteAfterRefusedPush(t *testing.T) {
 func TestUndeleteBringsBackBlobs(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3))
 	layer := imagestest.PutBlob(t, a.Store, "r", imagestest.Random(300_000, 1))
-	m, err := a.PutManifest(t.Context(), "r", images.PutManifest{Content: imagestest.Image(t, imagestest.PutBlob(t, a.Store, "r", []byte("{}")), nil, layer), Tags: []string{"v1"}})
-	require.NoError(t, err)
+	m := imagestest.Put(t, a.Store, "r", imagestest.Image(t, imagestest.PutBlob(t, a.Store, "r", []byte("{}")), nil, layer), "v1")
 	require.NoError(t, a.DeleteManifest(t.Context(), "r", m.Digest, ""))
 	require.NoError(t, a.DeleteBlob(t.Context(), "r", layer.Digest))
 	a.Pass(2)
-	_, err = a.Undelete(t.Context(), images.Undelete{Repository: "r", Tag: "v1"})
+	_, err := a.Undelete(t.Context(), images.Undelete{Repository: "r", Tag: "v1"})
 	require.NoError(t, err)
 	a.Pass(imagestest.Long)
 	imagestest.RequireComplete(t, a.Store, "r", m)
@@ -270,12 +270,11 @@ func TestUndeleteOfALargeManifest(t *testing.T) {
 	large := imagestest.Image(t, config, func(m *v1.Manifest) {
 		m.Annotations = map[string]string{"a": string(bytes.Repeat([]byte("x"), 100_000))}
 	})
-	m, err := a.PutManifest(t.Context(), "r", images.PutManifest{Content: large, Tags: []string{"v1"}})
-	require.NoError(t, err)
+	m := imagestest.Put(t, a.Store, "r", large, "v1")
 	for range 3 {
 		require.NoError(t, a.DeleteManifest(t.Context(), "r", m.Digest, ""))
 		a.Pass(2)
-		_, err = a.Undelete(t.Context(), images.Undelete{Repository: "r", Digest: m.Digest})
+		_, err := a.Undelete(t.Context(), images.Undelete{Repository: "r", Digest: m.Digest})
 		require.NoError(t, err)
 		a.Pass(imagestest.Long)
 		imagestest.RequireComplete(t, a.Store, "r", m)
@@ -390,15 +389,11 @@ func layersOf(t *testing.T, m *db.Manifest) (layers []digest.Digest) {
 func TestUndeleteOfAnIndexAboutItsChild(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1), db.Options{})
 	child := imagestest.PutImage(t, s, "r", 1, "v1")
-	var index v1.Index
-	require.NoError(t, json.Unmarshal(imagestest.Index(t, imagestest.PointTo(child)), &index))
 	subject := imagestest.PointTo(child)
+	index := registrytest.IndexOf(subject)
 	index.Subject = &subject
-	content, err := json.Marshal(index)
-	require.NoError(t, err)
-	about, err := s.PutManifest(t.Context(), "r", images.PutManifest{Content: content, Tags: []string{"about"}})
-	require.NoError(t, err)
-	_, err = s.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r"})
+	about := imagestest.Put(t, s, "r", registrytest.JSON(index.MediaType, index).Content, "about")
+	_, err := s.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r"})
 	require.NoError(t, err)
 	done, err := s.Undelete(t.Context(), images.Undelete{Repository: "r", Digest: child.Digest})
 	require.NoError(t, err)

@@ -23,6 +23,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
@@ -231,8 +232,7 @@ func TestBackupOfMirror(t *testing.T) {
 	s := registry(t)
 	hub := pusher{t, s, "docker.io/library/app"}
 	lacks := v1.Descriptor{MediaType: v1.MediaTypeImageLayer, Digest: digest.FromString("not pulled"), Size: 10}
-	content, err := json.Marshal(image(hub.blob("{}"), lacks))
-	require.NoError(t, err)
+	content := []byte(encode(t, image(hub.blob("{}"), lacks)))
 	mirrored, err := s.PutManifest(t.Context(), hub.repository, images.PutManifest{Content: content, Tags: []string{"1"}, Origin: "docker.io"})
 	require.NoError(t, err)
 	pushed := hub.image("pushed", nil, "pushed")
@@ -346,14 +346,10 @@ func TestExportOfBusyTags(t *testing.T) {
 	app := pusher{t, s, "app"}
 	list := []string{}
 	for i := range 2 {
-		m, err := json.Marshal(image(app.blob("{}"), app.blob(fmt.Sprint(i))))
-		require.NoError(t, err)
-		list = append(list, string(m))
+		list = append(list, encode(t, image(app.blob("{}"), app.blob(fmt.Sprint(i)))))
 	}
 	set := func(i int) digest.Digest {
-		m, err := s.PutManifest(t.Context(), "app", images.PutManifest{Content: []byte(list[i%2]), Tags: []string{"busy"}})
-		require.NoError(t, err)
-		return m.Digest
+		return imagestest.Put(t, s, "app", []byte(list[i%2]), "busy").Digest
 	}
 	want := set(0)
 	moments := 0

@@ -1,7 +1,6 @@
 package export
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -22,6 +21,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -38,12 +38,7 @@ func TestMain(m *testing.M) {
 // open returns an image store on the given groups.
 func open(t testing.TB, groups *kvtest.Mem, opt images.Options) *images.Store {
 	t.Helper()
-	records, err := store.New(groups, store.Options{Logger: slog.New(slog.DiscardHandler)})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, records.Close()) })
-	s, err := images.New(records, opt)
-	require.NoError(t, err)
-	return s
+	return imagestest.Open(t, groups, store.Options{Logger: slog.New(slog.DiscardHandler)}, opt)
 }
 
 // registry returns a registry without images.
@@ -155,7 +150,7 @@ func (r repository) read(t testing.TB, s *images.Store, name string, d digest.Di
 			}
 			continue
 		}
-		require.Equal(t, ref.Digest, ref.Digest.Algorithm().FromBytes(readBlob(t, s, name, ref.Digest)))
+		require.Equal(t, ref.Digest, ref.Digest.Algorithm().FromBytes(imagestest.ReadBlob(t, s, name, ref.Digest)))
 		seen.Blobs = append(seen.Blobs, ref.Digest)
 	}
 	referrers, _, err := s.Referrers(ctx, name, d, "", "", 1000)
@@ -166,18 +161,6 @@ func (r repository) read(t testing.TB, s *images.Store, name string, d digest.Di
 	}
 	slices.Sort(seen.Referrers)
 	r.Manifests[d] = seen
-}
-
-func readBlob(t testing.TB, s *images.Store, name string, d digest.Digest) []byte {
-	t.Helper()
-	b, err := s.Blob(t.Context(), name, d)
-	require.NoError(t, err, "%s@%s", name, d)
-	r := b.Reader(t.Context(), 0, -1)
-	defer r.Close()
-	content := bytes.NewBuffer(make([]byte, 0, b.Size))
-	_, err = r.WriteTo(content)
-	require.NoError(t, err)
-	return content.Bytes()
 }
 
 // runImport imports a source, and fails the test on a storage error.
@@ -236,9 +219,7 @@ func (l *layout) manifest(m any, algorithm digest.Algorithm, names ...string) v1
 	l.t.Helper()
 	content, ok := m.(string)
 	if !ok {
-		b, err := json.Marshal(m)
-		require.NoError(l.t, err)
-		content = string(b)
+		content = encode(l.t, m)
 	}
 	d := algorithm.FromString(content)
 	l.write(blobPath(d), content)
@@ -254,9 +235,7 @@ func (l *layout) manifest(m any, algorithm digest.Algorithm, names ...string) v1
 		tagged.Annotations = map[string]string{v1.AnnotationRefName: name}
 		l.entries = append(l.entries, tagged)
 	}
-	i, err := json.Marshal(registrytest.IndexOf(l.entries...))
-	require.NoError(l.t, err)
-	l.write(v1.ImageIndexFile, string(i))
+	l.write(v1.ImageIndexFile, encode(l.t, registrytest.IndexOf(l.entries...)))
 	return x
 }
 

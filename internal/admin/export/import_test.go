@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
@@ -263,8 +264,7 @@ func TestImportTar(t *testing.T) {
 		"the end marker is missing":   string(whole[:len(whole)-1024]),
 		ErrNoSource.Error():           "",
 	} {
-		other := filepath.Join(t.TempDir(), "other.tar")
-		require.NoError(t, os.WriteFile(other, []byte(content), 0o600))
+		other := filetest.Temp(t, "other.tar", content)
 		_, err := Open(t.Context(), other)
 		require.ErrorContains(t, err, want)
 	}
@@ -429,9 +429,7 @@ func sparseTar(t *testing.T, dir string) string {
 	})
 	require.NoError(t, err)
 	all.Write(make([]byte, 1024))
-	name := filepath.Join(t.TempDir(), "sparse.tar")
-	require.NoError(t, os.WriteFile(name, all.Bytes(), 0o600))
-	return name
+	return filetest.Temp(t, "sparse.tar", all.Bytes())
 }
 
 func TestImportSparseTar(t *testing.T) {

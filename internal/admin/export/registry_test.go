@@ -34,7 +34,7 @@ func withRemote(t *testing.T, test func(t *testing.T, source *sourceRegistry, ta
 	synctest.Test(t, func(t *testing.T) { test(t, newRemote(t), registry(t)) })
 }
 
-func encode(t *testing.T, v any) string {
+func encode(t testing.TB, v any) string {
 	text, err := json.Marshal(v)
 	require.NoError(t, err)
 	return string(text)

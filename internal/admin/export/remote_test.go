@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/pipetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
@@ -23,8 +24,7 @@ type sourceRegistry struct {
 	*images.Store
 	t       *testing.T
 	handler http.Handler
-	conns   chan net.Conn
-	closed  chan struct{}
+	pipes   *pipetest.Listener
 
 	mu       sync.Mutex
 	faults   map[string]http.HandlerFunc // keyed by a substring of "METHOD PATH"
@@ -32,29 +32,16 @@ type sourceRegistry struct {
 }
 
 func newRemote(t *testing.T) *sourceRegistry {
-	r := &sourceRegistry{Store: registry(t), t: t, conns: make(chan net.Conn), closed: make(chan struct{}), faults: map[string]http.HandlerFunc{}}
+	r := &sourceRegistry{Store: registry(t), t: t, pipes: pipetest.Listen(), faults: map[string]http.HandlerFunc{}}
 	r.handler = api.New(r.Store, api.Options{Secret: []byte("a sufficiently long secret for tests"), Followable: r.Store})
 	server := &http.Server{Handler: r}
-	go func() { _ = server.Serve(r) }()
+	go func() { _ = server.Serve(r.pipes) }()
 	t.Cleanup(func() {
 		require.NoError(t, server.Close())
 		time.Sleep(time.Hour) // Sleeping handlers must end before the synctest bubble ends.
 	})
 	return r
 }
-
-func (r *sourceRegistry) Accept() (net.Conn, error) {
-	select {
-	case conn := <-r.conns:
-		return conn, nil
-	case <-r.closed:
-		return nil, net.ErrClosed
-	}
-}
-
-func (r *sourceRegistry) Close() error { close(r.closed); return nil }
-
-func (r *sourceRegistry) Addr() net.Addr { return &net.TCPAddr{} }
 
 func (r *sourceRegistry) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	request, handler := req.Method+" "+req.URL.Path, r.handler
@@ -98,15 +85,7 @@ func (r *sourceRegistry) importer(filter importer.Filter, target *images.Store, 
 	client, err := remote.NewClient(remote.ClientOptions{
 		URL: "http://127.0.0.1:1", Attempts: 3,
 		Credentials: func(context.Context, bool) (string, string, error) { return "robot", "secret", nil },
-		Dial: func(context.Context, string, string) (net.Conn, error) {
-			near, far := net.Pipe()
-			select {
-			case r.conns <- far:
-				return near, nil
-			case <-r.closed:
-				return nil, net.ErrClosed
-			}
-		},
+		Dial:        r.pipes.Dial,
 	})
 	require.NoError(r.t, err)
 	r.t.Cleanup(client.Close)

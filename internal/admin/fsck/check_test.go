@@ -12,6 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -43,8 +44,7 @@ func (s *served) push(t *testing.T, repository, tag string, layer []byte) (manif
 	}
 	content, err := json.Marshal(desc{"schemaVersion": 2, "config": parts[0], "layers": parts[1:]})
 	require.NoError(t, err)
-	m, err := s.PutManifest(t.Context(), repository, images.PutManifest{Content: content, Tags: []string{tag}})
-	require.NoError(t, err)
+	m := imagestest.Put(t, s.Store, repository, content, tag)
 	return m.Digest, blob
 }
 

@@ -19,7 +19,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
-	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -78,8 +77,7 @@ func TestDamagedListOfADamagedManifest(t *testing.T) {
 	var manifest, blob digest.Digest
 	onDisk(t, data, func(s *served, _ *groups.KV) {
 		manifest, blob = s.push(t, "shop/app", "1", layer)
-		_, err := s.PutManifest(t.Context(), "shop/app", images.PutManifest{Content: []byte(`{"schemaVersion":2,"config":{"mediaType":"a/b","size":5000,"digest":"` + string(blob) + `"},"layers":[]}`), Tags: []string{"2"}})
-		require.NoError(t, err)
+		imagestest.Put(t, s.Store, "shop/app", []byte(`{"schemaVersion":2,"config":{"mediaType":"a/b","size":5000,"digest":"`+string(blob)+`"},"layers":[]}`), "2")
 	})
 	users := "users:shop/app@" + string(blob)
 	flip(t, data, users, "manifest:shop/app@"+string(manifest))

@@ -23,6 +23,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/driver"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
@@ -321,8 +322,7 @@ func TestInterruptedRunResumes(t *testing.T) {
 
 func TestStateOfAnotherCommand(t *testing.T) {
 	d := open(t, ellipticstest.Start(t, 1), "1")
-	file := filepath.Join(t.TempDir(), "state")
-	require.NoError(t, os.WriteFile(file, []byte(`{"version":1,"command":"scrub"}`), 0o600))
+	file := filetest.Temp(t, "state", `{"version":1,"command":"scrub"}`)
 	_, err := d.fsck(context.Background(), Options{State: file})
 	require.ErrorContains(t, err, "belongs to another command (scrub)")
 	require.NoError(t, os.WriteFile(file, []byte(`{`), 0o600))

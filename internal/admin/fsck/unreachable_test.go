@@ -2,14 +2,13 @@ package fsck
 
 import (
 	"bytes"
-	"os"
-	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -39,8 +38,7 @@ func TestUnreachableGroup(t *testing.T) {
 
 	// A run that skips a group must not advance the checkpoint of a run that checks all groups.
 	const checkpoint = `{"version":1,"command":"scrub","step":"evicted blobs"}`
-	file := filepath.Join(t.TempDir(), "state")
-	require.NoError(t, os.WriteFile(file, []byte(checkpoint), 0o600))
+	file := filetest.Temp(t, "state", checkpoint)
 	r, err := s.scrub(ctx, Options{State: file})
 	require.ErrorIs(t, err, elliptics.ErrNoRoute)
 	require.NotNil(t, r)
@@ -49,9 +47,7 @@ func TestUnreachableGroup(t *testing.T) {
 	require.Equal(t, 1, r.Repaired)
 	require.Equal(t, []uint32{3}, r.Findings[0].Groups)
 	require.Equal(t, 2, r.damageLeft())
-	saved, err := os.ReadFile(file)
-	require.NoError(t, err)
-	require.Equal(t, checkpoint, string(saved))
+	require.Equal(t, checkpoint, filetest.Read(t, file))
 
 	r, err = s.fsck(ctx, Options{Offline: true, Digests: true})
 	require.ErrorIs(t, err, elliptics.ErrNoRoute)

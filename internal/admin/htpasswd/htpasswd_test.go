@@ -14,33 +14,22 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 )
 
-func fileWith(t *testing.T, text string) string {
-	path := filepath.Join(t.TempDir(), "htpasswd")
-	require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
-	return path
-}
-
-func textOf(t *testing.T, path string) string {
-	text, err := os.ReadFile(path)
-	require.NoError(t, err)
-	return string(text)
-}
-
 func TestOtherLinesAreKept(t *testing.T) {
-	path := fileWith(t, "# bob: sales\r\nbob:{SHA}old\nbobby:x\n bob :again\nj\xfcrgen:x\nann:x")
+	path := filetest.Temp(t, "htpasswd", "# bob: sales\r\nbob:{SHA}old\nbobby:x\n bob :again\nj\xfcrgen:x\nann:x")
 	require.ErrorIs(t, Add(t.Context(), path, "bob", "s3cr3t"), ErrExists)
 	require.ErrorIs(t, Remove(t.Context(), path, "# bob"), ErrNotFound)
 	require.NoError(t, SetPassword(t.Context(), path, "bob", "s3cr3t"))
 	require.NoError(t, Remove(t.Context(), path, "jürgen"))
 	require.NoError(t, Add(t.Context(), path, "carol", "s3cr3t"))
-	require.Regexp(t, `^# bob: sales\r\nbob:\$2a\$\S+\nbobby:x\nann:x\ncarol:\$2a\$\S+\n$`, textOf(t, path))
+	require.Regexp(t, `^# bob: sales\r\nbob:\$2a\$\S+\nbobby:x\nann:x\ncarol:\$2a\$\S+\n$`, filetest.Read(t, path))
 }
 
 func TestOwnerModeAndLinkAreKept(t *testing.T) {
-	path := fileWith(t, "bob:x\n")
+	path := filetest.Temp(t, "htpasswd", "bob:x\n")
 	uid, gid := os.Getuid(), os.Getgid()
 	if uid == 0 {
 		uid, gid = 1234, 5678
@@ -51,7 +40,7 @@ func TestOwnerModeAndLinkAreKept(t *testing.T) {
 	require.NoError(t, os.Symlink(path, link))
 
 	require.NoError(t, Remove(t.Context(), link, "bob"))
-	require.Empty(t, textOf(t, path))
+	require.Empty(t, filetest.Read(t, path))
 	info, err := os.Stat(path)
 	require.NoError(t, err)
 	stat := info.Sys().(*syscall.Stat_t)
@@ -67,7 +56,7 @@ func TestConcurrentChanges(t *testing.T) {
 	for i := range users {
 		text += fmt.Sprintf("user%d:x\n", i)
 	}
-	path := fileWith(t, text+string(keeper))
+	path := filetest.Temp(t, "htpasswd", text+string(keeper))
 	var changes sync.WaitGroup
 	for i := range users {
 		changes.Go(func() {
@@ -78,15 +67,15 @@ func TestConcurrentChanges(t *testing.T) {
 		})
 	}
 	changes.Wait()
-	require.Equal(t, string(keeper), textOf(t, path))
+	require.Equal(t, string(keeper), filetest.Read(t, path))
 }
 
 func TestLockedFileIsNotChanged(t *testing.T) {
-	path := fileWith(t, "bob:x\n")
+	path := filetest.Temp(t, "htpasswd", "bob:x\n")
 	require.NoError(t, os.WriteFile(path+".lock", nil, 0o600))
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	require.ErrorIs(t, Remove(ctx, path, "bob"), context.Canceled)
-	require.Equal(t, "bob:x\n", textOf(t, path))
+	require.Equal(t, "bob:x\n", filetest.Read(t, path))
 	require.FileExists(t, path+".lock")
 }

@@ -7,21 +7,18 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 func TestPagesListEachVisibleNameOnce(t *testing.T) {
 	defer func(tags, repositories int) { tagsPerPage, repositoriesPerPage = tags, repositories }(tagsPerPage, repositoriesPerPage)
-	records, err := store.New(kvtest.NewMem(1), store.Options{})
-	require.NoError(t, err)
-	defer func() { require.NoError(t, records.Close()) }()
-	s, err := images.New(records, images.Options{})
-	require.NoError(t, err)
-	index := []byte(`{"schemaVersion": 2, "mediaType": "application/vnd.oci.image.index.v1+json", "manifests": []}`)
+	s := imagestest.Open(t, kvtest.NewMem(1), store.Options{}, images.Options{})
+	index := registrytest.Index().Content
 	for _, name := range []string{"a", "team/a", "team/hidden1", "team/hidden2", "team/x", "teams"} {
-		_, err := s.PutManifest(t.Context(), name, images.PutManifest{Content: index, Tags: []string{"1", "2", "3", "4"}})
-		require.NoError(t, err)
+		imagestest.Put(t, s, name, index, "1", "2", "3", "4")
 	}
 	o := Operator{Store: s, Visible: func(name string) bool { return !strings.Contains(name, "hidden") }}
 	list := func(within string) (names []string) {

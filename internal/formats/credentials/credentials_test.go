@@ -8,7 +8,6 @@ import (
 	"encoding/binary"
 	"encoding/pem"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"unicode/utf16"
@@ -16,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/certtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 )
 
@@ -33,18 +33,11 @@ func inUTF16(order binary.ByteOrder, s string) []byte {
 	return b.Bytes()
 }
 
-func write(t *testing.T, content []byte) string {
-	t.Helper()
-	file := filepath.Join(t.TempDir(), "file")
-	require.NoError(t, os.WriteFile(file, content, 0o600))
-	return file
-}
-
 const hash = "$2y$05$926C3y10Quzn/LnqQH86VOEVh/18T6RnLaS.khre96jLNL/7e.K5W"
 
 func TestReadPasswords(t *testing.T) {
 	for name, encode := range encodings {
-		file := write(t, encode("анна:"+hash+"\r\n\r\n# bert is away\nbert\n clara:"+hash+" \ndora:{SHA}5siv5c0SHx681xU6GiSx9ZQryqs=\n:\n"))
+		file := filetest.Temp(t, "file", encode("анна:"+hash+"\r\n\r\n# bert is away\nbert\n clara:"+hash+" \ndora:{SHA}5siv5c0SHx681xU6GiSx9ZQryqs=\n:\n"))
 		users, ignored, err := credentials.ReadPasswords(file)
 		require.NoError(t, err, name)
 		require.Equal(t, credentials.Passwords{"анна": []byte(hash), "clara": []byte(hash)}, users, name)
@@ -54,20 +47,20 @@ func TestReadPasswords(t *testing.T) {
 			file + ": line 7 is ignored because it has no bcrypt hash; set a password with \"user passwd\"",
 		}, ignored, name)
 	}
-	file := write(t, []byte("anna :"+hash+"\rbert:"+hash+":since May\r\"clara:"+hash+"\"\r'dora:x'\r"))
+	file := filetest.Temp(t, "file", "anna :"+hash+"\rbert:"+hash+":since May\r\"clara:"+hash+"\"\r'dora:x'\r")
 	users, ignored, err := credentials.ReadPasswords(file)
 	require.NoError(t, err)
 	require.Len(t, users, 2, "lines may end as on an old Mac")
 	require.Contains(t, users, "anna")
 	require.Equal(t, []string{file + ": line 3 is ignored because it is in quotes; remove them", file + ": line 4 is ignored because it is in quotes; remove them"}, ignored)
-	users, ignored, err = credentials.ReadPasswords(write(t, nil))
+	users, ignored, err = credentials.ReadPasswords(filetest.Temp(t, "file", ""))
 	require.NoError(t, err)
 	require.Empty(t, users)
 	require.Empty(t, ignored)
-	users, _, err = credentials.ReadPasswords(write(t, []byte("j\xf6rg:"+hash+"\n")))
+	users, _, err = credentials.ReadPasswords(filetest.Temp(t, "file", "j\xf6rg:"+hash+"\n"))
 	require.NoError(t, err)
 	require.Equal(t, credentials.Passwords{"j\xf6rg": []byte(hash), "jörg": []byte(hash)}, users, "clients send it in Latin-1 or UTF-8")
-	_, ignored, err = credentials.ReadPasswords(write(t, bytes.Repeat([]byte("x\n"), 100_000)))
+	_, ignored, err = credentials.ReadPasswords(filetest.Temp(t, "file", bytes.Repeat([]byte("x\n"), 100_000)))
 	require.NoError(t, err)
 	require.Len(t, ignored, 20)
 }
@@ -87,7 +80,7 @@ func TestLoadKeyPair(t *testing.T) {
 	ca, _ := newKey(t, "ca")
 	cert, key := newKey(t, "server")
 	load := func(cert, key []byte) (tls.Certificate, error) {
-		return credentials.LoadKeyPair(write(t, cert), write(t, key))
+		return credentials.LoadKeyPair(filetest.Temp(t, "file", cert), filetest.Temp(t, "file", key))
 	}
 	for name, encode := range encodings {
 		for _, chain := range []string{cert, cert + ca, ca + cert, ca + ca + cert, strings.TrimSpace(ca) + cert} {
@@ -116,7 +109,7 @@ func TestReadCertificates(t *testing.T) {
 	one, key := newKey(t, "one")
 	two, _ := newKey(t, "two")
 	for name, encode := range encodings {
-		file := write(t, encode(strings.TrimSpace(one)+strings.TrimSpace(key)+two))
+		file := filetest.Temp(t, "file", encode(strings.TrimSpace(one)+strings.TrimSpace(key)+two))
 		list, err := credentials.ReadCertificates(file)
 		require.NoError(t, err, name)
 		require.Len(t, list, 2, name)
@@ -131,7 +124,7 @@ func TestReadCertificates(t *testing.T) {
 		inPEM("PUBLIC KEY", []byte{1}):  ` holds no certificate in PEM, but a block of the type "PUBLIC KEY"`,
 		inPEM("CERTIFICATE", []byte{1}): ": certificate 1: ",
 	} {
-		file := write(t, []byte(content))
+		file := filetest.Temp(t, "file", content)
 		_, err := credentials.ReadCertificates(file)
 		require.ErrorContains(t, err, file+want)
 		require.ErrorContains(t, credentials.AddCertificates(x509.NewCertPool(), file), file+want)
@@ -163,7 +156,7 @@ func TestPastedPasswords(t *testing.T) {
 		"anna:" + strings.ReplaceAll(hash, "$", `\$`): "remove the backslashes",
 		"anna: " + hash: "has a space after the colon",
 	} {
-		_, problems, err := credentials.ReadPasswords(write(t, []byte(line)))
+		_, problems, err := credentials.ReadPasswords(filetest.Temp(t, "file", line))
 		require.NoError(t, err)
 		require.Len(t, problems, 1, line)
 		require.Contains(t, problems[0], want)

@@ -34,12 +34,7 @@ func (c *clock) advance(d time.Duration) { c.offset.Add(int64(d)) }
 
 func (c *clock) open(t testing.TB, groups kv.Store) *images.Store {
 	t.Helper()
-	records, err := store.New(groups, store.Options{ChunkSize: 128 << 10, Now: c.now})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, records.Close()) })
-	s, err := images.New(records, images.Options{Now: c.now})
-	require.NoError(t, err)
-	return s
+	return imagestest.Open(t, groups, store.Options{ChunkSize: 128 << 10, Now: c.now}, images.Options{Now: c.now})
 }
 
 // middleware can answer a request instead of the registry, or change the registry's answer.
@@ -116,8 +111,7 @@ func (s *site) push(repository string, tags ...string) *images.Manifest {
 
 func (s *site) setTag(repository, tag string, m *images.Manifest) {
 	s.t.Helper()
-	_, err := s.PutManifest(s.t.Context(), repository, images.PutManifest{Content: m.Content, Tags: []string{tag}})
-	require.NoError(s.t, err)
+	imagestest.Put(s.t, s.Store, repository, m.Content, tag)
 }
 
 // pushMany pushes a new image for each of the tags v0 to v(n-1).

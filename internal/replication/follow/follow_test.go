@@ -3,7 +3,6 @@ package follow_test
 import (
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -21,6 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
@@ -91,11 +91,10 @@ func TestPrivateLayersAreNotMounted(t *testing.T) {
 	source, local := twoSites(t)
 	secret := imagestest.PutBlob(t, local.Store, "private", []byte("secret"))
 	imagestest.PutBlob(t, source.Store, "app", []byte("secret"))
-	_, err := source.PutManifest(t.Context(), "app", images.PutManifest{Content: imagestest.Image(t, secret, func(*v1.Manifest) {}), Tags: []string{"v1"}})
-	require.NoError(t, err)
+	imagestest.Put(t, source.Store, "app", imagestest.Image(t, secret, func(*v1.Manifest) {}), "v1")
 	source.disk.Lose(t, "blob:"+string(secret.Digest))
 	require.Equal(t, 1, local.follow(source).Pass(t.Context()).Problems)
-	_, err = local.Blob(t.Context(), "app", secret.Digest)
+	_, err := local.Blob(t.Context(), "app", secret.Digest)
 	require.ErrorIs(t, err, images.ErrBlobUnknown)
 }
 
@@ -212,8 +211,7 @@ func TestPurgedImageIsNotCopiedAgain(t *testing.T) {
 			pass(t, f)
 			require.False(t, local.has("app", leaked.Digest))
 		}
-		_, err = source.PutManifest(t.Context(), "app", images.PutManifest{Content: leaked.Content, Tags: []string{"again"}})
-		require.NoError(t, err)
+		imagestest.Put(t, source.Store, "app", leaked.Content, "again")
 		require.Contains(t, fmt.Sprint(f.Pass(t.Context()).Details), "was purged")
 		require.False(t, local.has("app", leaked.Digest), "a new tag does not bring it back")
 		require.NoError(t, source.DeleteTag(t.Context(), "app", "again", ""))
@@ -475,7 +473,6 @@ func TestLateWriteArrivesAndIdlePassIsCheap(t *testing.T) {
 func TestSummaryWithoutFingerprints(t *testing.T) {
 	source, local := twoSites(t)
 	source.restart(source.disk, api.Options{PullsUnknown: true})
-	response := httptest.NewRecorder()
 	f := local.follow(source)
 	for range 2 {
 		source.push("app", "v1")
@@ -484,7 +481,7 @@ func TestSummaryWithoutFingerprints(t *testing.T) {
 		local.clock.advance(2 * time.Hour)
 		pass(t, f)
 	}
-	source.handler.Load().ServeHTTP(response, httptest.NewRequest(http.MethodGet, "/v2/_elliptics/follow/summary", nil))
+	response := registrytest.Record(source.handler.Load(), http.MethodGet, "/v2/_elliptics/follow/summary", nil)
 	require.Contains(t, response.Body.String(), `[{"name":"app","age":0}]`)
 }
 

@@ -1,11 +1,9 @@
 package follow_test
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"maps"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -20,43 +18,23 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/pipetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
-	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
 )
-
-// pipes is a net.Listener in memory, because real connections would stop synctest's clock.
-type pipes chan net.Conn
-
-func (p pipes) Accept() (net.Conn, error) {
-	if c, ok := <-p; ok {
-		return c, nil
-	}
-	return nil, net.ErrClosed
-}
-
-func (p pipes) Close() error { close(p); return nil }
-func (pipes) Addr() net.Addr { return &net.UnixAddr{Name: "memory", Net: "unix"} }
 
 // inVirtualTime runs a test with synctest's clock, and with a follower that polls the source every
 // minute.
 func inVirtualTime(t *testing.T, plain bool, test func(t *testing.T, source, local *site, f *follow.Follower)) {
 	synctest.Test(t, func(t *testing.T) {
-		c, listener := new(clock), make(pipes)
+		c, listener := new(clock), pipetest.Listen()
 		source, local := newOfflineSite(t, c, plain), newOfflineSite(t, c, false)
 		server := &http.Server{Handler: source, ReadHeaderTimeout: time.Hour}
 		go func() { _ = server.Serve(listener) }()
-		t.Cleanup(func() {
-			synctest.Wait() // a dial can outlast its request, and must not find the listener closed
-			require.NoError(t, server.Close())
-		})
+		t.Cleanup(func() { require.NoError(t, server.Close()) })
 		source.url = "http://127.0.0.1:1"
-		source.dial = func(context.Context, string, string) (net.Conn, error) {
-			near, far := net.Pipe()
-			listener <- far
-			return near, nil
-		}
+		source.dial = listener.Dial
 		test(t, source, local, local.follow(source))
 	})
 }
@@ -91,8 +69,7 @@ func (s *site) pushSlow(repository, tag string, minutes int) digest.Digest {
 	s.t.Helper()
 	config := imagestest.PutBlob(s.t, s.Store, repository, []byte("{}"))
 	layer := imagestest.PutBlob(s.t, s.Store, repository, imagestest.Random(minutes*120_000, lastSeed.Add(1)))
-	m, err := s.PutManifest(s.t.Context(), repository, images.PutManifest{Content: imagestest.Image(s.t, config, nil, layer), Tags: []string{tag}})
-	require.NoError(s.t, err)
+	m := imagestest.Put(s.t, s.Store, repository, imagestest.Image(s.t, config, nil, layer), tag)
 	return m.Digest
 }
 

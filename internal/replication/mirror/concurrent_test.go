@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 )
 
@@ -65,7 +66,7 @@ func TestWaitingClientsSendNothingUpstream(t *testing.T) {
 	for _, held := range []string{http.MethodHead, http.MethodGet} {
 		synctest.Test(t, func(t *testing.T) {
 			o, m := virtualProxy(t)
-			layer := random(2<<20, 1)
+			layer := imagestest.Random(2<<20, 1)
 			blob := "app/blobs/" + o.blob(t, "app", layer).Digest.String()
 			release := o.holdRequests(held)
 			var clients sync.WaitGroup
@@ -85,7 +86,7 @@ func TestPartialPullSendsNoRangesUpstream(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		o, m := virtualProxy(t)
-		layer := random(10<<20, 1)
+		layer := imagestest.Random(10<<20, 1)
 		blob := "app/blobs/" + o.blob(t, "app", layer).Digest.String()
 		a := m.do("GET", blob, "Range", "bytes=9000000-9000099,9100000-9100099,-100")
 		require.NoError(t, a.err)

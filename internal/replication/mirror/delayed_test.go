@@ -17,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
@@ -74,8 +75,7 @@ func (m *delayedTag) move() digest.Digest {
 func (m *delayedTag) moveBack(d digest.Digest) {
 	image, err := m.upstream.Manifest(m.t.Context(), "app", d)
 	require.NoError(m.t, err)
-	_, err = m.upstream.PutManifest(m.t.Context(), "app", images.PutManifest{Content: image.Content, Tags: []string{"stable"}})
-	require.NoError(m.t, err)
+	imagestest.Put(m.t, m.upstream.Store, "app", image.Content, "stable")
 	time.Sleep(2 * checkInterval)
 }
 
@@ -390,13 +390,9 @@ func TestDamagedStateDoesNotMakeATagNew(t *testing.T) {
 		second := m.move()
 		m.evict()
 		m.groups.Damage(1, db.DelayedList)
-		records, err := store.New(m.groups, store.Options{})
-		require.NoError(t, err)
-		t.Cleanup(func() { require.NoError(t, records.Close()) })
-		m.store, err = images.New(records, images.Options{})
-		require.NoError(t, err)
+		m.store = imagestest.Open(t, m.groups, store.Options{}, images.Options{})
 		m.start(testDelay)
-		_, err = m.Tagged(t.Context(), "app", "stable")
+		_, err := m.Tagged(t.Context(), "app", "stable")
 		require.ErrorIs(t, err, delay.ErrDamaged)
 		_, err = m.registries.Release(t.Context(), images.ImageRef{Repository: delayedName, Tag: "stable"})
 		require.NoError(t, err)
@@ -408,11 +404,7 @@ func TestWrongClockDoesNotShortenTheDelay(t *testing.T) {
 	withDelayedTag(t, func(t *testing.T, m *delayedTag, first digest.Digest) {
 		restart := func(behind time.Duration) {
 			now := func() time.Time { return time.Now().Add(-behind) }
-			records, err := store.New(m.groups, store.Options{Now: now})
-			require.NoError(t, err)
-			t.Cleanup(func() { require.NoError(t, records.Close()) })
-			m.store, err = images.New(records, images.Options{Now: now})
-			require.NoError(t, err)
+			m.store = imagestest.Open(t, m.groups, store.Options{Now: now}, images.Options{Now: now})
 			m.start(testDelay)
 		}
 		restart(10 * testDelay)

@@ -27,8 +27,7 @@ func (o *origin) index(t testing.TB, name string, child digest.Digest) digest.Di
 	m, err := o.Manifest(t.Context(), repository, child)
 	require.NoError(t, err)
 	content := imagestest.Index(t, imagestest.PointTo(m))
-	pushed, err := o.PutManifest(t.Context(), repository, images.PutManifest{Content: content, Tags: []string{tag}})
-	require.NoError(t, err)
+	pushed := imagestest.Put(t, o.Store, repository, content, tag)
 	return pushed.Digest
 }
 
@@ -39,7 +38,7 @@ func TestImageDeletedUpstreamStaysCached(t *testing.T) {
 	for _, follow := range []bool{false, true} {
 		t.Run(fmt.Sprint("followdeletions: ", follow), func(t *testing.T) {
 			o := newOrigin(t)
-			layer := random(3<<20, 1)
+			layer := imagestest.Random(3<<20, 1)
 			child, l := o.image(t, "app", layer)
 			index := o.index(t, "app:v1", child)
 			signature, _ := o.image(t, "app", []byte("signature"), func(m *v1.Manifest) {

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -25,11 +26,7 @@ func TestLegacyCacheIsReused(t *testing.T) {
 	hub.image(t, "library/alpine:4", []byte("never pulled"))
 	groups := kvtest.NewMem(1)
 	open := func(opt images.Options) *images.Store {
-		records, err := store.New(groups, store.Options{ChunkSize: 1 << 20})
-		require.NoError(t, err)
-		t.Cleanup(func() { require.NoError(t, records.Close()) })
-		s, err := images.New(records, opt)
-		require.NoError(t, err)
+		s := imagestest.Open(t, groups, store.Options{ChunkSize: 1 << 20}, opt)
 		require.NoError(t, s.CheckOrigin(t.Context()))
 		return s
 	}

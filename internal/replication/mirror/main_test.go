@@ -2,7 +2,6 @@ package mirror_test
 
 import (
 	"bytes"
-	"encoding/json"
 	"flag"
 	"net/http"
 	"net/http/httptest"
@@ -13,7 +12,6 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
-	"github.com/opencontainers/image-spec/specs-go"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
@@ -23,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
@@ -56,12 +55,8 @@ type origin struct {
 // blobs with bucket.local. Its bucket is never contacted.
 func newStore(t testing.TB, opt images.Options) (*images.Store, *kvtest.Mem) {
 	groups := kvtest.NewMem(1)
-	records, err := store.New(groups, store.Options{ChunkSize: 1 << 20, Now: opt.Now})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, records.Close()) })
 	opt.Validation.Disabled = true
-	store, err := images.New(records, opt)
-	require.NoError(t, err)
+	store := imagestest.Open(t, groups, store.Options{ChunkSize: 1 << 20, Now: opt.Now}, opt)
 	evict.Attach(store, layout.New(nil), nil).RecordUseNow(0)
 	return store, groups
 }
@@ -114,23 +109,18 @@ func (o *origin) takeRequests() []string {
 }
 
 func (o *origin) blob(t testing.TB, repository string, content []byte) v1.Descriptor {
-	d := digest.FromBytes(content)
-	_, err := o.PutBlob(t.Context(), repository, bytes.NewReader(content), d, "")
-	require.NoError(t, err)
-	return v1.Descriptor{MediaType: v1.MediaTypeImageLayer, Digest: d, Size: int64(len(content))}
+	return imagestest.PutBlob(t, o.Store, repository, content)
 }
 
 // image pushes an image with one layer.
 func (o *origin) image(t testing.TB, name string, layer []byte, change ...func(*v1.Manifest)) (digest.Digest, v1.Descriptor) {
 	repository, tag, _ := strings.Cut(name, ":")
 	l := o.blob(t, repository, layer)
-	m := v1.Manifest{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest, Config: o.blob(t, repository, []byte("{}")), Layers: []v1.Descriptor{l}}
+	m := registrytest.ManifestOf(o.blob(t, repository, []byte("{}")), l)
 	for _, f := range change {
 		f(&m)
 	}
-	content, err := json.Marshal(m)
-	require.NoError(t, err)
-	put := images.PutManifest{Content: content}
+	put := images.PutManifest{Content: registrytest.JSON(m.MediaType, m).Content}
 	if tag != "" {
 		put.Tags = []string{tag}
 	}

@@ -3,11 +3,9 @@ package mirror_test
 import (
 	"bytes"
 	"context"
-	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net/http"
 	"slices"
 	"strconv"
@@ -21,24 +19,16 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
-	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 )
-
-func random(n int, seed uint64) []byte {
-	b := make([]byte, 0, n+8)
-	for r := rand.NewPCG(seed, 1); len(b) < n; {
-		b = binary.LittleEndian.AppendUint64(b, r.Uint64())
-	}
-	return b[:n:n]
-}
 
 // A pulled image is cached. A second pull queries upstream only for the tag, and also works if
 // upstream is unreachable.
 func TestPullOnce(t *testing.T) {
 	o := newOrigin(t)
-	layer := random(3<<20, 1)
+	layer := imagestest.Random(3<<20, 1)
 	d, l := o.image(t, "team/app:v1", layer)
 	m := newMirror(t, o.url)
 	pull := func() {
@@ -68,7 +58,7 @@ func TestTagMoves(t *testing.T) {
 	o := newOrigin(t)
 	m := newMirror(t, o.url)
 	for i := range 3 {
-		d, _ := o.image(t, "app:latest", random(100, uint64(i)))
+		d, _ := o.image(t, "app:latest", imagestest.Random(100, uint64(i)))
 		require.Equal(t, d.String(), m.do("HEAD", "app/manifests/latest").Header.Get("Docker-Content-Digest"))
 		o.setFault(dropsConnection)
 		require.Equal(t, d.String(), m.do("GET", "app/manifests/latest").Header.Get("Docker-Content-Digest"))
@@ -131,7 +121,7 @@ func TestWithoutHEAD(t *testing.T) {
 	})
 	m := newMirror(t, o.url)
 	for i := range 2 {
-		layer := random(3<<20, uint64(i))
+		layer := imagestest.Random(3<<20, uint64(i))
 		now, l := o.image(t, "app:latest", layer)
 		require.Equal(t, now.String(), m.do("GET", "app/manifests/latest").Header.Get("Docker-Content-Digest"))
 		m.gets("app/blobs/"+l.Digest.String(), layer)
@@ -184,7 +174,7 @@ func TestUpstreamErrorMessages(t *testing.T) {
 func TestErrorPageIsNotStoredAsBlob(t *testing.T) {
 	t.Parallel()
 	o := newOrigin(t)
-	l := o.blob(t, "app", random(2<<20, 1))
+	l := o.blob(t, "app", imagestest.Random(2<<20, 1))
 	o.setFault(func(w http.ResponseWriter, r *http.Request) bool {
 		if r.Method == http.MethodGet {
 			w.WriteHeader(http.StatusServiceUnavailable)
@@ -201,7 +191,7 @@ func TestErrorPageIsNotStoredAsBlob(t *testing.T) {
 func TestUpstreamTimeout(t *testing.T) {
 	t.Parallel()
 	o := newOrigin(t)
-	layer := random(100, 1)
+	layer := imagestest.Random(100, 1)
 	d, l := o.image(t, "app:v1", layer)
 	m := newMirror(t, o.url)
 	m.gets("app/blobs/"+l.Digest.String(), layer)
@@ -225,7 +215,7 @@ func TestManyClientsOneDownload(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	o := newOrigin(t)
-	layer := random(10<<20, 1)
+	layer := imagestest.Random(10<<20, 1)
 	l := o.blob(t, "app", layer)
 	m := newMirror(t, o.url)
 	lazy, err := m.client.Get(m.url + "/v2/app/blobs/" + l.Digest.String())
@@ -253,7 +243,7 @@ func TestNoMoreThanNeeded(t *testing.T) {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
 	o := newOrigin(t)
-	layer := random(11<<20, 1) // the last two MiB are more than maxWaitAhead from the start
+	layer := imagestest.Random(11<<20, 1) // the last two MiB are more than maxWaitAhead from the start
 	l := o.blob(t, "app", layer)
 	o.blob(t, "other", layer)
 	m := newMirror(t, o.url)
@@ -356,14 +346,9 @@ func TestReferrersUnderATag(t *testing.T) {
 	o := newOrigin(t)
 	subject, _ := o.image(t, "app:v1", []byte("x"))
 	signature, _ := o.image(t, "app", []byte("signature"))
-	index, err := json.Marshal(v1.Index{MediaType: v1.MediaTypeImageIndex, Manifests: []v1.Descriptor{{MediaType: v1.MediaTypeImageManifest, Digest: signature, Size: 1}}})
-	require.NoError(t, err)
+	index := imagestest.Index(t, v1.Descriptor{MediaType: v1.MediaTypeImageManifest, Digest: signature, Size: 1})
 	long := digest.SHA512.FromString("x")
-	_, err = o.PutManifest(t.Context(), "app", images.PutManifest{
-		Content: []byte(strings.Replace(string(index), `"schemaVersion":0`, `"schemaVersion":2`, 1)),
-		Tags:    []string{"sha256-" + subject.Encoded(), "sha512-" + long.Encoded()[:64]},
-	})
-	require.NoError(t, err)
+	imagestest.Put(t, o.Store, "app", index, "sha256-"+subject.Encoded(), "sha512-"+long.Encoded()[:64])
 	m := newMirror(t, o.url)
 	for _, status := range []int{400, 404, 405, 406, 501} {
 		o.setFault(on("/referrers/", respondsWith(status)))
@@ -377,7 +362,7 @@ func TestReferrersUnderATag(t *testing.T) {
 // A mirror whose storage has failed proxies all requests to upstream.
 func TestWithoutStorage(t *testing.T) {
 	o := newOrigin(t)
-	layer := random(2<<20, 1)
+	layer := imagestest.Random(2<<20, 1)
 	_, l := o.image(t, "app:v1", layer)
 	for name, c := range map[string]struct {
 		change func(*mirror.Options)

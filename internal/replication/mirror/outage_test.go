@@ -20,53 +20,34 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/pipetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
-// network connects clients and a server in memory, because real connections would stop synctest's
-// clock from advancing.
+// network connects clients to a server that can be down.
 type network struct {
-	connections chan net.Conn
-	closed      chan struct{}
-	mu          sync.Mutex
-	refuses     bool        // whether the server is down
-	refused     []time.Time // when connections were refused
+	pipes   *pipetest.Listener
+	mu      sync.Mutex
+	refuses bool        // whether the server is down
+	refused []time.Time // when connections were refused
 }
 
 // serveInMemory starts a server that is reachable through the returned network.
 func serveInMemory(t testing.TB, h http.Handler) *network {
-	n := &network{connections: make(chan net.Conn), closed: make(chan struct{})}
+	n := &network{pipes: pipetest.Listen()}
 	server := &http.Server{Handler: h}
-	go func() { _ = server.Serve(n) }()
+	go func() { _ = server.Serve(n.pipes) }()
 	t.Cleanup(func() { require.NoError(t, server.Close()) })
 	return n
 }
 
-func (n *network) Accept() (net.Conn, error) {
-	select {
-	case c := <-n.connections:
-		return c, nil
-	case <-n.closed:
-		return nil, net.ErrClosed
-	}
-}
-
-func (n *network) Close() error   { close(n.closed); return nil }
-func (n *network) Addr() net.Addr { return &net.UnixAddr{Name: "memory", Net: "unix"} }
-
-func (n *network) dial(ctx context.Context, _, _ string) (net.Conn, error) {
+func (n *network) dial(ctx context.Context, protocol, address string) (net.Conn, error) {
 	if n.isDown() {
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ECONNREFUSED}
 	}
-	client, server := net.Pipe()
-	select {
-	case n.connections <- server:
-		return client, nil
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
+	return n.pipes.Dial(ctx, protocol, address)
 }
 
 // isDown reports whether the server is down, and records the attempt.

@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
-	"github.com/opencontainers/image-spec/specs-go"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 )
 
@@ -25,7 +25,7 @@ func (o *origin) platforms(t testing.TB, name string, list ...string) map[string
 	all, err := mirror.ParsePlatforms(list)
 	require.NoError(t, err)
 	digests := make(map[string]digest.Digest)
-	index := v1.Index{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageIndex}
+	var entries []v1.Descriptor
 	add := func(layer string, p *v1.Platform, about digest.Digest) digest.Digest {
 		d, _ := o.image(t, repository, []byte(layer))
 		m, err := o.Manifest(t.Context(), repository, d)
@@ -34,17 +34,14 @@ func (o *origin) platforms(t testing.TB, name string, list ...string) map[string
 		if about != "" {
 			entry.Annotations = map[string]string{"vnd.docker.reference.type": "attestation-manifest", "vnd.docker.reference.digest": string(about)}
 		}
-		index.Manifests = append(index.Manifests, entry)
+		entries = append(entries, entry)
 		return d
 	}
 	for i := range all {
 		digests[list[i]] = add(name+" for "+list[i], &all[i], "")
 		digests["attestation "+list[i]] = add("attestation of "+name+" for "+list[i], &v1.Platform{OS: "unknown", Architecture: "unknown"}, digests[list[i]])
 	}
-	content, err := json.Marshal(index)
-	require.NoError(t, err)
-	put, err := o.PutManifest(t.Context(), repository, images.PutManifest{Content: content, Tags: []string{tag}})
-	require.NoError(t, err)
+	put := imagestest.Put(t, o.Store, repository, imagestest.Index(t, entries...), tag)
 	digests[""] = put.Digest
 	digests["signature"], _ = o.image(t, repository, []byte("signature of "+name), func(m *v1.Manifest) {
 		m.ArtifactType, m.Subject = "application/vnd.test", &v1.Descriptor{MediaType: v1.MediaTypeImageIndex, Digest: put.Digest, Size: put.Size}

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirrorcache"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -26,11 +27,7 @@ func TestPullsOfTheCacheCount(t *testing.T) {
 			}
 			var hours atomic.Int64
 			now := func() time.Time { return time.Unix(1_700_000_000, 0).Add(time.Duration(hours.Load()) * time.Hour) }
-			records, err := store.New(kvtest.NewMem(1), store.Options{Now: now})
-			require.NoError(t, err)
-			t.Cleanup(func() { require.NoError(t, records.Close()) })
-			kept, err := images.New(records, images.Options{})
-			require.NoError(t, err)
+			kept := imagestest.Open(t, kvtest.NewMem(1), store.Options{Now: now}, images.Options{})
 			image, err := hub.Tagged(t.Context(), "library/kept", "1")
 			require.NoError(t, err)
 			space := mirrorcache.New(kept, mirrorcache.Options{Space: 5 * image.Size / 2})

@@ -12,7 +12,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 )
 
@@ -21,11 +21,8 @@ import (
 func signed(t testing.TB, o *origin) (image, signature digest.Digest) {
 	image, _ = o.image(t, "team/app:1", []byte("app"))
 	signature, _ = o.image(t, "team/app", []byte("a signature"))
-	_, err := o.PutManifest(t.Context(), "team/app", images.PutManifest{
-		Content: []byte(`{"schemaVersion":2,"mediaType":"` + v1.MediaTypeImageIndex + `","manifests":[{"mediaType":"` + v1.MediaTypeImageManifest + `","digest":"` + string(signature) + `","size":1}]}`),
-		Tags:    []string{strings.Replace(string(image), ":", "-", 1)},
-	})
-	require.NoError(t, err)
+	index := imagestest.Index(t, v1.Descriptor{MediaType: v1.MediaTypeImageManifest, Digest: signature, Size: 1})
+	imagestest.Put(t, o.Store, "team/app", index, strings.Replace(string(image), ":", "-", 1))
 	return image, signature
 }
 
@@ -133,11 +130,8 @@ func TestAPageInsteadOfReferrers(t *testing.T) {
 func TestATagThatIsTakenForADigest(t *testing.T) {
 	hub := newOrigin(t)
 	child, _ := hub.image(t, "team/app", []byte("for amd64"))
-	index, err := hub.PutManifest(t.Context(), "team/app", images.PutManifest{
-		Content: []byte(`{"schemaVersion":2,"mediaType":"` + v1.MediaTypeImageIndex + `","manifests":[{"mediaType":"` + v1.MediaTypeImageManifest + `","digest":"` + string(child) + `","size":1}]}`),
-		Tags:    []string{"1"},
-	})
-	require.NoError(t, err)
+	entry := v1.Descriptor{MediaType: v1.MediaTypeImageManifest, Digest: child, Size: 1}
+	index := imagestest.Put(t, hub.Store, "team/app", imagestest.Index(t, entry), "1")
 	hub.setFault(func(w http.ResponseWriter, r *http.Request) bool {
 		r.URL.Path = strings.Replace(r.URL.Path, "/sha256-", "/sha256:", 1)
 		return on("/referrers/", respondsWith(http.StatusNotFound))(w, r)

@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -52,11 +53,7 @@ func newRegistries(t testing.TB, list ...mirror.Registry) (*images.Store, *mirro
 }
 
 func newRegistriesOn(t testing.TB, groups *kvtest.Mem, opt store.Options, list ...mirror.Registry) (*images.Store, *mirror.Registries) {
-	records, err := store.New(groups, opt)
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, records.Close()) })
-	s, err := images.New(records, images.Options{})
-	require.NoError(t, err)
+	s := imagestest.Open(t, groups, opt, images.Options{})
 	r, err := mirror.NewRegistries(s, list, "registry.example.com")
 	require.NoError(t, err)
 	t.Cleanup(r.Close)

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 )
 
 // Upstream disconnects, stalls, ignores ranges, or sends wrong bytes. No client ever receives a
@@ -39,7 +40,7 @@ func transfer(t *testing.T, seed uint64) {
 	m.ShortenTimeouts(500 * time.Millisecond)
 	r := rand.New(rand.NewPCG(seed, 1))
 	sizes := []int{0, 1, 1000, 1 << 20, 1<<20 + 1, 3 << 20, 9 << 20}
-	content := random(sizes[r.IntN(len(sizes))], 1000+seed)
+	content := imagestest.Random(sizes[r.IntN(len(sizes))], 1000+seed)
 	d := o.blob(t, "app", content).Digest
 	var mu sync.Mutex
 	var wrong atomic.Bool // whether upstream has sent corrupted bytes
@@ -117,7 +118,7 @@ func transfer(t *testing.T, seed uint64) {
 func TestUpstreamRestartDuringDownload(t *testing.T) {
 	t.Parallel()
 	o := newOrigin(t)
-	content := random(5<<20, 1)
+	content := imagestest.Random(5<<20, 1)
 	blob := "app/blobs/" + o.blob(t, "app", content).Digest.String()
 	m := newMirror(t, o.url)
 	var down atomic.Int64 // Unix time in nanoseconds until which upstream is down
@@ -151,7 +152,7 @@ func TestFailuresDoNotPileUp(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
-	content, wrong := random(4<<20, 1), random(4<<20, 2)
+	content, wrong := imagestest.Random(4<<20, 1), imagestest.Random(4<<20, 2)
 	for name, fault := range map[string]func(w http.ResponseWriter){
 		"too short": func(w http.ResponseWriter) {
 			w.Header().Set("Content-Length", strconv.Itoa(len(content)))
@@ -199,7 +200,7 @@ func TestParallelRanges(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	const part, parts = 5 << 20, 6
-	content := random(part*parts, 1)
+	content := imagestest.Random(part*parts, 1)
 	upstream := newOrigin(t)
 	blob := "app/blobs/" + upstream.blob(t, "app", content).Digest.String()
 	for _, end := range []string{"open", "closed"} {

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
-	"github.com/opencontainers/image-spec/specs-go"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
@@ -23,6 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirrorcache"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
@@ -70,20 +70,18 @@ func (m *movingTag) restart() {
 // pushImage pushes the current version for one architecture, and tags it if tags are given.
 func (m *movingTag) pushImage(architecture string, tags ...string) v1.Descriptor {
 	config := fmt.Appendf(nil, `{"os":"linux","architecture":%q,"author":"%d"}`, architecture, m.version)
-	d := m.put(v1.Manifest{
-		Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest, Config: m.upstream.blob(m.t, "app", config),
-		Layers: []v1.Descriptor{
-			m.upstream.blob(m.t, "app", []byte("base layer for "+architecture)),
-			m.upstream.blob(m.t, "app", fmt.Appendf(nil, "layer %d for %s", m.version, architecture)),
-		},
-	}, tags...)
+	d := m.put(registrytest.ManifestOf(
+		m.upstream.blob(m.t, "app", config),
+		m.upstream.blob(m.t, "app", []byte("base layer for "+architecture)),
+		m.upstream.blob(m.t, "app", fmt.Appendf(nil, "layer %d for %s", m.version, architecture)),
+	), tags...)
 	d.Platform = &v1.Platform{OS: "linux", Architecture: architecture}
 	return d
 }
 
 // pushIndex points the tag to an index of the current version.
 func (m *movingTag) pushIndex(architectures ...string) digest.Digest {
-	index := v1.Index{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageIndex}
+	index := registrytest.IndexOf()
 	for _, a := range architectures {
 		index.Manifests = append(index.Manifests, m.pushImage(a))
 	}
@@ -93,9 +91,7 @@ func (m *movingTag) pushIndex(architectures ...string) digest.Digest {
 func (m *movingTag) put(manifest any, tags ...string) v1.Descriptor {
 	content, err := json.Marshal(manifest)
 	require.NoError(m.t, err)
-	pushed, err := m.upstream.PutManifest(m.t.Context(), "app", images.PutManifest{Content: content, Tags: tags})
-	require.NoError(m.t, err)
-	return v1.Descriptor{MediaType: pushed.MediaType, Digest: pushed.Digest, Size: pushed.Size}
+	return imagestest.PointTo(imagestest.Put(m.t, m.upstream.Store, "app", content, tags...))
 }
 
 // pull pulls the tag as a client without local layers does, and returns the tag's digest.
@@ -263,7 +259,7 @@ func TestUpdateFollowsChangedVariant(t *testing.T) {
 			image := m.pushImage("arm")
 			image.Platform.Variant = variant
 			first := current == ""
-			current = m.put(v1.Index{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageIndex, Manifests: []v1.Descriptor{image}}, "stable").Digest
+			current = m.put(registrytest.IndexOf(image), "stable").Digest
 			if first {
 				m.mustPull("arm", current)
 			}
@@ -285,7 +281,7 @@ func TestSlowUpdate(t *testing.T) {
 		m := newMovingTag(t, "")
 		old := m.pushImage("amd64", "stable").Digest
 		m.mustPull("amd64", old)
-		next, _ := m.upstream.image(t, "app:stable", random(1000, 1))
+		next, _ := m.upstream.image(t, "app:stable", imagestest.Random(1000, 1))
 		m.upstream.setFault(on("/blobs/", on("GET", func(w http.ResponseWriter, r *http.Request) bool {
 			recorded := httptest.NewRecorder()
 			m.upstream.registry.ServeHTTP(recorded, r)
@@ -320,7 +316,7 @@ func TestUpdateWithoutSpace(t *testing.T) {
 		m.restart()
 		old := m.pushImage("amd64", "stable").Digest
 		m.mustPull("amd64", old)
-		next, _ := m.upstream.image(t, "app:stable", random(20_000, 1), func(image *v1.Manifest) {
+		next, _ := m.upstream.image(t, "app:stable", imagestest.Random(20_000, 1), func(image *v1.Manifest) {
 			image.Config = m.upstream.blob(t, "app", []byte(`{"architecture":"amd64"}`))
 		})
 		time.Sleep(2 * checkInterval)

@@ -51,11 +51,7 @@ type cacheNode struct {
 func (w *cacheModel) restart(i int) { w.restartOn(i, w.Groups) }
 
 func (w *cacheModel) restartOn(i int, groups kv.Store) {
-	records, err := store.New(groups, store.Options{ChunkSize: 128 << 10, Now: w.DB().Options().Now})
-	require.NoError(w.T, err)
-	w.T.Cleanup(func() { require.NoError(w.T, records.Close()) })
-	s, err := images.New(records, db.Options{Grace: 3 * time.Hour, Now: w.DB().Options().Now})
-	require.NoError(w.T, err)
+	s := imagestest.Open(w.T, groups, store.Options{ChunkSize: 128 << 10, Now: w.DB().Options().Now}, db.Options{Grace: 3 * time.Hour, Now: w.DB().Options().Now})
 	w.nodes[i] = cacheNode{s, mirrorcache.New(s, mirrorcache.Options{Space: w.space, Has: w.has, Keep: func(string) time.Duration { return w.keep }})}
 }
 

@@ -85,8 +85,7 @@ func (f *fixture) blob(mediaType string, content []byte) v1.Descriptor {
 
 func (f *fixture) put(content []byte, tags ...string) *images.Manifest {
 	f.t.Helper()
-	m, err := f.images.PutManifest(f.t.Context(), repository, images.PutManifest{Content: content, Tags: tags})
-	require.NoError(f.t, err)
+	m := imagestest.Put(f.t, f.images, repository, content, tags...)
 	m.Content = content
 	return m
 }
@@ -133,14 +132,12 @@ func (f *fixture) image(tags ...string) *images.Manifest {
 
 func (f *fixture) index(children ...*images.Manifest) *images.Manifest {
 	f.serial++
-	index := v1.Index{MediaType: v1.MediaTypeImageIndex, Manifests: []v1.Descriptor{}, Annotations: map[string]string{"serial": fmt.Sprint(f.serial)}}
-	index.SchemaVersion = 2
+	index := registrytest.IndexOf()
+	index.Annotations = map[string]string{"serial": fmt.Sprint(f.serial)}
 	for _, m := range children {
 		index.Manifests = append(index.Manifests, imagestest.PointTo(m))
 	}
-	content, err := json.Marshal(index)
-	require.NoError(f.t, err)
-	return f.put(content)
+	return f.put(registrytest.JSON(index.MediaType, index).Content)
 }
 
 func (f *fixture) attachBundle(subject *images.Manifest, bundle []byte) *images.Manifest {

@@ -8,7 +8,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
-	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 )
 
@@ -52,8 +51,7 @@ func TestSourcePackagesOfSBOMsAreFound(t *testing.T) {
 		layer.MediaType = "application/spdx+json"
 		config := imagestest.PutBlob(t, f.images, "app", []byte("{}"))
 		config.MediaType = v1.MediaTypeEmptyJSON
-		_, err := f.images.PutManifest(t.Context(), "app", images.PutManifest{Content: imagestest.Image(t, config, referTo(image), layer)})
-		require.NoError(t, err)
+		imagestest.Put(t, f.images, "app", imagestest.Image(t, config, referTo(image), layer))
 
 		hits := f.search("pkg:deb/debian/xz-utils@5.6.0-0.2?arch=source").Hits
 		require.Len(t, hits, 1, tool)

@@ -44,11 +44,7 @@ type fixture struct {
 func newFixture(t testing.TB, opt Options) *fixture {
 	f := &fixture{t: t, memory: kvtest.NewMem(1)}
 	now := func() time.Time { return time.Now().Add(time.Duration(f.ahead.Load())) }
-	records, err := store.New(f.memory, store.Options{Now: now})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, records.Close()) })
-	s, err := images.New(records, images.Options{Now: now})
-	require.NoError(t, err)
+	s := imagestest.Open(t, f.memory, store.Options{Now: now}, images.Options{Now: now})
 	if opt.Wait == 0 {
 		opt.Wait = time.Minute
 	}
@@ -80,9 +76,7 @@ func (f *fixture) pushSBOM(repository, pkg string, change func(*v1.Manifest), ta
 	layer := imagestest.PutBlob(f.t, f.images, repository, fmt.Appendf(nil, `{"spdxVersion":"SPDX-2.3","packages":[{"name":%q}]}`, pkg))
 	layer.MediaType = "application/spdx+json"
 	content := imagestest.Image(f.t, imagestest.PutBlob(f.t, f.images, repository, []byte("{}")), change, layer)
-	m, err := f.images.PutManifest(f.t.Context(), repository, images.PutManifest{Content: content, Tags: tags})
-	require.NoError(f.t, err)
-	return m
+	return imagestest.Put(f.t, f.images, repository, content, tags...)
 }
 
 func referTo(subject *db.Manifest) func(*v1.Manifest) {
@@ -148,8 +142,7 @@ func TestSBOMsAreFoundWhereverToolsAttachThem(t *testing.T) {
 		m.Layers[0].MediaType, m.Layers[0].Annotations = "application/vnd.in-toto+json", map[string]string{"in-toto.io/predicate-type": "https://spdx.dev/Document"}
 	}))
 	attestation.Annotations = map[string]string{"vnd.docker.reference.digest": string(built.Digest)}
-	_, err := f.images.PutManifest(t.Context(), "app", images.PutManifest{Content: imagestest.Index(t, imagestest.PointTo(built), attestation)})
-	require.NoError(t, err)
+	imagestest.Put(t, f.images, "app", imagestest.Index(t, imagestest.PointTo(built), attestation))
 
 	for pkg, image := range map[string]*db.Manifest{"by-referrer": referred, "by-cosign": cosigned, "by-buildkit": built, "by-index": listed} {
 		require.Equal(t, []digest.Digest{image.Digest}, f.find(pkg), pkg)
