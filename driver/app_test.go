@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -38,9 +39,7 @@ func serve(t *testing.T, c *ellipticstest.Cluster, parameters map[string]any) *a
 	t.Helper()
 	logrus.SetOutput(io.Discard)
 	elliptics := configuration.Parameters{"nodes": c.Remotes(), "waittimeout": waitTimeout}
-	for k, v := range parameters {
-		elliptics[k] = v
-	}
+	maps.Copy(elliptics, parameters)
 	config := &configuration.Configuration{
 		Storage: configuration.Storage{
 			"elliptics":   elliptics,
@@ -68,13 +67,12 @@ func serve(t *testing.T, c *ellipticstest.Cluster, parameters map[string]any) *a
 }
 
 // do sends a request and reads the whole response.
-func (a *app) do(method, path string, body io.Reader) *http.Response {
+func (a *app) do(method, path string, body io.Reader) registrytest.Response {
 	a.t.Helper()
 	// Closing any test server can abort the requests of the default client.
 	r, err := registrytest.New(a.t, a.URL).Via(a.Client()).Try(method, path, body)
 	require.NoError(a.t, err)
-	r.Body = io.NopCloser(bytes.NewReader(r.Content))
-	return r.Response
+	return r
 }
 
 // begin starts an upload and returns its location.
@@ -103,7 +101,7 @@ func (a *app) pages(path, field string) (pages [][]string) {
 		resp := a.do("GET", path, nil)
 		require.Equal(a.t, http.StatusOK, resp.StatusCode)
 		var page map[string]any
-		require.NoError(a.t, json.NewDecoder(resp.Body).Decode(&page))
+		require.NoError(a.t, json.Unmarshal(resp.Content, &page))
 		var names []string
 		list, _ := page[field].([]any)
 		for _, name := range list {
@@ -191,7 +189,7 @@ func TestResumeAfterHangUp(t *testing.T) {
 	require.NoError(t, conn.Close())
 
 	status := second.URL + location.Path
-	var resp *http.Response
+	var resp registrytest.Response
 	require.Eventually(t, func() bool {
 		resp = second.do("GET", status, nil)
 		require.Equal(t, http.StatusNoContent, resp.StatusCode)
@@ -204,9 +202,7 @@ func TestResumeAfterHangUp(t *testing.T) {
 	require.Equal(t, http.StatusAccepted, resp.StatusCode)
 	require.Equal(t, http.StatusCreated, second.finish(resp.Header.Get("Location"), digest.FromBytes(content)))
 	resp = first.do("GET", "/v2/hello/blobs/"+digest.FromBytes(content).String(), nil)
-	got, err := io.ReadAll(resp.Body)
-	require.NoError(t, err)
-	require.True(t, bytes.Equal(content, got))
+	require.True(t, bytes.Equal(content, resp.Content))
 }
 
 func TestPollsWhileAPatchRuns(t *testing.T) {
@@ -216,7 +212,7 @@ func TestPollsWhileAPatchRuns(t *testing.T) {
 	content := random(1, 1_000_000)
 	location := first.begin("hello")
 	body, feed := io.Pipe()
-	patched := make(chan *http.Response, 1)
+	patched := make(chan registrytest.Response, 1)
 	go func() { patched <- first.do("PATCH", location, body) }()
 	for i := range 10 {
 		write(t, feed, content[i*100_000:(i+1)*100_000])

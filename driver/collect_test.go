@@ -45,7 +45,7 @@ func (r request) Value(key any) any {
 }
 
 func at(d digest.Digest) string {
-	return distpath.BlobData(distpath.Digest{Algorithm: string(d.Algorithm()), Hex: d.Encoded()})
+	return distpath.BlobData(digestOf(d))
 }
 
 // Distribution's garbage collection removes unreferenced blobs. It removes nothing while a group is

@@ -4,20 +4,16 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding"
-	"encoding/hex"
 	"strings"
 	"testing"
 
+	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 )
 
-func blobPath(content string) string {
-	sum := sha256.Sum256([]byte(content))
-	digest := hex.EncodeToString(sum[:])
-	return "/docker/registry/v2/blobs/sha256/" + digest[:2] + "/" + digest + "/data"
-}
+func blobPath(content string) string { return at(digest.FromString(content)) }
 
 // The path of a blob contains its digest. Moving an upload with different content there must fail
 // and keep the existing blob.

@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync/atomic"
@@ -54,9 +55,7 @@ func open(t testing.TB, c *ellipticstest.Cluster, parameters map[string]any) *dr
 func openNodes(t testing.TB, remotes []string, parameters map[string]any) *driver.Driver {
 	t.Helper()
 	m := map[string]any{"nodes": remotes, "waittimeout": waitTimeout, "checktimeout": "1s"}
-	for k, v := range parameters {
-		m[k] = v
-	}
+	maps.Copy(m, parameters)
 	made, err := factory.Create(context.Background(), driver.Name, m)
 	require.NoError(t, err)
 	d := made.(*driver.Driver)

@@ -3,6 +3,7 @@ package driver_test
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"sync"
@@ -99,7 +100,7 @@ func TestCancelAtAnyTime(t *testing.T) {
 		"at once":                func(storagedriver.FileWriter) error { return nil },
 		"after Close":            func(w storagedriver.FileWriter) error { return w.Close() },
 		"after Commit":           func(w storagedriver.FileWriter) error { return w.Commit(context.Background()) },
-		"after Commit and Close": func(w storagedriver.FileWriter) error { return firstError(w.Commit(context.Background()), w.Close()) },
+		"after Commit and Close": func(w storagedriver.FileWriter) error { return errors.Join(w.Commit(context.Background()), w.Close()) },
 		"after Cancel":           func(w storagedriver.FileWriter) error { return w.Cancel(context.Background()) },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -124,15 +125,6 @@ func TestCancelAtAnyTime(t *testing.T) {
 			require.Equal(t, missing(upload(1, "")), d.Delete(ctx, upload(1, "")), "which the registry takes for 'already gone'")
 		})
 	}
-}
-
-func firstError(errs ...error) error {
-	for _, err := range errs {
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // Canceling a writer does not delete a file that another writer has written to the same path in the

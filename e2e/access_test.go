@@ -19,6 +19,7 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidctest"
 )
 
@@ -351,11 +352,9 @@ func loginFile(t *testing.T, addr, user, password string) string {
 	return file
 }
 
-// asRoot sends a request as the user root, with Basic authentication.
-func asRoot(t *testing.T, p *process, method, path string, body []byte, header ...string) (int, []byte, http.Header) {
-	t.Helper()
-	r := p.api(t).As("root", secrettest.Password("root")).Do(method, path, body, header...)
-	return r.StatusCode, r.Content, r.Header
+// asRoot returns a client that logs in as root, with Basic authentication.
+func asRoot(t *testing.T, p *process) registrytest.Client {
+	return p.api(t).As("root", secrettest.Password("root"))
 }
 
 func manifestPath(image string) string {
@@ -365,7 +364,7 @@ func manifestPath(image string) string {
 
 func exists(t *testing.T, p *process, image string) bool {
 	t.Helper()
-	status, _, _ := asRoot(t, p, http.MethodGet, manifestPath(image), nil)
+	status := asRoot(t, p).Status(http.MethodGet, manifestPath(image))
 	require.Contains(t, []int{http.StatusOK, http.StatusNotFound}, status)
 	return status == http.StatusOK
 }
@@ -373,16 +372,13 @@ func exists(t *testing.T, p *process, image string) bool {
 // seed copies an image within the registry.
 func seed(t *testing.T, p *process, from, to string) {
 	t.Helper()
-	status, manifest, header := asRoot(t, p, http.MethodGet, manifestPath(from), nil)
-	require.Equal(t, http.StatusOK, status, "%s", manifest)
+	manifest := asRoot(t, p).Expect(http.StatusOK, http.MethodGet, manifestPath(from), nil)
 	source, _, _ := strings.Cut(from, ":")
 	target, _, _ := strings.Cut(to, ":")
-	for _, digest := range regexp.MustCompile(`sha256:[0-9a-f]{64}`).FindAllString(string(manifest), -1) {
-		status, b, _ := asRoot(t, p, http.MethodPost, "/v2/"+target+"/blobs/uploads/?from="+source+"&mount="+digest, nil)
-		require.Equal(t, http.StatusCreated, status, "%s", b)
+	for _, digest := range regexp.MustCompile(`sha256:[0-9a-f]{64}`).FindAllString(manifest.Text(), -1) {
+		asRoot(t, p).Expect(http.StatusCreated, http.MethodPost, "/v2/"+target+"/blobs/uploads/?from="+source+"&mount="+digest, nil)
 	}
-	status, b, _ := asRoot(t, p, http.MethodPut, manifestPath(to), manifest, "Content-Type", header.Get("Content-Type"))
-	require.Equal(t, http.StatusCreated, status, "%s", b)
+	asRoot(t, p).Expect(http.StatusCreated, http.MethodPut, manifestPath(to), manifest.Content, "Content-Type", manifest.Header.Get("Content-Type"))
 }
 
 // TestLogins checks that each client's login command rejects a wrong password immediately. Docker

@@ -62,7 +62,7 @@ func (w *watched) restart(nodes ...int) {
 func (w *watched) becomes(text string) {
 	w.t.Helper()
 	require.Eventually(w.t, func() bool {
-		_, body, _ := get(w.t, w.process, "/readyz")
+		body := w.api(w.t).Do(http.MethodGet, "/readyz", nil).Text()
 		return strings.Contains(body, text)
 	}, startTimeout, 50*time.Millisecond, text)
 }
@@ -75,7 +75,7 @@ func (w *watched) use() bool {
 	if err != nil {
 		return false
 	}
-	status, _, _ := get(w.t, w.process, "/v2/watched/blobs/"+digest)
+	status := w.api(w.t).Do(http.MethodGet, "/v2/watched/blobs/"+digest, nil).StatusCode
 	return status == http.StatusOK
 }
 
@@ -222,18 +222,17 @@ func TestAlerts(t *testing.T) {
 		f.fires("RegistryGroupFull")
 		f.play()
 		require.NoError(t, syscall.Mount("tmpfs", disk, "tmpfs", syscall.MS_REMOUNT, "size=1g"))
-		_, err := pushBlob(w.process, "large", content(99, 10<<20))
-		require.NoError(t, err)
+		mustPushBlob(t, w.process, "large", content(99, 10<<20))
 		w.becomes(`"status":"ok"`)
 	})
 	t.Run("content is lost", func(t *testing.T) {
 		f := w.film(t, time.Minute)
-		digest, err := pushBlob(w.process, "lost", content(100, 1<<20))
-		require.NoError(t, err)
-		layer := fmt.Sprintf(`{"mediaType":"application/octet-stream","digest":%q,"size":%d}`, digest, 1<<20)
-		putManifest(t, w.process, "lost", ociManifest, fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":%q,"config":%s,"layers":[%s]}`, ociManifest, layer, layer))
+		digest := mustPushBlob(t, w.process, "lost", content(100, 1<<20))
+		layer := blobSource{digest: digest, size: 1 << 20}.descriptor("application/octet-stream")
+		manifest := registrytest.JSON(manifestType, registrytest.ManifestOf(layer, layer))
+		w.api(t).Push("lost", registrytest.Manifest{Blob: manifest})
 		w.damage(t, 1<<20)
-		_, _, err = pullBlob(w.process, "lost", digest)
+		_, _, err := pullBlob(w.process, "lost", digest)
 		require.Error(t, err, "no group has it")
 		f.take(1)
 		f.fires("RegistryContentLost")

@@ -23,6 +23,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // arena is a repository in which clients concurrently change the same tags through any registry.
@@ -403,29 +405,19 @@ func (p patient) whole(req *http.Request) (*http.Response, error) {
 // pullAll pulls every tag and image that ever existed, with their layers, while no client makes
 // changes. The responses are added to the history.
 func (a *arena) pullAll(registry int) error {
-	client := newPatientClient()
+	client := registrytest.New(nil, "http://"+a.registries[registry]).Via(newPatientClient())
 	// pull returns nil if the object does not exist.
 	pull := func(path string) ([]byte, error) {
-		req, err := http.NewRequest(http.MethodGet, "http://"+a.registries[registry]+"/v2/"+a.repo+"/"+path, nil)
-		if err != nil {
-			return nil, err
-		}
-		req.Header.Set("Accept", manifestType)
-		resp, err := client.Do(req)
-		if err != nil {
-			return nil, err
-		}
-		defer resp.Body.Close()
-		body, err := io.ReadAll(resp.Body)
+		resp, err := client.Try(http.MethodGet, "/v2/"+a.repo+"/"+path, nil, "Accept", manifestType)
 		switch {
 		case err != nil:
 			return nil, err
 		case resp.StatusCode == http.StatusNotFound:
 			return nil, nil
 		case resp.StatusCode != http.StatusOK:
-			return nil, fmt.Errorf("registry %d: %s/%s: status %d: %s", registry+1, a.repo, path, resp.StatusCode, body)
+			return nil, fmt.Errorf("registry %d: %s/%s: status %d: %s", registry+1, a.repo, path, resp.StatusCode, resp.Content)
 		}
-		return body, nil
+		return resp.Content, nil
 	}
 	for _, b := range []blobSource{raceConfig, a.layer} {
 		if body, err := pull("blobs/" + b.digest); err != nil {

@@ -10,7 +10,6 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"net/url"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -25,8 +24,6 @@ func content(seed byte, size int64) io.Reader {
 
 // upload is a blob upload with the usual requests: POST, PATCH, PUT.
 type upload struct {
-	p        *process
-	repo     string
 	location string
 }
 
@@ -35,7 +32,7 @@ func beginUpload(p *process, repo string) (*upload, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &upload{p, repo, r.Header.Get("Location")}, nil
+	return &upload{r.Header.Get("Location")}, nil
 }
 
 // path returns the path for querying the upload's status.
@@ -86,13 +83,20 @@ func pushBlob(p *process, repo string, r io.Reader) (string, error) {
 	return digest, u.put(digest)
 }
 
+func mustPushBlob(t *testing.T, p *process, repo string, r io.Reader) (digest string) {
+	t.Helper()
+	digest, err := pushBlob(p, repo, r)
+	require.NoError(t, err)
+	return digest
+}
+
 // pullBlob reads an entire blob, and returns the digest and size of the received bytes.
 func pullBlob(p *process, repo, digest string) (got string, size int64, err error) {
 	resp, err := http.Get(p.url("/v2/" + repo + "/blobs/" + digest))
 	if err != nil {
 		return "", 0, err
 	}
-	defer drain(resp.Body)
+	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
 		return "", 0, fmt.Errorf("GET %s: %s", digest, resp.Status)
 	}
@@ -107,11 +111,4 @@ func requireBlob(t *testing.T, p *process, repo, digest string, size int64) {
 	require.NoError(t, err)
 	require.Equal(t, size, n)
 	require.Equal(t, digest, got)
-}
-
-// get sends a GET request whose response is small.
-func get(t *testing.T, p *process, path string) (status int, body string, h http.Header) {
-	t.Helper()
-	r := p.api(t).Do(http.MethodGet, path, nil)
-	return r.StatusCode, strings.TrimSpace(r.Text()), r.Header
 }

@@ -36,7 +36,7 @@ storage:
 			require.NoError(t, i.push(old.addr))
 		}
 		deleted.tag, replaced.tag = deleted.digest, replaced.digest
-		require.NoError(t, new(upload).send(http.MethodDelete, deleted.manifestURL(old.addr), nil, http.StatusAccepted))
+		old.api(t).Expect(http.StatusAccepted, http.MethodDelete, deleted.manifestURL(old.addr), nil)
 		_, err := beginUpload(old, "shop/unfinished")
 		require.NoError(t, err)
 		verify := signWithCosign(t, old.addr, kept[0])
@@ -46,9 +46,8 @@ storage:
 		t.Log(must(t, s.env(s.reader), "elliptics-registry", "import", "--data", data, bucketURL))
 		requireImages(t, p, append(kept, replaced)...)
 		require.NoError(t, verify(p.addr, kept[0]))
-		status, _, _ := get(t, p, "/v2/shop/app/manifests/"+deleted.digest)
-		require.Equal(t, http.StatusNotFound, status)
-		_, catalog, _ := get(t, p, "/v2/_catalog")
+		p.api(t).Expect(http.StatusNotFound, http.MethodGet, "/v2/shop/app/manifests/"+deleted.digest, nil)
+		catalog := p.api(t).Do(http.MethodGet, "/v2/_catalog", nil).Text()
 		require.JSONEq(t, `{"repositories": ["shop", "shop/app", "shop/app/debug"]}`, catalog)
 	})
 }

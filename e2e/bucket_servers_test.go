@@ -11,7 +11,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
@@ -58,10 +57,7 @@ func runServer(t *testing.T, env []string, url string, status int, path string, 
 	cmd := exec.Command(path, args...)
 	cmd.Env = append([]string{"HOME=" + t.TempDir()}, env...)
 	begin(t, regexp.MustCompile(`()`), cmd)
-	require.Eventually(t, func() bool {
-		response, err := http.Get(url)
-		return err == nil && response.Body.Close() == nil && response.StatusCode == status
-	}, time.Minute, 50*time.Millisecond, "%s does not start", path)
+	awaitHTTP(t, url, status)
 }
 
 // startGarage creates the bucket and the keys as docs/reference/bucket.md describes.

@@ -140,11 +140,9 @@ const replaced = "node replaced"
 func startChaos(t *testing.T, bytes int64, joins bool, program string, env ...string) *chaos {
 	c := &chaos{t: t, program: program, env: env, stop: make(chan struct{}), faults: make(map[string]int)}
 	c.fault.Store(new(string))
-	size := fmt.Sprintf("size=%dm", 400+bytes*5/2>>20) // a node and its replacement each hold a full copy
+	size := 400<<20 + int(bytes*5/2) // a node and its replacement each hold a full copy
 	for i := range c.nodes {
-		c.dirs[i] = t.TempDir()
-		require.NoError(t, syscall.Mount("tmpfs", c.dirs[i], "tmpfs", 0, size), "this test needs to mount small file systems")
-		t.Cleanup(func() { require.NoError(t, syscall.Unmount(c.dirs[i], syscall.MNT_DETACH)) })
+		c.dirs[i] = smallDisk(t, size)
 		c.nodes[i] = c.runNode(i, "127.0.0.1:"+freePort(t))
 		c.spare[i] = "127.0.0.1:" + freePort(t)
 	}

@@ -173,9 +173,9 @@ func (r *runbook) requireHealthy(hosts ...string) {
 	for _, host := range hosts {
 		r.awaitAction(host, "none", len(hosts))
 		for tag, layer := range r.images {
-			status, manifest, _ := get(r.t, r.host(host).process, "/v2/app/manifests/"+tag)
-			require.Equal(r.t, http.StatusOK, status, "%s through %s: %s", tag, host, manifest)
-			require.Contains(r.t, manifest, layer)
+			response := r.host(host).api(r.t).Do(http.MethodGet, "/v2/app/manifests/"+tag, nil)
+			require.Equal(r.t, http.StatusOK, response.StatusCode, "%s through %s: %s", tag, host, response.Text())
+			require.Contains(r.t, response.Text(), layer)
 			got, _, err := pullBlob(r.host(host).process, "app", layer)
 			require.NoError(r.t, err)
 			require.Equal(r.t, layer, got)

@@ -28,8 +28,7 @@ func TestGrowAndRejoinWithData(t *testing.T) {
 	reg1 := &process{addr: r.host("reg1").listen}
 	layers := map[string]int64{}
 	pushLayer := func(size int64) {
-		digest, err := pushBlob(reg1, "large", content(byte(len(layers)), size))
-		require.NoError(t, err)
+		digest := mustPushBlob(t, reg1, "large", content(byte(len(layers)), size))
 		layers[digest] = size
 	}
 	for left := size; left > 0; left -= largestLayer {

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // writeConfig writes a configuration file for Elliptics servers, with additional lines under http.
@@ -42,8 +44,7 @@ func TestClusterLosesNodes(t *testing.T) {
 	}
 	config := writeConfig(t, "nodes: ["+strings.Join(remotes, ", ")+"], groups: [1, 2, 3], waittimeout: 30s, checktimeout: 1s")
 	p := serve(t, "--config", config)
-	first, err := pushBlob(p, "cluster", content(1, 30<<20))
-	require.NoError(t, err)
+	first := mustPushBlob(t, p, "cluster", content(1, 30<<20))
 
 	const size = 64 << 20
 	body, killed := content(2, size), false
@@ -61,8 +62,7 @@ func TestClusterLosesNodes(t *testing.T) {
 
 	listen := func(remote string) string { return strings.TrimSuffix(remote, ":2") }
 	run(1, listen(remotes[1]))
-	third, err := pushBlob(p, "cluster", content(3, 10<<20))
-	require.NoError(t, err)
+	third := mustPushBlob(t, p, "cluster", content(3, 10<<20))
 	nodes[0].kill()
 	require.Eventually(t, func() bool {
 		_, _, err := pullBlob(p, "cluster", first)
@@ -90,11 +90,10 @@ func TestUnreachableAtStart(t *testing.T) {
 	t.Parallel()
 	address := "127.0.0.1:" + freePort(t)
 	p := serve(t, "--config", writeConfig(t, "nodes: "+address+":2, waittimeout: 2s, checktimeout: 1s"))
-	status, body, h := get(t, p, "/v2/some/manifests/1")
-	require.Equal(t, http.StatusServiceUnavailable, status, body)
-	require.Contains(t, body, "UNAVAILABLE")
-	require.Contains(t, body, "the storage cannot be reached (0 of 1 groups answered, 1 needed)")
-	require.NotEmpty(t, h.Get("Retry-After"))
+	response := p.api(t).Expect(http.StatusServiceUnavailable, http.MethodGet, "/v2/some/manifests/1", nil)
+	require.Contains(t, response.Text(), "UNAVAILABLE")
+	require.Contains(t, response.Text(), "the storage cannot be reached (0 of 1 groups answered, 1 needed)")
+	require.NotEmpty(t, response.Header.Get("Retry-After"))
 	requireLog(t, p, address)
 
 	runNode(t, "--listen", address, "--data", t.TempDir())
@@ -108,8 +107,7 @@ func TestWrongGroup(t *testing.T) {
 	t.Parallel()
 	node := runNode(t, "--listen", "127.0.0.1:0", "--group", "1", "--data", t.TempDir())
 	p := serve(t, "--config", writeConfig(t, "nodes: "+node.addr+", groups: [7]"))
-	status, body, _ := get(t, p, "/v2/some/manifests/1")
-	require.Equal(t, http.StatusServiceUnavailable, status, body)
+	body := p.api(t).Expect(http.StatusServiceUnavailable, http.MethodGet, "/v2/some/manifests/1", nil).Text()
 	require.Contains(t, body, "0 of 1 groups answered, 1 needed")
 	requireLog(t, p, "group 7")
 	requireLog(t, p, "the connected nodes have groups [1]")
@@ -136,9 +134,8 @@ func TestMetrics(t *testing.T) {
 	node := runNode(t, "--listen", "127.0.0.1:0", "--data", t.TempDir())
 	debug := "127.0.0.1:" + freePort(t)
 	p := serve(t, "--config", writeConfig(t, "nodes: "+node.addr, "debug: {addr: '"+debug+"', prometheus: {enabled: true}}"))
-	_, err := pushBlob(p, "some", content(1, 100_000))
-	require.NoError(t, err)
-	_, body, _ := get(t, &process{addr: debug}, "/metrics")
+	mustPushBlob(t, p, "some", content(1, 100_000))
+	body := registrytest.New(t, "http://"+debug).Do(http.MethodGet, "/metrics", nil).Text()
 	require.Contains(t, body, "go_goroutines")
 	p.stop()
 }
@@ -148,8 +145,7 @@ func TestGarbageCollectBesideServe(t *testing.T) {
 	t.Parallel()
 	data := t.TempDir()
 	p := serve(t, "--data", data)
-	orphan, err := pushBlob(p, "repo", content(9, 6<<20))
-	require.NoError(t, err)
+	orphan := mustPushBlob(t, p, "repo", content(9, 6<<20))
 	image := imageTar(t)
 	must(t, nil, "crane", "push", image, p.addr+"/repo:1")
 
@@ -158,7 +154,7 @@ func TestGarbageCollectBesideServe(t *testing.T) {
 	requireBlob(t, p, "repo", orphan, 6<<20)
 	must(t, nil, "crane", "validate", "--remote", p.addr+"/repo:1")
 
-	_, err = command(t, nil, "elliptics-registry", "serve", "--data", data, "--listen", "127.0.0.1:0")
+	_, err := command(t, nil, "elliptics-registry", "serve", "--data", data, "--listen", "127.0.0.1:0")
 	require.ErrorContains(t, err, "in use by process")
 	p.stop()
 	must(t, nil, "elliptics-registry", "garbage-collect", "--data", data)
@@ -186,6 +182,6 @@ func TestDrain(t *testing.T) {
 	require.NoError(t, err)
 
 	p = serve(t, "--data", data)
-	_, _, h := get(t, p, u.path())
+	h := p.api(t).Do(http.MethodGet, u.path(), nil).Header
 	require.Equal(t, fmt.Sprintf("0-%d", size-1), h.Get("Range"))
 }

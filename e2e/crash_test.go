@@ -21,8 +21,7 @@ func TestKilledDuringPush(t *testing.T) {
 	const small = 20
 	var acknowledged []string
 	for i := range small {
-		digest, err := pushBlob(p, "kept", content(byte(100+i), 300_000+int64(i)))
-		require.NoError(t, err)
+		digest := mustPushBlob(t, p, "kept", content(byte(100+i), 300_000+int64(i)))
 		acknowledged = append(acknowledged, digest)
 	}
 
@@ -51,7 +50,7 @@ func TestKilledDuringPush(t *testing.T) {
 	// At least the acknowledged parts are stored, and the upload resumes after the stored bytes.
 	n, location := stored(t, p, u.path())
 	require.GreaterOrEqual(t, n, int64(3*part), "the acknowledged parts of the upload")
-	u.p, u.location = p, location
+	u.location = location
 	rest := content(1, size)
 	_, err = io.CopyN(io.Discard, rest, n)
 	require.NoError(t, err)
@@ -64,8 +63,7 @@ func TestKilledDuringPush(t *testing.T) {
 	requireBlob(t, p, "large", digest, size)
 
 	// Pushing the blob from scratch to another repository also works.
-	again, err := pushBlob(p, "again", content(1, size))
-	require.NoError(t, err)
+	again := mustPushBlob(t, p, "again", content(1, size))
 	require.Equal(t, digest, again)
 	p.stop()
 }

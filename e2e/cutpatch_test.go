@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"syscall"
 	"testing"
@@ -18,17 +19,17 @@ import (
 // stored returns the size and location that a registry reports for an upload.
 func stored(t *testing.T, p *process, path string) (n int64, location string) {
 	t.Helper()
-	status, _, h := get(t, p, path)
-	if status != 204 { // nothing was stored yet
+	response := p.api(t).Do(http.MethodGet, path, nil)
+	if response.StatusCode != 204 { // nothing was stored yet
 		return 0, ""
 	}
 	var last int64
-	_, err := fmt.Sscanf(h.Get("Range"), "0-%d", &last)
-	require.NoError(t, err, h.Get("Range"))
+	_, err := fmt.Sscanf(response.Header.Get("Range"), "0-%d", &last)
+	require.NoError(t, err, response.Header.Get("Range"))
 	if last > 0 {
 		last++
 	}
-	return last, h.Get("Location")
+	return last, response.Header.Get("Location")
 }
 
 // A slow client's long PATCH is interrupted by a kill or a clean shutdown. After the restart, most
@@ -68,7 +69,7 @@ func TestCutInTheMiddleOfAPatch(t *testing.T) {
 			t.Logf("%d bytes sent, %d stored before %v, %d after it", sent, before, how, after)
 			require.GreaterOrEqual(t, after, before)
 			require.LessOrEqual(t, after, sent)
-			u.p, u.location = p, location
+			u.location = location
 			rest, sum := content(7, size), sha256.New()
 			_, err = io.CopyN(sum, rest, after)
 			require.NoError(t, err)

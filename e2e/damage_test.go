@@ -118,8 +118,7 @@ func damageOrigins(t *testing.T, seed uint64) (out []*damageOrigin) {
 	p.kill()
 	keep("a directory after a kill")
 	p = serve(t, "--data", data)
-	filler, err := pushBlob(p, "filler", content(1, 260<<20)) // more than a segment holds
-	require.NoError(t, err)
+	filler := mustPushBlob(t, p, "filler", content(1, 260<<20)) // more than a segment holds
 	push(p, 10)
 	p.stop()
 	keep("two segments after a stop")

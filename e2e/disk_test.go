@@ -123,8 +123,7 @@ func (r *diskRound) run(t *testing.T, clients []*chaosClient) []*chaosClient {
 		clients[i] = clients[i].on(p)
 	}
 	r.verify(t, clients)
-	fresh, err := pushBlob(p, "fresh", content(9, 300_000))
-	require.NoError(t, err)
+	fresh := mustPushBlob(t, p, "fresh", content(9, 300_000))
 	requireBlob(t, p, "fresh", fresh, 300_000)
 	p.stop()
 	disk.unmount()

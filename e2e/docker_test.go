@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"archive/tar"
 	"io"
 	"os"
 	"os/exec"
@@ -15,6 +14,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // startDocker runs an isolated Docker engine, and returns the environment for its client.
@@ -87,18 +88,10 @@ func helloProgram(t *testing.T) []byte {
 func helloRoot(t *testing.T, size int64) string {
 	t.Helper()
 	root := filepath.Join(t.TempDir(), "root.tar")
-	f, err := os.Create(root)
+	data, err := io.ReadAll(content(7, size))
 	require.NoError(t, err)
-	w := tar.NewWriter(f)
-	b := helloProgram(t)
-	require.NoError(t, w.WriteHeader(&tar.Header{Name: "hello", Mode: 0o755, Size: int64(len(b))}))
-	_, err = w.Write(b)
-	require.NoError(t, err)
-	require.NoError(t, w.WriteHeader(&tar.Header{Name: "data", Mode: 0o644, Size: size}))
-	_, err = io.Copy(w, content(7, size))
-	require.NoError(t, err)
-	require.NoError(t, w.Close())
-	require.NoError(t, f.Close())
+	archive := registrytest.Tar("hello", string(helloProgram(t)), "data", string(data))
+	require.NoError(t, os.WriteFile(root, archive, 0o600))
 	return root
 }
 

@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -11,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -25,9 +23,7 @@ import (
 // evictionDisk returns the size in bytes of the disks that the tests fill ten times. E2E_EVICTION
 // sets it in MiB.
 func evictionDisk(t *testing.T) int {
-	size, err := strconv.Atoi(cmp.Or(os.Getenv("E2E_EVICTION"), "64"))
-	require.NoError(t, err, "E2E_EVICTION")
-	return size << 20
+	return int(mebibytes(t, "E2E_EVICTION", 64))
 }
 
 // layerLoad pushes images with evictable layers, and pulls earlier ones. It retries each push.

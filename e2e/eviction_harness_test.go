@@ -4,10 +4,8 @@ package e2e
 
 import (
 	"bytes"
-	"crypto/sha256"
 	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -19,6 +17,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 const (
@@ -152,11 +152,11 @@ func (i taggedImage) layer() blobSource { return i.blobs[1] }
 func (i taggedImage) pushMissing(addr string) error {
 	missing := &image{manifest: i.manifest}
 	for _, b := range i.blobs {
-		response, err := http.Head("http://" + addr + "/v2/" + i.repository + "/blobs/" + b.digest)
+		response, err := registrytest.New(nil, "http://"+addr).Try(http.MethodHead, "/v2/"+i.repository+"/blobs/"+b.digest, nil)
 		if err != nil {
 			return err
 		}
-		if drain(response.Body); response.StatusCode != http.StatusOK {
+		if response.StatusCode != http.StatusOK {
 			missing.blobs = append(missing.blobs, b)
 		}
 	}
@@ -183,22 +183,12 @@ const brokenOff = -1
 // the whole layer. It fails the test if a successful response has other content than the layer.
 func (i taggedImage) pullLayer(t *testing.T, addr, ranges string) (status int) {
 	t.Helper()
-	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+addr+"/v2/"+i.repository+"/blobs/"+i.layer().digest, nil)
-	require.NoError(t, err)
-	if ranges != "" {
-		request.Header.Set("Range", ranges)
-	}
-	response, err := http.DefaultClient.Do(request)
+	response, err := registrytest.New(t, "http://"+addr).Try(http.MethodGet, "/v2/"+i.repository+"/blobs/"+i.layer().digest, nil, "Range", ranges)
 	if err != nil {
 		return brokenOff
 	}
-	defer drain(response.Body)
-	hash := sha256.New()
-	if _, err := io.Copy(hash, response.Body); err != nil {
-		return brokenOff
-	}
 	if response.StatusCode < http.StatusMultipleChoices {
-		assert.Equal(t, i.layer().digest, fmt.Sprintf("sha256:%x", hash.Sum(nil)), "a download has completed with wrong content")
+		assert.Equal(t, i.layer().digest, digestOf(response.Content), "a download has completed with wrong content")
 	}
 	return response.StatusCode
 }

@@ -37,10 +37,9 @@ func TestEvictionOrderAndOutage(t *testing.T) {
 
 	b.s3.link.set(linkState{cut: true})
 	requireImages(t, b.server(), append(resident, cached)...)
-	status, body, header := get(t, b.server(), "/v2/shop/first/blobs/"+uncached.layer().digest)
-	require.Equal(t, http.StatusServiceUnavailable, status)
-	require.Contains(t, body, "only in the bucket")
-	require.NotEmpty(t, header.Get("Retry-After"))
+	response := b.server().api(t).Expect(http.StatusServiceUnavailable, http.MethodGet, "/v2/shop/first/blobs/"+uncached.layer().digest, nil)
+	require.Contains(t, response.Text(), "only in the bucket")
+	require.NotEmpty(t, response.Header.Get("Retry-After"))
 	require.Equal(t, http.StatusServiceUnavailable, uncached.pullLayer(t, b.server().addr, "bytes=0-"))
 
 	// After a start, only a push that relies on an evicted layer needs the bucket.

@@ -3,8 +3,6 @@
 package e2e
 
 import (
-	"crypto/tls"
-	"io"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -37,20 +35,12 @@ func TestExampleNginxForACluster(t *testing.T) {
 	}
 	e := newExample(t, replace...)
 	e.nginx(t, front, "nginx/cluster.conf", "nginx/nginx.conf")
-	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: e.pool}}, Timeout: startTimeout}
-	defer client.CloseIdleConnections()
+	client := e.api(t, "127.0.0.1:"+front)
 	requireAnswers := func(method string, status int, body string) {
 		t.Helper()
 		for range 6 { // twice the number of machines
-			r, err := http.NewRequestWithContext(t.Context(), method, "https://127.0.0.1:"+front+"/v2/app/blobs/uploads/", nil)
-			require.NoError(t, err)
-			resp, err := client.Do(r)
-			require.NoError(t, err)
-			got, err := io.ReadAll(resp.Body)
-			require.NoError(t, err)
-			require.NoError(t, resp.Body.Close())
-			require.Equal(t, status, resp.StatusCode)
-			require.Equal(t, body, strings.TrimSpace(string(got)))
+			got := client.Expect(status, method, "/v2/app/blobs/uploads/", nil)
+			require.Equal(t, body, strings.TrimSpace(got.Text()))
 		}
 	}
 

@@ -32,15 +32,19 @@ type example struct {
 	pool    *x509.CertPool
 }
 
+func exampleCertificate(t *testing.T, expiry time.Time) *certtest.Pair {
+	return certtest.Issue(t, nil, x509.Certificate{
+		Subject: pkix.Name{CommonName: "registry.example.com"}, IsCA: true,
+		DNSNames: []string{"registry.example.com"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
+		NotBefore: time.Now().Add(-time.Hour), NotAfter: expiry,
+	})
+}
+
 // newExample creates what the examples refer to: a certificate for registry.example.com and
 // 127.0.0.1, and the user alice.
 func newExample(t *testing.T, replace ...string) *example {
 	dir := t.TempDir()
-	pair := certtest.Issue(t, nil, x509.Certificate{
-		Subject: pkix.Name{CommonName: "registry.example.com"}, IsCA: true,
-		DNSNames: []string{"registry.example.com"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
-	})
+	pair := exampleCertificate(t, time.Now().Add(time.Hour))
 	pair.Write(t, dir)
 	password, err := bcrypt.GenerateFromPassword([]byte("s3cr3t"), bcrypt.MinCost)
 	require.NoError(t, err)
@@ -66,6 +70,13 @@ func (e *example) serve(t *testing.T, path string) *process {
 	config := e.file(t, path)
 	must(t, nil, "elliptics-registry", "check-config", config)
 	return start(t, registryLine, "serve", "--config", config)
+}
+
+// api returns a client that trusts the example's certificate.
+func (e *example) api(t *testing.T, address string) registrytest.Client {
+	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: e.pool}}, Timeout: startTimeout}
+	t.Cleanup(client.CloseIdleConnections)
+	return registrytest.New(t, "https://"+address).Via(client)
 }
 
 // pushAndPull pushes and pulls an image through the registry at address, trusting the example's
@@ -123,12 +134,7 @@ func TestExampleToken(t *testing.T) {
 	port := freePort(t)
 	e := newExample(t, "addr: :443", "addr: 127.0.0.1:"+port)
 	e.serve(t, "token/config.yml")
-	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: e.pool}}, Timeout: commandTimeout}
-	defer client.CloseIdleConnections()
-	resp, err := client.Get("https://127.0.0.1:" + port + "/v2/team/image/manifests/1")
-	require.NoError(t, err)
-	defer resp.Body.Close()
-	require.Equal(t, http.StatusUnauthorized, resp.StatusCode)
+	resp := e.api(t, "127.0.0.1:"+port).Expect(http.StatusUnauthorized, http.MethodGet, "/v2/team/image/manifests/1", nil)
 	require.Equal(t, `Bearer realm="https://auth.example.com/token",service="registry.example.com",scope="repository:team/image:pull"`, resp.Header.Get("WWW-Authenticate"))
 }
 
@@ -158,9 +164,7 @@ func background(t *testing.T, port, name string, args ...string) {
 // takesLongPasswords checks that a long OpenID Connect token passes the proxy and reaches the
 // registry, which then rejects the token.
 func (e *example) takesLongPasswords(t *testing.T, address string) {
-	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: e.pool}}, Timeout: commandTimeout}
-	defer client.CloseIdleConnections()
-	registrytest.New(t, "https://"+address).Via(client).As("ci", strings.Repeat("a", 60<<10)).Expect(http.StatusUnauthorized, http.MethodGet, "/v2/", nil)
+	e.api(t, address).As("ci", strings.Repeat("a", 60<<10)).Expect(http.StatusUnauthorized, http.MethodGet, "/v2/", nil)
 }
 
 // nginx runs nginx with the example's files, and waits until it listens on port.

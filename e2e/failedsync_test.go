@@ -3,8 +3,6 @@
 package e2e
 
 import (
-	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -15,6 +13,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // After a failed sync, the page cache holds data that is not on the disk. If the node serves that
@@ -71,9 +71,7 @@ func TestLongStart(t *testing.T) {
 	p := serve(t, "--data", data)
 	digest := ""
 	for i := range 40 {
-		var err error
-		digest, err = pushBlob(p, "hello", content(byte(i), 100_000))
-		require.NoError(t, err)
+		digest = mustPushBlob(t, p, "hello", content(byte(i), 100_000))
 	}
 	p.stop()
 	require.NoError(t, os.RemoveAll(filepath.Join(data, "group-1", "index")))
@@ -88,17 +86,9 @@ func TestLongStart(t *testing.T) {
 	address := "127.0.0.1:" + freePort(t)
 	cmd := m.start(nil, "serve", "--data", data, "--listen", address)
 	require.Regexp(t, `^EXTEND_TIMEOUT_USEC=\d+\nSTATUS=.*group 1 has read \d+% of its data$`, m.notice())
-	ask := func(path string) (int, string) {
-		resp, err := http.Get("http://" + address + path)
-		require.NoError(t, err)
-		defer resp.Body.Close()
-		b, err := io.ReadAll(resp.Body)
-		require.NoError(t, err)
-		return resp.StatusCode, string(b)
-	}
+	client := registrytest.New(t, "http://"+address)
 	for path, want := range map[string]int{"/livez": 200, "/startupz": 200, "/readyz": 503, "/v2/": 503} {
-		status, body := ask(path)
-		require.Equal(t, want, status, "%s: %s", path, body)
+		body := client.Expect(want, http.MethodGet, path, nil).Text()
 		if want == 503 {
 			require.Contains(t, body, "group 1 has read")
 		}
@@ -108,10 +98,8 @@ func TestLongStart(t *testing.T) {
 	for text := m.notice(); !strings.HasPrefix(text, "READY=1"); text = m.notice() {
 		require.Contains(t, text, "EXTEND_TIMEOUT_USEC=")
 	}
-	status, _ := ask("/readyz")
-	require.Equal(t, http.StatusOK, status)
-	status, body := ask(fmt.Sprintf("/v2/hello/blobs/%s", digest))
-	require.Equal(t, http.StatusOK, status)
+	client.Expect(http.StatusOK, http.MethodGet, "/readyz", nil)
+	body := client.Expect(http.StatusOK, http.MethodGet, "/v2/hello/blobs/"+digest, nil).Content
 	require.Len(t, body, 100_000)
 	require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
 	require.NoError(t, cmd.Wait())

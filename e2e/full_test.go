@@ -24,14 +24,13 @@ func TestDiskFull(t *testing.T) {
 	t.Parallel()
 	dir := smallDisk(t, 256<<20)
 	p := serve(t, "--data", filepath.Join(dir, "data"))
-	kept, err := pushBlob(p, "kept", content(1, 20<<20))
-	require.NoError(t, err)
+	kept := mustPushBlob(t, p, "kept", content(1, 20<<20))
 
-	_, err = pushBlob(p, "large", content(2, 400<<20))
+	_, err := pushBlob(p, "large", content(2, 400<<20))
 	require.ErrorContains(t, err, "503")
 	require.ErrorContains(t, err, "the storage is full")
 	requireBlob(t, p, "kept", kept, 20<<20)
-	_, body, _ := get(t, p, "/v2/_catalog")
+	body := p.api(t).Do(http.MethodGet, "/v2/_catalog", nil).Text()
 	require.NotContains(t, body, "large", "a repository without a manifest")
 
 	// Repeat after a restart with the full disk.
@@ -41,8 +40,7 @@ func TestDiskFull(t *testing.T) {
 
 	// Once the disk has more space, pushes work again.
 	require.NoError(t, syscall.Mount("tmpfs", dir, "tmpfs", syscall.MS_REMOUNT, "size=1g"))
-	digest, err := pushBlob(p, "large", content(2, 200<<20))
-	require.NoError(t, err)
+	digest := mustPushBlob(t, p, "large", content(2, 200<<20))
 	requireBlob(t, p, "large", digest, 200<<20)
 }
 

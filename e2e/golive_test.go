@@ -27,6 +27,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 const (
@@ -57,9 +58,7 @@ func requireLive(t *testing.T, authority *pebble, docker []string, initOutput st
 	must(t, docker, "docker", "push", publicName+"/hello:1")
 	require.Contains(t, must(t, docker, "elliptics-registry", "status", "https://"+publicName), "No problems")
 
-	response, err := authority.client.Get("http://" + publicName + "/readyz")
-	require.NoError(t, err)
-	drain(response.Body)
+	response := registrytest.New(t, "http://"+publicName).Via(authority.client).Do(http.MethodGet, "/readyz", nil)
 	require.Equal(t, "https://"+publicName+"/readyz", response.Request.URL.String())
 }
 

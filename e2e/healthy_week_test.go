@@ -66,7 +66,7 @@ func newCompany(t *testing.T, keepsNotices bool) *company {
 	}
 	c.process = start(t, registryLine, "serve", "--config", c.config)
 
-	c.certificate = newExample(t).certificateUntil(t, time.Now().Add(time.Hour))
+	c.certificate = certificateUntil(t, time.Now().Add(time.Hour))
 	proxy := fmt.Sprintf(faultyProxy, t.TempDir(), port, c.certificate, back, "proxy_buffering on;")
 	file := filepath.Join(dir, "nginx.conf")
 	require.NoError(t, os.WriteFile(file, []byte(strings.ReplaceAll(proxy, "http://", "https://")), 0o600))

@@ -4,7 +4,6 @@ package e2e
 
 import (
 	"fmt"
-	"io"
 	"maps"
 	"net/http"
 	"os"
@@ -18,6 +17,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // film is a recording of a registry's metrics, as Prometheus would have scraped them. The recording
@@ -55,13 +56,11 @@ func (f *film) take(steps int) {
 	require.NoError(f.t, err)
 	watched := metricName.FindAllString(string(text), -1)
 	now := map[string]string{`up{job="elliptics-registry"}`: "0"}
-	if resp, err := http.Get("http://" + f.address + "/metrics"); err == nil {
-		defer drain(resp.Body)
+	if resp, err := registrytest.New(f.t, "http://"+f.address).Try(http.MethodGet, "/metrics", nil); resp.Response != nil {
 		require.Equal(f.t, http.StatusOK, resp.StatusCode)
-		b, err := io.ReadAll(resp.Body)
 		require.NoError(f.t, err)
 		now[`up{job="elliptics-registry"}`] = "1"
-		for _, m := range metricLine.FindAllStringSubmatch(string(b), -1) {
+		for _, m := range metricLine.FindAllStringSubmatch(resp.Text(), -1) {
 			if slices.Contains(watched, m[1]) {
 				series := fmt.Sprintf(`%s{job="elliptics-registry",%s}`, m[1], m[2])
 				now[series] = f.value(m[1], series, m[3])

@@ -13,7 +13,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
@@ -51,10 +50,7 @@ func serveOther(t *testing.T, path, name, configFormat string) string {
 	cmd.Env = append(os.Environ(), "OTEL_TRACES_EXPORTER=none")
 	p := begin(t, regexp.MustCompile(`()`), cmd)
 	p.addr = "127.0.0.1:" + port
-	require.Eventually(t, func() bool {
-		response, err := http.Get(p.url("/v2/"))
-		return err == nil && response.Body.Close() == nil
-	}, time.Minute, 50*time.Millisecond)
+	awaitHTTP(t, p.url("/v2/"), http.StatusOK)
 	return p.addr
 }
 

@@ -4,7 +4,6 @@ package e2e
 
 import (
 	"bytes"
-	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -44,10 +43,8 @@ type slowRegistry struct {
 func newSlowRegistry(t *testing.T, layers int, size int64) *slowRegistry {
 	s := &slowRegistry{requests: make(map[string]int)}
 	for i := range layers {
-		h := sha256.New()
-		_, err := io.Copy(h, content(byte(i), size))
-		require.NoError(t, err)
-		s.layers = append(s.layers, v1.Descriptor{MediaType: v1.MediaTypeImageLayer, Digest: digest.NewDigest(digest.SHA256, h), Size: size})
+		layer := blobSource{seed: [32]byte{byte(i)}, size: size}.sum()
+		s.layers = append(s.layers, layer.descriptor(v1.MediaTypeImageLayer))
 	}
 	s.manifest = registrytest.JSON(manifestType, registrytest.ManifestOf(registrytest.Config("{}").Descriptor, s.layers...)).Content
 	s.Server = httptest.NewServer(s)
@@ -98,19 +95,16 @@ func TestMirrorManyClients(t *testing.T) {
 	config := filepath.Join(t.TempDir(), "config.yml")
 	require.NoError(t, os.WriteFile(config, fmt.Appendf(nil, "version: 0.1\nstorage: {elliptics: {embedded: %s}}\nmirror: {registries: [{name: docker.io, url: '%s'}]}\n", t.TempDir(), upstream.URL), 0o600))
 	p := serve(t, "--config", config)
-	small, err := pushBlob(p, "small", content(200, 10_000))
-	require.NoError(t, err)
+	small := mustPushBlob(t, p, "small", content(200, 10_000))
 	others := startTimedPulls(t, p, "small", small)
 
 	var g errgroup.Group
 	began := time.Now()
 	for i := range clients {
 		g.Go(func() error {
-			resp, err := http.Get(p.url("/v2/docker.io/library/app/manifests/1"))
-			if err != nil {
+			if _, err := p.api(t).Try(http.MethodGet, "/v2/docker.io/library/app/manifests/1", nil); err != nil {
 				return err
 			}
-			drain(resp.Body)
 			for _, l := range upstream.layers {
 				if err := pullLayer(p, l, i%10 == 0); err != nil {
 					return err

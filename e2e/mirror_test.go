@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"encoding/base64"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -205,8 +204,5 @@ func TestMirrorBuildKit(t *testing.T) {
 
 // dockerHubLogin writes a client configuration with credentials for Docker Hub.
 func dockerHubLogin(t *testing.T) string {
-	dir := t.TempDir()
-	login := base64.StdEncoding.EncodeToString([]byte("alice:s3cr3t for Docker Hub"))
-	require.NoError(t, os.WriteFile(filepath.Join(dir, "config.json"), fmt.Appendf(nil, `{"auths": {"https://index.docker.io/v1/": {"auth": %q}}}`, login), 0o600))
-	return dir
+	return filepath.Dir(loginFile(t, "https://index.docker.io/v1/", "alice", "s3cr3t for Docker Hub"))
 }

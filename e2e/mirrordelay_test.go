@@ -36,10 +36,7 @@ func TestMirrorDelaysAHijackedTag(t *testing.T) {
 		text += fmt.Sprintf("mirror: {space: %s, registries: [{name: upstream.test, url: 'http://%s', check: 0s, delay: %s}]}\n", space, upstream.addr, delay)
 		require.NoError(t, os.WriteFile(config, []byte(text), 0o600))
 		mirror = startProgram(t, program, s3.env(s3.writer), registryLine, "serve", "--restore", "--listen", address, "--config", config)
-		require.Eventually(t, func() bool {
-			response, err := http.Get(mirror.url("/readyz"))
-			return err == nil && response.Body.Close() == nil && response.StatusCode == http.StatusOK
-		}, time.Minute, 50*time.Millisecond)
+		awaitHTTP(t, mirror.url("/readyz"), http.StatusOK)
 	}
 	tool := func(args ...string) string {
 		return must(t, s3.env(s3.writer), "elliptics-registry", append(args, "--config", config)...)

@@ -17,6 +17,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // host is a disposable overlay of this machine's file system, in separate namespaces. Packages can
@@ -222,10 +224,7 @@ func TestRPMPackage(t *testing.T) {
 	h.run("rpm", "--nodeps", "-i", "/package.rpm")
 	require.Contains(t, h.run("rpm", "-qc", "elliptics-registry"), "/etc/elliptics-registry/config.yml")
 	cmd, addr := h.serveUnit(newManager(t))
-	resp, err := http.Get("http://" + addr + "/v2/")
-	require.NoError(t, err)
-	drain(resp.Body)
-	require.Equal(t, http.StatusOK, resp.StatusCode)
+	registrytest.New(t, "http://"+addr).Expect(http.StatusOK, http.MethodGet, "/v2/", nil)
 	require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
 	require.NoError(t, cmd.Wait())
 	h.run("rpm", "--nodeps", "-e", "elliptics-registry")

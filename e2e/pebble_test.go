@@ -6,7 +6,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"os/exec"
@@ -18,6 +17,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/certs"
 )
 
@@ -101,11 +101,8 @@ func startPebble(t *testing.T, lifetime time.Duration) *pebble {
 	var root []byte
 	for _, url := range []string{pebbleDirectory, "https://127.0.0.1:15000/roots/0"} {
 		require.Eventually(t, func() bool {
-			response, err := p.client.Get(url)
-			if err == nil {
-				root, err = io.ReadAll(response.Body)
-				drain(response.Body)
-			}
+			response, err := registrytest.New(t, "").Via(p.client).Try(http.MethodGet, url, nil)
+			root = response.Content
 			return err == nil
 		}, startTimeout, 50*time.Millisecond)
 	}

@@ -3,11 +3,8 @@
 package e2e
 
 import (
-	"crypto/rand"
 	"crypto/tls"
-	"crypto/x509"
 	"encoding/json"
-	"encoding/pem"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -46,17 +43,11 @@ http {
 }
 `
 
-// certificateUntil writes the example's key and certificate, with another expiry, into one file.
-func (e *example) certificateUntil(t *testing.T, expiry time.Time) string {
-	pair, err := tls.LoadX509KeyPair(filepath.Join(e.dir, "cert.pem"), filepath.Join(e.dir, "key.pem"))
-	require.NoError(t, err)
-	pair.Leaf.NotAfter = expiry
-	der, err := x509.CreateCertificate(rand.Reader, pair.Leaf, pair.Leaf, pair.Leaf.PublicKey, pair.PrivateKey)
-	require.NoError(t, err)
-	key, err := os.ReadFile(filepath.Join(e.dir, "key.pem"))
-	require.NoError(t, err)
+// certificateUntil writes a self-signed certificate and its key into one file.
+func certificateUntil(t *testing.T, expiry time.Time) string {
+	pair := exampleCertificate(t, expiry)
 	file := filepath.Join(t.TempDir(), "pair.pem")
-	require.NoError(t, os.WriteFile(file, append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), key...), 0o600))
+	require.NoError(t, os.WriteFile(file, slices.Concat(pair.CertPEM, pair.KeyPEM), 0o600))
 	return file
 }
 
@@ -109,7 +100,7 @@ func TestProbeBehindNginx(t *testing.T) {
 			if name == "expired-certificate" {
 				expiry = time.Now().Add(-time.Minute)
 			}
-			dir, port, certificate := t.TempDir(), freePort(t), e.certificateUntil(t, expiry)
+			dir, port, certificate := t.TempDir(), freePort(t), certificateUntil(t, expiry)
 			file := filepath.Join(dir, "nginx.conf")
 			require.NoError(t, os.WriteFile(file, fmt.Appendf(nil, faultyProxy, dir, port, certificate, registry.addr, c.mistake), 0o600))
 			background(t, port, "nginx", "-p", dir, "-c", file)

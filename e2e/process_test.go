@@ -6,8 +6,8 @@ import (
 	"bufio"
 	"bytes"
 	"fmt"
-	"io"
 	"net"
+	"net/http"
 	"os"
 	"os/exec"
 	"regexp"
@@ -231,6 +231,14 @@ func (p *process) url(path string) string { return "http://" + p.addr + path }
 // api returns an anonymous client of the process. See [registrytest.New] for a nil t.
 func (p *process) api(t testing.TB) registrytest.Client { return registrytest.New(t, p.url("")) }
 
+// awaitHTTP waits until a GET request for url gets the given status.
+func awaitHTTP(t *testing.T, url string, status int) {
+	t.Helper()
+	require.Eventually(t, func() bool {
+		return registrytest.New(t, "").Status(http.MethodGet, url) == status
+	}, time.Minute, 50*time.Millisecond, "%s does not return %d", url, status)
+}
+
 // lastPort is the last port that freePort has tried.
 var lastPort atomic.Int64
 
@@ -249,10 +257,4 @@ func freePort(t *testing.T) string {
 			return port
 		}
 	}
-}
-
-// drain reads the rest of a body and closes it.
-func drain(r io.ReadCloser) {
-	_, _ = io.Copy(io.Discard, r)
-	r.Close()
 }

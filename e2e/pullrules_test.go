@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"encoding/base64"
 	"fmt"
 	"net/http"
 	"os"
@@ -16,7 +15,6 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
-	"github.com/opencontainers/image-spec/specs-go"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -65,15 +63,12 @@ policy:
 
 // login writes a client configuration with a user's password, and returns its directory.
 func (g *guarded) login(t *testing.T, user string) string {
-	dir := t.TempDir()
-	auth := base64.StdEncoding.EncodeToString([]byte(user + ":" + user))
-	require.NoError(t, os.WriteFile(filepath.Join(dir, "config.json"), fmt.Appendf(nil, `{"auths":{%q:{"auth":%q}}}`, g.addr, auth), 0o600))
-	return dir
+	return filepath.Dir(loginFile(t, g.addr, user, user))
 }
 
 // upload pushes a blob, or a manifest if tag is not "", as the user ci.
 func (g *guarded) upload(t *testing.T, repository, tag, mediaType string, content []byte) v1.Descriptor {
-	ci := registrytest.New(t, g.url("")).As("ci", "ci")
+	ci := g.api(t).As("ci", "ci")
 	b := registrytest.NewBlob(mediaType, content)
 	if tag == "" {
 		return ci.PushBlob(repository, b)
@@ -82,19 +77,14 @@ func (g *guarded) upload(t *testing.T, repository, tag, mediaType string, conten
 	return b.Descriptor
 }
 
-// layer pushes an uncompressed layer that contains one file with the given text.
-func (g *guarded) layer(t *testing.T, repository, text string) v1.Descriptor {
-	return g.upload(t, repository, "", v1.MediaTypeImageLayer, registrytest.Tar("text", text))
-}
-
 // multiPlatform pushes an image for two platforms with the tag 1, and returns its index.
-func (g *guarded) multiPlatform(t *testing.T, repository string) v1.Descriptor {
+func (g *guarded) multiPlatform(t *testing.T, repository string) registrytest.Manifest {
 	var images []registrytest.Manifest
 	for _, architecture := range []string{runtime.GOARCH, "s390x"} {
 		layer := registrytest.Layer(registrytest.Tar("text", repository+architecture))
 		images = append(images, registrytest.ImageFor(architecture, layer))
 	}
-	return registrytest.New(t, g.url("")).As("ci", "ci").Push(repository, registrytest.Index(images...), "1").Descriptor
+	return g.api(t).As("ci", "ci").Push(repository, registrytest.Index(images...), "1")
 }
 
 // cosign runs a cosign command for an image, as a user, in the bundle format or the legacy format.
@@ -147,7 +137,7 @@ func TestPullRules(t *testing.T) {
 	require.NoError(t, g.cmd.Process.Signal(syscall.SIGHUP))
 	requireLog(t, g.process, "reloaded")
 
-	formats, indexes := map[string]bool{"prod/bundle": true, "prod/legacy": false}, make(map[string]v1.Descriptor)
+	formats, indexes := map[string]bool{"prod/bundle": true, "prod/legacy": false}, make(map[string]registrytest.Manifest)
 	require.NoError(t, os.WriteFile(g.file("sbom"), []byte(`{"spdxVersion":"SPDX-2.3"}`), 0o600))
 	for repository, bundles := range formats {
 		indexes[repository] = g.multiPlatform(t, repository)
@@ -165,11 +155,9 @@ func TestPullRules(t *testing.T) {
 	t.Run("runtimes", func(t *testing.T) {
 		// The rule serves this artifact without a signature, which is safe only if no runtime
 		// accepts it.
-		subject := indexes["prod/bundle"]
-		artifact := g.upload(t, "prod/bundle", "artifact", v1.MediaTypeImageManifest, mustJSON(t, v1.Manifest{
-			Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest, ArtifactType: "application/vnd.example", Subject: &subject,
-			Config: g.upload(t, "prod/bundle", "", v1.MediaTypeEmptyJSON, []byte("{}")), Layers: []v1.Descriptor{g.layer(t, "prod/bundle", "unsigned")},
-		}))
+		layer := registrytest.Layer(registrytest.Tar("text", "unsigned"))
+		artifact := registrytest.Referrer(indexes["prod/bundle"], "application/vnd.example", layer)
+		g.api(t).As("ci", "ci").Push("prod/bundle", artifact, "artifact")
 		for name, pull := range runtimes {
 			for repository := range formats {
 				for range 2 {
@@ -194,7 +182,8 @@ func TestPullRules(t *testing.T) {
 	// attachments.
 	t.Run("disguised images", func(t *testing.T) {
 		const repository, chartConfig = "prod/bundle", "application/vnd.cncf.helm.config.v1+json"
-		subject, layer := indexes[repository], g.layer(t, repository, "disguised")
+		subject := indexes[repository].Descriptor
+		layer := g.upload(t, repository, "", v1.MediaTypeImageLayer, registrytest.Tar("text", "disguised"))
 		config := g.upload(t, repository, "", v1.MediaTypeImageConfig, mustJSON(t, v1.Image{
 			Platform: v1.Platform{OS: "linux", Architecture: runtime.GOARCH}, RootFS: v1.RootFS{Type: "layers", DiffIDs: []digest.Digest{layer.Digest}},
 		}))
@@ -208,7 +197,7 @@ func TestPullRules(t *testing.T) {
 				return "c"
 			},
 		} {
-			m := v1.Manifest{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest, Config: config, Layers: []v1.Descriptor{layer}}
+			m := registrytest.ManifestOf(config, layer)
 			tag := disguise(&m)
 			image := g.addr + "/" + repository + "@" + string(g.upload(t, repository, tag, m.MediaType, mustJSON(t, m)).Digest)
 			for client, pull := range runtimesOf("ci") {

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // with inserts flags before a machine's existing flags.
@@ -51,8 +53,7 @@ func (w *testbed) requireEverywhere(digest string, size int64) {
 func (w *testbed) alone(m *machine, seed byte) (digest string) {
 	w.t.Helper()
 	p := serve(w.t, "--data", m.data)
-	digest, err := pushBlob(p, "app", content(seed, 100_000))
-	require.NoError(w.t, err)
+	digest = mustPushBlob(w.t, p, "app", content(seed, 100_000))
 	p.stop()
 	return digest
 }
@@ -93,8 +94,7 @@ func TestFormLate(t *testing.T) {
 	again.args[2] = "127.0.0.1:" + freePort(t)
 	w.begin(again)
 	require.ErrorContains(t, again.await(), "in use")
-	digest, err := pushBlob(two.process, "app", content(1, 100_000))
-	require.NoError(t, err)
+	digest := mustPushBlob(t, two.process, "app", content(1, 100_000))
 	w.requireEverywhere(digest, 100_000)
 }
 
@@ -189,9 +189,9 @@ func TestFormDuringImport(t *testing.T) {
 	w := newFormed(t, "elliptics-registry", 1)
 	source := filepath.Join(t.TempDir(), "source")
 	p := serve(t, "--data", source)
-	_, err := pushBlob(p, "app", raceConfig.content())
-	require.NoError(t, err)
-	image, _ := putManifest(t, p, "app", manifestType, newImage([]blobSource{raceConfig}, nil).manifest)
+	mustPushBlob(t, p, "app", raceConfig.content())
+	manifest := registrytest.NewBlob(manifestType, newImage([]blobSource{raceConfig}, nil).manifest)
+	image := p.api(t).Push("app", registrytest.Manifest{Blob: manifest}).Digest.String()
 	p.stop()
 	layout := filepath.Join(t.TempDir(), "layout")
 	must(t, nil, "elliptics-registry", "export", layout, "--data", source)
@@ -213,7 +213,7 @@ func TestFormDuringImport(t *testing.T) {
 	}
 	w.requireOneCluster()
 	for _, m := range w.registries {
-		status, _, _ := get(t, m.process, "/v2/app/manifests/"+image)
+		status := m.api(t).Do(http.MethodGet, "/v2/app/manifests/"+image, nil).StatusCode
 		require.Equal(t, want, status, m.name)
 	}
 }

@@ -47,8 +47,7 @@ func TestDamageOnMachines(t *testing.T) {
 	for i, size := range []int64{20_000, 3 << 20} { // inline in a record, and in a chunk
 		data, err := io.ReadAll(content(byte(i+1), size))
 		require.NoError(t, err)
-		digest, err := pushBlob(one.process, "app", content(byte(i+1), size))
-		require.NoError(t, err)
+		digest := mustPushBlob(t, one.process, "app", content(byte(i+1), size))
 		w.requireEverywhere(digest, size)
 
 		one.flip(t, data)
@@ -67,8 +66,7 @@ func TestUnknownLossOnAMachine(t *testing.T) {
 	t.Parallel()
 	w := startFormed(t, "elliptics-registry", 1)
 	m := w.registries[0]
-	digest, err := pushBlob(m.process, "app", content(1, 1000))
-	require.NoError(t, err)
+	digest := mustPushBlob(t, m.process, "app", content(1, 1000))
 	m.kill()
 	files, err := filepath.Glob(filepath.Join(m.data, "*", "*.seg"))
 	require.NoError(t, err)
@@ -132,8 +130,7 @@ func TestBadSectorsOnAMachine(t *testing.T) {
 	w, m, disk := startOnFaultyDisk(t)
 	sizes := map[string]int64{}
 	for i, size := range []int64{20_000, 3 << 20} { // inline in a record, and in a chunk
-		digest, err := pushBlob(m.process, "app", content(byte(i+1), size))
-		require.NoError(t, err)
+		digest := mustPushBlob(t, m.process, "app", content(byte(i+1), size))
 		w.requireEverywhere(digest, size)
 		sizes[digest] = size
 	}
@@ -171,8 +168,7 @@ func TestHungDiskOnAMachine(t *testing.T) {
 		t.Run(op, func(t *testing.T) {
 			t.Parallel()
 			w, m, disk := startOnFaultyDisk(t)
-			digest, err := pushBlob(m.process, "app", content(1, 100_000))
-			require.NoError(t, err)
+			digest := mustPushBlob(t, m.process, "app", content(1, 100_000))
 			work := func() { _, _ = pushBlob(w.registries[1].process, "app", content(2, 100_000)) }
 			if op == "read" { // the hang must be detected without any write
 				w.requireEverywhere(digest, 100_000)
@@ -196,8 +192,7 @@ func TestHungSectorsOnAMachine(t *testing.T) {
 	t.Parallel()
 	const size = 400_000
 	w, m, disk := startOnFaultyDisk(t)
-	digest, err := pushBlob(m.process, "app", content(1, size))
-	require.NoError(t, err)
+	digest := mustPushBlob(t, m.process, "app", content(1, size))
 	w.requireEverywhere(digest, size)
 	m.dropCache(t)
 	disk.fail(diskFault{Ops: "read", Match: segments, Below: size, Delay: 5 * time.Minute}) // the records come after the chunk, and stay readable

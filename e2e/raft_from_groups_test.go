@@ -25,11 +25,9 @@ func TestGroupsBecomeACluster(t *testing.T) {
 	config := writeConfig(t, "nodes: ["+strings.Join(remotes, ", ")+"], groups: [1, 2, 3], waittimeout: 30s, checktimeout: 1s")
 	p := serve(t, "--config", config)
 	nodes[1].kill()
-	missed, err := pushBlob(p, "shop/app", content(1, 9<<20))
-	require.NoError(t, err)
+	missed := mustPushBlob(t, p, "shop/app", content(1, 9<<20))
 	nodes[1] = runNode(t, "--listen", strings.TrimSuffix(remotes[1], ":2"), "--group", "2", "--data", dirs[1])
-	known, err := pushBlob(p, "shop/app", content(2, 100_000))
-	require.NoError(t, err)
+	known := mustPushBlob(t, p, "shop/app", content(2, 100_000))
 	p.stop()
 	must(t, nil, "elliptics-registry", "scrub", "--config", config)
 	for _, n := range nodes {
@@ -43,7 +41,6 @@ func TestGroupsBecomeACluster(t *testing.T) {
 	p = serve(t, "--config", formed)
 	requireBlob(t, p, "shop/app", missed, 9<<20)
 	requireBlob(t, p, "shop/app", known, 100_000)
-	_, err = pushBlob(p, "shop/app", content(3, 1<<20))
-	require.NoError(t, err)
+	mustPushBlob(t, p, "shop/app", content(3, 1<<20))
 	require.Contains(t, must(t, nil, "elliptics-registry", "fsck", "--config", formed), "nothing found")
 }

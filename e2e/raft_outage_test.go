@@ -106,8 +106,7 @@ func TestMachineDownForLong(t *testing.T) {
 	requireFreed(w.registries[:]...)
 	for i, m := range w.registries {
 		require.NoError(t, (&lifeClient{chaosClient: c.on(m.process)}).verifyAll(), m.name)
-		status, body, _ := get(t, m.process, "/v2/ci/app/tags/list")
-		require.Equal(t, http.StatusOK, status)
+		body := m.api(t).Expect(http.StatusOK, http.MethodGet, "/v2/ci/app/tags/list", nil).Text()
 		var list struct{ Tags []string }
 		require.NoError(t, json.Unmarshal([]byte(body), &list))
 		slices.Sort(list.Tags)

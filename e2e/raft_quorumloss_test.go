@@ -50,8 +50,7 @@ func TestContainerdPullsWithoutQuorum(t *testing.T) {
 	require.NoError(t, err, out)
 	out, err = pull(":c")
 	require.ErrorContains(t, fmt.Errorf("%s: %w", out, err), "503")
-	status, body, _ := get(t, last.process, "/readyz")
-	require.Equal(t, http.StatusOK, status)
+	body := last.api(t).Expect(http.StatusOK, http.MethodGet, "/readyz", nil).Text()
 	require.Contains(t, body, `"degraded"`)
 
 	last.kill()

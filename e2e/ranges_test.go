@@ -139,8 +139,7 @@ skip_mount_home = "true"
 func TestParallelRangePull(t *testing.T) {
 	t.Parallel()
 	p := serve(t, "--data", t.TempDir())
-	digest, err := pushBlob(p, "ranges", content(1, 16<<20))
-	require.NoError(t, err)
+	digest := mustPushBlob(t, p, "ranges", content(1, 16<<20))
 	log := newRangeLog(t, p, true) // Otherwise the first connection could fetch the whole layer.
 	must(t, nil, "aria2c", "--no-conf", "--no-proxy=127.0.0.1", "--dir", t.TempDir(), "--max-tries=1", "--split=4", "--max-connection-per-server=4",
 		"--min-split-size=1M", "--checksum=sha-256="+strings.TrimPrefix(digest, "sha256:"),

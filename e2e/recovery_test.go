@@ -22,6 +22,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // recoveryCycles returns how often a test destroys the disk. E2E_RECOVERY overrides the default.
@@ -75,18 +77,8 @@ func (b *recoveryBed) wipe() {
 }
 
 // manifestStatus returns the status of a request for an image's tag, or 0 without a response.
-func (i taggedImage) manifestStatus(ctx context.Context, addr string) int {
-	request, err := http.NewRequestWithContext(ctx, http.MethodHead, i.manifestURL(addr), nil)
-	if err != nil {
-		return 0
-	}
-	request.Header.Set("Accept", manifestType)
-	response, err := http.DefaultClient.Do(request)
-	if err != nil {
-		return 0
-	}
-	drain(response.Body)
-	return response.StatusCode
+func (i taggedImage) manifestStatus(addr string) int {
+	return registrytest.New(nil, "").Status(http.MethodHead, i.manifestURL(addr), "Accept", manifestType)
 }
 
 // watch keeps asking every machine for safe images, until the returned function is called. A
@@ -99,7 +91,7 @@ func (b *recoveryBed) watch() (stop func()) {
 		clients.Go(func() {
 			for ; ctx.Err() == nil && len(safe) > 0; time.Sleep(5 * time.Millisecond) {
 				i := safe[rand.IntN(len(safe))]
-				status := i.manifestStatus(ctx, m.listen)
+				status := i.manifestStatus(m.listen)
 				if !assert.Contains(b.t, []int{0, http.StatusOK, http.StatusServiceUnavailable}, status, "%s:%s", i.repository, i.tag) {
 					return
 				}
@@ -310,7 +302,7 @@ func TestDiskIsLostAfterEachKill(t *testing.T) {
 			loadTime = max(time.Since(began), loadTime/2)
 			stopWatching()
 			for _, i := range pushed[firstAtRisk:] {
-				if i.manifestStatus(t.Context(), b.server().addr) == http.StatusNotFound {
+				if i.manifestStatus(b.server().addr) == http.StatusNotFound {
 					lost++
 				} else {
 					survived++

@@ -3,8 +3,6 @@
 package e2e
 
 import (
-	"crypto/sha256"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"os"
@@ -12,8 +10,11 @@ import (
 	"strings"
 	"testing"
 
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // spec11 makes oras use the referrers API without falling back to tags.
@@ -63,51 +64,31 @@ func TestReferrersByEightAtOnce(t *testing.T) {
 	require.Equal(t, attached, strings.Count(oras(t, "discover --format json", p.addr+"/referrers/copy:1"), `"artifactType"`))
 }
 
-// putManifest pushes a manifest by digest, and returns the digest and the response headers.
-func putManifest(t *testing.T, p *process, repo, mediaType string, manifest []byte) (digest string, h http.Header) {
-	t.Helper()
-	digest = digestOf(manifest)
-	return digest, p.api(t).Expect(http.StatusCreated, http.MethodPut, "/v2/"+repo+"/manifests/"+digest, manifest, "Content-Type", mediaType).Header
-}
-
-const (
-	ociManifest = "application/vnd.oci.image.manifest.v1+json"
-	ociEmpty    = "application/vnd.oci.empty.v1+json"
-)
-
 // A signature may be pushed before its subject, as happens during a copy.
 func TestReferrersBeforeTheirSubject(t *testing.T) {
 	t.Parallel()
 	p := serve(t, "--data", t.TempDir())
 	const repo = "referrers/early"
-	empty, err := pushBlob(p, repo, strings.NewReader("{}"))
-	require.NoError(t, err)
-	of := func(more map[string]any) []byte {
-		m := map[string]any{
-			"schemaVersion": 2, "mediaType": ociManifest,
-			"config": map[string]any{"mediaType": ociEmpty, "digest": empty, "size": 2},
-			"layers": []any{map[string]any{"mediaType": ociEmpty, "digest": empty, "size": 2}},
-		}
-		for k, v := range more {
-			m[k] = v
-		}
-		b, err := json.Marshal(m)
-		require.NoError(t, err)
-		return b
-	}
-	subject := of(map[string]any{"artifactType": "test/subject"})
-	later := fmt.Sprintf("sha256:%x", sha256.Sum256(subject))
-	referrer, h := putManifest(t, p, repo, ociManifest, of(map[string]any{"artifactType": "test/early", "annotations": map[string]string{"who": "first"},
-		"subject": map[string]any{"mediaType": ociManifest, "digest": later, "size": len(subject)}}))
-	require.Equal(t, later, h.Get("OCI-Subject"))
-	got, _ := putManifest(t, p, repo, ociManifest, subject)
-	require.Equal(t, later, got)
+	empty := registrytest.NewBlob(v1.MediaTypeEmptyJSON, "{}")
+	p.api(t).PushBlob(repo, empty)
+	document := registrytest.ManifestOf(empty.Descriptor, empty.Descriptor)
+	document.ArtifactType = "test/subject"
+	subject := registrytest.JSON(manifestType, document)
+	later := subject.Digest.String()
+
+	document.ArtifactType = "test/early"
+	document.Annotations = map[string]string{"who": "first"}
+	document.Subject = &subject.Descriptor
+	early := registrytest.JSON(manifestType, document)
+	referrer := early.Digest.String()
+	created := p.api(t).Expect(http.StatusCreated, http.MethodPut, "/v2/"+repo+"/manifests/"+referrer, early.Content, "Content-Type", manifestType)
+	require.Equal(t, later, created.Header.Get("OCI-Subject"))
+	require.NoError(t, p.api(t).TryPutManifest(repo, later, subject))
 
 	found := oras(t, "discover --format json", p.addr+"/"+repo+"@"+later)
 	require.Contains(t, found, referrer)
 	require.Contains(t, found, "test/early")
-	status, body, head := get(t, p, "/v2/"+repo+"/referrers/"+later)
-	require.Equal(t, http.StatusOK, status)
-	require.Equal(t, "application/vnd.oci.image.index.v1+json", head.Get("Content-Type"))
-	require.Contains(t, body, `"who":"first"`)
+	response := p.api(t).Expect(http.StatusOK, http.MethodGet, "/v2/"+repo+"/referrers/"+later, nil)
+	require.Equal(t, "application/vnd.oci.image.index.v1+json", response.Header.Get("Content-Type"))
+	require.Contains(t, response.Text(), `"who":"first"`)
 }

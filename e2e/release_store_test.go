@@ -5,7 +5,6 @@ package e2e
 import (
 	"encoding/json"
 	"fmt"
-	"io"
 	"mime"
 	"net/http"
 	"os/exec"
@@ -16,6 +15,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 const releaseConfig = `version: 0.1
@@ -80,38 +81,32 @@ func (s *releaseStore) copyWith(t *testing.T, config string) string {
 }
 
 // request sends a line of requests.txt as a user.
-func (s *releaseStore) request(t *testing.T, p *process, user, line string) (*http.Response, []byte) {
+func (s *releaseStore) request(t *testing.T, p *process, user, line string) registrytest.Response {
 	method, rest, _ := strings.Cut(s.names.Replace(line), " ")
 	path, body, _ := strings.Cut(rest, " ")
 	contentType := "application/json"
 	if body == "IMAGE" {
 		body, contentType = string(s.image.manifest), manifestType
 	}
-	request, err := http.NewRequestWithContext(t.Context(), method, p.url(path), strings.NewReader(body))
-	require.NoError(t, err)
+	noRedirects := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	c := p.api(t).Via(&http.Client{Timeout: commandTimeout, CheckRedirect: noRedirects})
 	if body != "" {
-		request.Header.Set("Content-Type", contentType)
+		c = c.With("Content-Type", contentType)
 	}
 	switch {
 	case body == "HTML":
-		request.Header.Set("Accept", "text/html")
+		c = c.With("Accept", "text/html")
 	case strings.HasPrefix(path, "/v2/"):
-		request.Header.Set("Accept", manifestType)
+		c = c.With("Accept", manifestType)
 	}
 	switch user {
 	case "anonymous":
 	case "robot:ci":
-		request.SetBasicAuth("robot", s.token)
+		c = c.As("robot", s.token)
 	default:
-		request.SetBasicAuth(user, "secret")
+		c = c.As(user, "secret")
 	}
-	client := http.Client{Timeout: commandTimeout, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
-	response, err := client.Do(request)
-	require.NoError(t, err)
-	defer response.Body.Close()
-	content, err := io.ReadAll(response.Body)
-	require.NoError(t, err)
-	return response, content
+	return c.Do(method, path, []byte(body))
 }
 
 // awaitBackgroundWork waits for the results that a registry computes after its start. Until then,
@@ -119,8 +114,8 @@ func (s *releaseStore) request(t *testing.T, p *process, user, line string) (*ht
 func (s *releaseStore) awaitBackgroundWork(t *testing.T, p *process, user string) {
 	for path, done := range map[string]string{"/ui/search?q=app": `"pending_repositories": 0`, "/ui/space": `"read"`, "/ui/cluster": `"last_success"`} {
 		require.Eventually(t, func() bool {
-			response, body := s.request(t, p, user, "GET "+path)
-			return response.StatusCode != http.StatusOK || !json.Valid(body) || strings.Contains(string(body), done)
+			response := s.request(t, p, user, "GET "+path)
+			return response.StatusCode != http.StatusOK || !json.Valid(response.Content) || strings.Contains(response.Text(), done)
 		}, startTimeout, 50*time.Millisecond, path)
 	}
 }
@@ -144,10 +139,10 @@ func compareStores(t *testing.T, earlier release) observer {
 				s.awaitBackgroundWork(t, p, user)
 				for _, line := range inputLines(t, "requests.txt") {
 					name := fmt.Sprintf("%s: %s: %s", c.name, user, line)
-					response, body := s.request(t, p, user, line)
+					response := s.request(t, p, user, line)
 					mediaType, _, _ := mime.ParseMediaType(response.Header.Get("Content-Type"))
 					b[name] = strings.TrimSpace(fmt.Sprint(response.StatusCode, " ", mediaType))
-					b.addFields(name, body)
+					b.addFields(name, response.Content)
 				}
 				p.stop()
 			}

@@ -8,13 +8,13 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/opencontainers/go-digest"
-	"github.com/opencontainers/image-spec/specs-go"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
@@ -83,29 +83,16 @@ func newScanSite(t *testing.T, p *process, config string) *scanSite {
 	return s
 }
 
-func (s *scanSite) send(method, path, contentType string, body []byte) []byte {
-	s.t.Helper()
+// ci returns a client with the token of the robot ci.
+func (s *scanSite) ci() registrytest.Client {
 	token, err := os.ReadFile(s.tokenFiles["ci"])
 	require.NoError(s.t, err)
-	r := registrytest.New(s.t, s.url("")).As("robot", string(token)).Do(method, path, body, "Content-Type", contentType)
-	require.Less(s.t, r.StatusCode, 300, r.Text())
-	return r.Content
-}
-
-func (s *scanSite) pushBlob(repository, mediaType string, content []byte) v1.Descriptor {
-	d := digest.FromBytes(content)
-	s.send("POST", "/v2/"+repository+"/blobs/uploads/?digest="+string(d), "application/octet-stream", content)
-	return v1.Descriptor{MediaType: mediaType, Digest: d, Size: int64(len(content))}
+	return s.api(s.t).As("robot", string(token))
 }
 
 // push pushes an image with one uncompressed layer, and returns the image's digest.
-func (s *scanSite) push(repository, tag string, layer []byte) digest.Digest {
-	image := registrytest.ImageFor("arm64", registrytest.Layer(layer))
-	for _, b := range image.Blobs {
-		s.pushBlob(repository, b.MediaType, b.Content)
-	}
-	s.send("PUT", "/v2/"+repository+"/manifests/"+tag, image.MediaType, image.Content)
-	return image.Digest
+func (s *scanSite) push(repository, tag string, layer []byte) registrytest.Manifest {
+	return s.ci().Push(repository, registrytest.ImageFor("arm64", registrytest.Layer(layer)), tag)
 }
 
 // npmLayer returns a layer with one installed npm package. The further arguments are the names and
@@ -125,8 +112,8 @@ func TestScanAndSearch(t *testing.T) {
 			config, database := filepath.Join(dir, "config.yml"), filepath.Join(dir, "database")
 			require.NoError(t, os.WriteFile(config, fmt.Appendf(nil, scanConfig, filepath.Join(dir, "data")), 0o600))
 			s := newScanSite(t, serve(t, "--config", config), config)
-			vulnerable := s.push("shop/app", "1", npmLayer(t, "lodash", "4.17.4"))
-			fixed := s.push("shop/app", "2", npmLayer(t, "lodash", "4.17.21"))
+			vulnerable := s.push("shop/app", "1", npmLayer(t, "lodash", "4.17.4")).Digest
+			fixed := s.push("shop/app", "2", npmLayer(t, "lodash", "4.17.21")).Digest
 			s.push("shop/app", "broken", bytes.Repeat([]byte("not a tar archive"), 100))
 			s.push("other/app", "1", npmLayer(t, "lodash", "4.17.4"))
 
@@ -155,7 +142,7 @@ func TestScanAndSearch(t *testing.T) {
 			out, err = scan("scanner")
 			require.NoError(t, err)
 			require.Equal(t, "No image is due for a scan.\n", out)
-			require.NotContains(t, string(s.send("GET", "/ui/", "", nil)), `"pulled"`, "the scanner's pulls do not count")
+			require.NotContains(t, s.ci().Expect(http.StatusOK, "GET", "/ui/", nil).Text(), `"pulled"`, "the scanner's pulls do not count")
 
 			for query, want := range map[string][]digest.Digest{
 				"lodash": {fixed, vulnerable}, "lodash 4.17.4": {vulnerable}, "CVE-2019-10744": {vulnerable}, "GHSA-jf85-cpcp-j695": {vulnerable},
@@ -211,19 +198,14 @@ func TestOnlyTheOperatorsVEXCounts(t *testing.T) {
 			const mediaType = "application/vnd.openvex+json"
 			fixed := openVEX("pkg:npm/lodash@4.17.4", "fixed")
 			image := s.push("shop/app", "1", npmLayer(t, "lodash", "4.17.4", "app/app.openvex.json", fixed, ".vex/app.json", fixed))
-			s.send("PUT", "/v2/shop/app/manifests/vex", v1.MediaTypeImageManifest, mustJSON(t, v1.Manifest{
-				Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest, ArtifactType: mediaType,
-				Config:  s.pushBlob("shop/app", v1.MediaTypeEmptyJSON, []byte("{}")),
-				Layers:  []v1.Descriptor{s.pushBlob("shop/app", mediaType, []byte(fixed))},
-				Subject: &v1.Descriptor{MediaType: v1.MediaTypeImageManifest, Digest: image, Size: 1},
-			}))
+			s.ci().Push("shop/app", registrytest.Referrer(image, mediaType, registrytest.NewBlob(mediaType, fixed)), "vex")
 
 			env, tool := installDatabase(t, filepath.Join(dir, "database")), offlineScanner(t, name)
 			scan := func(document string) string {
 				require.NoError(t, os.WriteFile(vex, []byte(document), 0o600))
 				return must(t, env, "elliptics-registry", "scan", s.url(""), "--with", tool, "--token-file", s.tokenFiles["scanner"], "--vex", vex)
 			}
-			page := func() string { return string(s.send("GET", "/ui/image/shop/app:1", "", nil)) }
+			page := func() string { return s.ci().Expect(http.StatusOK, "GET", "/ui/image/shop/app:1", nil).Text() }
 			out := scan(openVEX("pkg:oci/app", "fixed"))
 			require.Contains(t, out, "whose product is an image, which have no effect")
 			require.Contains(t, out, ": 1 package, 1 critical\n")
@@ -268,15 +250,13 @@ func TestScannersFindDespiteSettingsAndShapes(t *testing.T) {
 			require.NoError(t, os.WriteFile(config, fmt.Appendf(nil, scanConfig+allowForeign, filepath.Join(dir, "data")), 0o600))
 			s := newScanSite(t, serve(t, "--config", config), config)
 			s.push("shop/app", "nameless", npmLayer(t, "lodash", "4.17.4", "etc/os-release", "PRETTY_NAME=Custom\nVERSION_ID=1\n"))
-			layer := s.pushBlob("shop/app", v1.MediaTypeImageLayer, npmLayer(t, "lodash", "4.17.4"))
+			layer := s.ci().PushBlob("shop/app", registrytest.Layer(npmLayer(t, "lodash", "4.17.4")))
 			base := v1.Descriptor{
 				MediaType: "application/vnd.oci.image.layer.nondistributable.v1.tar", Digest: digest.FromString("Windows"), Size: 7, URLs: []string{"https://base.invalid/1"},
 			}
 			windows := v1.Image{Platform: v1.Platform{OS: "windows", Architecture: "amd64"}, RootFS: v1.RootFS{Type: "layers", DiffIDs: []digest.Digest{base.Digest, layer.Digest}}}
-			s.send("PUT", "/v2/shop/app/manifests/windows", v1.MediaTypeImageManifest, mustJSON(t, v1.Manifest{
-				Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest,
-				Config: s.pushBlob("shop/app", v1.MediaTypeImageConfig, mustJSON(t, windows)), Layers: []v1.Descriptor{base, layer},
-			}))
+			manifest := registrytest.ManifestOf(s.ci().PushBlob("shop/app", registrytest.JSON(v1.MediaTypeImageConfig, windows)), base, layer)
+			require.NoError(t, s.ci().TryPutManifest("shop/app", "windows", registrytest.JSON(manifestType, manifest)))
 
 			require.NoError(t, os.WriteFile(filepath.Join(dir, ".trivyignore"), []byte("CVE-2019-10744\n"), 0o600))
 			require.NoError(t, os.WriteFile(filepath.Join(dir, ".grype.yaml"), []byte("ignore: [{vulnerability: CVE-2019-10744}, {vulnerability: GHSA-jf85-cpcp-j695}]\n"), 0o600))

@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // manager simulates a service manager, which receives sd_notify messages on a socket.
@@ -88,12 +90,10 @@ func TestService(t *testing.T) {
 	ln, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	require.NoError(t, err)
 	defer ln.Close()
+	client := registrytest.New(t, "http://"+ln.Addr().String())
 	answered := make(chan error, 1)
 	go func() {
-		resp, err := http.Get("http://" + ln.Addr().String() + "/v2/")
-		if err == nil {
-			resp.Body.Close()
-		}
+		_, err := client.Try(http.MethodGet, "/v2/", nil)
 		answered <- err
 	}()
 
@@ -105,10 +105,7 @@ func TestService(t *testing.T) {
 	require.NoError(t, cmd.Process.Signal(syscall.SIGHUP))
 	require.True(t, strings.HasPrefix(m.notice(), "RELOADING=1\nMONOTONIC_USEC="))
 	require.Contains(t, m.notice(), "READY=1")
-	resp, err := http.Get("http://" + ln.Addr().String() + "/v2/")
-	require.NoError(t, err)
-	resp.Body.Close()
-	require.Equal(t, http.StatusOK, resp.StatusCode)
+	client.Expect(http.StatusOK, http.MethodGet, "/v2/", nil)
 
 	require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
 	require.Contains(t, m.notice(), "STOPPING=1")

@@ -14,11 +14,10 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
-	"github.com/opencontainers/image-spec/specs-go"
-	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // severityPolicy refuses critical findings at once, and requires signatures in prod/**. Clients
@@ -76,7 +75,7 @@ func TestSeverityRule(t *testing.T) {
 	}
 	const refused = "it has fixable vulnerabilities of severity critical or higher: CVE-2019-10744"
 
-	vulnerable := cluster.push("shop/app", "1", npmLayer(t, "lodash", "4.17.4"))
+	vulnerable := cluster.push("shop/app", "1", npmLayer(t, "lodash", "4.17.4")).Digest
 	requireStatus(machines[1], "shop/app:1", http.StatusOK, "") // before the first scan
 	require.Contains(t, must(t, nil, "elliptics-registry", "search", machines[2].url(""), "CVE-2019-10744"), "Nothing matches")
 	scan(cluster)
@@ -94,16 +93,14 @@ func TestSeverityRule(t *testing.T) {
 	require.ErrorContains(t, err, "403")
 
 	// A signature counts at once, even on the machines that have just refused the image.
-	image := v1.Descriptor{MediaType: v1.MediaTypeImageManifest, Digest: cluster.push("prod/app", "1", npmLayer(t, "left-pad", "1.0.0"))}
-	image.Size = int64(len(cluster.send("GET", "/v2/prod/app/manifests/1", "", nil)))
+	image := cluster.push("prod/app", "1", npmLayer(t, "left-pad", "1.0.0"))
+	cluster.ci().Expect(http.StatusOK, "GET", "/v2/prod/app/manifests/1", nil)
 	for _, m := range machines {
 		requireStatus(m, "prod/app:1", http.StatusForbidden, refusal)
 	}
 	const bundle = string(signaturetest.Bundle)
-	cluster.send("PUT", "/v2/prod/app/manifests/signature", v1.MediaTypeImageManifest, mustJSON(t, v1.Manifest{
-		Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest, ArtifactType: bundle, Subject: &image,
-		Config: cluster.pushBlob("prod/app", v1.MediaTypeEmptyJSON, []byte("{}")), Layers: []v1.Descriptor{cluster.pushBlob("prod/app", bundle, signer.Bundle(image))},
-	}))
+	signature := registrytest.Referrer(image, bundle, registrytest.NewBlob(bundle, signer.Bundle(image.Descriptor)))
+	cluster.ci().Push("prod/app", signature, "signature")
 	for _, m := range slices.Backward(machines) {
 		requireStatus(m, "prod/app:1", http.StatusOK, "")
 	}

@@ -189,7 +189,7 @@ func (w *testbed) await(m *machine) {
 	w.t.Helper()
 	require.NoError(w.t, m.await())
 	if w.clocks && m.args[0] == "serve" {
-		_, _, h := get(w.t, m.process, "/v2/")
+		h := m.api(w.t).Do(http.MethodGet, "/v2/", nil).Header
 		date, err := http.ParseTime(h.Get("Date"))
 		require.NoError(w.t, err)
 		require.WithinDuration(w.t, time.Now().Add(w.days+m.skew), date, time.Minute, "the clock of %s", m.name)

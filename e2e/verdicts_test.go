@@ -14,13 +14,13 @@ import (
 	"testing"
 
 	"github.com/opencontainers/go-digest"
-	"github.com/opencontainers/image-spec/specs-go"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 	orascontent "oras.land/oras-go/v2/content"
 	"oras.land/oras-go/v2/registry/remote"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // placement is a way to attach a signature to an image.
@@ -55,7 +55,7 @@ func TestVerdictsAgreeWithCosignAndNotation(t *testing.T) {
 
 	// Every trial has its own keys, so one registry can trust them all.
 	config := orascontent.NewDescriptorFromBytes(v1.MediaTypeImageConfig, []byte("{}"))
-	manifest := v1.Manifest{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest, Config: config, Layers: []v1.Descriptor{}}
+	manifest := registrytest.ManifestOf(config)
 	image := orascontent.NewDescriptorFromBytes(manifest.MediaType, mustJSON(t, manifest))
 	var sources []map[string]any
 	for i := range trials {
@@ -107,7 +107,7 @@ func TestVerdictsAgreeWithCosignAndNotation(t *testing.T) {
 			push(signature.MediaType, mustJSON(t, signature), tag)
 			if trial.placement == onChildOnly {
 				target.Platform = &v1.Platform{OS: "linux", Architecture: "amd64"}
-				target = push(v1.MediaTypeImageIndex, mustJSON(t, v1.Index{Versioned: manifest.Versioned, MediaType: v1.MediaTypeImageIndex, Manifests: []v1.Descriptor{target}}), "")
+				target = push(v1.MediaTypeImageIndex, mustJSON(t, registrytest.IndexOf(target)), "")
 			}
 
 			verified, problem := pageVerdict(t, p, name, target.Digest)
@@ -138,7 +138,7 @@ func TestPageReadsCosignOutput(t *testing.T) {
 	// cosign would download a trusted root if it had none.
 	root := signaturetest.Cases()[0].Sign(t, v1.Descriptor{}).TrustedRoot
 	for name, bundles := range map[string]bool{"bundle": true, "legacy": false} {
-		d, _ := putManifest(t, p, name, v1.MediaTypeImageIndex, []byte(`{"schemaVersion":2,"mediaType":"`+v1.MediaTypeImageIndex+`","manifests":[]}`))
+		d := p.api(t).Push(name, registrytest.Index()).Digest.String()
 		flags := []string{
 			"--key", key + ".key", "--yes", "--allow-http-registry", "--use-signing-config=false", "--tlog-upload=false",
 			fmt.Sprint("--new-bundle-format=", bundles), p.addr + "/" + name + "@" + d,

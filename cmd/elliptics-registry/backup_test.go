@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -17,7 +16,6 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
-	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/export"
@@ -109,21 +107,12 @@ func TestWrongTags(t *testing.T) {
 
 // client pushes, sets, and deletes its own tags.
 type client struct {
-	t       *testing.T
 	random  *rand.Rand
-	base    string // base URL of the registry
+	api     registrytest.Client
 	name    string
 	pushed  map[string][]string // manifests by repository
 	now     map[string]digest.Digest
 	history map[string][]tagWrite
-}
-
-func (c *client) do(method, path, mediaType, body string, status int) http.Header {
-	return registrytest.New(c.t, c.base).Expect(status, method, path, []byte(body), "Content-Type", mediaType).Header
-}
-
-func (c *client) blob(repository, content string) v1.Descriptor {
-	return registrytest.New(c.t, c.base).PushBlob(repository, registrytest.Layer(content))
 }
 
 // change performs one random operation.
@@ -135,26 +124,25 @@ func (c *client) change(i int) {
 	var request func()
 	switch what := c.random.IntN(10); {
 	case what < 4 || len(known) == 0:
-		m := v1.Manifest{MediaType: v1.MediaTypeImageManifest, Config: c.blob(repository, "{}"), Layers: []v1.Descriptor{c.blob(repository, fmt.Sprint(c.name, i))}}
-		m.SchemaVersion, m.Config.MediaType = 2, v1.MediaTypeImageConfig
-		content, err := json.Marshal(m)
-		require.NoError(c.t, err)
+		config := c.api.PushBlob(repository, registrytest.Config("{}"))
+		layer := c.api.PushBlob(repository, registrytest.Layer(fmt.Sprint(c.name, i)))
+		content := registrytest.JSON(ociImage, registrytest.ManifestOf(config, layer)).Content
 		known = append(known, string(content))
 		c.pushed[repository] = known[max(0, len(known)-5):]
 		changed[repository+":"+tag] = digest.FromBytes(content)
 		request = func() {
-			c.do("PUT", "/v2/"+repository+"/manifests/"+tag, m.MediaType, string(content), http.StatusCreated)
+			c.api.Expect(http.StatusCreated, "PUT", "/v2/"+repository+"/manifests/"+tag, content, "Content-Type", ociImage)
 		}
 	case what < 8: // push a deleted image again
 		content := known[c.random.IntN(len(known))]
 		changed[repository+":"+tag] = digest.FromString(content)
 		request = func() {
-			c.do("PUT", "/v2/"+repository+"/manifests/"+tag, v1.MediaTypeImageManifest, content, http.StatusCreated)
+			c.api.Expect(http.StatusCreated, "PUT", "/v2/"+repository+"/manifests/"+tag, []byte(content), "Content-Type", ociImage)
 		}
 	case c.now[repository+":"+tag] == "":
 		return
 	case what == 8:
-		request = func() { c.do("DELETE", "/v2/"+repository+"/manifests/"+tag, "", "", http.StatusAccepted) }
+		request = func() { c.api.Expect(http.StatusAccepted, "DELETE", "/v2/"+repository+"/manifests/"+tag, nil) }
 	default: // delete an image with all of its tags
 		d := c.now[repository+":"+tag]
 		for other, points := range c.now {
@@ -162,7 +150,7 @@ func (c *client) change(i int) {
 				changed[other] = ""
 			}
 		}
-		request = func() { c.do("DELETE", "/v2/"+repository+"/manifests/"+string(d), "", "", http.StatusAccepted) }
+		request = func() { c.api.Expect(http.StatusAccepted, "DELETE", "/v2/"+repository+"/manifests/"+string(d), nil) }
 	}
 	begun := time.Now()
 	request()
@@ -195,7 +183,7 @@ func TestBackupWhileClientsPush(t *testing.T) {
 	until := time.Now().Add(*backupFor)
 	for i := range clients {
 		c := &client{
-			t: t, random: rand.New(rand.NewPCG(*backupSeed, uint64(i))), base: address, name: fmt.Sprint("client", i),
+			random: rand.New(rand.NewPCG(*backupSeed, uint64(i))), api: registrytest.New(t, address), name: fmt.Sprint("client", i),
 			pushed: make(map[string][]string), now: make(map[string]digest.Digest), history: make(map[string][]tagWrite),
 		}
 		clients[i] = c

@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -63,13 +62,10 @@ func (s *bucketSite) start() error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- server.Run(ctx) }()
-	s.base, s.stop = "http://"+server.Addr().String(), sync.OnceFunc(func() { cancel(); require.NoError(s.t, <-ended) })
+	s.base = "http://" + server.Addr().String()
+	s.stop = runInBackground(s.t, server)
 	s.storage = server.Storage()
 	s.server = server
-	s.t.Cleanup(s.stop)
 	return nil
 }
 
@@ -78,7 +74,7 @@ func (s *bucketSite) serve() *pusher {
 	require.NoError(s.t, s.start())
 	store, err := images.New(s.storage.Store(), images.Options{})
 	require.NoError(s.t, err)
-	return &pusher{s.t, store, store.DB().Records()}
+	return &pusher{s.t, store}
 }
 
 // run runs a command, requires an exit status, and returns both outputs.
@@ -96,17 +92,16 @@ func (s *bucketSite) json(status int, args string, into any) {
 	require.NoError(s.t, out.Decode(into))
 }
 
-func (s *bucketSite) request(method, path string) (int, string) {
-	r := registrytest.New(s.t, s.base).Do(method, path, nil, "Accept", v1.MediaTypeImageManifest)
-	return r.StatusCode, r.Text()
+func (s *bucketSite) api() registrytest.Client {
+	return registrytest.New(s.t, s.base).With("Accept", ociImage)
 }
 
 func (s *bucketSite) requireImage(reference string, want v1.Descriptor, layer string) {
 	s.t.Helper()
 	repository, tag, _ := strings.Cut(reference, ":")
-	_, manifest := s.request("GET", "/v2/"+repository+"/manifests/"+tag)
+	manifest := s.api().Do("GET", "/v2/"+repository+"/manifests/"+tag, nil).Text()
 	require.Equal(s.t, want.Digest, digest.FromString(manifest), manifest)
-	_, blob := s.request("GET", "/v2/"+repository+"/blobs/"+string(digest.FromString(layer)))
+	blob := s.api().Do("GET", "/v2/"+repository+"/blobs/"+string(digest.FromString(layer)), nil).Text()
 	require.True(s.t, blob == layer, "the layer of %s", reference)
 }
 
@@ -115,9 +110,9 @@ func (s *bucketSite) requireImage(reference string, want v1.Descriptor, layer st
 func (s *bucketSite) awaitPushStatus(want int) (body string) {
 	s.t.Helper()
 	require.Eventually(s.t, func() bool {
-		var status int
-		status, body = s.request("POST", "/v2/shop/app/blobs/uploads/")
-		return status == want
+		r := s.api().Do("POST", "/v2/shop/app/blobs/uploads/", nil)
+		body = r.Text()
+		return r.StatusCode == want
 	}, waitTimeout, 20*time.Millisecond)
 	return body
 }
@@ -151,7 +146,7 @@ func TestRestoreFromBucket(t *testing.T) {
 	old.json(0, "bucket status", &status)
 	require.Equal(t, bucket.StateInSync, status.State)
 	require.Equal(t, 5, status.Blobs)
-	_, page := old.request("GET", "/ui/cluster")
+	page := old.api().Do("GET", "/ui/cluster", nil).Text()
 	require.Contains(t, page, `"url": "s3://images/production"`)
 
 	site := newBucketSite(t, fake)
@@ -165,7 +160,7 @@ func TestRestoreFromBucket(t *testing.T) {
 
 	restored := site.serve().store
 	site.requireImage("shop/app:1.0", app, large)
-	_, referrers := site.request("GET", "/v2/shop/app/referrers/"+string(app.Digest))
+	referrers := site.api().Do("GET", "/v2/shop/app/referrers/"+string(app.Digest), nil).Text()
 	require.Contains(t, referrers, signature.Digest)
 	require.Contains(t, site.run(0, "history shop/app:1.0"), first.Digest.Encoded()[:12])
 	require.Contains(t, site.run(0, "token list"), "robot:ci")

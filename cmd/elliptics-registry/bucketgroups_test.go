@@ -79,7 +79,7 @@ func TestUnreachableGroupsAreCheckedLater(t *testing.T) {
 	groups.Stop(1)
 	client, started := site.startInBackground()
 	require.Eventually(t, func() bool {
-		_, body := client.request("GET", "/readyz")
+		body := client.api().Do("GET", "/readyz", nil).Text()
 		return strings.Contains(body, "waits for its Elliptics groups")
 	}, waitTimeout, 100*time.Millisecond)
 	groups.Restart(0)

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/certs"
@@ -20,7 +21,7 @@ import (
 func TestStatusWithClientCertificates(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	dir, address := t.TempDir(), unusedAddresses(t, 1)[0]
+	dir, address := t.TempDir(), porttest.Address(t)
 	certPEM, keyPEM, err := certs.SelfSigned("127.0.0.1")
 	require.NoError(t, err)
 	certsDir, data := filepath.Join(dir, "certs.d", address), filepath.Join(dir, "data")

@@ -19,6 +19,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/untagged"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
@@ -158,7 +159,7 @@ func (c *changeTrial) requireAudited(t *testing.T, action string, denied bool) {
 
 func newChangesSite(t *testing.T) *dailySite {
 	dir := t.TempDir()
-	address := unusedAddresses(t, 1)[0]
+	address := porttest.Address(t)
 	m := &testMember{t: t, data: filepath.Join(dir, "data"), config: filepath.Join(dir, "config.yml"), base: "http://" + address}
 	hash, err := bcrypt.GenerateFromPassword([]byte(worldPassword), bcrypt.MinCost)
 	require.NoError(t, err)

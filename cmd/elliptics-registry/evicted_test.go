@@ -183,7 +183,7 @@ func TestToolsFindLostObjects(t *testing.T) {
 	require.Equal(t, 3, strings.Count(s.run(cli.StatusProblems, "fsck"), "whose content is lost"))
 	p := s.serve()
 	for i, layer := range s.layers[:3] {
-		status, _ := s.request("HEAD", "/v2/shop/app/blobs/"+string(digest.FromString(layer)))
+		status := s.api().Status("HEAD", "/v2/shop/app/blobs/"+string(digest.FromString(layer)))
 		require.Equal(t, http.StatusNotFound, status, "a client would skip the upload")
 		p.image("shop/app", fmt.Sprint(i), "anna", layer, nil)
 	}
@@ -236,7 +236,7 @@ func TestToolsSayWhatIsEvicted(t *testing.T) {
 	s.configure(s.config + "policy: {quotas: [{name: a, prefix: shop, bytes: 8MiB}]}\n")
 	s.serve()
 	require.Contains(t, s.run(0, "du"), "4.0 MiB of 8.0 MiB")
-	_, page := s.request("GET", "/ui/space")
+	page := s.api().Do("GET", "/ui/space", nil).Text()
 	require.Contains(t, page, fmt.Sprint(`"evicted": `, evictedBytes))
 
 	purge := "purge --yes shop/app@" + string(s.manifests[0].Digest)

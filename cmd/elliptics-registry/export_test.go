@@ -34,7 +34,7 @@ func stored(t *testing.T, groups string, before func(p *pusher)) (file string) {
 	records := opened.Store()
 	store, err := images.New(records, images.Options{})
 	require.NoError(t, err)
-	before(&pusher{t, store, records})
+	before(&pusher{t, store})
 	require.NoError(t, opened.Close())
 	return file
 }

@@ -59,7 +59,7 @@ func (c *robotClient) transferBlob(content string) error {
 }
 
 func (c *robotClient) push(tag string) error {
-	return c.do("PUT", "/v2/shop/app/manifests/"+tag, emptyIndex(tag))
+	return c.do("PUT", "/v2/shop/app/manifests/"+tag, string(emptyIndex(tag).Content))
 }
 
 func (c *robotClient) pull(tag string) error { return c.do("GET", "/v2/shop/app/manifests/"+tag, "") }

@@ -18,7 +18,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 	"golang.org/x/crypto/bcrypt"
 	"golang.org/x/sync/errgroup"
@@ -31,6 +30,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/follow"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote/remotetest"
@@ -66,6 +66,9 @@ func startSite(t *testing.T, backend, sections string) (members []*testMember) {
 	}
 	for i, keys := range storage {
 		m := &testMember{t: t, config: filepath.Join(dir, fmt.Sprint(i, ".yml")), base: "http://" + addresses[i]}
+		if backend == "embedded" {
+			m.data = filepath.Join(dir, "data")
+		}
 		text := fmt.Sprintf("version: 0.1\nlog: {accesslog: {disabled: true}}\nhttp: {addr: %q}\nstorage: {delete: {enabled: true}, elliptics: {%s}}\n", addresses[i], keys)
 		require.NoError(t, os.WriteFile(m.config, []byte(text+sections), 0o600))
 		m.start()
@@ -78,13 +81,15 @@ func startSite(t *testing.T, backend, sections string) (members []*testMember) {
 }
 
 // emptyIndex returns a manifest that needs no blobs.
-func emptyIndex(name string) string {
-	return fmt.Sprintf(`{"schemaVersion":2,"mediaType":%q,"manifests":[],"annotations":{"name":%q}}`, ociIndex, name)
+func emptyIndex(name string) registrytest.Manifest {
+	index := registrytest.IndexOf()
+	index.Annotations = map[string]string{"name": name}
+	return registrytest.Manifest{Blob: registrytest.JSON(ociIndex, index)}
 }
 
 // pushTag pushes to shop/app, and requires a status.
 func (m *testMember) pushTag(tag string, status int) {
-	(&client{t: m.t, base: m.base}).do("PUT", "/v2/shop/app/manifests/"+tag, ociIndex, emptyIndex(tag), status)
+	m.api().Expect(status, "PUT", "/v2/shop/app/manifests/"+tag, emptyIndex(tag).Content, "Content-Type", ociIndex)
 }
 
 // awaitFollowStatus waits until the output of follow status contains text.
@@ -101,9 +106,8 @@ func TestFollowOnEveryBackend(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	source := startSite(t, "embedded", "")[0]
-	c := &client{t: t, base: source.base}
-	config, layer := c.blob("shop/app", "{}"), c.blob("shop/app", strings.Repeat("layer", 50_000))
-	c.do("PUT", "/v2/shop/app/manifests/v1", "", string(imagestest.Image(t, config, nil, layer)), http.StatusCreated)
+	layer := registrytest.Layer(strings.Repeat("layer", 50_000))
+	source.api().Push("shop/app", registrytest.NewManifest(registrytest.Config("{}"), layer), "v1")
 	for _, backend := range siteBackends {
 		t.Run(backend, func(t *testing.T) {
 			t.Parallel()
@@ -115,7 +119,7 @@ func TestFollowOnEveryBackend(t *testing.T) {
 				m.await("/v2/shop/app/manifests/v1")
 				m.await("/v2/shop/app/blobs/" + layer.Digest.String())
 				m.pushTag("local", http.StatusForbidden)
-				(&client{t: t, base: m.base}).do("POST", "/v2/shop/app/blobs/uploads/", "", "", http.StatusForbidden)
+				m.api().Expect(http.StatusForbidden, "POST", "/v2/shop/app/blobs/uploads/", nil)
 			}
 			last := members[len(members)-1]
 			last.requirePlan()
@@ -125,7 +129,7 @@ func TestFollowOnEveryBackend(t *testing.T) {
 				require.NoError(t, members[0].process.Process.Signal(os.Interrupt))
 				require.NoError(t, members[0].process.Wait())
 			}
-			(&client{t: t, base: source.base}).do("DELETE", "/v2/shop/app/manifests/"+backend, "", "", http.StatusAccepted)
+			registrytest.New(t, source.base).Expect(http.StatusAccepted, "DELETE", "/v2/shop/app/manifests/"+backend, nil)
 			push(backend+"2", http.StatusCreated)
 			last.await("/v2/shop/app/manifests/" + backend + "2")
 			require.Eventually(t, func() bool { return first(last.get("/v2/shop/app/manifests/"+backend, "")) == http.StatusNotFound }, storeTimeout, 20*time.Millisecond)
@@ -148,9 +152,9 @@ func TestFollowWithAccessRules(t *testing.T) {
 	require.NoError(t, os.WriteFile(users, fmt.Appendf(nil, "alice:%[1]s\ndr:%[1]s\n", hash), 0o600))
 	source := startSite(t, "embedded", fmt.Sprintf(`auth: {htpasswd: {realm: hq, path: %q}}
 policy: {access: [{name: all, repositories: ["**"], push: [alice]}, {name: dr, repositories: ["shop/**"], pull: [dr]}]}`, users))[0]
-	alice := &client{t: t, base: strings.Replace(source.base, "//", "//alice:s3cr3t@", 1)}
+	alice := source.api().As("alice", "s3cr3t")
 	for _, repository := range []string{"shop/app", "private"} {
-		alice.do("PUT", "/v2/"+repository+"/manifests/v1", ociIndex, emptyIndex(repository), http.StatusCreated)
+		alice.Push(repository, emptyIndex(repository), "v1")
 	}
 	for _, path := range []string{"/v2/_elliptics/follow/summary", "/v2/shop/app/_elliptics/follow/inventory"} {
 		require.Equal(t, http.StatusUnauthorized, first(source.get(path, "")))
@@ -194,17 +198,17 @@ func TestMoveFromHarbor(t *testing.T) {
 	}
 	site := startSite(t, "embedded", regexp.MustCompile(`/etc/\S+`).ReplaceAllString(sections, password))[0]
 	site.awaitFollowStatus("in sync")
-	var robot *client
+	var robot registrytest.Client
 	steps := regexp.MustCompile(`(?m)^\$ elliptics-registry (.*)\n((?:[^$`+"`"+`].*\n)*)`).FindAllStringSubmatch(string(page), -1)
 	require.Len(t, steps, 4)
 	for i, step := range steps {
 		if i == len(steps)-1 {
-			robot.do("PUT", "/v2/shop/app/manifests/1.1", ociIndex, emptyIndex("1.1"), http.StatusCreated)
+			robot.Push("shop/app", emptyIndex("1.1"), "1.1")
 		}
 		r := runCommand(t, strings.Fields(strings.NewReplacer("config.yml", site.config, "'", "").Replace(step[1]))...)
 		require.Zero(t, r.status, r.out+r.errOut)
 		if strings.HasPrefix(step[1], "token create") {
-			robot = &client{t: t, base: strings.Replace(site.base, "//", "//robot:"+strings.TrimSpace(r.out)+"@", 1)}
+			robot = site.api().As("robot", strings.TrimSpace(r.out))
 		} else {
 			require.Equal(t, step[2], r.out)
 		}
@@ -319,8 +323,8 @@ func TestFollowAtScale(t *testing.T) {
 			for i := range *followScale {
 				pushes.Go(func() error {
 					m := emptyIndex(fmt.Sprint(i))
-					path := fmt.Sprintf("/v2/team%d/app%d/manifests/%s?tag=v0&tag=v1&tag=v2&tag=v3&tag=v4&tag=v5&tag=v6&tag=v7&tag=v8&tag=v9", i%100, i, digest.FromString(m))
-					(&client{t: t, base: source[0].base}).do("PUT", path, ociIndex, m, http.StatusCreated)
+					path := fmt.Sprintf("/v2/team%d/app%d/manifests/%s?tag=v0&tag=v1&tag=v2&tag=v3&tag=v4&tag=v5&tag=v6&tag=v7&tag=v8&tag=v9", i%100, i, m.Digest)
+					source[0].api().Expect(http.StatusCreated, "PUT", path, m.Content, "Content-Type", ociIndex)
 					return nil
 				})
 			}

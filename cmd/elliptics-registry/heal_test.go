@@ -37,7 +37,7 @@ func newHealingSite(t *testing.T, layers int) *healingSite {
 	s.serve()
 	for i := range layers {
 		s.layers = append(s.layers, string(imagestest.Random(3000+i%2*200_000, uint64(i))))
-		registrytest.New(t, s.base).Push("app", registrytest.Image(s.layers[i]), fmt.Sprint(i))
+		s.api().Push("app", registrytest.Image(s.layers[i]), fmt.Sprint(i))
 	}
 	s.run(0, "bucket sync")
 	return s
@@ -53,7 +53,7 @@ func (s *healingSite) damage(n int) {
 }
 
 func (s *healingSite) pull(i int) error {
-	return registrytest.New(s.t, s.base).TryPull("app", fmt.Sprint(i), registrytest.Image(s.layers[i]))
+	return s.api().TryPull("app", fmt.Sprint(i), registrytest.Image(s.layers[i]))
 }
 
 func (s *healingSite) requireHealed() {
@@ -82,7 +82,7 @@ func TestDiskAndBucketRepairEachOther(t *testing.T) {
 	require.NotContains(t, s.run(0, "scrub"), "push")
 
 	s.fake.Advance(25 * time.Hour) // The next snapshot starts the daily cleanup.
-	registrytest.New(t, s.base).Push("app", registrytest.Image("the next day"))
+	s.api().Push("app", registrytest.Image("the next day"))
 	require.Eventually(t, func() bool { // The status would start the refill too, so do not ask for it.
 		objects, _ := layout.New(client).ObjectsOf(t.Context(), digest.FromString(s.layers[20]))
 		return len(objects) > 0

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -17,7 +16,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
-	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
 // The "health" command, used as a container health check, distinguishes a healthy registry, an
@@ -120,18 +118,13 @@ func TestHealthOfDirectory(t *testing.T) {
 	settings, err := config.Default(dir)
 	require.NoError(t, err)
 	settings.Config.HTTP.Addr = "127.0.0.1:0" // as with --listen 0
-	server, err := server.New(t.Context(), settings, slog.New(slog.DiscardHandler))
-	require.NoError(t, err)
-	ctx, stop := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- server.Run(ctx) }()
+	_, stop := startServer(t, settings)
 	r = runCommand(t, "health", "--data", dir)
 	require.Zero(t, r.status, r.errOut)
 
 	written, err := os.ReadFile(filepath.Join(dir, "registry.json"))
 	require.NoError(t, err)
 	stop()
-	require.NoError(t, <-ended)
 	require.NoFileExists(t, filepath.Join(dir, "registry.json"))
 
 	requireStopped := func() {

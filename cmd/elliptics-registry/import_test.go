@@ -7,11 +7,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
 )
 
@@ -23,27 +23,20 @@ func writeLayout(t *testing.T, dir string) {
 		require.NoError(t, os.MkdirAll(filepath.Dir(name), 0o755))
 		require.NoError(t, os.WriteFile(name, []byte(content), 0o600))
 	}
-	blob := func(content string) v1.Descriptor {
-		d := digest.FromString(content)
-		write("blobs/sha256/"+d.Encoded(), content)
-		return v1.Descriptor{MediaType: v1.MediaTypeImageLayer, Digest: d, Size: int64(len(content))}
+	blob := func(b registrytest.Blob) v1.Descriptor {
+		write("blobs/sha256/"+b.Digest.Encoded(), string(b.Content))
+		return b.Descriptor
 	}
-	var index v1.Index
-	index.SchemaVersion = 2
+	config := blob(registrytest.Config("{}"))
+	index := registrytest.IndexOf()
 	for tag, layer := range map[string]v1.Descriptor{
-		"good": blob("a layer"), "bad": {MediaType: v1.MediaTypeImageLayer, Digest: digest.FromString("nowhere"), Size: 7},
+		"good": blob(registrytest.Layer("a layer")), "bad": registrytest.Layer("nowhere").Descriptor,
 	} {
-		m := v1.Manifest{MediaType: v1.MediaTypeImageManifest, Config: blob("{}"), Layers: []v1.Descriptor{layer}}
-		m.SchemaVersion = 2
-		content, err := json.Marshal(m)
-		require.NoError(t, err)
-		x := blob(string(content))
-		x.MediaType, x.Annotations = v1.MediaTypeImageManifest, map[string]string{v1.AnnotationRefName: tag}
-		index.Manifests = append(index.Manifests, x)
+		m := blob(registrytest.JSON(ociImage, registrytest.ManifestOf(config, layer)))
+		m.Annotations = map[string]string{v1.AnnotationRefName: tag}
+		index.Manifests = append(index.Manifests, m)
 	}
-	content, err := json.Marshal(index)
-	require.NoError(t, err)
-	write(v1.ImageIndexFile, string(content))
+	write(v1.ImageIndexFile, string(registrytest.JSON(ociIndex, index).Content))
 	write(v1.ImageLayoutFile, `{"imageLayoutVersion":"1.0.0"}`)
 }
 

@@ -1,10 +1,8 @@
 package main
 
 import (
-	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"log/slog"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -19,7 +17,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
-	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
 var printedPassword = regexp.MustCompile(`(?m)^  password  (\S{26})$`)
@@ -52,15 +49,7 @@ func goLive(t *testing.T) live {
 // serveInitialized starts a registry with a self-signed certificate for 127.0.0.1.
 func serveInitialized(t *testing.T, settings *config.Settings, password string) live {
 	settings.Config.HTTP.Addr = "127.0.0.1:0"
-	registry, err := server.New(t.Context(), settings, slog.New(slog.DiscardHandler))
-	require.NoError(t, err)
-	ctx, stop := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- registry.Run(ctx) }()
-	t.Cleanup(func() {
-		stop()
-		require.NoError(t, <-ended)
-	})
+	registry, _ := startServer(t, settings)
 	roots := x509.NewCertPool()
 	require.NoError(t, credentials.AddCertificates(roots, settings.Config.HTTP.TLS.Certificate))
 	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true}

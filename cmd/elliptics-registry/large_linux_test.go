@@ -3,7 +3,6 @@ package main
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
@@ -14,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
@@ -22,6 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/memory"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 const (
@@ -183,40 +182,28 @@ func fillLarge(t *testing.T, store *images.Store, many int) {
 	if first >= many-atOnce {
 		return
 	}
-	type descriptor struct {
-		MediaType string        `json:"mediaType"`
-		Digest    digest.Digest `json:"digest"`
-		Size      int           `json:"size"`
-	}
 	ctx := t.Context()
-	push := func(kind, content string) (descriptor, error) {
-		d := digest.FromString(content)
-		_, err := store.PutBlob(ctx, "r", strings.NewReader(content), d, "")
-		return descriptor{"application/vnd.oci.image." + kind, d, len(content)}, err
+	push := func(b registrytest.Blob) error {
+		_, err := store.PutBlob(ctx, "r", bytes.NewReader(b.Content), b.Digest, "")
+		return err
 	}
-	settings, err := push("config.v1+json", "{}")
-	require.NoError(t, err)
-	base, err := push("layer.v1.tar", "base")
-	require.NoError(t, err)
+	settings, base := registrytest.Config("{}"), registrytest.Layer("base")
+	require.NoError(t, push(settings))
+	require.NoError(t, push(base))
 	var g errgroup.Group
 	g.SetLimit(atOnce)
 	for i := first; i < many; i++ {
 		g.Go(func() error {
-			layers := []descriptor{base}
+			layers := []registrytest.Blob{base}
 			for n := range 9 {
-				layer, err := push("layer.v1.tar", fmt.Sprintf("layer %d of %d", n, i))
-				if err != nil {
+				layer := registrytest.Layer(fmt.Sprintf("layer %d of %d", n, i))
+				if err := push(layer); err != nil {
 					return err
 				}
 				layers = append(layers, layer)
 			}
-			content, err := json.Marshal(map[string]any{
-				"schemaVersion": 2, "mediaType": "application/vnd.oci.image.manifest.v1+json", "config": settings, "layers": layers,
-			})
-			if err != nil {
-				return err
-			}
-			_, err = store.PutManifest(ctx, "r", images.PutManifest{Content: content, Tags: []string{fmt.Sprint("v", i)}})
+			content := registrytest.NewManifest(settings, layers...).Content
+			_, err := store.PutManifest(ctx, "r", images.PutManifest{Content: content, Tags: []string{fmt.Sprint("v", i)}})
 			return err
 		})
 	}

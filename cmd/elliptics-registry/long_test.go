@@ -4,9 +4,11 @@ import (
 	"context"
 	"encoding/json"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -20,7 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
-	"github.com/elliptics-registry/elliptics-registry/v1"
+	v1 "github.com/elliptics-registry/elliptics-registry/v1"
 )
 
 // onStore calls the given function with a session on the store in a data directory.
@@ -205,7 +207,7 @@ func TestReports(t *testing.T) {
 				r = runCommand(t, append(args, how...)...)
 				require.Zero(t, r.status, r.errOut)
 				require.NoError(t, json.Unmarshal([]byte(r.out), &printed), "nothing but JSON: %s", r.out)
-				require.ElementsMatch(t, keys(inFile), keys(printed))
+				require.ElementsMatch(t, slices.Collect(maps.Keys(inFile)), slices.Collect(maps.Keys(printed)))
 			}
 
 			// An unwritable report file is detected before any work starts.
@@ -227,11 +229,4 @@ func TestReports(t *testing.T) {
 	var report fsck.Report
 	require.NoError(t, json.Unmarshal([]byte(r.out), &report))
 	require.Positive(t, report.Left)
-}
-
-func keys(m map[string]any) (list []string) {
-	for k := range m {
-		list = append(list, k)
-	}
-	return list
 }

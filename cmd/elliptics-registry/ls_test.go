@@ -10,12 +10,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/opencontainers/image-spec/specs-go"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // runIn runs a command on the registry in a directory.
@@ -39,7 +39,7 @@ func TestListAndRemove(t *testing.T) {
 	dir := serving(t, func(p *pusher) {
 		app = p.image("shop/app", "1.0", "anna", strings.Repeat("the app ", 1000), nil)
 		p.image("shop/app", "latest", "anna", strings.Repeat("the app ", 1000), nil)
-		index = p.put("shop/app", "all", "anna", v1.Index{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageIndex, Manifests: []v1.Descriptor{app}})
+		index = p.put("shop/app", "all", "anna", registrytest.IndexOf(app))
 		leak = p.image("shop/app", "leak", "anna", "a password", nil)
 		web = p.image("shop/web", "1.0", "anna", "the web", nil)
 		p.image("team/app", "v1.0", "anna", "released", nil) // immutable by a rule

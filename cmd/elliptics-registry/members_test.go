@@ -53,13 +53,15 @@ func startTestCluster(t *testing.T, n int) (members []*testMember, image digest.
 func pushTestImage(t *testing.T, members []*testMember) digest.Digest {
 	t.Helper()
 	layer := registrytest.Layer(strings.Repeat("layer", 50_000))
-	image := registrytest.New(t, members[0].base).Push("app", registrytest.NewManifest(registrytest.Config("{}"), layer), "latest")
+	image := members[0].api().Push("app", registrytest.NewManifest(registrytest.Config("{}"), layer), "latest")
 	for _, m := range members {
 		m.await("/v2/app/manifests/latest")
 		m.await("/v2/app/blobs/" + layer.Digest.String())
 	}
 	return image.Digest
 }
+
+func (m *testMember) api() registrytest.Client { return registrytest.New(m.t, m.base) }
 
 func (m *testMember) start() {
 	exe, err := os.Executable()
@@ -79,7 +81,7 @@ func (m *testMember) kill() {
 func (m *testMember) await(path string) {
 	m.t.Helper()
 	require.Eventually(m.t, func() bool {
-		return registrytest.New(m.t, m.base).Status(http.MethodGet, path, "Accept", ociImage) == http.StatusOK
+		return m.api().Status(http.MethodGet, path, "Accept", ociImage) == http.StatusOK
 	}, storeTimeout, 50*time.Millisecond, path)
 }
 
@@ -152,11 +154,7 @@ func TestOnlyMemberStartsAfterDamagedFrame(t *testing.T) {
 	t.Parallel()
 	members, image := startTestCluster(t, 1)
 	m := members[0]
-	c := &client{t: t, base: m.base}
-	const index = `{"schemaVersion":2,"mediaType":"` + ociIndex + `","manifests":[]}`
-	for _, tag := range []string{"broken", "later", "last"} {
-		c.do("PUT", "/v2/app/manifests/"+tag, ociIndex, index, http.StatusCreated)
-	}
+	m.api().Push("app", registrytest.Index(), "broken", "later", "last")
 	m.kill()
 	segments, err := filepath.Glob(filepath.Join(m.data, "group-1", "*.seg"))
 	require.NoError(t, err)
@@ -169,15 +167,13 @@ func TestOnlyMemberStartsAfterDamagedFrame(t *testing.T) {
 
 	m.start()
 	m.await("/v2/app/manifests/" + image.String())
-	for _, tag := range []string{"broken", "last"} {
-		c.do("PUT", "/v2/app/manifests/"+tag, ociIndex, index, http.StatusCreated)
-	}
+	m.api().Push("app", registrytest.Index(), "broken", "last")
 }
 
 // get sends a GET request. It authenticates with the password, unless the password is empty.
 func (m *testMember) get(path, password string) (status int, body, warning string) {
 	m.t.Helper()
-	r := registrytest.New(m.t, m.base).As("anna", password).Do(http.MethodGet, path, nil, "Accept", ociImage)
+	r := m.api().As("anna", password).Do(http.MethodGet, path, nil, "Accept", ociImage)
 	return r.StatusCode, r.Text(), r.Header.Get("Warning")
 }
 

@@ -31,7 +31,7 @@ func upstream(t *testing.T, push func(p *pusher)) (address string) {
 	t.Cleanup(func() { require.NoError(t, records.Close()) })
 	s, err := images.New(records, images.Options{})
 	require.NoError(t, err)
-	push(&pusher{t, s, records})
+	push(&pusher{t, s})
 	server := httptest.NewServer(api.New(s, api.Options{Secret: bytes.Repeat([]byte("secret"), 10)}))
 	t.Cleanup(server.Close)
 	return server.URL

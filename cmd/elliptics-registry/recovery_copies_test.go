@@ -24,12 +24,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
 )
 
-func (s *bucketSite) requireStatus(path string, want int) {
-	s.t.Helper()
-	status, body := s.request("GET", path)
-	require.Equal(s.t, want, status, "%s: %s", path, body)
-}
-
 func TestOlderDiskIsNotReady(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -51,8 +45,7 @@ func TestOlderDiskIsNotReady(t *testing.T) {
 	p = older.serve()
 	// On a slow machine, the comparison with the bucket continues after the start.
 	(&world{t: t}).await("the comparison", func() bool {
-		status, _ := older.request("GET", "/readyz")
-		return status == http.StatusServiceUnavailable
+		return older.api().Status("GET", "/readyz") == http.StatusServiceUnavailable
 	})
 	older.requireImage("shop/app:1.0", first, "the first app")
 	older.awaitPushStatus(http.StatusMethodNotAllowed)
@@ -63,8 +56,8 @@ func TestOlderDiskIsNotReady(t *testing.T) {
 		require.Contains(t, found.Remedy, "bucket claim")
 		require.Contains(t, older.run(0, "bucket claim"), "lacks: the images shop/app:2.0\n")
 	})
-	older.requireStatus("/readyz", http.StatusOK)
-	older.requireStatus("/v2/shop/app/manifests/leak", http.StatusNotFound)
+	older.api().Expect(http.StatusOK, "GET", "/readyz", nil)
+	older.api().Expect(http.StatusNotFound, "GET", "/v2/shop/app/manifests/leak", nil)
 	require.NotContains(t, older.run(0, "token list"), "robot:leaked")
 	fixed := p.image("shop/app", "1.0", "anna", "the fixed app", nil)
 	status.Rehearse(t, "backup-left-behind", func(found problem.Problem) {
@@ -72,7 +65,7 @@ func TestOlderDiskIsNotReady(t *testing.T) {
 	})
 	older.requireImage("shop/app:2.0", second, "the second app")
 	older.requireImage("shop/app:1.0", fixed, "the fixed app")
-	older.requireStatus("/v2/shop/app/manifests/leak", http.StatusNotFound)
+	older.api().Expect(http.StatusNotFound, "GET", "/v2/shop/app/manifests/leak", nil)
 }
 
 // loginStatus returns the HTTP status of a request with a token.
@@ -116,7 +109,7 @@ func TestOlderDiskLosesNoDecision(t *testing.T) {
 	for _, command := range commands {
 		next.run(0, command[1])
 	}
-	next.requireStatus("/v2/shop/app/manifests/leak", http.StatusNotFound)
+	next.api().Expect(http.StatusNotFound, "GET", "/v2/shop/app/manifests/leak", nil)
 	require.Equal(t, []string{"robot:kept"}, regexp.MustCompile(`robot:\w+`).FindAllString(next.run(0, "token list"), -1))
 }
 

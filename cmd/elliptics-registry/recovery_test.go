@@ -15,6 +15,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
@@ -42,25 +43,21 @@ func (s *bucketSite) configure(old, replacement string) {
 // startInBackground starts the registry, and waits only until it answers /livez. It returns a
 // client for the registry, and a channel that receives the result of the start.
 func (s *bucketSite) startInBackground() (client *bucketSite, result <-chan error) {
-	address := unusedAddresses(s.t, 1)[0]
+	address := porttest.Address(s.t)
 	s.configure("127.0.0.1:0", address)
 	started := make(chan error, 1)
 	go func() { started <- s.start() }()
-	require.Eventually(s.t, func() bool {
-		response, err := http.Get("http://" + address + "/livez")
-		return err == nil && response.Body.Close() == nil && response.StatusCode == http.StatusOK
-	}, waitTimeout, 10*time.Millisecond)
-	return &bucketSite{t: s.t, base: "http://" + address}, started
+	client = &bucketSite{t: s.t, base: "http://" + address}
+	client.await("/livez")
+	return client, started
 }
 
-// awaitReady waits until /readyz succeeds. A registry that has waited for its bucket already
-// answers requests, with status 503, in the moment between the end of start and Server.Run.
-func (s *bucketSite) awaitReady() {
+// await waits until a GET request for path succeeds.
+func (s *bucketSite) await(path string) {
 	s.t.Helper()
 	require.Eventually(s.t, func() bool {
-		status, _ := s.request("GET", "/readyz")
-		return status == http.StatusOK
-	}, waitTimeout, 10*time.Millisecond)
+		return s.api().Status("GET", path) == http.StatusOK
+	}, waitTimeout, 10*time.Millisecond, path)
 }
 
 func isBlobRequest(r *http.Request, method string) bool {
@@ -101,8 +98,7 @@ func TestEmptyRegistryWaitsForItsBucket(t *testing.T) {
 	}
 	for _, client := range clients {
 		for _, path := range []string{"/readyz", "/v2/shop/app/manifests/1.0"} {
-			status, body := client.request("GET", path)
-			require.Equal(t, http.StatusServiceUnavailable, status)
+			body := client.api().Expect(http.StatusServiceUnavailable, "GET", path, nil).Text()
 			require.Contains(t, body, "waits for its bucket")
 			require.NotContains(t, body, "s3://", "the client has not logged in")
 		}
@@ -115,7 +111,7 @@ func TestEmptyRegistryWaitsForItsBucket(t *testing.T) {
 	endSilence()
 	require.ErrorContains(t, <-results[0], "already holds a backup")
 	require.NoError(t, <-results[1])
-	recovering.awaitReady()
+	recovering.await("/readyz")
 	recovering.requireImage("shop/app:1.0", app, "the app")
 	require.Contains(t, recovering.run(0, "token list"), "robot:ci")
 	require.NoError(t, <-results[2])
@@ -228,10 +224,9 @@ func TestRecoveryLoadsAgain(t *testing.T) {
 	old.run(0, "bucket sync")
 	resume()
 	require.NoError(t, <-started)
-	site.awaitReady()
+	site.await("/readyz")
 	site.requireImage("shop/app:1.0", app, "the app")
-	status, _ := site.request("GET", "/v2/shop/old/manifests/1.0")
-	require.Equal(t, http.StatusNotFound, status)
+	site.api().Expect(http.StatusNotFound, "GET", "/v2/shop/old/manifests/1.0", nil)
 	require.Contains(t, old.run(cli.StatusIncomplete, "bucket sync"), "another one has claimed its bucket")
 	site.run(0, "bucket sync")
 	site.run(0, "fsck --digests")
@@ -297,7 +292,7 @@ func TestEmptyClusterOnUsedBucket(t *testing.T) {
 	require.NoError(t, os.WriteFile(secret, []byte(peers.NewSecret()), 0o600))
 	newMember := func() *bucketSite {
 		site := newBucketSite(t, fake)
-		site.configure("sync: none", fmt.Sprintf("secret: %q, cluster: %q, clusterlisten: %[2]q", secret, unusedAddresses(t, 1)[0]))
+		site.configure("sync: none", fmt.Sprintf("secret: %q, cluster: %q, clusterlisten: %[2]q", secret, porttest.Address(t)))
 		return site
 	}
 	for _, remedy := range []func(*bucketSite){

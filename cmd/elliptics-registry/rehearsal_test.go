@@ -19,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -163,11 +164,7 @@ func TestBackupOfStoppedOnlyMember(t *testing.T) {
 func TestRunbookDataFilesAreMissing(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	dir, address := t.TempDir(), unusedAddresses(t, 1)[0]
-	m := &testMember{t: t, data: filepath.Join(dir, "data"), config: filepath.Join(dir, "config.yml"), base: "http://" + address}
-	require.NoError(t, os.WriteFile(m.config, []byte("version: 0.1\nhttp: {addr: '"+address+"'}\nstorage: {elliptics: {embedded: "+m.data+"}}\n"), 0o600))
-	m.start()
-	m.await("/readyz")
+	m := startSite(t, "embedded", "")[0]
 	pushTestImage(t, []*testMember{m})
 	require.NoError(t, m.process.Process.Signal(os.Interrupt))
 	require.NoError(t, m.process.Wait())
@@ -198,7 +195,7 @@ func TestRecoverWithMissingData(t *testing.T) {
 	m := members[0]
 	// The test destroys the last record below. Write another record first, so that the last record
 	// is not the image's tag.
-	(&client{t: t, base: m.base}).blob("other", "the last write")
+	m.api().PushBlob("other", registrytest.Layer("the last write"))
 	members[1].kill()
 	require.NoError(t, m.process.Process.Signal(os.Interrupt))
 	require.NoError(t, m.process.Wait())

@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
-	"github.com/opencontainers/image-spec/specs-go"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -37,6 +36,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/delay"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
@@ -157,7 +157,7 @@ func writeRandomHistory(t *testing.T, site *bucketSite, seed int) (questions []s
 		imagestest.CollectedUntil(t, records, now())
 		s.SetRules(&policy.Rules{Immutable: settings.Policy.Immutable})
 		h := &randomHistory{
-			pusher: &pusher{t, s, records}, rand: rand.New(rand.NewPCG(uint64(seed), 66)),
+			pusher: &pusher{t, s}, rand: rand.New(rand.NewPCG(uint64(seed), 66)),
 			tokens: tokens.New(records, tokens.Options{Now: now}), pushed: make(map[string][]v1.Descriptor),
 		}
 		h.changeTokens()
@@ -232,7 +232,7 @@ func (h *randomHistory) step(repository string, scanning bool) {
 	case n < 10:
 		h.put(repository, "", by, json.RawMessage(m.Content))
 	case n < 11:
-		index := v1.Index{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageIndex, Manifests: []v1.Descriptor{image}}
+		index := registrytest.IndexOf(image)
 		h.pushed[repository] = append(all, h.put(repository, "multi", by, index))
 	case n < 12:
 		h.pushed[repository] = append(all, h.image(repository, "", by, fmt.Sprint("signature ", h.serial), &image))
@@ -382,9 +382,9 @@ func (s *bucketSite) answers(questions []string) map[string]string {
 			answer = fmt.Sprint(opened.CheckNotPurged(s.t.Context(), repository, digest.Digest(d)))
 		} else if strings.HasPrefix(question, "/") {
 			for range 100 { // On a busy machine, a page omits the sizes that are not computed yet.
-				resp, body := askStoreAs(s.t, "s3cr3t", http.MethodGet, s.base+question, "", "Accept", "application/json")
-				require.Contains(s.t, []int{http.StatusOK, http.StatusNotFound}, resp.StatusCode, "%s: %s", question, body)
-				answer = string(body)
+				resp := registrytest.New(s.t, s.base).As("anna", "s3cr3t").Do(http.MethodGet, question, nil, "Accept", "application/json")
+				require.Contains(s.t, []int{http.StatusOK, http.StatusNotFound}, resp.StatusCode, "%s: %s", question, resp.Content)
+				answer = resp.Text()
 				if !strings.Contains(answer, `"incomplete": true`) {
 					break
 				}

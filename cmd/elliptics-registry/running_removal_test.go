@@ -12,7 +12,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
-	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // removalTrial is a running image that a removalPath tries to remove.
@@ -33,8 +32,7 @@ func (r *removalTrial) pullStatus() int {
 
 // deleteManifest sends a DELETE request, and returns the warning of the response.
 func (r *removalTrial) deleteManifest(reference string) string {
-	ci := registrytest.New(r.t, r.base).Via(r.client).As("ci", worldPassword)
-	return ci.Do(http.MethodDelete, "/v2/"+r.repository+"/manifests/"+reference, nil).Header.Get("Warning")
+	return r.as("ci").Do(http.MethodDelete, "/v2/"+r.repository+"/manifests/"+reference, nil).Header.Get("Warning")
 }
 
 // removalPath is one way in which an image leaves the registry.

@@ -20,6 +20,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
@@ -105,9 +106,7 @@ func TestTracesOnConsole(t *testing.T) {
 		continue
 	}
 	address := regexp.MustCompile(`localhost:\d+`).FindString(lines.Text())
-	resp, err := http.Get("http://" + address + "/v2/")
-	require.NoError(t, err)
-	require.NoError(t, resp.Body.Close())
+	registrytest.New(t, "http://"+address).Do(http.MethodGet, "/v2/", nil)
 	require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
 	var rest strings.Builder
 	for lines.Scan() {

@@ -12,20 +12,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
-	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // The remedy saves the images, and until then the registry acknowledges no further push.
 func TestDeletedDataFilesAreAProblem(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	dir, address := t.TempDir(), porttest.Address(t)
-	m := &testMember{t: t, data: filepath.Join(dir, "data"), config: filepath.Join(dir, "config.yml"), base: "http://" + address}
-	require.NoError(t, os.WriteFile(m.config, []byte("version: 0.1\nhttp: {addr: '"+address+"'}\nstorage: {elliptics: {embedded: "+m.data+"}}\n"), 0o600))
-	m.start()
-	defer m.kill()
-	m.await("/readyz")
+	m := startSite(t, "embedded", "")[0]
 	pushTestImage(t, []*testMember{m})
 	m.status().AwaitHealthy(t)
 
@@ -35,12 +30,9 @@ func TestDeletedDataFilesAreAProblem(t *testing.T) {
 		}
 		return os.RemoveAll(path)
 	}))
-	c := &client{t: t, base: m.base}
-	const index = `{"schemaVersion":2,"mediaType":"` + ociIndex + `","manifests":[]}`
-
 	m.status().Rehearse(t, "storage-files-missing", func(problem.Problem) {
-		c.do("PUT", "/v2/app/manifests/later", ociIndex, index, http.StatusServiceUnavailable)
-		saved := filepath.Join(dir, "saved")
+		m.api().Expect(http.StatusServiceUnavailable, "PUT", "/v2/app/manifests/later", registrytest.Index().Content, "Content-Type", ociIndex)
+		saved := filepath.Join(t.TempDir(), "saved")
 		m.run(0, "export", saved)
 		m.kill()
 		require.NoError(t, os.Rename(m.data, m.data+".old"))

@@ -262,9 +262,7 @@ func TestProblemsOfMaintenance(t *testing.T) {
 	status := m.status()
 	layer := strings.Repeat("layer", 50_000)
 	damageLayer(t, m.data, layer)
-	if resp, err := http.Get(m.base + "/v2/app/blobs/" + digest.FromString(layer).String()); err == nil {
-		resp.Body.Close()
-	}
+	m.api().Status(http.MethodGet, "/v2/app/blobs/"+digest.FromString(layer).String()) // finds the damage
 	status.Await(t, "storage-content-lost")
 	m.restart(func(config string) string { return config })
 	m.await("/readyz")

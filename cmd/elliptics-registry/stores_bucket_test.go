@@ -68,8 +68,7 @@ func requireBackupContinues(t *testing.T, dir, address string, want storeContent
 func requireMissing(t *testing.T, address string, answers []storeAnswer) {
 	t.Helper()
 	for _, a := range answers {
-		resp, _ := askStore(t, http.MethodGet, address+a.Path, "", "Accept", ociImage)
-		require.Equal(t, http.StatusNotFound, resp.StatusCode, a.Path)
+		storeClient(t, address).Expect(http.StatusNotFound, http.MethodGet, a.Path, nil, "Accept", ociImage)
 	}
 }
 
@@ -120,10 +119,9 @@ func TestBucketOfEarlierVersion(t *testing.T) {
 			for _, tag := range []string{"library/hello:latest", "library/hello:moved", "hq/shop/app:moved"} {
 				require.Equal(t, historyDigests(t, string(want.Histories[tag])), historyDigests(t, inStore(t, dir, "history", "--json", tag)), tag)
 			}
-			resp, body := askStore(t, http.MethodPost, address+"/v2/hq/shop/app/blobs/uploads/", "")
-			require.Contains(t, string(body), "follows shop/app", resp.Status)
-			resp, body = askStore(t, http.MethodPost, address+"/v2/hq/shop/promoted/blobs/uploads/", "")
-			require.Equal(t, http.StatusAccepted, resp.StatusCode, "%s", body)
+			resp := storeClient(t, address).Do(http.MethodPost, "/v2/hq/shop/app/blobs/uploads/", nil)
+			require.Contains(t, resp.Text(), "follows shop/app", resp.Status)
+			storeClient(t, address).Expect(http.StatusAccepted, http.MethodPost, "/v2/hq/shop/promoted/blobs/uploads/", nil)
 			inStore(t, dir, "bucket", "sync")
 			inStore(t, dir, "fsck", "--digests", "--download")
 		})

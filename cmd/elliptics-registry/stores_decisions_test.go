@@ -47,7 +47,7 @@ func (d *storeDecisions) requireExceptions(t *testing.T, dir, address string) {
 	require.True(t, stored.IsWithdrawn(d.Withdrawn.ID))
 
 	pull := func(e exceptions.Exception) int {
-		resp, _ := askStore(t, http.MethodGet, address+"/v2/"+e.Repository+"/manifests/"+e.Target, "", "Accept", ociImage)
+		resp := storeClient(t, address).Do(http.MethodGet, "/v2/"+e.Repository+"/manifests/"+e.Target, nil, "Accept", ociImage)
 		return resp.StatusCode
 	}
 	require.Equal(t, http.StatusForbidden, pull(d.Withdrawn))

@@ -28,6 +28,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // storeContents describes an archived store that an earlier version filled. It holds the responses
@@ -165,27 +166,9 @@ func serveStoreWith(t *testing.T, exe, dir string) (address string, stop func())
 	}
 }
 
-// askStore sends a request with the credentials that the archived stores were created with.
-func askStore(t *testing.T, method, url, body string, header ...string) (*http.Response, []byte) {
-	t.Helper()
-	return askStoreAs(t, "secret", method, url, body, header...)
-}
-
-func askStoreAs(t *testing.T, password, method, url, body string, header ...string) (*http.Response, []byte) {
-	t.Helper()
-	r, err := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body))
-	require.NoError(t, err)
-	r.SetBasicAuth("anna", password)
-	for i := 0; i < len(header); i += 2 {
-		r.Header.Add(header[i], header[i+1])
-	}
-	resp, err := (&http.Client{Timeout: storeTimeout}).Do(r)
-	require.NoError(t, err)
-	defer resp.Body.Close()
-	content := bytes.NewBuffer(make([]byte, 0, max(resp.ContentLength, 0)+bytes.MinRead)) // allocated once, also for large blobs
-	_, err = content.ReadFrom(resp.Body)
-	require.NoError(t, err)
-	return resp, content.Bytes()
+// storeClient returns a client with the login that all archived stores have.
+func storeClient(t *testing.T, address string) registrytest.Client {
+	return registrytest.New(t, address).As("anna", "secret")
 }
 
 const (
@@ -197,8 +180,8 @@ const (
 func requireAnswers(t *testing.T, address string, answers []storeAnswer) {
 	t.Helper()
 	for _, want := range answers {
-		resp, body := askStore(t, http.MethodGet, address+want.Path, "", "Accept", ociImage, "Accept", ociIndex)
-		require.Equal(t, http.StatusOK, resp.StatusCode, "%s: %s", want.Path, body)
+		resp := storeClient(t, address).Expect(http.StatusOK, http.MethodGet, want.Path, nil, "Accept", ociImage+", "+ociIndex)
+		body := resp.Content
 		isList := strings.Contains(want.Path, "/tags/list") || strings.Contains(want.Path, "/_catalog")
 		if isList && !strings.HasSuffix(want.Body, "\n") { // 4b952b8a and earlier did not end the line.
 			body = []byte(strings.TrimSuffix(string(body), "\n"))
@@ -215,16 +198,14 @@ func requireAnswers(t *testing.T, address string, answers []storeAnswer) {
 func requireUpload(t *testing.T, address string, want storeContents) {
 	t.Helper()
 	u := want.Upload
-	resp, _ := askStore(t, http.MethodGet, address+u.Location, "")
-	require.Equal(t, http.StatusNoContent, resp.StatusCode)
+	resp := storeClient(t, address).Expect(http.StatusNoContent, http.MethodGet, u.Location, nil)
 	require.Equal(t, fmt.Sprintf("0-%d", u.Stored-1), resp.Header.Get("Range"))
 	separator := "?"
 	if strings.Contains(u.Location, "?") {
 		separator = "&"
 	}
-	resp, body := askStore(t, http.MethodPut, address+u.Location+separator+"digest="+u.Digest, u.Rest, "Content-Type", "application/octet-stream")
-	require.Equal(t, http.StatusCreated, resp.StatusCode, "%s", body)
-	_, body = askStore(t, http.MethodGet, address+"/v2/"+u.Repository+"/blobs/"+u.Digest, "")
+	storeClient(t, address).Expect(http.StatusCreated, http.MethodPut, u.Location+separator+"digest="+u.Digest, []byte(u.Rest), "Content-Type", "application/octet-stream")
+	body := storeClient(t, address).Do(http.MethodGet, "/v2/"+u.Repository+"/blobs/"+u.Digest, nil).Content
 	require.Equal(t, u.Digest, fmt.Sprintf("sha256:%x", sha256.Sum256(body)))
 }
 
@@ -257,7 +238,7 @@ func TestVolumeOfEarlierVersion(t *testing.T) {
 	address, stop := serveStoreWith(t, link, dir)
 	defer stop()
 	require.Eventually(t, func() bool {
-		resp, _ := askStore(t, http.MethodGet, address+"/readyz", "")
+		resp := storeClient(t, address).Do(http.MethodGet, "/readyz", nil)
 		return resp.StatusCode == http.StatusOK
 	}, storeTimeout, 50*time.Millisecond)
 	requirePages(t, address, want.Pages)
@@ -369,15 +350,14 @@ func testEarlierStore(t *testing.T, dir, sourceDir string, want storeContents) {
 		want.Decisions.requireDismissal(t, dir)
 	}
 
-	resp, body := askStore(t, http.MethodPut, address+"/v2/team/app/manifests/v1", `{"schemaVersion":2,"mediaType":"`+ociIndex+`","manifests":[]}`, "Content-Type", ociIndex)
-	require.Equal(t, http.StatusForbidden, resp.StatusCode, "the tag is immutable: %s", body)
+	resp := storeClient(t, address).Do(http.MethodPut, "/v2/team/app/manifests/v1", registrytest.Index().Content, "Content-Type", ociIndex)
+	require.Equal(t, http.StatusForbidden, resp.StatusCode, "the tag is immutable: %s", resp.Content)
 
 	run("undelete", want.Undelete) // works at any age, because garbage collection has not run on this store
 	requireAnswers(t, address, want.Deleted)
 	if c := want.Cleanup; c != nil {
 		request := fmt.Sprintf(`{"repository": %q, "cleanup": %q}`, c.Repository, c.Cleanup)
-		resp, body := askStore(t, http.MethodPost, address+"/ui/untagged/restore", request, "Content-Type", "application/json")
-		require.Equal(t, http.StatusOK, resp.StatusCode, "%s", body)
+		storeClient(t, address).Expect(http.StatusOK, http.MethodPost, "/ui/untagged/restore", []byte(request), "Content-Type", "application/json")
 		requireAnswers(t, address, c.Deleted)
 	}
 
@@ -399,14 +379,12 @@ func testEarlierStore(t *testing.T, dir, sourceDir string, want storeContents) {
 func requireTokens(t *testing.T, address string, want storeContents) {
 	t.Helper()
 	for _, token := range want.Tokens {
-		resp, body := askStoreAs(t, token.Secret, http.MethodGet, address+token.Allowed, "", "Accept", ociImage, "Accept", ociIndex)
-		require.Equal(t, http.StatusOK, resp.StatusCode, "%s", body)
-		resp, body = askStoreAs(t, token.Secret, http.MethodGet, address+token.Forbidden, "", "Accept", ociImage, "Accept", ociIndex)
-		require.Contains(t, []int{http.StatusUnauthorized, http.StatusForbidden}, resp.StatusCode, "%s", body)
+		registrytest.New(t, address).As("anna", token.Secret).Expect(http.StatusOK, http.MethodGet, token.Allowed, nil, "Accept", ociImage+", "+ociIndex)
+		resp := registrytest.New(t, address).As("anna", token.Secret).Do(http.MethodGet, token.Forbidden, nil, "Accept", ociImage+", "+ociIndex)
+		require.Contains(t, []int{http.StatusUnauthorized, http.StatusForbidden}, resp.StatusCode, "%s", resp.Content)
 	}
 	if want.Revoked != "" {
-		resp, body := askStoreAs(t, want.Revoked, http.MethodGet, address+"/v2/", "")
-		require.Equal(t, http.StatusUnauthorized, resp.StatusCode, "%s", body)
+		registrytest.New(t, address).As("anna", want.Revoked).Expect(http.StatusUnauthorized, http.MethodGet, "/v2/", nil)
 	}
 }
 
@@ -421,7 +399,7 @@ func requirePages(t *testing.T, address string, pages []storePage) {
 	t.Helper()
 	for _, want := range pages {
 		require.EventuallyWithT(t, func(c *assert.CollectT) {
-			_, body := askStore(t, http.MethodGet, address+want.Path, "")
+			body := storeClient(t, address).Do(http.MethodGet, want.Path, nil).Content
 			var got any
 			require.NoError(c, json.Unmarshal(body, &got), "%s", body)
 			require.Equal(c, want.Fields, withoutNewFields(got, want.Fields), want.Path)
@@ -455,9 +433,8 @@ func withoutNewFields(value, recorded any) any {
 // tag, keeps its paused tag, and accepts pushes only in the promoted repository.
 func requireFollowing(t *testing.T, dir, follower, source string, want storeContents) {
 	t.Helper()
-	_, manifest := askStore(t, http.MethodGet, source+"/v2/shop/app/manifests/copied", "", "Accept", ociImage)
-	resp, body := askStore(t, http.MethodPut, source+"/v2/shop/app/manifests/new", string(manifest), "Content-Type", ociImage)
-	require.Equal(t, http.StatusCreated, resp.StatusCode, "%s", body)
+	manifest := storeClient(t, source).Do(http.MethodGet, "/v2/shop/app/manifests/copied", nil, "Accept", ociImage).Content
+	storeClient(t, source).Expect(http.StatusCreated, http.MethodPut, "/v2/shop/app/manifests/new", manifest, "Content-Type", ociImage)
 	counts := *want.Follow
 	counts.Tags++
 	require.EventuallyWithT(t, func(c *assert.CollectT) {
@@ -465,16 +442,15 @@ func requireFollowing(t *testing.T, dir, follower, source string, want storeCont
 		require.NoError(c, json.Unmarshal([]byte(runIn(t, dir, "follow", "status", "--json").out), &status))
 		require.Equal(c, []followCounts{counts}, status.Sources)
 	}, storeTimeout, 300*time.Millisecond)
-	_, copied := askStore(t, http.MethodGet, follower+"/v2/hq/shop/app/manifests/new", "", "Accept", ociImage)
+	copied := storeClient(t, follower).Do(http.MethodGet, "/v2/hq/shop/app/manifests/new", nil, "Accept", ociImage).Content
 	require.Equal(t, manifest, copied)
 	requireAnswers(t, follower, slices.DeleteFunc(slices.Clone(want.Answers), func(a storeAnswer) bool {
 		return !strings.HasPrefix(a.Path, "/v2/hq/") || strings.HasSuffix(a.Path, "/tags/list")
 	}))
 
-	resp, body = askStore(t, http.MethodPost, follower+"/v2/hq/shop/app/blobs/uploads/", "")
-	require.Contains(t, []int{http.StatusForbidden, http.StatusMethodNotAllowed}, resp.StatusCode, "%s", body)
-	resp, body = askStore(t, http.MethodPost, follower+"/v2/hq/shop/promoted/blobs/uploads/", "")
-	require.Equal(t, http.StatusAccepted, resp.StatusCode, "%s", body)
+	resp := storeClient(t, follower).Do(http.MethodPost, "/v2/hq/shop/app/blobs/uploads/", nil)
+	require.Contains(t, []int{http.StatusForbidden, http.StatusMethodNotAllowed}, resp.StatusCode, "%s", resp.Content)
+	storeClient(t, follower).Expect(http.StatusAccepted, http.MethodPost, "/v2/hq/shop/promoted/blobs/uploads/", nil)
 }
 
 // An old store keeps its images when it is opened years later, after all grace periods have
@@ -566,8 +542,7 @@ func TestImportConverts(t *testing.T) {
 	require.Contains(t, inStore(t, dir, "import"), "nothing to convert")
 	address, stop := serveStore(t, dir)
 	for _, a := range want.Answers {
-		resp, body := askStore(t, http.MethodGet, address+a.Path, "", "Accept", ociImage, "Accept", ociIndex)
-		require.Equal(t, http.StatusOK, resp.StatusCode, "%s: %s", a.Path, body)
+		storeClient(t, address).Expect(http.StatusOK, http.MethodGet, a.Path, nil, "Accept", ociImage+", "+ociIndex)
 	}
 	stop()
 }

@@ -5,7 +5,6 @@ import (
 	"encoding/base64"
 	"fmt"
 	"io"
-	"maps"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -17,7 +16,6 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
-	"github.com/opencontainers/image-spec/specs-go"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -29,6 +27,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidctest"
 )
 
@@ -103,9 +102,7 @@ func (s *dailySite) fill(store *images.Store) {
 	s.overwritten = p.image("shop/app", "latest", "anna", "first", nil).Digest
 	platform := p.image("shop/app", "", "anna", "second", nil)
 	platform.Platform = &v1.Platform{OS: "linux", Architecture: "arm64"}
-	index := p.put("shop/app", "latest", "anna", v1.Index{
-		Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageIndex, Manifests: []v1.Descriptor{platform},
-	})
+	index := p.put("shop/app", "latest", "anna", registrytest.IndexOf(platform))
 	p.image("shop/app", "", "anna", "a signature", &index)
 	for _, tag := range []string{"latest", "a", "b"} {
 		p.image("shop/app", tag, "anna", "third", nil)
@@ -265,40 +262,32 @@ func (s *dailySite) awaitAudit(text string) {
 	}, time.Minute, 10*time.Millisecond, text)
 }
 
-// call sends a request to the JSON API, as a POST if it has a body.
-func (s *dailySite) call(header http.Header, path, body string) (int, http.Header) {
-	r, err := http.NewRequestWithContext(s.t.Context(), http.MethodGet, s.base+"/ui/"+path, strings.NewReader(body))
-	require.NoError(s.t, err)
-	maps.Copy(r.Header, header)
-	if body != "" {
-		r.Method = http.MethodPost
-		r.Header.Set("Content-Type", "application/json")
+// callUI requests a path below /ui/: with POST if there is a JSON body, and otherwise with GET.
+func callUI(c registrytest.Client, path, body string) registrytest.Response {
+	if body == "" {
+		return c.Do(http.MethodGet, "/ui/"+path, nil)
 	}
-	response, err := http.DefaultClient.Do(r)
-	require.NoError(s.t, err)
-	require.NoError(s.t, response.Body.Close())
-	return response.StatusCode, response.Header
+	return c.Do(http.MethodPost, "/ui/"+path, []byte(body), "Content-Type", "application/json")
 }
 
 func TestDailyRoutesWithEveryLogin(t *testing.T) {
 	longtest.Skip(t)
 	s := newDailySite(t, 3)
-	basic := func(user, password string) http.Header {
-		return http.Header{"Authorization": {"Basic " + base64.StdEncoding.EncodeToString([]byte(user+":"+password))}}
-	}
+	anonymous := s.api()
+	basic := anonymous.As
 	secret := func(flags string) string { return strings.TrimSpace(s.locally("token create " + flags).out) }
-	bearer := func(token string) http.Header { return http.Header{"Authorization": {"Bearer " + token}} }
+	bearer := func(token string) registrytest.Client { return anonymous.With("Authorization", "Bearer "+token) }
 	revoked := secret("--for root")
 	require.Zero(t, s.locally("token revoke "+revoked).status)
-	_, signedIn := s.call(nil, "login", `{"name": "cleaner", "password": "`+worldPassword+`"}`)
-	cookie, _, _ := strings.Cut(signedIn.Get("Set-Cookie"), ";")
+	signedIn := callUI(anonymous, "login", `{"name": "cleaner", "password": "`+worldPassword+`"}`)
+	cookie, _, _ := strings.Cut(signedIn.Header.Get("Set-Cookie"), ";")
 	idToken := s.issuer.Token(oidctest.Claims{"iss": s.issuer.URL, "aud": "registry", "sub": "ann", "exp": time.Now().Add(time.Hour).Unix()})
 	_, issued, _ := s.get("/v2/token?scope=repository:public/base:pull", "")
 	logins := map[string]struct {
-		header http.Header
+		client registrytest.Client
 		may    string
 	}{
-		"anonymous":             {nil, ""},
+		"anonymous":             {anonymous, ""},
 		"wrong password":        {basic("nobody", "wrong"), ""},
 		"revoked token":         {bearer(revoked), ""},
 		"token of /v2/":         {bearer(decodeAs[struct{ Token string }](t, []byte(issued)).Token), ""},
@@ -307,7 +296,7 @@ func TestDailyRoutesWithEveryLogin(t *testing.T) {
 		"reader":                {basic("reader", worldPassword), "measure pull"},
 		"writer":                {basic("writer", worldPassword), "measure pull"},
 		"token for pulls":       {bearer(secret("--for root --actions pull")), "measure pull"},
-		"session":               {http.Header{"Cookie": {cookie}}, "measure pull delete"},
+		"session":               {anonymous.With("Cookie", cookie), "measure pull delete"},
 		"robot":                 {basic("robot", secret("--for robot:ci")), "measure pull delete restore"},
 		"ID token":              {basic("ann", idToken), "measure pull delete restore"},
 		"personal token":        {bearer(secret("--for root")), "measure pull delete restore admin"},
@@ -335,7 +324,7 @@ func TestDailyRoutesWithEveryLogin(t *testing.T) {
 				if strings.Contains(login.may, route.needs) {
 					want = []int{http.StatusOK, http.StatusConflict}
 				}
-				status, _ := s.call(login.header, fill(route.path), fill(route.body))
+				status := callUI(login.client, fill(route.path), fill(route.body)).StatusCode
 				assert.Contains(t, want, status, "%s: %s in %s", name, route.path, repository)
 			}
 		}

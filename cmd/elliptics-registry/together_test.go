@@ -286,7 +286,7 @@ func (w *world) pushUnderQuota() {
 	}
 	w.serial++
 	tag := fmt.Sprint("t", w.serial)
-	w.hq.must(want, "ci", "PUT", "/v2/dev/app/manifests/"+tag, ociIndex, []byte(emptyIndex(tag)))
+	w.hq.must(want, "ci", "PUT", "/v2/dev/app/manifests/"+tag, ociIndex, emptyIndex(tag).Content)
 }
 
 // changePolicy reloads both sites with new rules.

@@ -138,14 +138,18 @@ func (s *worldSite) shutDown() {
 	s.stop()
 }
 
-// do sends a request as a user, or with a token if the user is the token's secret.
+// as returns a client that logs in as a user, or with a token.
+func (s *worldSite) as(user string) registrytest.Client {
+	c := registrytest.New(s.t, s.base).Via(s.client)
+	if strings.HasPrefix(user, access.SecretPrefix) {
+		return c.As("robot", user)
+	}
+	return c.As(user, worldPassword)
+}
+
 func (s *worldSite) do(user, method, path, mediaType string, body []byte) (int, []byte) {
 	s.t.Helper()
-	c := registrytest.New(s.t, s.base).Via(s.client).As(user, worldPassword)
-	if strings.HasPrefix(user, access.SecretPrefix) {
-		c = c.As("robot", user)
-	}
-	r := c.Do(method, path, body, "Content-Type", mediaType)
+	r := s.as(user).Do(method, path, body, "Content-Type", mediaType)
 	return r.StatusCode, r.Content
 }
 
@@ -169,9 +173,7 @@ func (s *worldSite) pull(user, reference string) int {
 }
 
 func (s *worldSite) putBlob(mediaType string, content []byte) v1.Descriptor {
-	d := v1.Descriptor{MediaType: mediaType, Digest: digest.FromBytes(content), Size: int64(len(content))}
-	s.must(http.StatusCreated, "ci", "POST", prodApp+"blobs/uploads/?digest="+string(d.Digest), "", content)
-	return d
+	return s.as("ci").PushBlob("prod/app", registrytest.NewBlob(mediaType, content))
 }
 
 // putManifest pushes a manifest or an index, by digest if the tag is "".

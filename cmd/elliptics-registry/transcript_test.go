@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
-	"github.com/opencontainers/image-spec/specs-go"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
@@ -24,15 +23,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
-	"github.com/elliptics-registry/elliptics-registry/internal/server"
-	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 // pusher pushes images directly into a store.
 type pusher struct {
-	t       *testing.T
-	store   *images.Store
-	records *store.Records
+	t     *testing.T
+	store *images.Store
 }
 
 func (p *pusher) blob(repository, content string) v1.Descriptor {
@@ -58,11 +55,11 @@ func (p *pusher) put(repository, tag, by string, manifest any) v1.Descriptor {
 func (p *pusher) image(repository, tag, by, layer string, subject *v1.Descriptor) v1.Descriptor {
 	config := p.blob(repository, "{}")
 	config.MediaType = v1.MediaTypeImageConfig
-	m := v1.Manifest{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest, Config: config, Subject: subject}
+	m := registrytest.ManifestOf(config, p.blob(repository, layer))
+	m.Subject = subject
 	if subject != nil {
 		m.ArtifactType = "application/vnd.example.signature"
 	}
-	m.Layers = []v1.Descriptor{p.blob(repository, layer)}
 	return p.put(repository, tag, by, m)
 }
 
@@ -182,7 +179,7 @@ storage: {delete: {enabled: true}, elliptics: {embedded: %s, sync: none}}
 	store, err := images.New(records, images.Options{})
 	require.NoError(t, err)
 	imagestest.CollectedUntil(t, records, time.Now())
-	before(&pusher{t, store, records})
+	before(&pusher{t, store})
 	require.NoError(t, opened.Close())
 	return dir, settings
 }
@@ -196,15 +193,7 @@ func serving(t *testing.T, before func(p *pusher)) (dir string) {
 // servingAt is like serving, but also returns the registry's URL.
 func servingAt(t *testing.T, before func(p *pusher)) (dir, url string) {
 	dir, settings := stopped(t, before)
-	server, err := server.New(t.Context(), settings, slog.New(slog.DiscardHandler))
-	require.NoError(t, err)
-	ctx, stop := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- server.Run(ctx) }()
-	t.Cleanup(func() {
-		stop()
-		require.NoError(t, <-ended)
-	})
+	server, _ := startServer(t, settings)
 	return dir, "http://" + server.Addr().String()
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 )
 
 // "check-access" warns about a push exactly if the server refuses it.
@@ -36,7 +37,7 @@ mirror: {registries: [{name: vendor.test, url: %[1]q, repositories: ["shop/*"]}]
 		{site, "vendor.test/unlisted", http.StatusForbidden},
 		{proxy, "shop/app", http.StatusMethodNotAllowed},
 	} {
-		(&client{t: t, base: c.registry.base}).do("PUT", "/v2/"+c.repository+"/manifests/new", ociIndex, emptyIndex("new"), c.status)
+		c.registry.api().Expect(c.status, "PUT", "/v2/"+c.repository+"/manifests/new", emptyIndex("new").Content, "Content-Type", ociIndex)
 		r := runCommand(t, "check-access", "anonymous", c.repository, "--config", c.registry.config)
 		require.Zero(t, r.status, r.errOut)
 		require.Equal(t, c.status != http.StatusCreated, strings.Contains(r.errOut, "push is refused for everyone"), "%s: %s", c.repository, r.errOut)
@@ -45,7 +46,7 @@ mirror: {registries: [{name: vendor.test, url: %[1]q, repositories: ["shop/*"]}]
 
 func TestProxyModeAcceptsReports(t *testing.T) {
 	t.Parallel()
-	proxy := startSite(t, "embedded", fmt.Sprintf("proxy: {remoteurl: 'http://%s', aliases: [vendor.test]}\n", unusedAddresses(t, 1)[0]))[0]
+	proxy := startSite(t, "embedded", fmt.Sprintf("proxy: {remoteurl: 'http://%s', aliases: [vendor.test]}\n", porttest.Address(t)))[0]
 	input := filepath.Join(t.TempDir(), "images")
 	names := strings.TrimPrefix(proxy.base, "http://") + "/shop/app:1\nvendor.test/shop/app:2\nother.test/shop/app:3\n"
 	require.NoError(t, os.WriteFile(input, []byte(names), 0o600))

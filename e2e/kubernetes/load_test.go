@@ -9,7 +9,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"runtime"
@@ -18,6 +17,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
 const manifestType = "application/vnd.oci.image.manifest.v1+json"
@@ -39,48 +40,34 @@ type statusError struct {
 func (e *statusError) Error() string { return fmt.Sprintf("%s: status %d", e.text, e.status) }
 
 // session is a client that has logged in.
-type session struct{ authorization string }
+type session struct{ api registrytest.Client }
 
 func (c client) login() (session, error) {
-	basic := &http.Request{Header: http.Header{}}
-	basic.SetBasicAuth(c.user, c.password)
-	body, _, err := session{basic.Header.Get("Authorization")}.do(http.MethodGet, "/v2/token?scope=repository:"+c.repository+":pull,push,delete", nil)
+	anonymous := registrytest.New(nil, "http://"+registryHost).Via(httpClient).With("Accept", manifestType)
+	r, err := session{anonymous.As(c.user, c.password)}.do(http.MethodGet, "/v2/token?scope=repository:"+c.repository+":pull,push,delete", nil)
 	if err != nil {
 		return session{}, err
 	}
 	var answer struct{ Token string }
-	err = json.Unmarshal(body, &answer)
-	return session{"Bearer " + answer.Token}, err
+	err = json.Unmarshal(r.Content, &answer)
+	return session{anonymous.With("Authorization", "Bearer "+answer.Token)}, err
 }
 
 // do logs in, and sends one request.
 func (c client) do(method, path string) error {
 	s, err := c.login()
 	if err == nil {
-		_, _, err = s.do(method, path, nil)
+		_, err = s.do(method, path, nil)
 	}
 	return err
 }
 
-func (s session) do(method, path string, body []byte) ([]byte, *http.Response, error) {
-	r, err := http.NewRequest(method, "http://"+registryHost+path, bytes.NewReader(body))
-	if err != nil {
-		return nil, nil, err
+func (s session) do(method, path string, body []byte, header ...string) (registrytest.Response, error) {
+	r, err := s.api.Try(method, path, bytes.NewReader(body), header...)
+	if err == nil && r.StatusCode >= 300 {
+		err = &statusError{r.StatusCode, fmt.Sprintf("%s %s: %.200s", method, r.Request.URL.Path, r.Content)}
 	}
-	r.Header = http.Header{"Authorization": {s.authorization}, "Accept": {manifestType}, "Content-Type": {"application/octet-stream"}}
-	if bytes.Contains(body, []byte(manifestType)) {
-		r.Header.Set("Content-Type", manifestType)
-	}
-	response, err := httpClient.Do(r)
-	if err != nil {
-		return nil, nil, err
-	}
-	defer response.Body.Close()
-	answer, err := io.ReadAll(response.Body)
-	if err == nil && response.StatusCode >= 300 {
-		err = &statusError{response.StatusCode, fmt.Sprintf("%s %s: %.200s", method, r.URL.Path, answer)}
-	}
-	return answer, response, err
+	return r, err
 }
 
 func digest(b []byte) string { return fmt.Sprintf("sha256:%x", sha256.Sum256(b)) }
@@ -94,9 +81,9 @@ func (c client) push(tag string, layer []byte) (pushed, error) {
 	if err != nil {
 		return pushed{}, err
 	}
-	config := fmt.Appendf(nil, `{"os": "linux", "architecture": %q, "rootfs": {"type": "layers", "diff_ids": [%q]}}`, runtime.GOARCH, digest(layer))
-	for _, blob := range [][]byte{config, layer} {
-		_, started, err := s.do(http.MethodPost, "/v2/"+c.repository+"/blobs/uploads/", nil)
+	image := registrytest.ImageFor(runtime.GOARCH, registrytest.Layer(layer))
+	for _, blob := range image.Blobs {
+		started, err := s.do(http.MethodPost, "/v2/"+c.repository+"/blobs/uploads/", nil)
 		if err != nil {
 			return pushed{}, err
 		}
@@ -105,17 +92,13 @@ func (c client) push(tag string, layer []byte) (pushed, error) {
 			return pushed{}, err
 		}
 		query := upload.Query()
-		query.Set("digest", digest(blob))
-		if _, _, err := s.do(http.MethodPut, upload.Path+"?"+query.Encode(), blob); err != nil {
+		query.Set("digest", blob.Digest.String())
+		if _, err := s.do(http.MethodPut, upload.Path+"?"+query.Encode(), blob.Content, "Content-Type", "application/octet-stream"); err != nil {
 			return pushed{}, err
 		}
 	}
-	manifest := fmt.Appendf(nil, `{"schemaVersion": 2, "mediaType": %q,
-		"config": {"mediaType": "application/vnd.oci.image.config.v1+json", "digest": %q, "size": %d},
-		"layers": [{"mediaType": "application/vnd.oci.image.layer.v1.tar", "digest": %q, "size": %d}]}`,
-		manifestType, digest(config), len(config), digest(layer), len(layer))
-	_, _, err = s.do(http.MethodPut, "/v2/"+c.repository+"/manifests/"+tag, manifest)
-	return pushed{tag, digest(manifest), digest(layer)}, err
+	_, err = s.do(http.MethodPut, "/v2/"+c.repository+"/manifests/"+tag, image.Content, "Content-Type", manifestType)
+	return pushed{tag, image.Digest.String(), digest(layer)}, err
 }
 
 // pull reads and verifies the manifest and the layer of each image.
@@ -126,12 +109,12 @@ func (c client) pull(images ...pushed) error {
 	}
 	for _, image := range images {
 		for path, want := range map[string]string{"manifests/" + image.tag: image.manifest, "blobs/" + image.layer: image.layer} {
-			body, _, err := s.do(http.MethodGet, "/v2/"+c.repository+"/"+path, nil)
+			r, err := s.do(http.MethodGet, "/v2/"+c.repository+"/"+path, nil)
 			if err != nil {
 				return err
 			}
-			if digest(body) != want {
-				return fmt.Errorf("%s has the digest %s instead of %s", path, digest(body), want)
+			if digest(r.Content) != want {
+				return fmt.Errorf("%s has the digest %s instead of %s", path, digest(r.Content), want)
 			}
 		}
 	}

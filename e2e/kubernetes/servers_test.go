@@ -10,9 +10,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/base64"
-	"encoding/pem"
 	"fmt"
-	"math/big"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -22,6 +20,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/certtest"
 )
 
 func listen(s *shell) net.Listener {
@@ -59,13 +59,8 @@ var encode = base64.RawURLEncoding.EncodeToString
 func startIssuer(s *shell) *issuer {
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
 	require.NoError(s, err)
-	template := &x509.Certificate{
-		SerialNumber: big.NewInt(1), NotAfter: time.Now().Add(24 * time.Hour), IPAddresses: []net.IP{net.ParseIP(nodeAddress)},
-		IsCA: true, BasicConstraintsValid: true,
-	}
-	certificate, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
-	require.NoError(s, err)
-	s.write("ca.crt", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate})))
+	pair := certtest.Issue(s, nil, x509.Certificate{IPAddresses: []net.IP{net.ParseIP(nodeAddress)}, IsCA: true})
+	s.write("ca.crt", string(pair.CertPEM))
 
 	mux := http.NewServeMux()
 	mux.HandleFunc("/.well-known/openid-configuration", func(w http.ResponseWriter, r *http.Request) {
@@ -76,7 +71,7 @@ func startIssuer(s *shell) *issuer {
 	})
 	server := &httptest.Server{
 		Listener: listen(s), Config: &http.Server{Handler: mux, ReadHeaderTimeout: time.Minute},
-		TLS: &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{certificate}, PrivateKey: key}}},
+		TLS: &tls.Config{Certificates: []tls.Certificate{pair.TLS()}},
 	}
 	server.StartTLS()
 	s.Cleanup(server.Close)
