@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"golang.org/x/crypto/bcrypt"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
@@ -228,14 +227,12 @@ func accessRegistry(t *testing.T) (p *process, file, job string) {
 	users := filepath.Join(dir, "htpasswd")
 	var text strings.Builder
 	for _, user := range []string{"reader", "writer", "root"} {
-		hash, err := bcrypt.GenerateFromPassword([]byte(secrettest.Password(user)), bcrypt.MinCost)
-		require.NoError(t, err)
-		fmt.Fprintf(&text, "%s:%s\n", user, hash)
+		text.WriteString(passwordLine(t, user, secrettest.Password(user)))
 	}
-	require.NoError(t, os.WriteFile(users, []byte(text.String()), 0o600))
+	writeFile(t, users, text.String())
 	file = filepath.Join(dir, "config.yml")
-	require.NoError(t, os.WriteFile(file, []byte("version: 0.1\nhttp: {addr: '127.0.0.1:0'}\nstorage: {delete: {enabled: true}, elliptics: {embedded: "+
-		filepath.Join(dir, "data")+"}}\nauth:\n  htpasswd: {realm: test, path: "+users+"}\n  oidc: [{name: ci, issuer: '"+issuer.URL+"', audience: registry, ca: "+authorities+", user: project}]\n"+accessRules), 0o600))
+	writeFile(t, file, "version: 0.1\nhttp: {addr: '127.0.0.1:0'}\nstorage: {delete: {enabled: true}, elliptics: {embedded: "+
+		filepath.Join(dir, "data")+"}}\nauth:\n  htpasswd: {realm: test, path: "+users+"}\n  oidc: [{name: ci, issuer: '"+issuer.URL+"', audience: registry, ca: "+authorities+", user: project}]\n"+accessRules)
 	claims := oidctest.Claims{"iss": issuer.URL, "aud": "registry", "project": "acme/shop", "exp": time.Now().Add(time.Hour).Unix()}
 	return serve(t, "--config", file), file, issuer.Token(claims)
 }
@@ -345,11 +342,7 @@ func loginFile(t *testing.T, addr, user, password string) string {
 	if user != "" {
 		logins[addr] = map[string]string{"auth": base64.StdEncoding.EncodeToString([]byte(user + ":" + password))}
 	}
-	b, err := json.Marshal(map[string]any{"auths": logins})
-	require.NoError(t, err)
-	file := filepath.Join(t.TempDir(), "config.json")
-	require.NoError(t, os.WriteFile(file, b, 0o600))
-	return file
+	return tempFile(t, "config.json", string(mustJSON(t, map[string]any{"auths": logins})))
 }
 
 // asRoot returns a client that logs in as root, with Basic authentication.
@@ -409,8 +402,7 @@ func TestLogins(t *testing.T) {
 			require.NoError(t, login(a, ":"))
 		})
 	}
-	kept, err := os.ReadFile(config)
-	require.NoError(t, err)
-	require.Contains(t, string(kept), base64.StdEncoding.EncodeToString([]byte("reader:"+secrettest.Password("reader"))))
-	require.NotContains(t, string(kept), "identitytoken")
+	kept := readFile(t, config)
+	require.Contains(t, kept, base64.StdEncoding.EncodeToString([]byte("reader:"+secrettest.Password("reader"))))
+	require.NotContains(t, kept, "identitytoken")
 }

@@ -5,7 +5,6 @@ package e2e
 import (
 	"fmt"
 	"net/http"
-	"os"
 	"path/filepath"
 	"testing"
 
@@ -18,13 +17,12 @@ func TestBucketOfDistribution(t *testing.T) {
 	distribution := program(t, "distribution")
 	forEachS3Server(t, func(t *testing.T, s *s3Server) {
 		old := &process{addr: "127.0.0.1:" + freePort(t)}
-		config := filepath.Join(t.TempDir(), "config.yml")
-		require.NoError(t, os.WriteFile(config, fmt.Appendf(nil, `version: 0.1
+		config := tempFile(t, "config.yml", fmt.Sprintf(`version: 0.1
 http: {addr: %q}
 storage:
   delete: {enabled: true}
   s3: {bucket: %s, rootdirectory: /production, regionendpoint: "http://%s", forcepathstyle: true, region: %s, accesskey: %q, secretkey: %q}
-`, old.addr, bucketName, s.addr, s.region, s.permanent.id, s.permanent.secret), 0o600))
+`, old.addr, bucketName, s.addr, s.region, s.permanent.id, s.permanent.secret))
 		env := []string{"OTEL_TRACES_EXPORTER=none", "AWS_EC2_METADATA_DISABLED=true"}
 		runServer(t, env, old.url("/v2/"), http.StatusOK, distribution, "serve", config)
 

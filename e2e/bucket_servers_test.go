@@ -5,7 +5,6 @@ package e2e
 import (
 	"fmt"
 	"net/http"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -64,7 +63,7 @@ func runServer(t *testing.T, env []string, url string, status int, path string, 
 func startGarage(t *testing.T) *s3Server {
 	s, dir := newS3Server(t, "garage"), t.TempDir()
 	config := filepath.Join(dir, "garage.toml")
-	require.NoError(t, os.WriteFile(config, fmt.Appendf(nil, `metadata_dir = "%[1]s/meta"
+	writeFile(t, config, fmt.Sprintf(`metadata_dir = "%[1]s/meta"
 data_dir = "%[1]s/data"
 db_engine = "sqlite"
 replication_factor = 1
@@ -74,7 +73,7 @@ rpc_secret = %[3]q
 [s3_api]
 api_bind_addr = %[4]q
 s3_region = %[5]q
-`, dir, freePort(t), strings.Repeat("5e", 32), s.addr, s.region), 0o600))
+`, dir, freePort(t), strings.Repeat("5e", 32), s.addr, s.region))
 	env := []string{"GARAGE_CONFIG_FILE=" + config, "RUST_LOG=warn"}
 	runServer(t, env, "http://"+s.addr, http.StatusForbidden, program(t, "garage"), "server")
 	garage := func(words string) string { return must(t, env, "garage", strings.Fields(words)...) }

@@ -17,9 +17,7 @@ import (
 
 // markedBlock returns the code block that follows a comment in a page of the manual.
 func markedBlock(t *testing.T, page, comment string) string {
-	text, err := os.ReadFile("../docs/" + page)
-	require.NoError(t, err)
-	_, rest, found := strings.Cut(string(text), "<!-- "+comment+" -->\n")
+	_, rest, found := strings.Cut(readFile(t, "../docs/"+page), "<!-- "+comment+" -->\n")
 	require.True(t, found, "the page has no comment %q", comment)
 	return codeBlock.FindStringSubmatch(rest)[2]
 }
@@ -106,9 +104,8 @@ func TestBucketSetupErrors(t *testing.T) {
 		} {
 			t.Run(c.name, func(t *testing.T) {
 				t.Parallel()
-				config := filepath.Join(t.TempDir(), "config.yml")
 				text := fmt.Appendf(nil, "version: 0.1\nstorage: {elliptics: {embedded: %s}}\nbucket: {url: %s}\n", t.TempDir(), c.url)
-				require.NoError(t, os.WriteFile(config, text, 0o600))
+				config := tempFile(t, "config.yml", string(text))
 				out, err := command(t, slices.Concat(s.env(s.writer), c.env), "elliptics-registry", "check-config", "--connect", "--timeout", "1m", config)
 				require.Contains(t, out, c.want)
 				if c.want == works {

@@ -98,27 +98,33 @@ func (c *chaosClient) on(p *process) *chaosClient {
 }
 
 // run sends random requests until stop is closed. It returns an error if a guarantee is violated.
-func (c *chaosClient) run(stop chan struct{}) error {
+func (c *chaosClient) run(stop chan struct{}) error { return c.repeat(stop, c.step) }
+
+func (c *chaosClient) step() (err error) {
+	switch n := c.random.IntN(20); {
+	case n < 7:
+		c.push()
+	case n < 14:
+		err = c.pull()
+	case n < 17:
+		c.retag()
+	case n < 18:
+		err = c.delete(true)
+	default:
+		err = c.delete(false)
+	}
+	return err
+}
+
+// repeat calls step at the client's rate, until it fails or stop is closed.
+func (c *chaosClient) repeat(stop chan struct{}, step func() error) error {
 	for {
 		select {
 		case <-stop:
 			return nil
 		default:
 		}
-		var err error
-		switch n := c.random.IntN(20); {
-		case n < 7:
-			c.push()
-		case n < 14:
-			err = c.pull()
-		case n < 17:
-			c.retag()
-		case n < 18:
-			err = c.delete(true)
-		default:
-			err = c.delete(false)
-		}
-		if err != nil {
+		if err := step(); err != nil {
 			return fmt.Errorf("%s: %w", c.repo, err)
 		}
 		ahead := time.Duration(float64(c.sent)/c.rate*float64(time.Second)) - time.Since(c.begun)

@@ -65,9 +65,7 @@ var (
 // follow executes all commands in one section of docs/recipes/cluster-changes.md.
 func (r *runbook) follow(heading string) {
 	r.t.Helper()
-	page, err := os.ReadFile("../docs/recipes/cluster-changes.md")
-	require.NoError(r.t, err)
-	_, section, _ := strings.Cut(string(page), "\n## "+heading+"\n")
+	_, section, _ := strings.Cut(readFile(r.t, "../docs/recipes/cluster-changes.md"), "\n## "+heading+"\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	lines := runbookLine.FindAllStringSubmatch(section, -1)
 	require.NotEmpty(r.t, lines, "the page has commands under %q", heading)

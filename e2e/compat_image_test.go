@@ -15,7 +15,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"golang.org/x/crypto/bcrypt"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/server/certs"
 )
@@ -89,9 +88,7 @@ func (e swapEngine) exec(t *testing.T, args ...string) (string, error) {
 
 // addShell builds the recipe's Dockerfile. Debian's static BusyBox stands in for Docker Hub's.
 func (e swapEngine) addShell(t *testing.T) swapEngine {
-	page, err := os.ReadFile("../docs/recipes/replace-distribution.md")
-	require.NoError(t, err)
-	_, rest, _ := strings.Cut(string(page), "```dockerfile\n")
+	_, rest, _ := strings.Cut(readFile(t, "../docs/recipes/replace-distribution.md"), "```dockerfile\n")
 	recipe, _, _ := strings.Cut(rest, "```")
 	dir := t.TempDir()
 	must(t, nil, "cp", program(t, "busybox"), dir)
@@ -160,10 +157,8 @@ func TestCompatImage(t *testing.T) {
 
 // mount returns all flags of the deployment's containers, and a client that they admit.
 func (d swapDeployment) mount(t *testing.T, v swapVolume) ([]string, swapClient) {
-	hash, err := bcrypt.GenerateFromPassword([]byte(swapPassword), bcrypt.MinCost)
-	require.NoError(t, err)
 	require.NoError(t, os.Chown(v.dir, 1000, 1000))
-	flags := append(strings.Fields(d.flags), "-v", v.dir+":"+cmp.Or(d.root, "/var/lib/registry"), "-v", publicFile(t, "ann:"+string(hash))+":/users:ro")
+	flags := append(strings.Fields(d.flags), "-v", v.dir+":"+cmp.Or(d.root, "/var/lib/registry"), "-v", publicFile(t, passwordLine(t, "ann", swapPassword))+":/users:ro")
 	if d.config != "" {
 		flags = append(flags, "-v", publicFile(t, d.config)+":"+d.file+":ro")
 	}

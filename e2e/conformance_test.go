@@ -4,11 +4,8 @@ package e2e
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
 	"testing"
-
-	"github.com/stretchr/testify/require"
 )
 
 // TestConformance runs the OCI conformance suite with its default options, both for the released
@@ -36,7 +33,7 @@ http: {addr: 127.0.0.1:0}
 storage: {delete: {enabled: true}, elliptics: {embedded: %q}}
 validation: {disabled: true}
 `, filepath.Join(dir, "data"))
-		require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
+		writeFile(t, file, text)
 		conformance(t, serve(t, "--config", file), "OCI_VERSION=dev", "OCI_DATA_SPARSE=true")
 	})
 }

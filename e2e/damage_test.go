@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"net/http"
 	"os"
@@ -98,10 +99,7 @@ func damageOrigins(t *testing.T, seed uint64) (out []*damageOrigin) {
 		o := &damageOrigin{name: name, dir: filepath.Join(base, strings.ReplaceAll(name, " ", "-")), old: old}
 		require.NoError(t, os.Rename(copyData(t, data, "").dir, o.dir))
 		known := *client
-		known.tags = make(map[string][]*image)
-		for tag, i := range client.tags {
-			known.tags[tag] = i
-		}
+		known.tags = maps.Clone(client.tags)
 		o.client = &known
 		out = append(out, o)
 	}

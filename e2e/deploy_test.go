@@ -75,7 +75,7 @@ func (d deployment) run(t *testing.T) {
 		names = append(names, name, "127.0.0.1:"+freePort(t))
 	}
 	if len(d.cluster) > 0 {
-		require.NoError(t, os.WriteFile(secret, []byte(must(t, nil, "elliptics-registry", "cluster", "secret")), 0o600))
+		writeFile(t, secret, must(t, nil, "elliptics-registry", "cluster", "secret"))
 	}
 	for i, c := range d.registry {
 		var env []string
@@ -87,7 +87,7 @@ func (d deployment) run(t *testing.T) {
 		text := strings.Replace(config, "addr: :5000", "addr: 127.0.0.1:"+freePort(t), 1)
 		require.NotEqual(t, config, text)
 		inThisProcess := strings.NewReplacer(append(names, inImage, data, "/etc/elliptics-registry/cluster.secret", secret, "/run/secrets/cluster", secret, "/etc/elliptics-registry/config.yml", file)...)
-		require.NoError(t, os.WriteFile(file, []byte(inThisProcess.Replace(text)), 0o600))
+		writeFile(t, file, inThisProcess.Replace(text))
 		args := slices.Clone(c.args)
 		for i := range args {
 			args[i] = inThisProcess.Replace(args[i])
@@ -144,9 +144,7 @@ func composeDeployment(t *testing.T) (d deployment) {
 	for range d.cluster {
 		d.registry = append(d.registry, container{args: args})
 	}
-	b, err = os.ReadFile("../deploy/container/config.yml")
-	require.NoError(t, err)
-	d.config = string(b)
+	d.config = readFile(t, "../deploy/container/config.yml")
 	return d
 }
 
@@ -162,8 +160,7 @@ func renderChart(t *testing.T, values string, flags ...string) string {
 func chartDeployment(t *testing.T, values string) deployment {
 	t.Helper()
 	rendered := strings.ReplaceAll(renderChart(t, values), "/var/backups/elliptics-registry", inImage+"-backup")
-	file := filepath.Join(t.TempDir(), "rendered.yml")
-	require.NoError(t, os.WriteFile(file, []byte(rendered), 0o600))
+	file := tempFile(t, "rendered.yml", rendered)
 	return kubernetesDeployment(t, file)
 }
 
@@ -188,7 +185,7 @@ func unpackChart(t *testing.T, rendered, dir, port string) {
 				require.NoError(t, err)
 				content = string(b)
 			}
-			require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(here.Replace(content)), 0o600))
+			writeFile(t, filepath.Join(dir, name), here.Replace(content))
 		}
 	}
 }
@@ -201,12 +198,11 @@ func TestChartLogins(t *testing.T) {
 	file := func(name string) string { return filepath.Join(dir, name) }
 	unpackChart(t, renderChart(t, "url=http://localhost:"+port+",auth.anonymousPull=true"), dir, port)
 	p := start(t, registryLine, "serve", "--config", file("config.yml"))
-	password, err := os.ReadFile(file("password"))
-	require.NoError(t, err)
+	password := readFile(t, file("password"))
 	image, anonymous, admin := imageTar(t), []string{"DOCKER_CONFIG=" + t.TempDir()}, []string{"DOCKER_CONFIG=" + t.TempDir()}
-	must(t, admin, "crane", "auth", "login", p.addr, "-u", "admin", "-p", string(password))
+	must(t, admin, "crane", "auth", "login", p.addr, "-u", "admin", "-p", password)
 
-	_, err = command(t, anonymous, "crane", "push", image, p.addr+"/app:1")
+	_, err := command(t, anonymous, "crane", "push", image, p.addr+"/app:1")
 	require.ErrorContains(t, err, "UNAUTHORIZED")
 	must(t, admin, "crane", "push", image, p.addr+"/app:1")
 	digest := strings.TrimSpace(must(t, anonymous, "crane", "digest", p.addr+"/app:1"))
@@ -290,24 +286,22 @@ func kubernetesDeployment(t *testing.T, file string) (d deployment) {
 // The crontab has the same commands as the systemd timers. TestDebianPackage runs the commands of
 // the timers.
 func TestCrontabIsThatOfTheTimers(t *testing.T) {
-	b, err := os.ReadFile("../deploy/cron/elliptics-registry")
-	require.NoError(t, err)
+	b := readFile(t, "../deploy/cron/elliptics-registry")
 	words := func(s string) []string { // ignores the order, and the arguments that only silence cron
 		list := slices.DeleteFunc(strings.Fields(s), func(w string) bool { return w == "--quiet" })
 		slices.Sort(list)
 		return list
 	}
 	line := regexp.MustCompile(`(?m)^[0-9*/ ]+ elliptics-registry  elliptics-registry (.*)$`)
-	found := line.FindAllStringSubmatch(string(b), -1)
+	found := line.FindAllStringSubmatch(b, -1)
 	require.Len(t, found, 3)
 	for _, m := range found {
 		job, _, _ := strings.Cut(m[1], " ")
 		if job == "export" {
 			job = "backup"
 		}
-		unit, err := os.ReadFile("../deploy/systemd/elliptics-registry-" + job + ".service")
-		require.NoError(t, err)
-		_, command, _ := strings.Cut(string(unit), "ExecStart=/usr/bin/elliptics-registry ")
+		unit := readFile(t, "../deploy/systemd/elliptics-registry-"+job+".service")
+		_, command, _ := strings.Cut(unit, "ExecStart=/usr/bin/elliptics-registry ")
 		command, _, _ = strings.Cut(command, "\n")
 		require.Equal(t, words(command), words(m[1]))
 	}

@@ -58,9 +58,7 @@ func TestDistIsReproducible(t *testing.T) {
 	require.NoError(t, buildDist(clone, again))
 
 	sums := func(dir string) []string {
-		b, err := os.ReadFile(filepath.Join(dir, "SHA256SUMS"))
-		require.NoError(t, err)
-		return strings.Split(strings.TrimSpace(string(b)), "\n")
+		return strings.Split(strings.TrimSpace(readFile(t, filepath.Join(dir, "SHA256SUMS"))), "\n")
 	}
 	first, second := sums(dist(t)), sums(again)
 	require.GreaterOrEqual(t, len(second), 5, "program, SBOM, two packages, image")

@@ -87,12 +87,10 @@ func helloProgram(t *testing.T) []byte {
 // number of bytes of data. There is no base image, because the tests run offline.
 func helloRoot(t *testing.T, size int64) string {
 	t.Helper()
-	root := filepath.Join(t.TempDir(), "root.tar")
 	data, err := io.ReadAll(content(7, size))
 	require.NoError(t, err)
 	archive := registrytest.Tar("hello", string(helloProgram(t)), "data", string(data))
-	require.NoError(t, os.WriteFile(root, archive, 0o600))
-	return root
+	return tempFile(t, "root.tar", string(archive))
 }
 
 // helloImage imports the root file system from helloRoot into the engine as an image.

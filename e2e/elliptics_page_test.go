@@ -25,9 +25,8 @@ var codeBlock = regexp.MustCompile("(?ms)^```(\\w*)\n(.*?)^```$")
 // readManualPage reads a file of the repository, and replaces text as strings.NewReplacer does, for
 // example the addresses on the page with those of the test.
 func readManualPage(t *testing.T, path string, oldnew ...string) *manualPage {
-	text, err := os.ReadFile(filepath.Join("..", path))
-	require.NoError(t, err)
-	return &manualPage{t, codeBlock.FindAllStringSubmatch(strings.NewReplacer(oldnew...).Replace(string(text)), -1)}
+	text := readFile(t, filepath.Join("..", path))
+	return &manualPage{t, codeBlock.FindAllStringSubmatch(strings.NewReplacer(oldnew...).Replace(text), -1)}
 }
 
 // next returns the next block, which must be in the given language.
@@ -51,7 +50,7 @@ func (p *manualPage) skipTo(language string) {
 func (p *manualPage) save(language, path string) {
 	p.t.Helper()
 	require.NoError(p.t, os.MkdirAll(filepath.Dir(path), 0o700))
-	require.NoError(p.t, os.WriteFile(path, []byte(p.next(language)), 0o600))
+	writeFile(p.t, path, p.next(language))
 }
 
 // run runs the commands of the next code block in dir. If the block shows output, the commands must
@@ -116,9 +115,7 @@ func TestEllipticsPage(t *testing.T) {
 	page.run(dir, nil, registryLine)
 	page.run(dir, docker, nil)
 	pushAndPull("localhost" + ports[":5000"])
-	log, err := os.ReadFile(filepath.Join(dir, "elliptics.log"))
-	require.NoError(t, err)
-	require.Contains(t, string(log), "connected to an elliptics node")
+	require.Contains(t, readFile(t, filepath.Join(dir, "elliptics.log")), "connected to an elliptics node")
 	page.run(dir, nil, nil) // convert-config
 
 	clone, err := filepath.Abs("..")

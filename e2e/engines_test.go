@@ -70,7 +70,7 @@ func startContainerd(t *testing.T) []string {
 	t.Helper()
 	dir := t.TempDir()
 	in := func(name string) string { return filepath.Join(dir, name) }
-	require.NoError(t, os.WriteFile(in("config.toml"), []byte("version = 2\ndisabled_plugins = [\"io.containerd.grpc.v1.cri\"]\n"), 0o600))
+	writeFile(t, in("config.toml"), "version = 2\ndisabled_plugins = [\"io.containerd.grpc.v1.cri\"]\n")
 	log, err := os.Create(in("log"))
 	require.NoError(t, err)
 	defer log.Close()
@@ -130,16 +130,13 @@ func TestContainerd(t *testing.T) {
 // containerd accepts the configuration from docs/recipes/container-runtimes.md, without which
 // containerd would ignore certs.d.
 func TestContainerdConfigPath(t *testing.T) {
-	text, err := os.ReadFile("../docs/recipes/container-runtimes.md")
-	require.NoError(t, err)
-	_, after, ok := strings.Cut(string(text), "```toml\nversion = 2\n")
+	_, after, ok := strings.Cut(readFile(t, "../docs/recipes/container-runtimes.md"), "```toml\nversion = 2\n")
 	require.True(t, ok)
 	section, _, _ := strings.Cut(after, "```")
-	file := filepath.Join(t.TempDir(), "config.toml")
-	require.NoError(t, os.WriteFile(file, []byte("version = 2\n"+section), 0o600))
+	file := tempFile(t, "config.toml", "version = 2\n"+section)
 	require.Regexp(t, `config_path = ["']/etc/containerd/certs\.d["']`, must(t, nil, "containerd", "--config", file, "config", "dump"))
 
-	require.NoError(t, os.WriteFile(file, []byte("version = 2\n"), 0o600))
-	_, err = command(t, nil, "elliptics-registry", "mirror", "check", "--containerd-config", file, "docker.io/library/app:1")
+	writeFile(t, file, "version = 2\n")
+	_, err := command(t, nil, "elliptics-registry", "mirror", "check", "--containerd-config", file, "docker.io/library/app:1")
 	require.ErrorContains(t, err, "containerd reads no hosts.toml")
 }

@@ -70,16 +70,14 @@ func (b *bucketBed) setBucket(url, local string) {
 
 func setBucketSection(t *testing.T, m *machine, url, local string) {
 	file := m.args[len(m.args)-1]
-	content, err := os.ReadFile(file)
-	require.NoError(t, err)
-	text, _, _ := strings.Cut(string(content), "bucket:")
+	text, _, _ := strings.Cut(readFile(t, file), "bucket:")
 	if url != "" {
 		text += "bucket:\n  url: " + url + "\n"
 	}
 	if local != "" {
 		text += "  local: " + local + "\n"
 	}
-	require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
+	writeFile(t, file, text)
 }
 
 func (b *bucketBed) startAll() {

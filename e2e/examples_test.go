@@ -19,7 +19,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"golang.org/x/crypto/bcrypt"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/certtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
@@ -46,9 +45,7 @@ func newExample(t *testing.T, replace ...string) *example {
 	dir := t.TempDir()
 	pair := exampleCertificate(t, time.Now().Add(time.Hour))
 	pair.Write(t, dir)
-	password, err := bcrypt.GenerateFromPassword([]byte("s3cr3t"), bcrypt.MinCost)
-	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(filepath.Join(dir, "htpasswd"), fmt.Appendf(nil, "alice:%s\n", password), 0o600))
+	writeFile(t, filepath.Join(dir, "htpasswd"), passwordLine(t, "alice", "s3cr3t"))
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "auth.pem"), pair.CertPEM, 0o600))
 	pool := x509.NewCertPool()
 	pool.AddCert(pair.Cert)
@@ -58,11 +55,8 @@ func newExample(t *testing.T, replace ...string) *example {
 
 // file copies a file of the example.
 func (e *example) file(t *testing.T, path string) string {
-	text, err := os.ReadFile(filepath.Join("..", "examples", path))
-	require.NoError(t, err)
-	copied := filepath.Join(e.dir, filepath.Base(path))
-	require.NoError(t, os.WriteFile(copied, []byte(e.replace.Replace(string(text))), 0o600))
-	return copied
+	text := readFile(t, filepath.Join("..", "examples", path))
+	return writeFile(t, filepath.Join(e.dir, filepath.Base(path)), e.replace.Replace(text))
 }
 
 // serve checks the configuration, and starts a registry with it.
@@ -84,9 +78,7 @@ func (e *example) api(t *testing.T, address string) registrytest.Client {
 func (e *example) pushAndPull(t *testing.T, address, credentials string, flags ...string) {
 	dir := filepath.Join(e.dir, "certs")
 	require.NoError(t, os.MkdirAll(dir, 0o700))
-	certificate, err := os.ReadFile(filepath.Join(e.dir, "cert.pem"))
-	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(filepath.Join(dir, "ca.crt"), certificate, 0o600))
+	writeFile(t, filepath.Join(dir, "ca.crt"), readFile(t, filepath.Join(e.dir, "cert.pem")))
 	image := imageTar(t)
 	push, pull := []string{"copy", "--dest-cert-dir", dir}, []string{"copy", "--src-cert-dir", dir}
 	if credentials != "" {
@@ -174,7 +166,7 @@ func (e *example) nginx(t *testing.T, port string, paths ...string) {
 		fmt.Fprintf(&includes, "include %s; ", e.file(t, path))
 	}
 	whole := filepath.Join(e.dir, "whole.conf")
-	require.NoError(t, os.WriteFile(whole, fmt.Appendf(nil, "daemon off; master_process off; pid %s/pid; error_log stderr; events {}\nhttp { access_log off; client_body_temp_path %[1]s; proxy_temp_path %[1]s; %s}\n", e.dir, &includes), 0o600))
+	writeFile(t, whole, fmt.Sprintf("daemon off; master_process off; pid %s/pid; error_log stderr; events {}\nhttp { access_log off; client_body_temp_path %[1]s; proxy_temp_path %[1]s; %s}\n", e.dir, &includes))
 	must(t, nil, "nginx", "-t", "-c", whole)
 	background(t, port, "nginx", "-c", whole)
 }
@@ -197,9 +189,7 @@ func TestExampleCaddy(t *testing.T) {
 		"# /etc/caddy/Caddyfile", "{\n\tadmin off\n\tauto_https disable_redirects\n}")
 	e.serve(t, "caddy/config.yml")
 	file := e.file(t, "caddy/Caddyfile")
-	text, err := os.ReadFile(file)
-	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(file, []byte(e.replace.Replace(string(text))), 0o600)) // a second pass replaces the paths inside the replacements
+	writeFile(t, file, e.replace.Replace(readFile(t, file))) // a second pass replaces the paths inside the replacements
 	background(t, front, "caddy", "run", "--adapter", "caddyfile", "--config", file)
 	e.pushAndPull(t, "127.0.0.1:"+front, "alice:s3cr3t")
 	e.takesLongPasswords(t, "127.0.0.1:"+front)
@@ -258,14 +248,12 @@ func TestExampleKubernetesCache(t *testing.T) {
 	require.NoError(t, os.WriteFile(config, text, 0o600))
 	start(t, registryLine, "serve", "--config", config)
 
-	text, err = os.ReadFile(guide + "README.md")
-	require.NoError(t, err)
-	_, hosts, _ := strings.Cut(string(text), "hosts.toml <<END\n")
+	_, hosts, _ := strings.Cut(readFile(t, guide+"README.md"), "hosts.toml <<END\n")
 	hosts, _, ended := strings.Cut(hosts, "END\n")
 	require.True(t, ended)
 	require.NoError(t, os.Mkdir(filepath.Join(dir, "_default"), 0o700))
 	hosts = strings.Replace(hosts, "https://mirror.example.com", address, 1)
-	require.NoError(t, os.WriteFile(filepath.Join(dir, "_default", "hosts.toml"), []byte(hosts), 0o600))
+	writeFile(t, filepath.Join(dir, "_default", "hosts.toml"), hosts)
 
 	found := must(t, nil, "elliptics-registry", "mirror", "check", "--hosts-dir", dir, "docker.io/library/app:1")
 	require.Contains(t, found, address+" has docker.io/library/app:1")

@@ -24,8 +24,7 @@ func TestFailedSync(t *testing.T) {
 	dir := t.TempDir()
 	disk := mountFaulty(t, dir)
 	data := filepath.Join(disk.mount, "data")
-	file := filepath.Join(dir, "value")
-	require.NoError(t, os.WriteFile(file, []byte(strings.Repeat("value ", 20_000)), 0o600))
+	file := writeFile(t, filepath.Join(dir, "value"), strings.Repeat("value ", 20_000))
 	elliptics := func(args ...string) (string, error) {
 		return command(t, nil, "elliptics-registry", append([]string{"elliptics", "--data", data}, args...)...)
 	}

@@ -128,11 +128,10 @@ func TestGoLiveWithREADME(t *testing.T) {
 	must(t, docker, "docker", "push", "localhost:5000/first")
 	first.stop()
 
-	readme, err := os.ReadFile("../README.md")
-	require.NoError(t, err)
-	install := regexp.MustCompile(`(?m)^\$ sudo (install .*)`).FindStringSubmatch(string(readme))
+	readme := readFile(t, "../README.md")
+	install := regexp.MustCompile(`(?m)^\$ sudo (install .*)`).FindStringSubmatch(readme)
 	h.run("sh", "-ec", "cd /home/ann; "+install[1])
-	section := regexp.MustCompile("(?s)## Go live.*?`sudo (.*?)`.*?```console\n(.*?)\n```").FindStringSubmatch(string(readme))
+	section := regexp.MustCompile("(?s)## Go live.*?`sudo (.*?)`.*?```console\n(.*?)\n```").FindStringSubmatch(readme)
 	commands, _ := splitTranscript(section[2])
 	lines := strings.Split(commands, "\n")
 	require.Len(t, lines, 3)
@@ -161,9 +160,8 @@ func TestGoLiveWithContainer(t *testing.T) {
 	_, image, _ := strings.Cut(strings.TrimSpace(loaded), "Loaded image: ")
 	t.Cleanup(func() { _, _ = command(t, docker, "docker", "rm", "-f", "registry") })
 
-	manual, err := os.ReadFile("../docs/guide/02-go-live.md")
-	require.NoError(t, err)
-	commands, _ := splitTranscript(regexp.MustCompile("(?m)^\\$ docker run .* init [^`]*").FindString(string(manual)))
+	manual := readFile(t, "../docs/guide/02-go-live.md")
+	commands, _ := splitTranscript(regexp.MustCompile("(?m)^\\$ docker run .* init [^`]*").FindString(manual))
 	steps := must(t, docker, "sh", "-ec", strings.NewReplacer("elliptics-registry:V", image, "--rm", "--rm --network none",
 		"-p 80:80 -p 443:443", "--network host --read-only --cap-drop ALL --health-interval 1s -e SSL_CERT_FILE=/trust.pem -e "+usePebbleEnv+" -v "+authority.trust+":/trust.pem",
 	).Replace(commands))
@@ -188,13 +186,13 @@ func newACMERegistry(t *testing.T, number int) acmeRegistry {
 
 // start returns the running registry and its configuration file.
 func (r acmeRegistry) start(t *testing.T) (*process, string) {
-	config := filepath.Join(t.TempDir(), "config.yml")
-	require.NoError(t, os.WriteFile(config, fmt.Appendf(nil, `version: 0.1
+	users := filepath.Join(t.TempDir(), "users")
+	config := tempFile(t, "config.yml", fmt.Sprintf(`version: 0.1
 http: {addr: "%s:443", tls: {letsencrypt: {hosts: [%s], cachefile: %q, directoryurl: %q}}}
 storage: {elliptics: {embedded: %q}}
 auth: {htpasswd: {realm: test, path: %q}}
-`, r.address, r.name, r.cache, r.directory, t.TempDir(), config+".users"), 0o600))
-	must(t, nil, "sh", "-c", `echo s3cr3t | "$0" user add alice --password-stdin --file "$1"`, program(t, "elliptics-registry"), config+".users")
+`, r.address, r.name, r.cache, r.directory, t.TempDir(), users))
+	must(t, nil, "sh", "-c", `echo s3cr3t | "$0" user add alice --password-stdin --file "$1"`, program(t, "elliptics-registry"), users)
 	return start(t, registryLine, "serve", "--config", config), config
 }
 
@@ -313,28 +311,15 @@ func TestCertificateFailuresAreExplained(t *testing.T) {
 
 // forward passes the TCP connections at one address to another, like a router.
 func forward(t *testing.T, from, to string) net.Listener {
-	ln, err := net.Listen("tcp", from)
-	require.NoError(t, err)
-	t.Cleanup(func() { ln.Close() })
-	go func() {
-		for {
-			client, err := ln.Accept()
-			if err != nil {
-				return
-			}
-			go func() {
-				defer client.Close()
-				server, err := net.Dial("tcp", to)
-				if err != nil {
-					return
-				}
-				defer server.Close()
-				go func() { _, _ = io.Copy(server, client) }()
-				_, _ = io.Copy(client, server)
-			}()
+	return handleConnections(t, from, func(client net.Conn) {
+		server, err := net.Dial("tcp", to)
+		if err != nil {
+			return
 		}
-	}()
-	return ln
+		defer server.Close()
+		go func() { _, _ = io.Copy(server, client) }()
+		_, _ = io.Copy(client, server)
+	})
 }
 
 // rateLimited returns the URL of a proxy for Pebble, which has no rate limits itself. Until the

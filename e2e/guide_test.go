@@ -5,7 +5,6 @@ package e2e
 import (
 	"os"
 	"os/exec"
-	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
@@ -196,8 +195,7 @@ func (r *guideReader) addRobot() string {
 
 // replaceServer installs the package on a new server, and copies the given paths to it.
 func (r *guideReader) replaceServer(paths string) {
-	saved := filepath.Join(r.t.TempDir(), "saved.tar")
-	require.NoError(r.t, os.WriteFile(saved, []byte(r.onServer("tar -cP "+paths)), 0o600))
+	saved := tempFile(r.t, "saved.tar", r.onServer("tar -cP "+paths))
 	r.server = r.newMachine("/")
 	r.onServer("apt install")
 	copyInto(r.t, r.server, saved, "/saved.tar")

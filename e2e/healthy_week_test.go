@@ -10,7 +10,6 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -68,8 +67,7 @@ func newCompany(t *testing.T, keepsNotices bool) *company {
 
 	c.certificate = certificateUntil(t, time.Now().Add(time.Hour))
 	proxy := fmt.Sprintf(faultyProxy, t.TempDir(), port, c.certificate, back, "proxy_buffering on;")
-	file := filepath.Join(dir, "nginx.conf")
-	require.NoError(t, os.WriteFile(file, []byte(strings.ReplaceAll(proxy, "http://", "https://")), 0o600))
+	file := writeFile(t, filepath.Join(dir, "nginx.conf"), strings.ReplaceAll(proxy, "http://", "https://"))
 	background(t, port, "nginx", "-c", file)
 	return c
 }
@@ -80,10 +78,9 @@ func (c *company) run(args ...string) string {
 }
 
 func (c *company) edit(pattern, replacement string) {
-	text, err := os.ReadFile(c.config)
-	require.NoError(c.t, err)
-	require.Regexp(c.t, pattern, string(text))
-	require.NoError(c.t, os.WriteFile(c.config, regexp.MustCompile(pattern).ReplaceAllLiteral(text, []byte(replacement)), 0o600))
+	text := readFile(c.t, c.config)
+	require.Regexp(c.t, pattern, text)
+	writeFile(c.t, c.config, regexp.MustCompile(pattern).ReplaceAllLiteralString(text, replacement))
 }
 
 // problems runs "status", and returns its problems by their codes.
@@ -185,8 +182,7 @@ func (c *company) liveThroughAWeek() {
 	requireLog(c.t, c.process, "parts=")
 	c.run("rm", "team/old:1")
 	c.run("garbage-collect")
-	approver := filepath.Join(c.t.TempDir(), "token")
-	require.NoError(c.t, os.WriteFile(approver, []byte(c.token("alice").password), 0o600))
+	approver := tempFile(c.t, "token", c.token("alice").password)
 	exception := func(action string, args ...string) string {
 		common := []string{"exception", action, "https://" + c.front, "--token-file", approver, "--ca", c.certificate}
 		return must(c.t, nil, "elliptics-registry", append(common, args...)...)

@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"os"
 	"path/filepath"
 	"testing"
 
@@ -25,10 +24,8 @@ func TestHelm(t *testing.T) {
 
 	out := t.TempDir()
 	must(t, env, "helm", "pull", "--plain-http", repo+"/web", "--version", "1.2.3+build.4", "--destination", out)
-	want, err := os.ReadFile(packed)
-	require.NoError(t, err)
-	got, err := os.ReadFile(filepath.Join(out, "web-1.2.3+build.4.tgz"))
-	require.NoError(t, err)
+	want := readFile(t, packed)
+	got := readFile(t, filepath.Join(out, "web-1.2.3+build.4.tgz"))
 	require.Equal(t, want, got)
 
 	// Helm finds the newest version through the tag list.

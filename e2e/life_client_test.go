@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"regexp"
 	"slices"
-	"time"
 )
 
 // markPattern matches the markers that identify blobs in stored data.
@@ -27,39 +26,29 @@ type lifeClient struct {
 }
 
 // run sends random requests until stop is closed. It returns an error if a guarantee is violated.
-func (c *lifeClient) run(stop chan struct{}) error {
-	for {
-		select {
-		case <-stop:
-			return nil
-		default:
-		}
-		var err error
-		switch n := c.random.IntN(20); {
-		case n < 6:
-			c.push()
-		case n < 10:
-			err = c.pull()
-		case n < 12:
-			c.retag()
-		case n < 14:
-			c.attach()
-		case n < 15:
-			err = c.delete(true)
-		case n < 18:
-			err = c.delete(false)
-		default:
-			c.bringBack()
-		}
-		if err == nil && c.random.IntN(10) == 0 {
-			err = c.pullReferrers()
-		}
-		if err != nil {
-			return fmt.Errorf("%s: %w", c.repo, err)
-		}
-		ahead := time.Duration(float64(c.sent)/c.rate*float64(time.Second)) - time.Since(c.begun)
-		time.Sleep(min(max(ahead, 5*time.Millisecond), time.Second))
+func (c *lifeClient) run(stop chan struct{}) error { return c.repeat(stop, c.step) }
+
+func (c *lifeClient) step() (err error) {
+	switch n := c.random.IntN(20); {
+	case n < 6:
+		c.push()
+	case n < 10:
+		err = c.pull()
+	case n < 12:
+		c.retag()
+	case n < 14:
+		c.attach()
+	case n < 15:
+		err = c.delete(true)
+	case n < 18:
+		err = c.delete(false)
+	default:
+		c.bringBack()
 	}
+	if err == nil && c.random.IntN(10) == 0 {
+		err = c.pullReferrers()
+	}
+	return err
 }
 
 // push pushes an image, which may have a layer that other images have as well.

@@ -52,9 +52,7 @@ func newFilm(t *testing.T, address string, step time.Duration) *film {
 // take scrapes the metrics, and repeats their values for the given number of steps.
 func (f *film) take(steps int) {
 	f.t.Helper()
-	text, err := os.ReadFile(f.rules)
-	require.NoError(f.t, err)
-	watched := metricName.FindAllString(string(text), -1)
+	watched := metricName.FindAllString(readFile(f.t, f.rules), -1)
 	now := map[string]string{`up{job="elliptics-registry"}`: "0"}
 	if resp, err := registrytest.New(f.t, "http://"+f.address).Try(http.MethodGet, "/metrics", nil); resp.Response != nil {
 		require.Equal(f.t, http.StatusOK, resp.StatusCode)

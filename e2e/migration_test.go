@@ -45,7 +45,7 @@ func TestImportFromRunningRegistry(t *testing.T) {
 // and the data directory.
 func serveOther(t *testing.T, path, name, configFormat string) string {
 	port, file := freePort(t), filepath.Join(t.TempDir(), name)
-	require.NoError(t, os.WriteFile(file, fmt.Appendf(nil, configFormat, port, t.TempDir()), 0o600))
+	writeFile(t, file, fmt.Sprintf(configFormat, port, t.TempDir()))
 	cmd := exec.Command(path, "serve", file)
 	cmd.Env = append(os.Environ(), "OTEL_TRACES_EXPORTER=none")
 	p := begin(t, regexp.MustCompile(`()`), cmd)
@@ -57,8 +57,7 @@ func serveOther(t *testing.T, path, name, configFormat string) string {
 func checkImport(t *testing.T, source string) {
 	dir := t.TempDir()
 	file := func(name, content string) string {
-		require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600))
-		return filepath.Join(dir, name)
+		return writeFile(t, filepath.Join(dir, name), content)
 	}
 	push := func(reference, config, layer string, flags ...string) {
 		must(t, nil, "oras", append([]string{"push", "--plain-http", "--disable-path-validation", "--config", config, source + "/" + reference, layer}, flags...)...)

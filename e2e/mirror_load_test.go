@@ -13,7 +13,6 @@ import (
 	"os"
 	"os/exec"
 	"path"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -92,8 +91,7 @@ func TestMirrorManyClients(t *testing.T) {
 	const clients, layers, limit = 100, 8, 400 << 20
 	size := mebibytes(t, "E2E_MIRROR", 32)
 	upstream := newSlowRegistry(t, layers, size/layers)
-	config := filepath.Join(t.TempDir(), "config.yml")
-	require.NoError(t, os.WriteFile(config, fmt.Appendf(nil, "version: 0.1\nstorage: {elliptics: {embedded: %s}}\nmirror: {registries: [{name: docker.io, url: '%s'}]}\n", t.TempDir(), upstream.URL), 0o600))
+	config := tempFile(t, "config.yml", fmt.Sprintf("version: 0.1\nstorage: {elliptics: {embedded: %s}}\nmirror: {registries: [{name: docker.io, url: '%s'}]}\n", t.TempDir(), upstream.URL))
 	p := serve(t, "--config", config)
 	small := mustPushBlob(t, p, "small", content(200, 10_000))
 	others := startTimedPulls(t, p, "small", small)

@@ -24,9 +24,7 @@ type mirrorGuide struct {
 }
 
 func readMirrorGuide(t *testing.T, replace ...string) *mirrorGuide {
-	text, err := os.ReadFile("../docs/guide/07-cache.md")
-	require.NoError(t, err)
-	return &mirrorGuide{string(text), strings.NewReplacer(replace...)}
+	return &mirrorGuide{readFile(t, "../docs/guide/07-cache.md"), strings.NewReplacer(replace...)}
 }
 
 // configuration returns a registry configuration with the given section from the guide.
@@ -58,7 +56,7 @@ func (g *mirrorGuide) client(t *testing.T, name string) string {
 	require.NotEmpty(t, path, "the guide names no file for %s", name)
 	file := filepath.Join(t.TempDir(), path)
 	require.NoError(t, os.MkdirAll(filepath.Dir(file), 0o700))
-	require.NoError(t, os.WriteFile(file, []byte(g.replace.Replace(content)), 0o600))
+	writeFile(t, file, g.replace.Replace(content))
 	return file
 }
 
@@ -112,9 +110,8 @@ func TestMirrorClients(t *testing.T) {
 		"https://registry-1.docker.io", "http://"+hub.addr,
 		"registry.example.com", address)
 	run := func(port, section string) *process {
-		file := filepath.Join(t.TempDir(), "config.yml")
-		require.NoError(t, os.WriteFile(file, fmt.Appendf(nil, "version: 0.1\nhttp: {addr: '127.0.0.1:%s', host: 'https://127.0.0.1:%[1]s', tls: {certificate: %s/cert.pem, key: %[2]s/key.pem}}\nstorage: {elliptics: {embedded: %s}}\n%s",
-			port, e.dir, t.TempDir(), guide.configuration(t, section)), 0o600))
+		file := tempFile(t, "config.yml", fmt.Sprintf("version: 0.1\nhttp: {addr: '127.0.0.1:%s', host: 'https://127.0.0.1:%[1]s', tls: {certificate: %s/cert.pem, key: %[2]s/key.pem}}\nstorage: {elliptics: {embedded: %s}}\n%s",
+			port, e.dir, t.TempDir(), guide.configuration(t, section)))
 		must(t, nil, "elliptics-registry", "check-config", file)
 		return start(t, registryLine, "serve", "--config", file)
 	}
@@ -127,7 +124,7 @@ func TestMirrorClients(t *testing.T) {
 	daemon := guide.client(t, "Docker")
 	if !dockerTakesPaths(t) {
 		run(single, "proxy")
-		require.NoError(t, os.WriteFile(daemon, fmt.Appendf(nil, `{"registry-mirrors": ["https://127.0.0.1:%s"]}`, single), 0o600))
+		writeFile(t, daemon, fmt.Sprintf(`{"registry-mirrors": ["https://127.0.0.1:%s"]}`, single))
 	}
 	docker := append(startDocker(t, "--config-file", daemon), "DOCKER_CONFIG="+dockerHubLogin(t))
 
@@ -178,12 +175,11 @@ func TestMirrorBuildKit(t *testing.T) {
 	hub := serve(t, "--data", t.TempDir())
 	must(t, nil, "crane", "push", imageTar(t), hub.addr+"/library/app:1")
 	staysHere(t)
-	config := filepath.Join(t.TempDir(), "config.yml")
-	require.NoError(t, os.WriteFile(config, fmt.Appendf(nil, "version: 0.1\nstorage: {elliptics: {embedded: %s}}\nmirror: {registries: [{name: docker.io, url: 'http://%s'}]}\n", t.TempDir(), hub.addr), 0o600))
+	config := tempFile(t, "config.yml", fmt.Sprintf("version: 0.1\nstorage: {elliptics: {embedded: %s}}\nmirror: {registries: [{name: docker.io, url: 'http://%s'}]}\n", t.TempDir(), hub.addr))
 	cache := serve(t, "--config", config) // BuildKit uses plain HTTP for localhost
 
 	dir := t.TempDir()
-	require.NoError(t, os.WriteFile(filepath.Join(dir, "Dockerfile"), []byte("FROM app:1\nCOPY Dockerfile /\n"), 0o600))
+	writeFile(t, filepath.Join(dir, "Dockerfile"), "FROM app:1\nCOPY Dockerfile /\n")
 	for _, state := range []string{"cold", "Docker Hub is down"} {
 		t.Run(state, func(t *testing.T) {
 			root := t.TempDir()

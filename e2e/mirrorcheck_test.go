@@ -87,7 +87,7 @@ func TestMirrorCheckAgreesWithContainerd(t *testing.T) {
 	for _, text := range files {
 		dir := t.TempDir()
 		require.NoError(t, os.Mkdir(filepath.Join(dir, "_default"), 0o700))
-		require.NoError(t, os.WriteFile(filepath.Join(dir, "_default", "hosts.toml"), []byte(replacer.Replace(text)), 0o600))
+		writeFile(t, filepath.Join(dir, "_default", "hosts.toml"), replacer.Replace(text))
 		versions := []string{":1"}
 		if strings.Contains(text, "capabilities") {
 			versions = append(versions, byDigest)

@@ -49,9 +49,7 @@ func isolated(t *testing.T, env ...string) bool {
 
 // mountFile hides a file of this machine from the isolated test.
 func mountFile(t *testing.T, path, text string) {
-	own := filepath.Join(t.TempDir(), filepath.Base(path))
-	require.NoError(t, os.WriteFile(own, []byte(text), 0o644))
-	require.NoError(t, syscall.Mount(own, path, "", syscall.MS_BIND, ""))
+	require.NoError(t, syscall.Mount(publicFile(t, text), path, "", syscall.MS_BIND, ""))
 }
 
 // addDNSRecord adds a line to the /etc/hosts of the isolated test.

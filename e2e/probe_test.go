@@ -46,9 +46,7 @@ http {
 // certificateUntil writes a self-signed certificate and its key into one file.
 func certificateUntil(t *testing.T, expiry time.Time) string {
 	pair := exampleCertificate(t, expiry)
-	file := filepath.Join(t.TempDir(), "pair.pem")
-	require.NoError(t, os.WriteFile(file, slices.Concat(pair.CertPEM, pair.KeyPEM), 0o600))
-	return file
+	return tempFile(t, "pair.pem", string(slices.Concat(pair.CertPEM, pair.KeyPEM)))
 }
 
 // occupyProxy begins a request whose body never arrives, and waits until the proxy has accepted it.
@@ -66,7 +64,7 @@ func TestProbeBehindNginx(t *testing.T) {
 	t.Parallel()
 	e := newExample(t)
 	config, token := filepath.Join(e.dir, "config.yml"), filepath.Join(e.dir, "token")
-	require.NoError(t, os.WriteFile(config, fmt.Appendf(nil, probedRegistry, e.dir), 0o600))
+	writeFile(t, config, fmt.Sprintf(probedRegistry, e.dir))
 	registry := serve(t, "--config", config)
 	must(t, nil, "sh", "-c", `"$0" token create --for robot:probe --config "$1" >"$2"`, program(t, "elliptics-registry"), config, token)
 
@@ -102,11 +100,11 @@ func TestProbeBehindNginx(t *testing.T) {
 			}
 			dir, port, certificate := t.TempDir(), freePort(t), certificateUntil(t, expiry)
 			file := filepath.Join(dir, "nginx.conf")
-			require.NoError(t, os.WriteFile(file, fmt.Appendf(nil, faultyProxy, dir, port, certificate, registry.addr, c.mistake), 0o600))
+			writeFile(t, file, fmt.Sprintf(faultyProxy, dir, port, certificate, registry.addr, c.mistake))
 			background(t, port, "nginx", "-p", dir, "-c", file)
 			occupyProxy(t, port)
 			require.NoError(t, os.RemoveAll(filepath.Join(dir, "lost")))
-			require.NoError(t, os.WriteFile(filepath.Join(dir, "lost"), nil, 0o600))
+			writeFile(t, filepath.Join(dir, "lost"), "")
 
 			args := []string{"monitoring/probe:" + name, "--token-file", token, "--ca", certificate, "--json"}
 			must(t, nil, "elliptics-registry", slices.Concat([]string{"probe", registry.url("")}, args)...)

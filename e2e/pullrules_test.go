@@ -18,7 +18,6 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-	"golang.org/x/crypto/bcrypt"
 	"oras.land/oras-go/v2/registry/remote/auth"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
@@ -35,13 +34,11 @@ const refusal = "it is not signed by release"
 
 func startGuarded(t *testing.T) *guarded {
 	g := &guarded{dir: t.TempDir()}
-	var users []byte
+	var users string
 	for _, user := range []string{"node", "ci", "signer", "follower"} {
-		hash, err := bcrypt.GenerateFromPassword([]byte(user), bcrypt.MinCost)
-		require.NoError(t, err)
-		users = fmt.Appendf(users, "%s:%s\n", user, hash)
+		users += passwordLine(t, user, user)
 	}
-	require.NoError(t, os.WriteFile(g.file("htpasswd"), users, 0o600))
+	writeFile(t, g.file("htpasswd"), users)
 	require.NoError(t, runCosign(t, "generate-key-pair", "--output-key-prefix", g.file("release")))
 	g.configure(t, "report")
 	g.process = serve(t, "--config", g.file("config.yml"))
@@ -51,14 +48,14 @@ func startGuarded(t *testing.T) *guarded {
 func (g *guarded) file(name string) string { return filepath.Join(g.dir, name) }
 
 func (g *guarded) configure(t *testing.T, mode string) {
-	require.NoError(t, os.WriteFile(g.file("config.yml"), fmt.Appendf(nil, `version: 0.1
+	writeFile(t, g.file("config.yml"), fmt.Sprintf(`version: 0.1
 storage: {elliptics: {embedded: %[1]s/data}}
 auth: {htpasswd: {realm: test, path: %[1]s/htpasswd}}
 signatures: [{name: release, file: %[1]s/release.pub}]
 policy:
   access: [{name: all, repositories: ["**"], pull: [node, follower], push: [ci, signer]}]
   pull: [{name: production, repositories: ["prod/**"], signers: [release], mode: %[2]s, exempt: [signer, follower]}]
-`, g.dir, mode), 0o600))
+`, g.dir, mode))
 }
 
 // login writes a client configuration with a user's password, and returns its directory.
@@ -138,7 +135,7 @@ func TestPullRules(t *testing.T) {
 	requireLog(t, g.process, "reloaded")
 
 	formats, indexes := map[string]bool{"prod/bundle": true, "prod/legacy": false}, make(map[string]registrytest.Manifest)
-	require.NoError(t, os.WriteFile(g.file("sbom"), []byte(`{"spdxVersion":"SPDX-2.3"}`), 0o600))
+	writeFile(t, g.file("sbom"), `{"spdxVersion":"SPDX-2.3"}`)
 	for repository, bundles := range formats {
 		indexes[repository] = g.multiPlatform(t, repository)
 		image := g.addr + "/" + repository + ":1"
@@ -254,15 +251,14 @@ func TestPullRules(t *testing.T) {
 	})
 
 	t.Run("follower", func(t *testing.T) {
-		config := filepath.Join(t.TempDir(), "config.yml")
-		require.NoError(t, os.WriteFile(config, fmt.Appendf(nil, `version: 0.1
+		config := tempFile(t, "config.yml", fmt.Sprintf(`version: 0.1
 storage: {elliptics: {embedded: %s}}
 signatures: [{name: release, file: %s}]
 follow: [{name: hq, url: "http://%s", username: follower, password: follower, check: 1s}]
 policy:
   access: [{name: all, repositories: ["**"], pull: [anonymous]}]
   pull: [{name: production, repositories: ["prod/**"], signers: [release], mode: enforce}]
-`, t.TempDir(), g.file("release.pub"), g.addr), 0o600))
+`, t.TempDir(), g.file("release.pub"), g.addr))
 		follower := serve(t, "--config", config)
 		becomes := func(repository string, want int) {
 			require.Eventually(t, func() bool {

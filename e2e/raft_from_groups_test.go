@@ -4,8 +4,6 @@ package e2e
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -34,8 +32,7 @@ func TestGroupsBecomeACluster(t *testing.T) {
 		n.stop()
 	}
 
-	secret := filepath.Join(t.TempDir(), "secret")
-	require.NoError(t, os.WriteFile(secret, []byte(must(t, nil, "elliptics-registry", "cluster", "secret")), 0o600))
+	secret := tempFile(t, "secret", must(t, nil, "elliptics-registry", "cluster", "secret"))
 	address := "127.0.0.1:" + freePort(t)
 	formed := writeConfig(t, fmt.Sprintf("embedded: %s, groups: [2], cluster: [%q], clusterlisten: %[2]q, secret: %s", dirs[1], address, secret))
 	p = serve(t, "--config", formed)

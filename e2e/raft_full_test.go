@@ -20,10 +20,8 @@ func TestFullDisksOfARaftCluster(t *testing.T) {
 		require.NoError(t, os.Symlink(smallDisk(t, fillerDisk), m.data))
 		// Drop the policy, which would make the tags of the filler immutable.
 		file := m.args[len(m.args)-1]
-		text, err := os.ReadFile(file)
-		require.NoError(t, err)
-		withoutPolicy, _, _ := strings.Cut(string(text), "policy:")
-		require.NoError(t, os.WriteFile(file, []byte(withoutPolicy), 0o600))
+		withoutPolicy, _, _ := strings.Cut(readFile(t, file), "policy:")
+		writeFile(t, file, withoutPolicy)
 	}
 	w.start(w.registries[:]...)
 	w.awaitComplete()

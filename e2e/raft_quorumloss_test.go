@@ -5,7 +5,6 @@ package e2e
 import (
 	"fmt"
 	"net/http"
-	"os"
 	"runtime"
 	"strings"
 	"testing"
@@ -55,9 +54,7 @@ func TestContainerdPullsWithoutQuorum(t *testing.T) {
 
 	last.kill()
 	file := last.args[len(last.args)-1]
-	config, err := os.ReadFile(file)
-	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(file, []byte(strings.Replace(string(config), "embedded:", "stalereads: all, embedded:", 1)), 0o600))
+	writeFile(t, file, strings.Replace(readFile(t, file), "embedded:", "stalereads: all, embedded:", 1))
 	w.start(last)
 	out, err = pull(":c")
 	require.NoError(t, err, out)

@@ -83,9 +83,7 @@ func writeRoot(t *testing.T, files [][]byte) string {
 	for i, b := range files {
 		entries = append(entries, fmt.Sprint("file-", i), string(b))
 	}
-	path := filepath.Join(t.TempDir(), "root.tar")
-	require.NoError(t, os.WriteFile(path, registrytest.Tar(entries...), 0o600))
-	return path
+	return tempFile(t, "root.tar", string(registrytest.Tar(entries...)))
 }
 
 // Podman updates a zstd:chunked image by requesting the ranges of the changed files at once.
@@ -96,7 +94,7 @@ func TestPodmanPartialPull(t *testing.T) {
 	dir := t.TempDir()
 	// Only the overlay driver supports partial pulls. With skip_mount_home, it leaves no mount.
 	config := filepath.Join(dir, "storage.conf")
-	require.NoError(t, os.WriteFile(config, fmt.Appendf(nil, `[storage]
+	writeFile(t, config, fmt.Sprintf(`[storage]
 driver = "overlay"
 graphroot = %q
 runroot = %q
@@ -104,7 +102,7 @@ runroot = %q
 pull_options = {enable_partial_images = "true"}
 [storage.options.overlay]
 skip_mount_home = "true"
-`, filepath.Join(dir, "root"), filepath.Join(dir, "run")), 0o600))
+`, filepath.Join(dir, "root"), filepath.Join(dir, "run")))
 	builder := containersStore(t)
 
 	want := make([][]byte, files)

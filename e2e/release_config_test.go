@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -27,8 +26,8 @@ const releaseHash = "$2a$04$UGKPEvudnjiswNxSsBVpeeKqCHHKEel1FYvDe8COlgJh7ecEhmvr
 func configDir(t *testing.T, config string) string {
 	dir := t.TempDir()
 	config = strings.NewReplacer("/etc/elliptics-registry", dir, "/var/lib/elliptics-registry", dir+"/data").Replace(config)
-	require.NoError(t, os.WriteFile(filepath.Join(dir, "config.yml"), []byte(config), 0o600))
-	require.NoError(t, os.WriteFile(filepath.Join(dir, "htpasswd"), []byte(releaseUsers), 0o600))
+	writeFile(t, filepath.Join(dir, "config.yml"), config)
+	writeFile(t, filepath.Join(dir, "htpasswd"), releaseUsers)
 	return dir
 }
 
@@ -39,9 +38,7 @@ func compareConfigurations(t *testing.T, earlier release) observer {
 	examples, err := filepath.Glob(filepath.Join(earlier.source, "examples", "*", "config.yml"))
 	require.NoError(t, err)
 	for _, path := range examples {
-		text, err := os.ReadFile(path)
-		require.NoError(t, err)
-		files["example "+filepath.Base(filepath.Dir(path))] = string(text)
+		files["example "+filepath.Base(filepath.Dir(path))] = readFile(t, path)
 	}
 	keys := singleKeys(files["example complete"])
 	require.Greater(t, len(keys), 80)
@@ -159,8 +156,7 @@ func compareCharts(t *testing.T, _ release) observer {
 		b := make(behavior)
 		for _, line := range inputLines(t, "values.txt") {
 			name, values, _ := strings.Cut(line, ": ")
-			file := filepath.Join(t.TempDir(), "values.yaml")
-			require.NoError(t, os.WriteFile(file, []byte(values), 0o600))
+			file := tempFile(t, "values.yaml", values)
 			rendered, err := command(t, []string{"KUBECONFIG=" + filepath.Join(t.TempDir(), "none")},
 				"helm", "template", "registry", filepath.Join(r.source, "deploy", "helm"), "--kube-version", "1.31.0", "--values", file)
 			b[name+": renders"] = fmt.Sprint(err == nil)

@@ -24,7 +24,7 @@ func TestReleasesCallEachOther(t *testing.T) {
 		s.awaitBackgroundWork(t, p, "alice")
 		admin, _ := server.run(t, dir, "token", "create", "--for", "alice", "--config", "config.yml")
 		require.NoError(t, os.WriteFile(filepath.Join(dir, "admin"), admin, 0o600))
-		require.NoError(t, os.WriteFile(filepath.Join(dir, "robot"), []byte(s.token), 0o600))
+		writeFile(t, filepath.Join(dir, "robot"), s.token)
 		b := make(behavior)
 		for _, login := range []string{"", " --token-file robot", " --token-file admin"} {
 			for _, line := range inputLines(t, "remote.txt") {

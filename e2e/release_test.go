@@ -10,7 +10,6 @@ import (
 	"flag"
 	"fmt"
 	"maps"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -127,9 +126,7 @@ func (b behavior) differences(later behavior) (lines []string) {
 // intendedDifferences returns the lines of differencesFile. Each paragraph must begin with a
 // comment that gives its reason.
 func intendedDifferences(t *testing.T) (lines []string) {
-	text, err := os.ReadFile(differencesFile)
-	require.NoError(t, err)
-	for paragraph := range strings.SplitSeq(strings.TrimSpace(string(text)), "\n\n") {
+	for paragraph := range strings.SplitSeq(strings.TrimSpace(readFile(t, differencesFile)), "\n\n") {
 		require.True(t, strings.HasPrefix(paragraph, "# "), "%s gives no reason for:\n%s", differencesFile, paragraph)
 		for line := range strings.SplitSeq(paragraph, "\n") {
 			if !strings.HasPrefix(line, "#") {
@@ -192,7 +189,6 @@ type observer func(*testing.T, release) behavior
 
 // inputLines returns the lines of a file in testdata/release, without comments.
 func inputLines(t *testing.T, name string) []string {
-	text, err := os.ReadFile(filepath.Join("testdata", "release", name))
-	require.NoError(t, err)
-	return slices.DeleteFunc(strings.Split(string(text), "\n"), func(line string) bool { return line == "" || line[0] == '#' })
+	text := readFile(t, filepath.Join("testdata", "release", name))
+	return slices.DeleteFunc(strings.Split(text, "\n"), func(line string) bool { return line == "" || line[0] == '#' })
 }

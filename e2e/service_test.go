@@ -130,7 +130,7 @@ func TestHealthCommand(t *testing.T) {
 	p := serve(t, "--data", t.TempDir())
 	config := filepath.Join(t.TempDir(), "config.yml")
 	addr := strings.Replace(p.addr, "localhost", "127.0.0.1", 1)
-	require.NoError(t, os.WriteFile(config, []byte("version: 0.1\nhttp: {addr: '"+addr+"'}\nstorage: {elliptics: {nodes: ['127.0.0.1:1:2']}}\n"), 0o600))
+	writeFile(t, config, "version: 0.1\nhttp: {addr: '"+addr+"'}\nstorage: {elliptics: {nodes: ['127.0.0.1:1:2']}}\n")
 	must(t, nil, "elliptics-registry", "health", "--config", config)
 	p.stop()
 	out, err := command(t, nil, "elliptics-registry", "health", "--config", config)

@@ -5,9 +5,7 @@ package e2e
 import (
 	"fmt"
 	"net/http"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -36,13 +34,10 @@ func TestSeverityRule(t *testing.T) {
 	t.Parallel()
 	signer := signaturetest.NewSigner(t)
 	configure := func(storage, more string) (path string) {
-		path = filepath.Join(t.TempDir(), "config.yml")
 		text := fmt.Sprintf("version: 0.1\nstorage: {elliptics: {embedded: %s, %s}}\nsignatures: [{name: release, file: %s}]\n", t.TempDir(), storage, signer.KeyFile)
-		require.NoError(t, os.WriteFile(path, []byte(text+more+severityPolicy), 0o600))
-		return path
+		return tempFile(t, "config.yml", text+more+severityPolicy)
 	}
-	secret := filepath.Join(t.TempDir(), "secret")
-	require.NoError(t, os.WriteFile(secret, []byte(must(t, nil, "elliptics-registry", "cluster", "secret")), 0o600))
+	secret := tempFile(t, "secret", must(t, nil, "elliptics-registry", "cluster", "secret"))
 	names := []string{"127.0.0.1:" + freePort(t), "127.0.0.1:" + freePort(t), "127.0.0.1:" + freePort(t)}
 	var machines []*process
 	var config string
@@ -115,8 +110,7 @@ func TestSeverityRule(t *testing.T) {
 	requireStatus(machines[2], "shop/app:2", http.StatusOK, "")
 	requireStatus(machines[2], "shop/app:1", http.StatusForbidden, refused)
 
-	token, err := os.ReadFile(cluster.tokenFiles["ci"])
-	require.NoError(t, err)
+	token := readFile(t, cluster.tokenFiles["ci"])
 	upstream := fmt.Sprintf("url: %q, username: robot, password: %s", machines[2].url(""), token)
 
 	config = configure("", "follow: [{name: hq, check: 1s, "+upstream+"}]")

@@ -92,7 +92,7 @@ func TestExampleGitHubActions(t *testing.T) {
 	}
 	require.NoError(t, yaml.Unmarshal(text, &workflow))
 	checkout := t.TempDir()
-	require.NoError(t, os.WriteFile(filepath.Join(checkout, "Dockerfile"), []byte("FROM scratch\nCOPY Dockerfile /\n"), 0o600))
+	writeFile(t, filepath.Join(checkout, "Dockerfile"), "FROM scratch\nCOPY Dockerfile /\n")
 	job := append(startDocker(t), "DOCKER_BUILDKIT=0", "GITHUB_SHA=0123abc", "GITHUB_REPOSITORY=acme/shop", "CURL_CA_BUNDLE="+filepath.Join(e.dir, "cert.pem"),
 		"ACTIONS_ID_TOKEN_REQUEST_URL="+tokens.URL+"/?api-version=2.0", "ACTIONS_ID_TOKEN_REQUEST_TOKEN=of the job")
 	for name, value := range workflow.Env {

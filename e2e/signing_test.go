@@ -52,7 +52,7 @@ func cosign(t *testing.T, key *ecdsa.PrivateKey, repository, digest string) {
 	require.NoError(t, err)
 	dir := t.TempDir()
 	text, notes := filepath.Join(dir, "payload"), filepath.Join(dir, "annotations")
-	require.NoError(t, os.WriteFile(text, []byte(payload), 0o600))
+	writeFile(t, text, payload)
 	annotations, err := json.Marshal(map[string]map[string]string{text: {"dev.cosignproject.cosign/signature": base64.StdEncoding.EncodeToString(signature)}})
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(notes, annotations, 0o600))
@@ -87,8 +87,7 @@ func TestMirroredSignatures(t *testing.T) {
 	cosign(t, key, source, digest)
 	must(t, nil, "notation", "sign", keys, source+"@"+digest)
 
-	config := filepath.Join(t.TempDir(), "config.yml")
-	require.NoError(t, os.WriteFile(config, fmt.Appendf(nil, "version: 0.1\nstorage: {elliptics: {embedded: %s}}\nmirror: {registries: [{name: docker.io, url: 'http://%s'}]}\n", t.TempDir(), hub.addr), 0o600))
+	config := tempFile(t, "config.yml", fmt.Sprintf("version: 0.1\nstorage: {elliptics: {embedded: %s}}\nmirror: {registries: [{name: docker.io, url: 'http://%s'}]}\n", t.TempDir(), hub.addr))
 	p := serve(t, "--config", config)
 	name := p.addr + "/docker.io/library/app"
 	must(t, nil, "crane", "pull", name+":1", filepath.Join(t.TempDir(), "image.tar"))

@@ -51,7 +51,18 @@ func (l *link) listen(t *testing.T) *link {
 // function returns. If the function returns nil, the connection is refused.
 func accept(t *testing.T, choose func(net.Conn) *link) (addr string) {
 	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.2:0")
+	ln := handleConnections(t, "127.0.0.2:0", func(client net.Conn) {
+		if l := choose(client); l != nil {
+			l.connect(client)
+		}
+	})
+	return ln.Addr().String()
+}
+
+// handleConnections listens until the test ends, and handles each connection in its own goroutine.
+func handleConnections(t *testing.T, address string, handle func(net.Conn)) net.Listener {
+	t.Helper()
+	ln, err := net.Listen("tcp", address)
 	require.NoError(t, err)
 	t.Cleanup(func() { ln.Close() })
 	go func() {
@@ -62,13 +73,11 @@ func accept(t *testing.T, choose func(net.Conn) *link) (addr string) {
 			}
 			go func() {
 				defer client.Close()
-				if l := choose(client); l != nil {
-					l.connect(client)
-				}
+				handle(client)
 			}()
 		}
 	}()
-	return ln.Addr().String()
+	return ln
 }
 
 func (l *link) set(s linkState) {

@@ -42,8 +42,7 @@ func newFormed(t *testing.T, name string, seed uint64) *testbed {
 	// Limit each clock's offset, so that any two clocks differ by less than the minute that a
 	// cluster allows.
 	w.deck, w.skew = slices.Concat(deck, formedDeck), 25*time.Second
-	secret := filepath.Join(t.TempDir(), "secret")
-	require.NoError(t, os.WriteFile(secret, []byte(must(t, nil, name, "cluster", "secret")), 0o600))
+	secret := tempFile(t, "secret", must(t, nil, name, "cluster", "secret"))
 	listen := make([]string, len(w.registries))
 	for i := range w.registries {
 		listen[i] = "127.0.0.1:" + freePort(t)

@@ -143,12 +143,8 @@ func (w *testbed) config(nodes []string, groups ...int) string {
 // immutable.
 func withReleases(t *testing.T, file string) string {
 	t.Helper()
-	f, err := os.OpenFile(file, os.O_APPEND|os.O_WRONLY, 0)
-	require.NoError(t, err)
-	defer f.Close()
-	_, err = fmt.Fprintf(f, "policy:\n  immutable:\n    - {name: releases, repositories: [\"**\"], tags: [\"%s[0-9]*\"]}\n", immutablePrefix)
-	require.NoError(t, err)
-	return file
+	rule := fmt.Sprintf("policy:\n  immutable:\n    - {name: releases, repositories: [\"**\"], tags: [\"%s[0-9]*\"]}\n", immutablePrefix)
+	return writeFile(t, file, readFile(t, file)+rule)
 }
 
 // environment returns a machine's environment, including its clock offset.
@@ -380,7 +376,7 @@ func (w *testbed) emptyDisk(node *machine, ids []byte) {
 	node.kill()
 	require.NoError(w.t, os.RemoveAll(node.data))
 	require.NoError(w.t, os.MkdirAll(filepath.Dir(file), 0o700))
-	require.NoError(w.t, os.WriteFile(file, ids, 0o600))
+	writeFile(w.t, file, string(ids))
 }
 
 // backfills counts the backfills that the running registries have completed.

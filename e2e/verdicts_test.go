@@ -69,8 +69,7 @@ func TestVerdictsAgreeWithCosignAndNotation(t *testing.T) {
 			sources = append(sources, map[string]any{"file": s.TrustedRoot, "issuer": signaturetest.Issuer, "identities": []string{signaturetest.Identity}})
 		}
 	}
-	settings := filepath.Join(t.TempDir(), "config.yml")
-	require.NoError(t, os.WriteFile(settings, fmt.Appendf(nil, "version: 0.1\nstorage: {elliptics: {embedded: %s}}\nsignatures: %s\n", t.TempDir(), mustJSON(t, sources)), 0o600))
+	settings := tempFile(t, "config.yml", fmt.Sprintf("version: 0.1\nstorage: {elliptics: {embedded: %s}}\nsignatures: %s\n", t.TempDir(), mustJSON(t, sources)))
 	p := serve(t, "--config", settings)
 
 	for i, trial := range trials {
@@ -132,8 +131,8 @@ func TestPageReadsCosignOutput(t *testing.T) {
 	dir := t.TempDir()
 	key, sbom, settings := filepath.Join(dir, "release"), filepath.Join(dir, "sbom.json"), filepath.Join(dir, "config.yml")
 	require.NoError(t, runCosign(t, "generate-key-pair", "--output-key-prefix", key))
-	require.NoError(t, os.WriteFile(sbom, []byte(`{"spdxVersion":"SPDX-2.3","packages":[{"name":"openssl","versionInfo":"3"}]}`), 0o600))
-	require.NoError(t, os.WriteFile(settings, fmt.Appendf(nil, "version: 0.1\nstorage: {elliptics: {embedded: %s}}\nsignatures: [{file: %s.pub}]\n", t.TempDir(), key), 0o600))
+	writeFile(t, sbom, `{"spdxVersion":"SPDX-2.3","packages":[{"name":"openssl","versionInfo":"3"}]}`)
+	writeFile(t, settings, fmt.Sprintf("version: 0.1\nstorage: {elliptics: {embedded: %s}}\nsignatures: [{file: %s.pub}]\n", t.TempDir(), key))
 	p := serve(t, "--config", settings)
 	// cosign would download a trusted root if it had none.
 	root := signaturetest.Cases()[0].Sign(t, v1.Descriptor{}).TrustedRoot
@@ -210,10 +209,9 @@ func verifyWithNotation(t *testing.T, s *signaturetest.Signed, reference string)
 	dir := t.TempDir()
 	for kind, file := range map[string]string{"ca": s.CA, "tsa": s.TSA} {
 		store := filepath.Join(dir, "truststore", "x509", kind, "tests")
-		certificates, err := os.ReadFile(file)
-		require.NoError(t, err)
+		certificates := readFile(t, file)
 		require.NoError(t, os.MkdirAll(store, 0o700))
-		require.NoError(t, os.WriteFile(filepath.Join(store, "cert.pem"), certificates, 0o600))
+		writeFile(t, filepath.Join(store, "cert.pem"), certificates)
 	}
 	_, err := command(t, nil, "notation", "verify", dir, reference)
 	return err

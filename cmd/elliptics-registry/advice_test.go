@@ -6,7 +6,6 @@ import (
 	"go/parser"
 	"go/token"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -159,9 +158,7 @@ func eachAdvice(t *testing.T, f func(position string, a advice)) {
 	}
 	eachMessage(t, visit)
 	for _, page := range runbooks {
-		text, err := os.ReadFile(filepath.Join("../../docs", page))
-		require.NoError(t, err)
-		for i, line := range strings.Split(string(text), "\n") {
+		for i, line := range strings.Split(readFile(t, filepath.Join("../../docs", page)), "\n") {
 			visit(fmt.Sprintf("docs/%s:%d", page, i+1), strings.Replace(line, "$ elliptics-registry ", "run elliptics-registry ", 1))
 		}
 	}

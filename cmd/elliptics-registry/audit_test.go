@@ -3,7 +3,6 @@ package main
 import (
 	"encoding/json"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -37,13 +36,11 @@ func TestCommandsAreAudited(t *testing.T) {
 	secret := strings.TrimSpace(run("token", "create", "--for", "robot:ci"))
 	run("token", "revoke", secret)
 
-	text, err := os.ReadFile(log)
-	require.NoError(t, err)
-	require.NotContains(t, string(text), secret)
+	text := readFile(t, log)
+	require.NotContains(t, text, secret)
 	var got []string
-	for line := range strings.Lines(string(text)) {
-		var r access.Record
-		require.NoError(t, json.Unmarshal([]byte(line), &r))
+	for line := range strings.Lines(text) {
+		r := decodeAs[access.Record](t, line)
 		require.Equal(t, account(), r.User)
 		got = append(got, strings.TrimSpace(fmt.Sprint(r.Action, " ", r.Repository, r.For, " ", r.Reason)))
 	}
@@ -61,8 +58,7 @@ func TestAuditOfCommandsWithoutAFile(t *testing.T) {
 	r := runProgram(t, []string{"REGISTRY_LOG_AUDIT=stdout"}, "rm", "--json", "shop/app:1.0", "--config", filepath.Join(dir, "registry.yml"))
 	require.Zero(t, r.status, r.errOut)
 	require.True(t, json.Valid([]byte(r.out)), "%s", r.out)
-	var record access.Record
-	require.NoError(t, json.Unmarshal([]byte(r.errOut), &record), r.errOut)
+	record := decodeAs[access.Record](t, r.errOut)
 	require.Equal(t, "delete shop/app", record.Action+" "+record.Repository)
 	require.Equal(t, account(), record.User)
 }
@@ -74,18 +70,14 @@ func TestRetentionIsAudited(t *testing.T) {
 		p.image("ci/app", "2", "anna", "new", nil)
 	})
 	file, log := filepath.Join(dir, "registry.yml"), filepath.Join(dir, "audit.log")
-	text, err := os.ReadFile(file)
-	require.NoError(t, err)
+	text := readFile(t, file)
 	rule := "policy: {retention: [{name: newest, repositories: ['**'], tags: ['*'], newest: 1}]}\n"
-	require.NoError(t, os.WriteFile(file, []byte(strings.Replace(string(text), transcriptRules, rule, 1)), 0o600))
+	writeFile(t, file, strings.Replace(text, transcriptRules, rule, 1))
 	t.Setenv("REGISTRY_LOG_AUDIT", log)
 	dry := runIn(t, dir, "garbage-collect", "--dry-run")
 	require.Contains(t, dry.out, "ci/app:1", dry.errOut)
 	require.NoFileExists(t, log)
 	runIn(t, dir, "garbage-collect")
-	line, err := os.ReadFile(log)
-	require.NoError(t, err)
-	var r access.Record
-	require.NoError(t, json.Unmarshal(line, &r))
+	r := decodeAs[access.Record](t, readFile(t, log))
 	require.Equal(t, "delete (rule newest) ci/app [1]", fmt.Sprint(r.Action, " ", r.User, " ", r.Repository, " ", r.Tags))
 }

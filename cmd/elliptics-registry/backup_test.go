@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"net/http"
-	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -174,7 +173,7 @@ func TestBackupWhileClientsPush(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	text := "version: 0.1\nhttp: {addr: '127.0.0.1:0'}\nlog: {level: error, accesslog: {disabled: true}}\nstorage: {delete: {enabled: true}, elliptics: {embedded: data, sync: none}}\n"
-	require.NoError(t, os.WriteFile(filepath.Join(dir, "registry.yml"), []byte(text), 0o600))
+	writeFile(t, filepath.Join(dir, "registry.yml"), text)
 	address, stop := serveStore(t, dir)
 	defer stop()
 

@@ -51,7 +51,7 @@ func newBucketSite(t *testing.T, s *s3test.Server) *bucketSite {
 	text := fmt.Sprintf("version: 0.1\nhttp: {addr: '127.0.0.1:0'}\nlog: {level: error, accesslog: {disabled: true}}\n"+
 		"storage: {elliptics: {embedded: %s/data, sync: none}}\nbucket: {url: %s, endpoint: %s, region: %s, credentials: %s}\n",
 		site.dir, o.URL, o.Endpoint, o.Region, o.Credentials)
-	require.NoError(t, os.WriteFile(filepath.Join(site.dir, "registry.yml"), []byte(text), 0o600))
+	writeFile(t, filepath.Join(site.dir, "registry.yml"), text)
 	return site
 }
 
@@ -90,6 +90,11 @@ func (s *bucketSite) json(status int, args string, into any) {
 	out := json.NewDecoder(strings.NewReader(s.run(status, args+" --json")))
 	out.DisallowUnknownFields()
 	require.NoError(s.t, out.Decode(into))
+}
+
+// write writes a file in the site's directory, and returns its path.
+func (s *bucketSite) write(name, content string) string {
+	return writeFile(s.t, filepath.Join(s.dir, name), content)
 }
 
 func (s *bucketSite) api() registrytest.Client {
@@ -353,7 +358,7 @@ func TestImportDistributionFromBucket(t *testing.T) {
 	require.Contains(t, site.run(cli.StatusUsage, "import s3://images/old"), "GitLab")
 	dir := t.TempDir()
 	require.NoError(t, os.MkdirAll(filepath.Dir(dir+lock), 0o700))
-	require.NoError(t, os.WriteFile(dir+lock, nil, 0o600))
+	writeFile(t, dir+lock, "")
 	require.Contains(t, site.run(cli.StatusUsage, "import "+dir), "GitLab")
 }
 

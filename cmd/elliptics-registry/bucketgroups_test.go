@@ -3,8 +3,6 @@ package main
 import (
 	"fmt"
 	"net/http"
-	"os"
-	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -22,12 +20,9 @@ import (
 // newGroupsSite is like newBucketSite for a registry on three Elliptics groups.
 func newGroupsSite(t *testing.T, s *s3test.Server, groups *ellipticstest.Cluster, bucketKeys string) *bucketSite {
 	site := newBucketSite(t, s)
-	file := filepath.Join(site.dir, "registry.yml")
-	text, err := os.ReadFile(file)
-	require.NoError(t, err)
 	nodes := fmt.Sprintf("nodes: [%s], groups: [1, 2, 3]", strings.Join(groups.Remotes(), ", "))
-	changed := strings.NewReplacer("embedded: "+site.dir+"/data, sync: none", nodes, "bucket: {", "bucket: {"+bucketKeys).Replace(string(text))
-	require.NoError(t, os.WriteFile(file, []byte(changed), 0o600))
+	site.configure("embedded: "+site.dir+"/data, sync: none", nodes)
+	site.configure("bucket: {", "bucket: {"+bucketKeys)
 	return site
 }
 

@@ -45,7 +45,7 @@ func TestMoveToAnotherBucket(t *testing.T) {
 				require.NoError(t, to.Delete(t.Context(), s.objectKey(0)))
 			}
 
-			s.configure(strings.NewReplacer(s.fake.Options.URL, next.Options.URL, s.fake.Options.Endpoint, next.Options.Endpoint).Replace(s.config))
+			s.write("registry.yml", strings.NewReplacer(s.fake.Options.URL, next.Options.URL, s.fake.Options.Endpoint, next.Options.Endpoint).Replace(s.config))
 			s.serve()
 			if !complete {
 				require.Contains(t, s.run(cli.StatusProblems, "bucket sync"), `copy the object back, and run "bucket sync"`)

@@ -5,7 +5,6 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -45,9 +44,7 @@ func TestStopBacksUpTheLastPushOrSaysSo(t *testing.T) {
 			site.log = slog.NewTextHandler(&log, nil)
 			if name == "stalled" {
 				file := filepath.Join(site.dir, "registry.yml")
-				text, err := os.ReadFile(file)
-				require.NoError(t, err)
-				require.NoError(t, os.WriteFile(file, bytes.Replace(text, []byte("bucket: {"), []byte("bucket: {stoptimeout: 3s, "), 1), 0o600))
+				editFile(t, file, "bucket: {", "bucket: {stoptimeout: 3s, ")
 			}
 			p := site.serve()
 			site.run(0, "bucket sync")

@@ -31,7 +31,7 @@ func TestStatusWithClientCertificates(t *testing.T) {
 	require.NoError(t, os.WriteFile(key, keyPEM, 0o600))
 	m := &testMember{t: t, config: filepath.Join(dir, "config.yml")}
 	const format = "version: 0.1\nhttp: {addr: %q, tls: {certificate: %q, key: %q, clientcas: [%[2]q], clientauth: require-any-client-cert}}\nstorage: {elliptics: {embedded: %[4]q}}\n"
-	require.NoError(t, os.WriteFile(m.config, fmt.Appendf(nil, format, address, cert, key, data), 0o600))
+	writeFile(t, m.config, fmt.Sprintf(format, address, cert, key, data))
 	m.start()
 	var at server.Listening
 	require.Eventually(t, func() bool {
@@ -55,8 +55,7 @@ func TestStatusWithClientCertificates(t *testing.T) {
 func TestCommandsTrustTheCAInCertsDir(t *testing.T) {
 	longtest.Skip(t)
 	registry := goLive(t)
-	ca, err := os.ReadFile(filepath.Join(filepath.Dir(registry.config), "cert.pem"))
-	require.NoError(t, err)
+	ca := readFile(t, filepath.Join(filepath.Dir(registry.config), "cert.pem"))
 	host := strings.TrimPrefix(registry.url, "https://")
 	t.Setenv("DOCKER_CONFIG", "")
 	for dir, want := range map[string]string{
@@ -67,7 +66,7 @@ func TestCommandsTrustTheCAInCertsDir(t *testing.T) {
 		home := t.TempDir()
 		t.Setenv("HOME", home)
 		require.NoError(t, os.MkdirAll(filepath.Join(home, dir), 0o700))
-		require.NoError(t, os.WriteFile(filepath.Join(home, dir, "ca.crt"), ca, 0o600))
+		writeFile(t, filepath.Join(home, dir, "ca.crt"), ca)
 		require.Contains(t, runCommand(t, "token", "list", registry.url).errOut, want, dir)
 	}
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"net/http"
-	"os"
 	"path"
 	"path/filepath"
 	"regexp"
@@ -15,7 +14,6 @@ import (
 
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
-	"golang.org/x/crypto/bcrypt"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
@@ -146,9 +144,8 @@ func (c *changeTrial) spaceIsCurrent(query string) bool {
 
 func (c *changeTrial) requireAudited(t *testing.T, action string, denied bool) {
 	c.awaitAudit(strconv.Quote(c.repository))
-	log, err := os.ReadFile(filepath.Join(c.dir, "audit.log"))
-	require.NoError(t, err)
-	for _, line := range regexp.MustCompile(`.*"`+c.repository+`".*`).FindAll(log, -1) {
+	log := readFile(t, filepath.Join(c.dir, "audit.log"))
+	for _, line := range regexp.MustCompile(`.*"`+c.repository+`".*`).FindAllString(log, -1) {
 		record := decodeAs[access.Record](t, line)
 		require.Equal(t, action, record.Action)
 		require.Equal(t, denied, record.Denied)
@@ -161,10 +158,8 @@ func newChangesSite(t *testing.T) *dailySite {
 	dir := t.TempDir()
 	address := porttest.Address(t)
 	m := &testMember{t: t, data: filepath.Join(dir, "data"), config: filepath.Join(dir, "config.yml"), base: "http://" + address}
-	hash, err := bcrypt.GenerateFromPassword([]byte(worldPassword), bcrypt.MinCost)
-	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(filepath.Join(dir, "users"), fmt.Appendf(nil, "root:%s\nwriter:%s\n", hash, hash), 0o600))
-	require.NoError(t, os.WriteFile(m.config, []byte(strings.NewReplacer("ADDRESS", address, "DIR", dir).Replace(changesConfig)), 0o600))
+	writeFile(t, filepath.Join(dir, "users"), usersWith(t, worldPassword, "root", "writer"))
+	writeFile(t, m.config, strings.NewReplacer("ADDRESS", address, "DIR", dir).Replace(changesConfig))
 	m.start()
 	m.await("/readyz")
 	return &dailySite{testMember: m, dir: dir}

@@ -22,7 +22,7 @@ func TestCheckAccess(t *testing.T) {
 	const storage = "version: 0.1\nstorage: {elliptics: {embedded: /data}}\n"
 	check := func(configuration string, args ...string) string {
 		t.Helper()
-		require.NoError(t, os.WriteFile(file, []byte(storage+configuration), 0o600))
+		writeFile(t, file, storage+configuration)
 		r := runCommand(t, append([]string{"check-access", "--config", file}, args...)...)
 		if r.status != 0 {
 			return "failed: " + r.errOut
@@ -73,20 +73,19 @@ policy: {access: [{name: hub, repositories: ["docker.io/library/*"], pull: [user
 func TestCheckAccessLooksBeyondRules(t *testing.T) {
 	dir := t.TempDir()
 	users, file := filepath.Join(dir, "htpasswd"), filepath.Join(dir, "config.yml")
-	require.NoError(t, os.WriteFile(users, []byte("alice:$2y$05$J5LyGbPHCTtFt8oSRsnWYOcGf1LBHfJD7OJMdTjnCSdvZTZX1Cu1i\n"), 0o600))
-	require.NoError(t, os.WriteFile(file, []byte(`version: 0.1
+	writeFile(t, users, "alice:$2y$05$J5LyGbPHCTtFt8oSRsnWYOcGf1LBHfJD7OJMdTjnCSdvZTZX1Cu1i\n")
+	writeFile(t, file, `version: 0.1
 storage: {elliptics: {embedded: /data}}
 auth: {htpasswd: {realm: r, path: `+users+`}}
 policy: {access: [{name: all, repositories: ["**"], pull: [anonymous], push: [users], delete: [alice]}]}
-`), 0o600))
+`)
 	for _, c := range []struct{ user, push, warning string }{
 		{"alice", "yes", "delete is refused for everyone"},
 		{"robot:ci", "yes", ""},
 		{"bob", "no", "bob cannot log in, and has only anonymous access: " + users + " has no valid line"},
 		{"company:ann", "no", `auth.oidc has no issuer named "company"`},
 	} {
-		r := runCommand(t, "check-access", "--config", file, c.user, "app")
-		require.Zero(t, r.status)
+		r := mustRun(t, "check-access", "--config", file, c.user, "app")
 		require.Regexp(t, `pull +yes +all\npush +`+c.push+` +all\n`, r.out, c.user)
 		require.Contains(t, r.errOut, c.warning)
 		require.Contains(t, r.errOut, "delete: no effect without storage.delete.enabled")

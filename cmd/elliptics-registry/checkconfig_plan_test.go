@@ -52,9 +52,7 @@ type planSite struct {
 
 func newPlanSite(t *testing.T) *planSite {
 	s := &planSite{bucketSite: bucketSite{t: t, dir: t.TempDir()}}
-	manual, err := os.ReadFile("../../docs/recipes/preview-rules.md")
-	require.NoError(t, err)
-	s.manual = string(manual)
+	s.manual = readFile(t, "../../docs/recipes/preview-rules.md")
 	s.proposed = strings.Replace(proposedPolicy, "KEY", signaturetest.NewSigner(t).KeyFile, 1)
 	const base = "version: 0.1\nhttp: {addr: '127.0.0.1:0'}\nlog: {level: error, accesslog: {disabled: true}}\nstorage: {elliptics: {embedded: %s/data, sync: none}}"
 	s.write("registry.yml", fmt.Sprintf(base, s.dir)+currentPolicy)
@@ -71,11 +69,6 @@ func newPlanSite(t *testing.T) *planSite {
 		s.write(name, token.Secret)
 	}
 	return s
-}
-
-func (s *planSite) write(name, content string) string {
-	require.NoError(s.t, os.WriteFile(filepath.Join(s.dir, name), []byte(content), 0o600))
-	return filepath.Join(s.dir, name)
 }
 
 // plan previews a configuration, and requires an exit status.
@@ -97,12 +90,11 @@ func (s *planSite) workflow(text string, accepted bool) int {
 	require.NoError(s.t, err)
 	bin := s.t.TempDir()
 	require.NoError(s.t, os.Symlink(self, filepath.Join(bin, "elliptics-registry")))
-	token, err := os.ReadFile(filepath.Join(s.dir, "planner"))
-	require.NoError(s.t, err)
+	token := readFile(s.t, filepath.Join(s.dir, "planner"))
 	s.write("config.yml", text)
 	script := exec.CommandContext(s.t.Context(), "sh", "-ec", workflow.Jobs["plan"].Steps[1].Run)
 	script.Dir = s.dir
-	script.Env = append(environment(bin), "PATH="+bin+":"+os.Getenv("PATH"), "RUNNER_TEMP="+bin, "URL="+s.base, "TOKEN="+string(token), fmt.Sprint("ACCEPTED=", accepted))
+	script.Env = append(environment(bin), "PATH="+bin+":"+os.Getenv("PATH"), "RUNNER_TEMP="+bin, "URL="+s.base, "TOKEN="+token, fmt.Sprint("ACCEPTED=", accepted))
 	out, err := script.CombinedOutput()
 	s.t.Logf("%s", out)
 	return status(s.t, err)
@@ -174,9 +166,8 @@ func TestPlanSendsAKeyWhoseTimestampsAreMissing(t *testing.T) {
 // requirePlan checks that a member can preview a rule for the tag shop/app:v1.
 func (m *testMember) requirePlan() {
 	m.t.Helper()
-	file := filepath.Join(m.t.TempDir(), "config.yml")
 	const rules = "policy: {immutable: [{name: a, repositories: [shop/app], tags: [v1]}], retention: [{name: b, repositories: ['**'], tags: ['*'], newest: 1}]}"
-	require.NoError(m.t, os.WriteFile(file, []byte(rules), 0o600))
+	file := tempFile(m.t, "config.yml", rules)
 	r := runProgram(m.t, nil, "check-config", file, "--plan", m.base)
 	require.Equal(m.t, cli.StatusProblems, r.status, r.errOut)
 	require.Contains(m.t, r.out, "refuses to move or delete shop/app:v1")

@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -18,9 +17,7 @@ import (
 func TestCheckConfigConnects(t *testing.T) {
 	c := ellipticstest.Start(t, 1, 2, 3)
 	write := func(elliptics string) string {
-		file := filepath.Join(t.TempDir(), "config.yml")
-		require.NoError(t, os.WriteFile(file, []byte("version: 0.1\nstorage: {elliptics: {"+elliptics+"}}\n"), 0o600))
-		return file
+		return tempFile(t, "config.yml", "version: 0.1\nstorage: {elliptics: {"+elliptics+"}}\n")
 	}
 	nodes := "nodes: [" + strings.Join(c.Remotes(), ", ") + "]"
 	out, err := output("check-config", "--connect", write(nodes+", groups: [1, 2, 3]"))
@@ -70,8 +67,7 @@ func TestCheckConfigRefusesAsServe(t *testing.T) {
 		{"embedded: " + data, "", "OTEL_TRACES_EXPORTER=jaeger", "OTEL_TRACES_EXPORTER: invalid value"},
 	} {
 		t.Run(c.want, func(t *testing.T) {
-			file := filepath.Join(t.TempDir(), "config.yml")
-			require.NoError(t, os.WriteFile(file, []byte("version: 0.1\nstorage: {elliptics: {"+c.elliptics+"}}\nhttp: {addr: '127.0.0.1:0'"+c.http+"}\n"), 0o600))
+			file := tempFile(t, "config.yml", "version: 0.1\nstorage: {elliptics: {"+c.elliptics+"}}\nhttp: {addr: '127.0.0.1:0'"+c.http+"}\n")
 			if name, value, ok := strings.Cut(c.env, "="); ok {
 				t.Setenv(name, value)
 			}
@@ -82,15 +78,11 @@ func TestCheckConfigRefusesAsServe(t *testing.T) {
 			require.Contains(t, served.message(t), c.want)
 		})
 	}
-	good := filepath.Join(t.TempDir(), "config.yml")
-	require.NoError(t, os.WriteFile(good, []byte("version: 0.1\nstorage: {elliptics: {embedded: "+data+", logfile: "+dir+"/log}}\n"), 0o600))
-	require.Zero(t, runCommand(t, "check-config", good).status)
-	left, err := os.ReadDir(dir)
-	require.NoError(t, err)
-	require.Empty(t, left, "neither a log nor a data directory is made")
+	good := tempFile(t, "config.yml", "version: 0.1\nstorage: {elliptics: {embedded: "+data+", logfile: "+dir+"/log}}\n")
+	mustRun(t, "check-config", good)
+	require.Empty(t, contentsOf(t, dir), "neither a log nor a data directory is made")
 
-	bad := filepath.Join(t.TempDir(), "config.yml")
-	require.NoError(t, os.WriteFile(bad, []byte("version: 0.1\n"), 0o600))
+	bad := tempFile(t, "config.yml", "version: 0.1\n")
 	require.Equal(t, cli.StatusProblems, runCommand(t, "check-config", bad).status)
 	require.Equal(t, cli.StatusUsage, runCommand(t, "check-config").status)
 	require.Equal(t, cli.StatusUsage, runCommand(t, "serve", "--config", bad).status)
@@ -107,7 +99,7 @@ func TestCheckConfigNamesLines(t *testing.T) {
 		"signatures: [{name: a, file: ../../internal/formats/signature/testdata/cosign.pub, identities: [ann]}]": ":3: signatures[0].identities: ",
 		"mirror: {registries: [{name: docker.io}], platforms: [linux]}":                                          ":3: mirror.platforms: ",
 	} {
-		require.NoError(t, os.WriteFile(file, []byte("version: 0.1\nstorage: {elliptics: {embedded: /data}}\n"+text+"\n"), 0o600))
+		writeFile(t, file, "version: 0.1\nstorage: {elliptics: {embedded: /data}}\n"+text+"\n")
 		r := runCommand(t, "check-config", file)
 		require.Equal(t, cli.StatusProblems, r.status)
 		require.Contains(t, r.message(t), file+want)
@@ -118,8 +110,7 @@ func TestCheckConfigNamesLines(t *testing.T) {
 // "check-config" has succeeded.
 func TestCheckConfigStrict(t *testing.T) {
 	check := func(text string, flags ...string) result {
-		file := filepath.Join(t.TempDir(), "config.yml")
-		require.NoError(t, os.WriteFile(file, []byte("version: 0.1\n"+text+"\n"), 0o600))
+		file := tempFile(t, "config.yml", "version: 0.1\n"+text+"\n")
 		return runCommand(t, append([]string{"check-config", file}, flags...)...)
 	}
 	const embedded, unused = "storage: {elliptics: {embedded: /data}}\n", "policy: {groups: {leads: [alice]}}\n"
@@ -146,9 +137,7 @@ func TestCheckConfigStrict(t *testing.T) {
 func TestCheckConfigReadsKeysAndPasswords(t *testing.T) {
 	dir := t.TempDir()
 	file := func(name, text string) string {
-		path := filepath.Join(dir, name)
-		require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
-		return path
+		return writeFile(t, filepath.Join(dir, name), text)
 	}
 	plain, empty := file("plain", "alice:s3cr3t\n"), file("empty", "")
 	quoted := file("quoted", `"a:$2y$05$J5LyGbPHCTtFt8oSRsnWYOcGf1LBHfJD7OJMdTjnCSdvZTZX1Cu1i"`)
@@ -174,10 +163,8 @@ func TestCheckConfigReadsKeysAndPasswords(t *testing.T) {
 
 // "check-config" also prints the warnings that "serve" would only log at startup.
 func TestCheckConfigWarnsOfPasswords(t *testing.T) {
-	passwords := filepath.Join(t.TempDir(), "htpasswd")
-	require.NoError(t, os.WriteFile(passwords, []byte("a:$2y$05$J5LyGbPHCTtFt8oSRsnWYOcGf1LBHfJD7OJMdTjnCSdvZTZX1Cu1i\nbert\n"), 0o600))
-	file := filepath.Join(t.TempDir(), "config.yml")
-	require.NoError(t, os.WriteFile(file, []byte("version: 0.1\nstorage: {elliptics: {embedded: /data}}\nauth: {htpasswd: {realm: r, path: "+passwords+"}}\n"), 0o600))
+	passwords := tempFile(t, "htpasswd", "a:$2y$05$J5LyGbPHCTtFt8oSRsnWYOcGf1LBHfJD7OJMdTjnCSdvZTZX1Cu1i\nbert\n")
+	file := tempFile(t, "config.yml", "version: 0.1\nstorage: {elliptics: {embedded: /data}}\nauth: {htpasswd: {realm: r, path: "+passwords+"}}\n")
 	out, err := output("check-config", file)
 	require.NoError(t, err)
 	require.Equal(t, 1, strings.Count(out, "warning: auth.htpasswd.path: "+passwords+": line 2 is ignored because it has no colon"), out)
@@ -189,16 +176,16 @@ func TestCheckConfigOfCluster(t *testing.T) {
 	good := runCommand(t, "cluster", "secret").out
 	check := func(machines string) (string, error) {
 		text := fmt.Sprintf("version: 0.1\nstorage: {elliptics: {embedded: %s/data, secret: %s, cluster: %s}}\n", dir, secret, machines)
-		require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
+		writeFile(t, file, text)
 		return output("check-config", file)
 	}
 	const three = `[reg1, "reg_2.example.org:5011", "[::1]"]`
 	_, err := check(three)
 	require.ErrorContains(t, err, secret, "a missing secret")
-	require.NoError(t, os.WriteFile(secret, []byte(good[:60]), 0o600))
+	writeFile(t, secret, good[:60])
 	_, err = check(three)
 	require.ErrorContains(t, err, secret+": line 1", "a truncated secret")
-	require.NoError(t, os.WriteFile(secret, []byte(good), 0o600))
+	writeFile(t, secret, good)
 	out, err := check(three)
 	require.NoError(t, err)
 	require.Contains(t, out, "; cluster of 3 machines (")
@@ -226,7 +213,7 @@ func TestCheckConfigFindsInstalledFile(t *testing.T) {
 	installedConfig = filepath.Join(t.TempDir(), "config.yml")
 	_, err := output("check-config")
 	require.ErrorContains(t, err, installedConfig+" does not exist; name the file to check")
-	require.NoError(t, os.WriteFile(installedConfig, []byte("version: 0.1\nstorage: {elliptics: {embedded: /data}}\n"), 0o600))
+	writeFile(t, installedConfig, "version: 0.1\nstorage: {elliptics: {embedded: /data}}\n")
 	out, err := output("check-config")
 	require.NoError(t, err)
 	require.Contains(t, out, installedConfig+": ok")
@@ -245,11 +232,11 @@ func TestCheckConfigExplainsCommonMistakes(t *testing.T) {
 		start + "auth: {oidc: [{name: a, issuer: 'https://i.example', audience: r, claims: {ref: 'refs/tags/v*'}}]}": `"refs/tags/v*" is compared exactly`,
 		start + "mirror: {registries: [{name: docker.io, exec: {command: /no/such/helper}}]}":                        "install the credential helper",
 	} {
-		require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
+		writeFile(t, file, text)
 		out, err := output("check-config", file)
 		require.Contains(t, fmt.Sprint(out, err), want)
 	}
-	require.NoError(t, os.WriteFile(file, []byte(zot), 0o600))
+	writeFile(t, file, zot)
 	_, err := output("convert-config", file)
 	require.ErrorContains(t, err, "this is a configuration of zot")
 }

@@ -23,9 +23,7 @@ func output(args ...string) (string, error) {
 func TestConvertAndCheck(t *testing.T) {
 	dir := t.TempDir()
 	write := func(name, text string) string {
-		path := filepath.Join(dir, name)
-		require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
-		return path
+		return writeFile(t, filepath.Join(dir, name), text)
 	}
 	t.Setenv("SETTINGS_FLAVOR", "prod")
 	old := write("old.yml", "prod: {storage: elliptics, elliptics_nodes: 'db1:1025:2 db2:1025:2', elliptics_groups: '[1, 2]', bugsnag: x}\n")
@@ -54,9 +52,8 @@ func TestConvertAndCheck(t *testing.T) {
 
 // The maintenance commands also work on a mirror.
 func TestToolsOnMirrors(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "mirror.yml")
 	text := "version: 0.1\nstorage: {elliptics: {embedded: " + makeStore(t) + "}}\nproxy: {remoteurl: 'https://registry-1.docker.io'}\n"
-	require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
+	file := tempFile(t, "mirror.yml", text)
 	for _, args := range [][]string{{"du"}, {"garbage-collect"}, {"fsck"}, {"scrub"}} {
 		r := runCommand(t, append(args, "--config", file)...)
 		require.Zero(t, r.status, "%s: %s", args, r.errOut)

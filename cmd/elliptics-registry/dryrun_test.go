@@ -1,7 +1,6 @@
 package main
 
 import (
-	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -37,10 +36,8 @@ func TestDryRunPredictsTheRealRun(t *testing.T) {
 
 	// The repository is now at its quota, so the deleted tag cannot return.
 	file := filepath.Join(dir, "registry.yml")
-	settings, err := os.ReadFile(file)
-	require.NoError(t, err)
-	storage, _, _ := strings.Cut(string(settings), "policy:")
-	require.NoError(t, os.WriteFile(file, []byte(storage+"policy: {quotas: [{name: two, repositories: [shop/web], tags: 2}]}\n"), 0o600))
+	storage, _, _ := strings.Cut(readFile(t, file), "policy:")
+	writeFile(t, file, storage+"policy: {quotas: [{name: two, repositories: [shop/web], tags: 2}]}\n")
 	compare(cli.StatusProblems, "undelete shop/web:1")
 	compare(0, "repository rm shop/web")
 	compare(0, "undelete shop/web")

@@ -109,7 +109,7 @@ func TestEllipticsConfig(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "config.yml")
 	text := "version: 0.1\nstorage: {elliptics: {nodes: ['" + strings.Join(c.cluster.Remotes(), "', '") + "'], groups: [2], namespace: IMAGES}}\n"
-	require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
+	writeFile(t, file, text)
 	c.run("old", "write", "greeting", "--namespace", "IMAGES", "--group", "1")
 	c.run("new", "write", "greeting", "--namespace", "IMAGES", "--group", "2")
 	c.run("other", "write", "greeting", "--group", "2")
@@ -118,8 +118,7 @@ func TestEllipticsConfig(t *testing.T) {
 		"old":   {"--group", "1"},
 		"other": {"--namespace", ""},
 	} {
-		r := runCommand(t, append([]string{"elliptics", "read", "greeting", "--config", file}, args...)...)
-		require.Zero(t, r.status, r.errOut)
+		r := mustRun(t, append([]string{"elliptics", "read", "greeting", "--config", file}, args...)...)
 		require.Equal(t, want, r.out)
 	}
 	r := runCommand(t, "elliptics", "routes", "--config", file, "--remote", "127.0.0.1:1:2")

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -59,16 +58,10 @@ func newEvictedSite(t *testing.T) *evictedSite {
 	original.stop()
 
 	s.bucketSite = newBucketSite(t, s.fake)
-	text, err := os.ReadFile(filepath.Join(s.dir, "registry.yml"))
-	require.NoError(t, err)
-	s.config = strings.Replace(string(text), "bucket: {", "bucket: {local: 16MiB, ", 1)
-	s.configure(s.config)
+	s.config = strings.Replace(readFile(t, filepath.Join(s.dir, "registry.yml")), "bucket: {", "bucket: {local: 16MiB, ", 1)
+	s.write("registry.yml", s.config)
 	s.restored = s.run(0, "restore s3://images/production --claim")
 	return s
-}
-
-func (s *evictedSite) configure(text string) {
-	require.NoError(s.t, os.WriteFile(filepath.Join(s.dir, "registry.yml"), []byte(text), 0o600))
 }
 
 // check runs fsck or scrub, and returns its counts of evicted blobs.
@@ -104,7 +97,7 @@ func TestToolsWithoutTheirBucketKeepEvictedBlobs(t *testing.T) {
 		{config: s.config, refusal: "NoSuchKey", cause: "not the registry's bucket"},
 		{config: s.config, refusal: "NoSuchBucket", cause: `has no bucket "images"`},
 	} {
-		s.configure(fault.config)
+		s.write("registry.yml", fault.config)
 		if fault.refusal != "" {
 			s.fake.Refuse(http.StatusNotFound, fault.refusal)
 		}
@@ -233,7 +226,7 @@ func TestToolsSayWhatIsEvicted(t *testing.T) {
 		require.Contains(t, s.run(0, "export "+args), verb+" 5 blobs, 4.0 MiB\nof those, only in the bucket: 4 blobs, 4.0 MiB\n")
 	}
 
-	s.configure(s.config + "policy: {quotas: [{name: a, prefix: shop, bytes: 8MiB}]}\n")
+	s.write("registry.yml", s.config+"policy: {quotas: [{name: a, prefix: shop, bytes: 8MiB}]}\n")
 	s.serve()
 	require.Contains(t, s.run(0, "du"), "4.0 MiB of 8.0 MiB")
 	page := s.api().Do("GET", "/ui/space", nil).Text()
@@ -284,7 +277,7 @@ func TestExportWaitsForTheEndOfAnOutage(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	s := newEvictedSite(t)
-	s.configure(strings.Replace(s.config, "level: error", "level: warn", 1))
+	s.write("registry.yml", strings.Replace(s.config, "level: error", "level: warn", 1))
 	var downloads atomic.Int32
 	s.fake.Intercept(func(w http.ResponseWriter, r *http.Request) bool {
 		refused := strings.Contains(r.URL.Path, "/blobs/") && downloads.Add(1) <= evictedLayers

@@ -11,7 +11,6 @@ import (
 
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
-	"golang.org/x/crypto/bcrypt"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
@@ -33,9 +32,7 @@ import (
 func newApprovingSite(t *testing.T, fake *s3test.Server) *worldSite {
 	s := &worldSite{bucketSite: *newBucketSite(t, fake), client: &http.Client{Transport: new(http.Transport), Timeout: storeTimeout}}
 	t.Cleanup(s.client.CloseIdleConnections)
-	hash, err := bcrypt.GenerateFromPassword([]byte(worldPassword), bcrypt.MinCost)
-	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(filepath.Join(s.dir, "users"), fmt.Appendf(nil, "root:%s\nlead:%[1]s\nci:%[1]s\nnode:%[1]s\n", hash), 0o600))
+	writeFile(t, filepath.Join(s.dir, "users"), usersWith(t, worldPassword, "root", "lead", "ci", "node"))
 	s.configure("log: {", "log: {audit: "+s.dir+"/audit.log, ")
 	s.configure("bucket: {", `auth: {htpasswd: {realm: test, path: `+s.dir+`/users}}
 policy:
@@ -72,9 +69,7 @@ func TestExceptionCommands(t *testing.T) {
 	require.NoError(t, s.start())
 	image := s.pushVulnerable("1", "CVE-2026-1234")
 	tokenFile := func(secret string) string {
-		path := filepath.Join(t.TempDir(), "token")
-		require.NoError(t, os.WriteFile(path, []byte(secret), 0o600))
-		return path
+		return tempFile(t, "token", secret)
 	}
 	token := func(args string) string {
 		return tokenFile(runIn(t, s.dir, strings.Fields("token create --for "+args)...).out)

@@ -1,9 +1,7 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -12,10 +10,8 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
-	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
 // stored creates and fills a data directory with the given groups, without starting a registry, and
@@ -25,27 +21,17 @@ func stored(t *testing.T, groups string, before func(p *pusher)) (file string) {
 	dir := t.TempDir()
 	file = filepath.Join(dir, "registry.yml")
 	text := fmt.Sprintf("version: 0.1\nlog: {level: error}\nstorage: {elliptics: {embedded: %s, groups: %s, sync: none}}\n", filepath.Join(dir, "data"), groups)
-	require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
+	writeFile(t, file, text)
 	settings, err := config.Load(file)
 	require.NoError(t, err)
-	opened, err := backend.Open(t.Context(), settings.Storage, slog.New(slog.DiscardHandler))
-	require.NoError(t, err)
-	require.NoError(t, opened.WaitForTool(t.Context()))
-	records := opened.Store()
-	store, err := images.New(records, images.Options{})
-	require.NoError(t, err)
-	before(&pusher{t, store})
-	require.NoError(t, opened.Close())
+	fillStorage(t, settings.Storage, before)
 	return file
 }
 
 // tagsIn returns the tags in an OCI layout.
 func tagsIn(t *testing.T, dir string) (tags []string) {
 	t.Helper()
-	content, err := os.ReadFile(filepath.Join(dir, v1.ImageIndexFile))
-	require.NoError(t, err)
-	var index v1.Index
-	require.NoError(t, json.Unmarshal(content, &index))
+	index := decodeAs[v1.Index](t, readFile(t, filepath.Join(dir, v1.ImageIndexFile)))
 	for _, m := range index.Manifests {
 		tags = append(tags, m.Annotations[v1.AnnotationRefName])
 	}
@@ -61,19 +47,16 @@ func TestExport(t *testing.T) {
 		p.image("tools", "1.0", "anna", "a tool", nil)
 	})
 	with := func(dir string) []string { return []string{"--config", filepath.Join(dir, "registry.yml")} }
-	token := runCommand(t, append([]string{"token", "create", "--for", "robot:ci"}, with(dir)...)...)
-	require.Zero(t, token.status, token.errOut)
+	mustRun(t, append([]string{"token", "create", "--for", "robot:ci"}, with(dir)...)...)
 	backup := filepath.Join(t.TempDir(), "backup")
-	r := runCommand(t, append([]string{"export", backup, "--snapshot", "--verify", "--keep", "2"}, with(dir)...)...)
-	require.Zero(t, r.status, r.errOut)
+	r := mustRun(t, append([]string{"export", backup, "--snapshot", "--verify", "--keep", "2"}, with(dir)...)...)
 	require.Contains(t, r.out, "exported 2 manifests and 2 tags of 2 repositories")
 	lines := strings.Split(strings.TrimSpace(r.out), "\n")
 	snapshot := lines[len(lines)-1]
 	require.Equal(t, []string{"1.0"}, tagsIn(t, filepath.Join(snapshot, "shop/app")))
 
 	restored := serving(t, func(*pusher) {})
-	r = runCommand(t, append([]string{"import", snapshot, "--tokens"}, with(restored)...)...)
-	require.Zero(t, r.status, r.errOut)
+	r = mustRun(t, append([]string{"import", snapshot, "--tokens"}, with(restored)...)...)
 	require.Contains(t, r.out, "all: imported 2 manifests and 2 tags")
 	require.Contains(t, r.out, "restored 1 token")
 	r = runCommand(t, append([]string{"import", snapshot}, with(restored)...)...)
@@ -113,8 +96,7 @@ func TestExportOfOneReplica(t *testing.T) {
 	r := runCommand(t, "export", out, "--config", file)
 	require.NotZero(t, r.status)
 	for _, args := range [][]string{{"--config", file, "--group", "2"}, {"--data", data}} {
-		r = runCommand(t, append([]string{"export", out, "--verify"}, args...)...)
-		require.Zero(t, r.status, r.errOut)
+		r = mustRun(t, append([]string{"export", out, "--verify"}, args...)...)
 		require.Equal(t, []string{"1.0"}, tagsIn(t, filepath.Join(out, "shop/app")))
 		require.NoError(t, os.RemoveAll(out))
 	}
@@ -143,17 +125,15 @@ func TestExportOfALostSegment(t *testing.T) {
 	r := runCommand(t, "export", out, "--config", file)
 	require.NotZero(t, r.status)
 	require.Contains(t, r.errOut, "--accept-loss")
-	r = runCommand(t, "export", out, "--config", file, "--accept-loss")
-	require.Zero(t, r.status, r.errOut)
+	mustRun(t, "export", out, "--config", file, "--accept-loss")
 	require.Equal(t, []string{"1.0"}, tagsIn(t, filepath.Join(out, "shop/app")))
 }
 
 // The test of an export in the documentation works as written, with only the directories changed.
 func TestRestoreDrill(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile("../../docs/guide/06-back-up-and-watch.md")
-	require.NoError(t, err)
-	_, after, ok := strings.Cut(string(text), "<!-- test an export -->\n```console\n")
+	text := readFile(t, "../../docs/guide/06-back-up-and-watch.md")
+	_, after, ok := strings.Cut(text, "<!-- test an export -->\n```console\n")
 	require.True(t, ok)
 	drill, _, _ := strings.Cut(after, "```")
 
@@ -163,8 +143,7 @@ func TestRestoreDrill(t *testing.T) {
 	})
 	backup, scratch := filepath.Join(t.TempDir(), "backup"), filepath.Join(t.TempDir(), "drill")
 	for range 2 {
-		r := runCommand(t, "export", backup, "--snapshot", "--config", filepath.Join(dir, "registry.yml"))
-		require.Zero(t, r.status, r.errOut)
+		mustRun(t, "export", backup, "--snapshot", "--config", filepath.Join(dir, "registry.yml"))
 	}
 	here := strings.NewReplacer("/var/backups/elliptics-registry", backup, "/tmp/test", scratch)
 	var last string
@@ -189,8 +168,7 @@ func TestExportToArchiveNames(t *testing.T) {
 	t.Parallel()
 	config := stored(t, "[1]", func(p *pusher) { p.image("shop/app", "1.0", "anna", "the app", nil) })
 	dir := t.TempDir()
-	r := runCommand(t, "export", filepath.Join(dir, "X.TAR"), "--verify", "--config", config)
-	require.Zero(t, r.status, r.errOut)
+	mustRun(t, "export", filepath.Join(dir, "X.TAR"), "--verify", "--config", config)
 	require.FileExists(t, filepath.Join(dir, "X.TAR"))
 	for _, name := range []string{"x.tar.gz", "x.TGZ", "x.tar.zst", "x.zip"} {
 		r := runCommand(t, "export", filepath.Join(dir, name), "--config", config)

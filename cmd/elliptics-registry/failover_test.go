@@ -7,7 +7,6 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
-	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -72,8 +71,7 @@ func TestFailoverKeepsLogins(t *testing.T) {
 `
 	hq := startSite(t, "embedded", rules)[0]
 	command := func(site *testMember, args string) string {
-		r := runCommand(t, append(strings.Fields(args), "--config", site.config)...)
-		require.Zero(t, r.status, r.out+r.errOut)
+		r := mustRun(t, append(strings.Fields(args), "--config", site.config)...)
 		return strings.TrimSpace(r.out)
 	}
 	var active, second atomic.Pointer[testMember]
@@ -85,7 +83,7 @@ func TestFailoverKeepsLogins(t *testing.T) {
 
 	password := filepath.Join(t.TempDir(), "hq.token")
 	login := func(actions string) {
-		require.NoError(t, os.WriteFile(password, []byte(command(hq, "token create --for robot:dr --actions "+actions)), 0o600))
+		writeFile(t, password, command(hq, "token create --for robot:dr --actions "+actions))
 	}
 	login("pull")
 	dr := startSite(t, "embedded", rules+fmt.Sprintf(`follow: [{name: hq, url: %q, check: 100ms, username: robot, passwordfile: %q, tokens: true}]`, hq.base, password))[0]

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"flag"
 	"fmt"
 	"log/slog"
@@ -19,7 +18,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"golang.org/x/crypto/bcrypt"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
@@ -53,8 +51,7 @@ func startSite(t *testing.T, backend, sections string) (members []*testMember) {
 	storage := []string{fmt.Sprintf("embedded: %q", filepath.Join(dir, "data"))}
 	switch backend {
 	case "cluster":
-		secret := filepath.Join(dir, "secret")
-		require.NoError(t, os.WriteFile(secret, []byte(runCommand(t, "cluster", "secret").out), 0o600))
+		secret := writeFile(t, filepath.Join(dir, "secret"), runCommand(t, "cluster", "secret").out)
 		storage = nil
 		for i, address := range addresses[3:] {
 			storage = append(storage, fmt.Sprintf("embedded: %q, secret: %q, clusterlisten: %q, cluster: %q",
@@ -70,7 +67,7 @@ func startSite(t *testing.T, backend, sections string) (members []*testMember) {
 			m.data = filepath.Join(dir, "data")
 		}
 		text := fmt.Sprintf("version: 0.1\nlog: {accesslog: {disabled: true}}\nhttp: {addr: %q}\nstorage: {delete: {enabled: true}, elliptics: {%s}}\n", addresses[i], keys)
-		require.NoError(t, os.WriteFile(m.config, []byte(text+sections), 0o600))
+		writeFile(t, m.config, text+sections)
 		m.start()
 		members = append(members, m)
 	}
@@ -136,8 +133,7 @@ func TestFollowOnEveryBackend(t *testing.T) {
 			last.awaitFollowStatus("in sync")
 			_, page, _ := last.get("/ui/cluster", "")
 			require.Contains(t, page, `"following": [`)
-			r := runProgram(t, nil, "fsck", "--config", last.config)
-			require.Zero(t, r.status, r.out+r.errOut)
+			last.run(0, "fsck")
 		})
 	}
 }
@@ -146,10 +142,7 @@ func TestFollowOnEveryBackend(t *testing.T) {
 // Anonymous clients are refused.
 func TestFollowWithAccessRules(t *testing.T) {
 	t.Parallel()
-	hash, err := bcrypt.GenerateFromPassword([]byte("s3cr3t"), bcrypt.MinCost)
-	require.NoError(t, err)
-	users := filepath.Join(t.TempDir(), "htpasswd")
-	require.NoError(t, os.WriteFile(users, fmt.Appendf(nil, "alice:%[1]s\ndr:%[1]s\n", hash), 0o600))
+	users := tempFile(t, "htpasswd", usersWith(t, "s3cr3t", "alice", "dr"))
 	source := startSite(t, "embedded", fmt.Sprintf(`auth: {htpasswd: {realm: hq, path: %q}}
 policy: {access: [{name: all, repositories: ["**"], push: [alice]}, {name: dr, repositories: ["shop/**"], pull: [dr]}]}`, users))[0]
 	alice := source.api().As("alice", "s3cr3t")
@@ -173,9 +166,7 @@ func TestEditedFollowSectionIsNotInSync(t *testing.T) {
 	hq.pushTag("v1", http.StatusCreated)
 	dr := startSite(t, "embedded", fmt.Sprintf("follow: [{name: hq, url: %q, check: 100ms, repositories: [shop/app]}]", hq.base))[0]
 	dr.awaitFollowStatus("in sync")
-	text, err := os.ReadFile(dr.config)
-	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(dr.config, []byte(strings.Replace(string(text), "shop/app", "shop/app, billing/api", 1)), 0o600))
+	editFile(t, dr.config, "shop/app", "shop/app, billing/api")
 	r := runCommand(t, "follow", "status", "--config", dr.config)
 	require.Equal(t, 1, r.status)
 	require.Contains(t, r.out, "Restart the registry")
@@ -184,29 +175,26 @@ func TestEditedFollowSectionIsNotInSync(t *testing.T) {
 // TestMoveFromHarbor runs the configuration and the commands of docs/recipes/harbor.md.
 func TestMoveFromHarbor(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/recipes/harbor.md")
-	require.NoError(t, err)
+	page := readFile(t, "../../docs/recipes/harbor.md")
 	old := imagestest.NewStore(t, imagestest.NewMemStore(1), db.Options{})
 	imagestest.PutImage(t, old, "shop/app", 1, "1.0", "latest")
 	harbor := httptest.NewServer(&remotetest.Fake{Product: remotetest.Products[0], Store: old, Content: api.New(old, api.Options{})})
 	t.Cleanup(harbor.Close)
-	password := filepath.Join(t.TempDir(), "secret")
-	require.NoError(t, os.WriteFile(password, []byte(remotetest.Password), 0o600))
+	password := tempFile(t, "secret", remotetest.Password)
 	var sections string
-	for _, block := range regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllSubmatch(page, -1) {
-		sections += regexp.MustCompile(`https://\S+`).ReplaceAllString(string(block[1]), harbor.URL+"\n    check: 100ms")
+	for _, block := range regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllStringSubmatch(page, -1) {
+		sections += regexp.MustCompile(`https://\S+`).ReplaceAllString(block[1], harbor.URL+"\n    check: 100ms")
 	}
 	site := startSite(t, "embedded", regexp.MustCompile(`/etc/\S+`).ReplaceAllString(sections, password))[0]
 	site.awaitFollowStatus("in sync")
 	var robot registrytest.Client
-	steps := regexp.MustCompile(`(?m)^\$ elliptics-registry (.*)\n((?:[^$`+"`"+`].*\n)*)`).FindAllStringSubmatch(string(page), -1)
+	steps := regexp.MustCompile(`(?m)^\$ elliptics-registry (.*)\n((?:[^$`+"`"+`].*\n)*)`).FindAllStringSubmatch(page, -1)
 	require.Len(t, steps, 4)
 	for i, step := range steps {
 		if i == len(steps)-1 {
 			robot.Push("shop/app", emptyIndex("1.1"), "1.1")
 		}
-		r := runCommand(t, strings.Fields(strings.NewReplacer("config.yml", site.config, "'", "").Replace(step[1]))...)
-		require.Zero(t, r.status, r.out+r.errOut)
+		r := mustRun(t, strings.Fields(strings.NewReplacer("config.yml", site.config, "'", "").Replace(step[1]))...)
 		if strings.HasPrefix(step[1], "token create") {
 			robot = site.api().As("robot", strings.TrimSpace(r.out))
 		} else {
@@ -224,12 +212,9 @@ func TestMoveFromHarbor(t *testing.T) {
 func TestFollowManual(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	text, err := os.ReadFile("../../docs/recipes/second-site.md")
-	require.NoError(t, err)
-	before, list, _ := strings.Cut(string(text), "## Failback")
+	before, list, _ := strings.Cut(readFile(t, "../../docs/recipes/second-site.md"), "## Failback")
 	page := before + strings.ReplaceAll(list, "\n   ", "\n") // unindent the code blocks of the failback steps
-	password := filepath.Join(t.TempDir(), "token")
-	require.NoError(t, os.WriteFile(password, []byte("s3cr3t"), 0o600))
+	password := tempFile(t, "token", "s3cr3t")
 	sections := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllStringSubmatch(page, -1)
 	require.Len(t, sections, 2)
 	section := func(i int, source *testMember) string {
@@ -267,9 +252,7 @@ func TestFollowManual(t *testing.T) {
 	run(1)
 	dr.pushTag("v2", http.StatusCreated)
 
-	config, err := os.ReadFile(hq.config)
-	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(hq.config, append(config, section(1, dr)...), 0o600))
+	writeFile(t, hq.config, readFile(t, hq.config)+section(1, dr))
 	hq.start()
 	hq.await("/v2/")
 	hq.awaitFollowStatus("dr: shop/app: it has local images")
@@ -288,8 +271,7 @@ func TestFollowManual(t *testing.T) {
 	dr.await("/v2/shop/app/manifests/late")
 	dr.awaitFollowStatus("in sync")
 	require.Equal(t, 1, runCommand(t, "follow", "acknowledge", "hq", "--config", dr.config).status, "there is no difference")
-	var report followStatusReport
-	require.NoError(t, json.Unmarshal([]byte(runCommand(t, "follow", "status", "--config", dr.config, "--json").out), &report))
+	report := decodeAs[followStatusReport](t, runCommand(t, "follow", "status", "--config", dr.config, "--json").out)
 	require.Equal(t, "hq", report.Sources[0].Name)
 }
 
@@ -298,9 +280,8 @@ var followScale = flag.Int("follow.repositories", 0, "run TestFollowAtScale with
 // processorTime returns the CPU time that running processes have used. It needs Linux.
 func processorTime(t *testing.T, members []*testMember) (total time.Duration) {
 	for _, m := range members {
-		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", m.process.Process.Pid))
-		require.NoError(t, err)
-		for _, field := range strings.Fields(string(stat[strings.LastIndex(string(stat), ")"):]))[12:14] {
+		stat := readFile(t, fmt.Sprintf("/proc/%d/stat", m.process.Process.Pid))
+		for _, field := range strings.Fields(stat[strings.LastIndex(stat, ")"):])[12:14] {
 			ticks, err := strconv.Atoi(field)
 			require.NoError(t, err)
 			total += time.Duration(ticks) * 10 * time.Millisecond

@@ -5,7 +5,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -90,9 +89,8 @@ func TestHealthWithListen(t *testing.T) {
 	defer server.Close()
 	_, port, err := net.SplitHostPort(strings.TrimPrefix(server.URL, "http://"))
 	require.NoError(t, err)
-	r := runCommand(t, "health", "--listen", port)
-	require.Zero(t, r.status, r.errOut)
-	r = runCommand(t, "health", "--listen", "here")
+	mustRun(t, "health", "--listen", port)
+	r := runCommand(t, "health", "--listen", "here")
 	require.Equal(t, cli.StatusUsage, r.status)
 	require.Contains(t, r.message(t), `--listen: bad value "here"`)
 
@@ -119,11 +117,9 @@ func TestHealthOfDirectory(t *testing.T) {
 	require.NoError(t, err)
 	settings.Config.HTTP.Addr = "127.0.0.1:0" // as with --listen 0
 	_, stop := startServer(t, settings)
-	r = runCommand(t, "health", "--data", dir)
-	require.Zero(t, r.status, r.errOut)
+	mustRun(t, "health", "--data", dir)
 
-	written, err := os.ReadFile(filepath.Join(dir, "registry.json"))
-	require.NoError(t, err)
+	written := readFile(t, filepath.Join(dir, "registry.json"))
 	stop()
 	require.NoFileExists(t, filepath.Join(dir, "registry.json"))
 
@@ -135,15 +131,14 @@ func TestHealthOfDirectory(t *testing.T) {
 	requireStopped()
 	// A killed registry leaves registry.json behind, and another registry may take its address.
 	taken := `{"network": "tcp", "address": "` + other.Listener.Addr().String() + `"}`
-	require.NoError(t, os.WriteFile(filepath.Join(dir, "registry.json"), []byte(taken), 0o600))
+	writeFile(t, filepath.Join(dir, "registry.json"), taken)
 	requireStopped()
 
 	// If the next registry on the directory cannot replace the file, the command uses the
 	// configured address.
-	require.NoError(t, os.WriteFile(filepath.Join(dir, "registry.json"), written, 0o600))
+	writeFile(t, filepath.Join(dir, "registry.json"), written)
 	onStore(t, dir, func(context.Context, *elliptics.Session) {
-		r = runCommand(t, "health", "--data", dir)
-		require.Zero(t, r.status, r.errOut)
+		r = mustRun(t, "health", "--data", dir)
 	})
 }
 

@@ -2,8 +2,6 @@ package main
 
 import (
 	"bytes"
-	"encoding/json"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -50,9 +48,9 @@ func TestCommandsFindTheConfigurationOfInit(t *testing.T) {
 	installedConfig = filepath.Join(t.TempDir(), "missing.yml")
 	require.Equal(t, cli.StatusUsage, runCommand(t, "user", "list").status)
 
-	require.NoError(t, os.WriteFile("users", nil, 0o600))
-	require.NoError(t, os.WriteFile(localConfig, []byte("version: 0.1\nstorage: {elliptics: {embedded: data}}\nauth: {htpasswd: {realm: r, path: users}}\n"), 0o600))
-	require.Zero(t, runCommand(t, "user", "add", "bob").status)
+	writeFile(t, "users", "")
+	writeFile(t, localConfig, "version: 0.1\nstorage: {elliptics: {embedded: data}}\nauth: {htpasswd: {realm: r, path: users}}\n")
+	mustRun(t, "user", "add", "bob")
 	require.Equal(t, "bob\n", runCommand(t, "user", "list").out)
 	require.Contains(t, runCommand(t, "check-config").out, "config.yml: ok")
 }
@@ -69,8 +67,7 @@ func TestBucketStatusAlwaysListsSupersededBranches(t *testing.T) {
 	cmd.SetOut(&out)
 	tool := &bucketTool{cmd: cmd, report: &cli.ReportFlags{JSON: true}}
 	require.NoError(t, tool.finish(bucket.Status{Error: "a\u202eb"}, true))
-	var fields map[string]any
-	require.NoError(t, json.Unmarshal(out.Bytes(), &fields))
+	fields := decodeAs[map[string]any](t, out.Bytes())
 	require.Equal(t, []any{}, fields["superseded_branches"])
 	require.Contains(t, out.String(), `a\u202eb`)
 }

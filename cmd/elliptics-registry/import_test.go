@@ -21,7 +21,7 @@ func writeLayout(t *testing.T, dir string) {
 	write := func(name, content string) {
 		name = filepath.Join(dir, name)
 		require.NoError(t, os.MkdirAll(filepath.Dir(name), 0o755))
-		require.NoError(t, os.WriteFile(name, []byte(content), 0o600))
+		writeFile(t, name, content)
 	}
 	blob := func(b registrytest.Blob) v1.Descriptor {
 		write("blobs/sha256/"+b.Digest.Encoded(), string(b.Content))
@@ -70,7 +70,7 @@ func TestImport(t *testing.T) {
 	require.Equal(t, 1, report.ProblemCount)
 
 	require.NoError(t, os.Mkdir(filepath.Join(dir, "docker"), 0o755))
-	require.NoError(t, os.WriteFile(filepath.Join(dir, "docker", "manifest.json"), []byte("[]"), 0o600))
+	writeFile(t, filepath.Join(dir, "docker", "manifest.json"), "[]")
 	for args, want := range map[string]string{
 		"import DIR/layout":              "a single layout without a name",
 		"import DIR/layout Team":         "invalid repository name",

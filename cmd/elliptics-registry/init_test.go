@@ -25,8 +25,7 @@ var printedPassword = regexp.MustCompile(`(?m)^  password  (\S{26})$`)
 func initialize(t *testing.T, args ...string) (*config.Settings, string) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), `it's "new": #1`, "config.yml")
-	r := runCommand(t, append([]string{"init", "--config", file}, args...)...)
-	require.Zero(t, r.status, r.errOut)
+	r := mustRun(t, append([]string{"init", "--config", file}, args...)...)
 	settings, err := config.Load(file)
 	require.NoError(t, err)
 	require.Empty(t, settings.Warnings)
@@ -115,9 +114,8 @@ func TestInitWithEachSourceOfCertificates(t *testing.T) {
 
 // The end-to-end tests run the guide's commands with real clients.
 func TestInitPrintsTheTrustStepOfTheGuide(t *testing.T) {
-	guide, err := os.ReadFile("../../docs/guide/02-go-live.md")
-	require.NoError(t, err)
-	step := regexp.MustCompile("<!-- trust -->\n```console([^`]+)").FindStringSubmatch(string(guide))[1]
+	guide := readFile(t, "../../docs/guide/02-go-live.md")
+	step := regexp.MustCompile("<!-- trust -->\n```console([^`]+)").FindStringSubmatch(guide)[1]
 	for host, scope := range map[string]string{"registry.lan": "registry.lan and its subdomains.", "192.0.2.1": "192.0.2.1."} {
 		r := runCommand(t, "init", host, "--tls", "self-signed", "--config", filepath.Join(t.TempDir(), "config.yml"))
 		require.Contains(t, r.out, strings.ReplaceAll(step, "$ ", "  "))
@@ -140,8 +138,7 @@ func TestInitSaysThatALoopbackNameListensEverywhere(t *testing.T) {
 		"localhost:5443 --tls proxy":       "",
 		"192.0.2.1:5443 --tls self-signed": "",
 	} {
-		r := runCommand(t, append([]string{"init", "--config", filepath.Join(t.TempDir(), "config.yml")}, strings.Fields(args)...)...)
-		require.Zero(t, r.status, r.errOut)
+		r := mustRun(t, append([]string{"init", "--config", filepath.Join(t.TempDir(), "config.yml")}, strings.Fields(args)...)...)
 		require.Equal(t, want, regexp.MustCompile(`set http.addr.*`).FindString(r.out), args)
 	}
 }
@@ -167,9 +164,7 @@ func TestInitRefusesMistakes(t *testing.T) {
 		require.Equal(t, cli.StatusUsage, r.status, args)
 		require.Contains(t, r.message(t), want, args)
 	}
-	left, err := os.ReadDir(dir)
-	require.NoError(t, err)
-	require.Empty(t, left)
+	require.Empty(t, contentsOf(t, dir))
 }
 
 func TestInitOverwritesOnlyAnUneditedConfiguration(t *testing.T) {
@@ -182,7 +177,7 @@ func TestInitOverwritesOnlyAnUneditedConfiguration(t *testing.T) {
 			file := filepath.Join(dir, "config.yml")
 			require.NoError(t, os.WriteFile(file, text, 0o640))
 			if edited != "" {
-				require.NoError(t, os.WriteFile(filepath.Join(dir, edited), []byte(string(text)+"# mine\n"), 0o600))
+				writeFile(t, filepath.Join(dir, edited), string(text)+"# mine\n")
 			}
 			before := contentsOf(t, dir)
 			r := runCommand(t, "init", "registry.example.test", "--tls", "self-signed", "--config", file)
@@ -212,9 +207,7 @@ func contentsOf(t *testing.T, dir string) map[string]string {
 	require.NoError(t, err)
 	contents := map[string]string{}
 	for _, entry := range entries {
-		text, err := os.ReadFile(filepath.Join(dir, entry.Name()))
-		require.NoError(t, err)
-		contents[entry.Name()] = string(text)
+		contents[entry.Name()] = readFile(t, filepath.Join(dir, entry.Name()))
 	}
 	return contents
 }

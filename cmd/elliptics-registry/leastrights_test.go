@@ -1,9 +1,7 @@
 package main
 
 import (
-	"encoding/json"
 	"net/http"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -39,8 +37,7 @@ func TestTokensOfTheManualHaveTheLeastRights(t *testing.T) {
 			flags := strings.Fields(strings.ReplaceAll(m[1], "'", ""))
 			r := runCommand(t, slices.Concat([]string{"token", "create"}, flags, []string{"--config", registry.config, "--json"})...)
 			require.Zero(t, r.status, "%s: %s", where, r.errOut)
-			var token newToken
-			require.NoError(t, json.Unmarshal([]byte(r.out), &token))
+			token := decodeAs[newToken](t, r.out)
 			may := func(method, path string) bool {
 				status := registry.send(t, method, path, "robot", token.Secret)
 				return status != http.StatusUnauthorized && status != http.StatusForbidden
@@ -80,7 +77,7 @@ func TestCheckConfigWarnsAboutAccessRisks(t *testing.T) {
 	}
 	dir := t.TempDir()
 	file, users := filepath.Join(dir, "config.yml"), filepath.Join(dir, "users")
-	require.Zero(t, runCommand(t, "user", "add", "alice", "--file", users).status)
+	mustRun(t, "user", "add", "alice", "--file", users)
 	for text, want := range map[string]string{
 		kubernetes: everyPod,
 		kubernetes + rules("users", "'robot:ops'"): everyPod,
@@ -96,9 +93,8 @@ func TestCheckConfigWarnsAboutAccessRisks(t *testing.T) {
 		passwords + "policy: {access: [{name: a, repositories: [a], push: [alice]}]}": nobody,
 	} {
 		const base = "version: 0.1\nhttp: {addr: '127.0.0.1:0'}\nstorage: {elliptics: {embedded: data}}\n"
-		require.NoError(t, os.WriteFile(file, []byte(base+strings.Replace(text, "USERS", users, 1)), 0o600))
-		r := runCommand(t, "check-config", file)
-		require.Zero(t, r.status, r.errOut)
+		writeFile(t, file, base+strings.Replace(text, "USERS", users, 1))
+		r := mustRun(t, "check-config", file)
 		for _, warning := range []string{everyPod, nobody} {
 			assert.Equal(t, warning == want, strings.Contains(r.out, warning), "%s\n%s", text, r.out)
 		}

@@ -3,7 +3,6 @@ package main
 import (
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -22,8 +21,8 @@ import (
 func inDirectoryOfInit(t *testing.T, rules string) live {
 	settings, password := initialize(t, "127.0.0.1:5443", "--tls", "self-signed", "--admin", "alice")
 	t.Chdir(filepath.Dir(settings.File))
-	editLocalConfig(t, "  #retention:\n  #", "  retention:\n  ")
-	editLocalConfig(t, "untagged: 30d}\n", "untagged: 30d}\n"+rules)
+	editFile(t, localConfig, "  #retention:\n  #", "  retention:\n  ")
+	editFile(t, localConfig, "untagged: 30d}\n", "untagged: 30d}\n"+rules)
 	withImageStore(t, settings.Storage.Embedded, time.Now, nil, func(store *images.Store) {
 		for _, tag := range []string{"v1", "nightly-1", "nightly-2"} {
 			(&pusher{t: t, store: store}).image("app", tag, "alice", tag, nil)
@@ -32,13 +31,6 @@ func inDirectoryOfInit(t *testing.T, rules string) live {
 	settings, err := config.Load(settings.File)
 	require.NoError(t, err)
 	return serveInitialized(t, settings, password)
-}
-
-func editLocalConfig(t *testing.T, old, replacement string) {
-	text, err := os.ReadFile(localConfig)
-	require.NoError(t, err)
-	require.Contains(t, string(text), old)
-	require.NoError(t, os.WriteFile(localConfig, []byte(strings.Replace(string(text), old, replacement, 1)), 0o600))
 }
 
 func TestCommandsFindTheFileOfInit(t *testing.T) {
@@ -58,19 +50,17 @@ func TestCommandsFindTheFileOfInit(t *testing.T) {
 	require.Contains(t, run(0, "garbage-collect --dry-run").out, "would delete app:nightly-1")
 	require.Contains(t, run(0, "garbage-collect --now").errOut, "only with --config")
 	require.Zero(t, run(0, "rm app:nightly-1 --quiet"))
-	audit, err := os.ReadFile("audit.log")
-	require.NoError(t, err)
-	require.Contains(t, string(audit), `"tags":["nightly-1"]`)
+	require.Contains(t, readFile(t, "audit.log"), `"tags":["nightly-1"]`)
 
-	editLocalConfig(t, immutable, "") // The registry still has the rule.
+	editFile(t, localConfig, immutable, "") // The registry still has the rule.
 	require.Contains(t, run(cli.StatusProblems, "rm app:v1").errOut, "releases")
-	editLocalConfig(t, `audit.log"`, `missing/audit.log"`)
+	editFile(t, localConfig, `audit.log"`, `missing/audit.log"`)
 	require.Contains(t, run(0, "undelete app:nightly-1").errOut, "cannot write the audit log")
 
 	for old, ignored := range map[string]string{"/registry-data": "/other-data", "version: 0.1": "version: ["} {
-		editLocalConfig(t, old, ignored)
+		editFile(t, localConfig, old, ignored)
 		require.Equal(t, result{out: "REPOSITORY\napp\n"}, run(0, "ls"))
-		editLocalConfig(t, ignored, old)
+		editFile(t, localConfig, ignored, old)
 	}
 }
 

@@ -1,9 +1,6 @@
 package main
 
 import (
-	"encoding/json"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -19,8 +16,7 @@ import (
 // command line.
 func TestToolsLogAsServe(t *testing.T) {
 	c := ellipticstest.Start(t, 1)
-	file := filepath.Join(t.TempDir(), "config.yml")
-	require.NoError(t, os.WriteFile(file, []byte("version: 0.1\nstorage: {elliptics: {nodes: ['"+c.Remote(0)+"']}}\n"), 0o600))
+	file := tempFile(t, "config.yml", "version: 0.1\nstorage: {elliptics: {nodes: ['"+c.Remote(0)+"']}}\n")
 	settings, err := config.Load(file)
 	require.NoError(t, err)
 	newStore(t, settings.Storage)
@@ -36,9 +32,8 @@ func TestToolsLogAsServe(t *testing.T) {
 	} {
 		// An unreachable node causes a warning.
 		text := "version: 0.1\nlog: " + test.section + "\nstorage: {elliptics: {nodes: ['" + c.Remote(0) + "', '127.0.0.1:1:2']}}\n"
-		require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
-		r := runCommand(t, append([]string{"garbage-collect", "--config", file}, test.args...)...)
-		require.Zero(t, r.status, r.errOut)
+		writeFile(t, file, text)
+		r := mustRun(t, append([]string{"garbage-collect", "--config", file}, test.args...)...)
 		require.NotContains(t, r.out, "level", "log lines are not part of the output")
 		lines := strings.Split(strings.TrimSpace(r.errOut), "\n")
 		lines = slices.DeleteFunc(lines, func(line string) bool { return strings.HasPrefix(line, "garbage-collect: ") }) // progress lines, printed only on a slow run
@@ -48,8 +43,7 @@ func TestToolsLogAsServe(t *testing.T) {
 				require.Regexp(t, `^time="\S+" level=warning msg=".*"`, line)
 				continue
 			}
-			var entry map[string]any
-			require.NoError(t, json.Unmarshal([]byte(line), &entry), line)
+			entry := decodeAs[map[string]any](t, line)
 			require.Equal(t, "warning", entry["level"])
 			if strings.Contains(test.section, "service") {
 				require.Equal(t, "images", entry["service"])

@@ -38,7 +38,7 @@ func TestPrecedenceOfStoredLogins(t *testing.T) {
 			text = fmt.Sprintf(`{"credHelpers": {%q: "test"}}`, host)
 		}
 		require.NoError(t, os.MkdirAll(filepath.Dir(file), 0o700))
-		require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
+		writeFile(t, file, text)
 	}
 	for _, c := range []struct {
 		docker, podman, persistent, want string

@@ -164,7 +164,7 @@ func TestLongCommandInterrupted(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	dir := oldRegistry(t)
-	require.Zero(t, runCommand(t, "import-v1", "--data", dir, "team/app:1").status)
+	mustRun(t, "import-v1", "--data", dir, "team/app:1")
 	state := filepath.Join(t.TempDir(), "state")
 	press := screen{cols: 200, rows: 24, interruptAt: `^scrub: copies \[=*>?-*\] [0-9.]+ \S?i?B of 6\.\d MiB \(\d+%\)`}
 	a := press.run(t, nil, "scrub", "--data", dir, "--rate", "100KiB", "--state", state)
@@ -190,10 +190,8 @@ func TestReports(t *testing.T) {
 	} {
 		t.Run(args[0], func(t *testing.T) {
 			args := append(args, "--data", dir)
-			file := filepath.Join(t.TempDir(), "report.json")
-			require.NoError(t, os.WriteFile(file, []byte("old"), 0o600))
-			r := runCommand(t, append(args, "--report", file)...)
-			require.Zero(t, r.status, r.errOut)
+			file := tempFile(t, "report.json", "old")
+			r := mustRun(t, append(args, "--report", file)...)
 			require.NotEmpty(t, r.out)
 			var inFile, printed map[string]any
 			b, err := os.ReadFile(file)
@@ -204,8 +202,7 @@ func TestReports(t *testing.T) {
 			require.Len(t, left, 1)
 
 			for _, how := range [][]string{{"--json"}, {"--report", "-"}} {
-				r = runCommand(t, append(args, how...)...)
-				require.Zero(t, r.status, r.errOut)
+				r = mustRun(t, append(args, how...)...)
 				require.NoError(t, json.Unmarshal([]byte(r.out), &printed), "nothing but JSON: %s", r.out)
 				require.ElementsMatch(t, slices.Collect(maps.Keys(inFile)), slices.Collect(maps.Keys(printed)))
 			}
@@ -226,7 +223,6 @@ func TestReports(t *testing.T) {
 	loseLargest(t, dir)
 	r := runCommand(t, "scrub", "--data", dir, "--json")
 	require.Equal(t, cli.StatusProblems, r.status, r.errOut)
-	var report fsck.Report
-	require.NoError(t, json.Unmarshal([]byte(r.out), &report))
+	report := decodeAs[fsck.Report](t, r.out)
 	require.Positive(t, report.Left)
 }

@@ -46,16 +46,13 @@ func TestListAndRemove(t *testing.T) {
 	})
 	list := func(args ...string) string {
 		t.Helper()
-		r := runIn(t, dir, args...)
-		require.Zero(t, r.status, r.errOut)
-		return r.out
+		return inStore(t, dir, args...)
 	}
 	require.Equal(t, "REPOSITORY\nshop/app\nshop/web\nteam/app\n", list("ls"))
 	require.Equal(t, "REPOSITORY\nshop/app\nshop/web\n", list("images", "shop/"))
 	require.Regexp(t, `^TAG +DIGEST +SIZE +SET\n1\.0 +`+string(app.Digest)+` +8\.\d KiB +\d{4}-\S+Z\nall +`+string(index.Digest)+` +8\.\d KiB .*\nlatest .*\nleak .*\n$`, list("tags", "shop/app"))
 	require.Equal(t, 2, strings.Count(list("ls", "shop/app:1.0"), "\n"))
-	var documents imageadmin.ImageList
-	require.NoError(t, json.Unmarshal([]byte(list("ls", "shop/app", "--json")), &documents))
+	documents := decodeAs[imageadmin.ImageList](t, list("ls", "shop/app", "--json"))
 	require.Len(t, documents.Tags, 4)
 	require.Equal(t, "anna", documents.Tags[0].By)
 	require.Equal(t, "image", documents.Tags[0].Kind)
@@ -166,14 +163,14 @@ func TestInstalledConfiguration(t *testing.T) {
 	require.NoDirExists(t, "registry-data")
 
 	socket := filepath.Join(t.TempDir(), "registry.sock")
-	require.NoError(t, os.WriteFile(installedConfig, []byte("version: 0.1\nhttp: {net: unix, addr: "+socket+"}\nstorage: {elliptics: {embedded: "+data+"}}\n"), 0o600))
+	writeFile(t, installedConfig, "version: 0.1\nhttp: {net: unix, addr: "+socket+"}\nstorage: {elliptics: {embedded: "+data+"}}\n")
 	_, err = output("health")
 	require.ErrorContains(t, err, "no response from "+socket)
 
 	require.NoError(t, os.Remove(installedConfig))
 	_, err = output("ls")
 	require.ErrorContains(t, err, "no registry data: stat ./registry-data")
-	require.NoError(t, os.WriteFile(installedConfig, []byte("version: 0.1\n"), 0o600))
+	writeFile(t, installedConfig, "version: 0.1\n")
 	_, err = output("ls")
 	require.ErrorContains(t, err, installedConfig)
 	require.NoError(t, os.CopyFS("registry-data", os.DirFS(data)))

@@ -121,6 +121,14 @@ func runCommand(t *testing.T, args ...string) result {
 	return result{status, out.String(), errOut.String()}.withoutSecrets(t)
 }
 
+// mustRun is like runCommand, and requires that the command succeeds.
+func mustRun(t *testing.T, args ...string) result {
+	t.Helper()
+	r := runCommand(t, args...)
+	require.Zero(t, r.status, "%s: %s%s", args, r.out, r.errOut)
+	return r
+}
+
 // reloadServer reloads a server in the test process. That sets the level of the global logger,
 // which would silence the warnings of another test's command.
 func reloadServer(t *testing.T, s *server.Server) {

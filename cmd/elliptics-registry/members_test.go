@@ -32,14 +32,13 @@ type testMember struct {
 func startTestCluster(t *testing.T, n int) (members []*testMember, image digest.Digest) {
 	t.Helper()
 	dir := t.TempDir()
-	secret := filepath.Join(dir, "secret")
-	require.NoError(t, os.WriteFile(secret, []byte(peers.NewSecret()), 0o600))
+	secret := writeFile(t, filepath.Join(dir, "secret"), peers.NewSecret())
 	addresses := unusedAddresses(t, 2*n)
 	for i := range n {
 		m := &testMember{t: t, data: filepath.Join(dir, fmt.Sprint("reg", i+1)), base: "http://" + addresses[n+i]}
 		m.config = m.data + ".yml"
-		require.NoError(t, os.WriteFile(m.config, fmt.Appendf(nil, "version: 0.1\nhttp: {addr: %q}\nstorage: {elliptics: {embedded: %q, secret: %q, clusterlisten: %q, cluster: %q}}\n",
-			addresses[n+i], m.data, secret, addresses[i], strings.Join(addresses[:n], ",")), 0o600))
+		writeFile(t, m.config, fmt.Sprintf("version: 0.1\nhttp: {addr: %q}\nstorage: {elliptics: {embedded: %q, secret: %q, clusterlisten: %q, cluster: %q}}\n",
+			addresses[n+i], m.data, secret, addresses[i], strings.Join(addresses[:n], ",")))
 		m.start()
 		members = append(members, m)
 	}
@@ -181,9 +180,7 @@ func (m *testMember) get(path, password string) (status int, body, warning strin
 func (m *testMember) restart(edit func(string) string) {
 	m.t.Helper()
 	m.kill()
-	text, err := os.ReadFile(m.config)
-	require.NoError(m.t, err)
-	require.NoError(m.t, os.WriteFile(m.config, []byte(edit(string(text))), 0o600))
+	writeFile(m.t, m.config, edit(readFile(m.t, m.config)))
 	m.start()
 	m.await("/startupz")
 }
@@ -219,8 +216,7 @@ func TestScrubFindsDivergedMember(t *testing.T) {
 	require.Equal(t, http.StatusServiceUnavailable, first(m.get("/v2/app/blobs/"+digest.FromString("{}").String(), "")))
 
 	rescued := filepath.Join(t.TempDir(), "rescued")
-	r = runProgram(t, nil, "export", rescued, "--config", m.config)
-	require.Zero(t, r.status, r.errOut)
+	m.run(0, "export", rescued)
 	require.Equal(t, []string{"latest"}, tagsIn(t, filepath.Join(rescued, "app")))
 
 	members[0].status().Rehearse(t, "cluster-diverged", func(p problem.Problem) {

@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"net/http"
-	"os"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
@@ -41,11 +40,9 @@ func TestMirrorServesWhileItsLayerIsEvicted(t *testing.T) {
 	})
 	s := newBucketSite(t, fake)
 	file := filepath.Join(s.dir, "registry.yml")
-	text, err := os.ReadFile(file)
-	require.NoError(t, err)
-	config := strings.Replace(string(text), "bucket: {", "bucket: {local: 16MiB, ", 1)
+	config := strings.Replace(readFile(t, file), "bucket: {", "bucket: {local: 16MiB, ", 1)
 	config += fmt.Sprintf("mirror: {registries: [{name: docker.io, url: '%s'}]}\n", address)
-	require.NoError(t, os.WriteFile(file, []byte(config), 0o600))
+	writeFile(t, file, config)
 	p := s.serve()
 
 	s.requireImage("docker.io/library/base:1", base, shared)

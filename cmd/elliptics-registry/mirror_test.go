@@ -3,7 +3,6 @@ package main
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
 	"net/http/httptest"
 	"os"
@@ -19,18 +18,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
-	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // upstream starts an upstream registry and fills it by calling the given function.
 func upstream(t *testing.T, push func(p *pusher)) (address string) {
-	records, err := store.New(kvtest.NewMem(1), store.Options{})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, records.Close()) })
-	s, err := images.New(records, images.Options{})
-	require.NoError(t, err)
+	s := imagestest.NewStore(t, kvtest.NewMem(1), images.Options{})
 	push(&pusher{t, s})
 	server := httptest.NewServer(api.New(s, api.Options{Secret: bytes.Repeat([]byte("secret"), 10)}))
 	t.Cleanup(server.Close)
@@ -73,8 +68,7 @@ func TestMirror(t *testing.T) {
 	require.Contains(t, run("history docker.io/app:latest"), string(app))
 	require.Contains(t, run("rm docker.io/app:latest"), "\nit is mirrored, so the next pull fetches it again; to keep it out: elliptics-registry mirror block docker.io/library/app:latest --config ")
 	run("undelete docker.io/app:latest")
-	var pulled mirrorPullReport
-	require.NoError(t, json.Unmarshal([]byte(run("mirror pull --json --platform linux/amd64,linux/arm64 docker.io/app:1.0 docker.io/team/app:1.0")), &pulled))
+	pulled := decodeAs[mirrorPullReport](t, run("mirror pull --json --platform linux/amd64,linux/arm64 docker.io/app:1.0 docker.io/team/app:1.0"))
 	require.Len(t, pulled.Images, 2)
 	r := runIn(t, dir, "mirror", "pull", "docker.io/app:none", "docker.io/team/app:1.0")
 	require.Equal(t, cli.StatusProblems, r.status)
@@ -106,13 +100,11 @@ func TestMirror(t *testing.T) {
 	}
 	require.Equal(t, "unblocked docker.io/library/app:1.0\n", run("mirror unblock docker.io/app:1.0"))
 	run("mirror pull docker.io/app:1.0")
-	var list mirroradmin.BlockList
-	require.NoError(t, json.Unmarshal([]byte(run("mirror blocked --json")), &list))
+	list := decodeAs[mirroradmin.BlockList](t, run("mirror blocked --json"))
 	require.Len(t, list.Blocked, 2)
 	require.NotContains(t, run("mirror blocked --json"), "removed")
-	lines, err := os.ReadFile(audit)
-	require.NoError(t, err)
-	require.Regexp(t, `(?s)"action":"mirror block",.*"repository":"docker.io/library/app".*"action":"mirror unblock",`, string(lines))
+	lines := readFile(t, audit)
+	require.Regexp(t, `(?s)"action":"mirror block",.*"repository":"docker.io/library/app".*"action":"mirror unblock",`, lines)
 
 	for _, c := range []struct {
 		args   string
@@ -142,7 +134,7 @@ func TestMirrorRelease(t *testing.T) {
 	require.NoError(t, err)
 	text = bytes.Replace(text, []byte("log: {"), []byte("log: {audit: "+audit+", "), 1)
 	configure := func(delay string) {
-		require.NoError(t, os.WriteFile(file, fmt.Appendf(nil, "%s\nmirror: {registries: [{name: docker.io, url: '%s', delay: %s}]}\n", text, address, delay), 0o600))
+		writeFile(t, file, fmt.Sprintf("%s\nmirror: {registries: [{name: docker.io, url: '%s', delay: %s}]}\n", text, address, delay))
 	}
 	run := func(status int, args string) string {
 		t.Helper()
@@ -161,8 +153,7 @@ func TestMirrorRelease(t *testing.T) {
 	fix := string(hub.image("library/app", "1", "", "the fix", nil).Digest)
 	require.Contains(t, run(0, "mirror pull docker.io/app:1"), first)
 	require.Regexp(t, `^TAG +SERVED +WAITING +UNTIL\ndocker.io/library/app:1 .*`+first[7:19]+`.*`+fix[7:19]+`.*Z\n$`, run(0, "mirror waiting"))
-	var list mirroradmin.WaitingList
-	require.NoError(t, json.Unmarshal([]byte(run(0, "mirror waiting --json")), &list))
+	list := decodeAs[mirroradmin.WaitingList](t, run(0, "mirror waiting --json"))
 	require.Equal(t, 72*time.Hour, list.Images[0].Until.Sub(list.Images[0].Since))
 
 	require.Contains(t, run(cli.StatusUsage, "mirror release docker.io/app"), "name the tag")
@@ -172,7 +163,5 @@ func TestMirrorRelease(t *testing.T) {
 	require.Contains(t, run(0, "ls --json docker.io/library/app"), fix)
 	require.JSONEq(t, `{"images": []}`, run(0, "mirror waiting --json"))
 	run(0, "fsck")
-	lines, err := os.ReadFile(audit)
-	require.NoError(t, err)
-	require.Regexp(t, `"action":"mirror release",.*`+fix, string(lines))
+	require.Regexp(t, `"action":"mirror release",.*`+fix, readFile(t, audit))
 }

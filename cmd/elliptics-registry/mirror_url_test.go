@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -64,9 +63,8 @@ func TestHijackedImageManual(t *testing.T) {
 	s.requireSameByURL(0, "waiting")
 	s.requireSameByURL(0, "waiting --json")
 
-	text, err := os.ReadFile("../../docs/runbooks/hijacked-image.md")
-	require.NoError(t, err)
-	section := strings.NewReplacer("\n   ", "\n", "https://mirror.example.com", s.base, "sha256:9b2a…", string(hijacked), "sha256:47c1…", string(fix)).Replace(string(text))
+	text := readFile(t, "../../docs/runbooks/hijacked-image.md")
+	section := strings.NewReplacer("\n   ", "\n", "https://mirror.example.com", s.base, "sha256:9b2a…", string(hijacked), "sha256:47c1…", string(fix)).Replace(text)
 	steps := regexp.MustCompile("(?m)^\\$ elliptics-registry (.*)\n((?:[^$`].*\n)*)").FindAllStringSubmatch(section, -1)
 	require.Len(t, steps, 4)
 	normalize := func(output string) []string {
@@ -112,12 +110,11 @@ func TestHijackedImageManual(t *testing.T) {
 	s.run(0, "mirror block "+blocked) // The refusal advises the local form.
 	s.requireSameByURL(0, "blocked")
 
-	audit, err := os.ReadFile(filepath.Join(s.dir, "audit.log"))
-	require.NoError(t, err)
+	audit := readFile(t, filepath.Join(s.dir, "audit.log"))
 	for _, action := range []string{"block", "release", "unblock"} {
-		require.Contains(t, string(audit), `"action":"mirror `+action+`","user":"root","client":"127.0.0.1","repository":"docker.io/library/alpine"`)
+		require.Contains(t, audit, `"action":"mirror `+action+`","user":"root","client":"127.0.0.1","repository":"docker.io/library/alpine"`)
 	}
-	require.Contains(t, string(audit), `"action":"mirror unblock","denied":true,"user":"ci"`)
+	require.Contains(t, audit, `"action":"mirror unblock","denied":true,"user":"ci"`)
 }
 
 func TestMirrorURLMistakes(t *testing.T) {
@@ -127,8 +124,7 @@ func TestMirrorURLMistakes(t *testing.T) {
 		fmt.Fprint(w, `{"error": "There is no such page."}`)
 	}))
 	defer older.Close()
-	token := filepath.Join(t.TempDir(), "token")
-	require.NoError(t, os.WriteFile(token, []byte("s3cr3t"), 0o600))
+	token := tempFile(t, "token", "s3cr3t")
 	for _, c := range []struct {
 		args   string
 		status int

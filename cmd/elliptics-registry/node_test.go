@@ -3,7 +3,6 @@ package main
 import (
 	"bufio"
 	"net"
-	"os"
 	"path/filepath"
 	"syscall"
 	"testing"
@@ -49,9 +48,7 @@ func TestNodeRefusedStarts(t *testing.T) {
 		r := runCommand(t, append([]string{"node", "--data", filepath.Join(dir, "data")}, c.args...)...)
 		require.Equal(t, c.status, r.status, r.errOut)
 		require.Contains(t, r.message(t), c.want)
-		left, err := os.ReadDir(dir)
-		require.NoError(t, err)
-		require.Empty(t, left)
+		require.Empty(t, contentsOf(t, dir))
 	}
 }
 

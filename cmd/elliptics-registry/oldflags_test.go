@@ -43,24 +43,19 @@ func TestLegacyFlags(t *testing.T) {
 	require.Contains(t, r.errOut, "storage.elliptics.keepdeleted")
 
 	file := filepath.Join(t.TempDir(), "report.json")
-	r = runCommand(t, "fsck", "--json", file, "--data", data)
-	require.Zero(t, r.status, r.errOut)
+	r = mustRun(t, "fsck", "--json", file, "--data", data)
 	require.Contains(t, r.out, "nothing found", "the text is printed as well")
 	report, err := os.ReadFile(file)
 	require.NoError(t, err)
 	require.True(t, json.Valid(report))
 
 	config := configOf(t, data)
-	r = runCommand(t, "elliptics", "write", "greeting", file, "--config", config)
-	require.Zero(t, r.status, r.errOut)
-	r = runCommand(t, "elliptics", "iterate", "--config", config, "--json", "--data")
-	require.Zero(t, r.status, r.errOut)
+	mustRun(t, "elliptics", "write", "greeting", file, "--config", config)
+	r = mustRun(t, "elliptics", "iterate", "--config", config, "--json", "--data")
 	require.Contains(t, r.out, `"data":"`)
 }
 
 // configOf writes a configuration file for a data directory and returns its path.
 func configOf(t *testing.T, data string) string {
-	file := filepath.Join(t.TempDir(), "registry.yml")
-	require.NoError(t, os.WriteFile(file, []byte("version: 0.1\nstorage: {elliptics: {embedded: "+data+"}}\n"), 0o600))
-	return file
+	return tempFile(t, "registry.yml", "version: 0.1\nstorage: {elliptics: {embedded: "+data+"}}\n")
 }

@@ -34,3 +34,15 @@ func withImageStore(t *testing.T, dir string, now func() time.Time, trace kv.Tra
 	require.NoError(t, err)
 	do(store)
 }
+
+// fillStorage opens the storage as a registry does, and calls fill before closing it.
+func fillStorage(t *testing.T, p config.Parameters, fill func(*pusher)) {
+	t.Helper()
+	opened, err := backend.Open(t.Context(), p, slog.New(slog.DiscardHandler))
+	require.NoError(t, err)
+	defer func() { require.NoError(t, opened.Close()) }()
+	require.NoError(t, opened.WaitForTool(t.Context()))
+	store, err := images.New(opened.Store(), images.Options{})
+	require.NoError(t, err)
+	fill(&pusher{t, store})
+}

@@ -1,10 +1,7 @@
 package main
 
 import (
-	"encoding/json"
 	"net/http"
-	"os"
-	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -14,20 +11,18 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
-func (m *testMember) probe(status int, args ...string) (report probe.Report) {
+func (m *testMember) probe(status int, args ...string) probe.Report {
 	m.t.Helper()
 	r := runCommand(m.t, append([]string{"probe", "--json", m.base}, args...)...)
 	require.Equal(m.t, status, r.status, "%s%s", r.out, r.errOut)
-	require.NoError(m.t, json.Unmarshal([]byte(r.out), &report))
-	return report
+	return decodeAs[probe.Report](m.t, r.out)
 }
 
 func TestProbe(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	m := startSite(t, "embedded", "policy: {access: [{name: a, repositories: [check], push: ['robot:probe'], pull: [anonymous]}]}")[0]
-	token := filepath.Join(t.TempDir(), "token")
-	require.NoError(t, os.WriteFile(token, []byte(m.run(0, "token", "create", "--for", "robot:probe").out), 0o600))
+	token := tempFile(t, "token", m.run(0, "token", "create", "--for", "robot:probe").out)
 
 	require.Contains(t, m.probe(cli.StatusProblems, "check", "--read-only").Cause, "image is missing")
 	require.Equal(t, "upload", m.probe(cli.StatusProblems, "check").Failed)
@@ -35,7 +30,7 @@ func TestProbe(t *testing.T) {
 	require.Len(t, m.probe(0, "check", "--token-file", token).Steps, 7)
 	require.Len(t, m.probe(0, "check", "--read-only").Steps, 4)
 
-	require.NoError(t, os.WriteFile(token, []byte("s3cr3t"), 0o600))
+	writeFile(t, token, "s3cr3t")
 	require.Equal(t, "login", m.probe(cli.StatusProblems, "check", "--token-file", token).Failed)
 	require.Equal(t, cli.StatusUsage, runCommand(t, "probe", m.base, "../check").status)
 	m.kill()

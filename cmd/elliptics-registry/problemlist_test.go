@@ -3,14 +3,12 @@ package main
 import (
 	"cmp"
 	"fmt"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
-	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/goldentest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
@@ -30,10 +28,9 @@ These are the codes that [~status~](monitoring.md#status) can report. Its output
 // docs/reference/problems.md has a row for each code that the program defines.
 func TestProblemList(t *testing.T) {
 	const path = "../../docs/reference/problems.md"
-	page, err := os.ReadFile(path)
-	require.NoError(t, err)
+	page := readFile(t, path)
 	meanings := make(map[string]string)
-	for _, row := range regexp.MustCompile("(?m)^\\| `(.+?)` \\| \\w+ \\| (.*) \\|$").FindAllStringSubmatch(string(page), -1) {
+	for _, row := range regexp.MustCompile("(?m)^\\| `(.+?)` \\| \\w+ \\| (.*) \\|$").FindAllStringSubmatch(page, -1) {
 		meanings[row[1]] = row[2]
 	}
 	var want strings.Builder

@@ -2,9 +2,7 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -31,14 +29,6 @@ func serveOnce(t *testing.T, file string, during func(*server.Server)) {
 	stop()
 	defer func() { require.NoError(t, registry.Run(ctx)) }()
 	during(registry)
-}
-
-// editFile replaces the first occurrence of a text in a file.
-func editFile(t *testing.T, file, old, replacement string) {
-	text, err := os.ReadFile(file)
-	require.NoError(t, err)
-	require.Contains(t, string(text), old)
-	require.NoError(t, os.WriteFile(file, []byte(strings.Replace(string(text), old, replacement, 1)), 0o600))
 }
 
 // With only --data, no command deletes an immutable tag, exceeds a quota, or runs retention.
@@ -108,8 +98,7 @@ func TestEveryCommandObeysTheRegistrysProtections(t *testing.T) {
 		require.Equal(t, before, tags(), name)
 	})
 
-	var removal imageadmin.ImageRemoval
-	require.NoError(t, json.Unmarshal([]byte(run("rm shop/app:1 --json").out), &removal))
+	removal := decodeAs[imageadmin.ImageRemoval](t, run("rm shop/app:1 --json").out)
 	require.Greater(t, time.Until(*removal.Until), 9*24*time.Hour, "keepdeleted applies")
 }
 
@@ -127,10 +116,10 @@ func TestProtectionsFollowTheConfiguration(t *testing.T) {
 
 	// Later versions must read this file as it is written today.
 	recorded := filepath.Join(data, "protections.json")
-	require.NoError(t, os.WriteFile(recorded, []byte(`{"immutable": [{"Name": "a", "Repositories": ["**"], "Tags": ["*"], "Except": null}]}`), 0o600))
+	writeFile(t, recorded, `{"immutable": [{"Name": "a", "Repositories": ["**"], "Tags": ["*"], "Except": null}]}`)
 	require.Contains(t, remove().errOut, "immutable")
 
-	require.NoError(t, os.WriteFile(recorded, []byte("{"), 0o600))
+	writeFile(t, recorded, "{")
 	require.Contains(t, remove().errOut, "give the registry's configuration with --config")
 	require.Zero(t, runCommand(t, "ls", "--data", data).status, "damaged rules do not prevent reading")
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
 	"path/filepath"
 	"testing"
@@ -25,8 +24,7 @@ func TestImportSkipsPurgedContent(t *testing.T) {
 		leaked = string(p.image("app", "1.1", "anna", "a password", nil).Digest)
 		m, err := p.store.Manifest(t.Context(), "app", digest.Digest(leaked))
 		require.NoError(t, err)
-		var sameLayer v1.Manifest
-		require.NoError(t, json.Unmarshal(m.Content, &sameLayer))
+		sameLayer := decodeAs[v1.Manifest](t, m.Content)
 		sameLayer.Annotations = map[string]string{"build": "2"}
 		sibling = string(p.put("app", "1.2", "anna", sameLayer).Digest)
 		p.image("app", "0.9", "anna", "collected", nil)

@@ -41,7 +41,5 @@ func TestReadOnlyFileSystem(t *testing.T) {
 	r := runIn(t, dir, "serve", "--listen", "0")
 	require.Equal(t, cli.StatusProblems, r.status)
 	require.Contains(t, r.errOut, "read-only file system")
-	left, err := os.ReadDir(os.TempDir())
-	require.NoError(t, err)
-	require.Empty(t, left)
+	require.Empty(t, contentsOf(t, os.TempDir()))
 }

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"golang.org/x/crypto/bcrypt"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
@@ -95,10 +94,7 @@ func TestOlderDiskLosesNoDecision(t *testing.T) {
 	commands := regexp.MustCompile(`"((?:token revoke|purge --yes) [^"]+)"`).FindAllStringSubmatch(advice, -1)
 	require.Len(t, commands, 2, advice)
 
-	users := filepath.Join(older.dir, "htpasswd")
-	hash, err := bcrypt.GenerateFromPassword([]byte("secret"), bcrypt.MinCost)
-	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(users, append([]byte("anna:"), hash...), 0o600))
+	users := writeFile(t, filepath.Join(older.dir, "htpasswd"), usersWith(t, "secret", "anna"))
 	older.configure("bucket: {", "auth: {htpasswd: {realm: r, path: "+users+"}}\nbucket: {")
 	older.serve()
 	(&world{t: t}).await("the refusal", func() bool { return older.loginStatus(revokedLater) == http.StatusUnauthorized })

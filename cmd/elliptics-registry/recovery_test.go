@@ -33,11 +33,7 @@ func newRecoveringSite(t *testing.T, fake *s3test.Server) *bucketSite {
 
 // configure replaces a text in the configuration.
 func (s *bucketSite) configure(old, replacement string) {
-	path := filepath.Join(s.dir, "registry.yml")
-	text, err := os.ReadFile(path)
-	require.NoError(s.t, err)
-	require.Contains(s.t, string(text), old)
-	require.NoError(s.t, os.WriteFile(path, []byte(strings.Replace(string(text), old, replacement, 1)), 0o600))
+	editFile(s.t, filepath.Join(s.dir, "registry.yml"), old, replacement)
 }
 
 // startInBackground starts the registry, and waits only until it answers /livez. It returns a
@@ -52,7 +48,8 @@ func (s *bucketSite) startInBackground() (client *bucketSite, result <-chan erro
 	return client, started
 }
 
-// await waits until a GET request for path succeeds.
+// await waits until a GET request for path succeeds. A registry that has waited for its bucket
+// already answers requests, with status 503, between the end of start and Server.Run.
 func (s *bucketSite) await(path string) {
 	s.t.Helper()
 	require.Eventually(s.t, func() bool {
@@ -288,8 +285,7 @@ func TestEmptyClusterOnUsedBucket(t *testing.T) {
 	app := old.serve().image("shop/app", "1.0", "anna", "the app", nil)
 	old.run(0, "bucket sync")
 	old.stop()
-	secret := filepath.Join(t.TempDir(), "secret")
-	require.NoError(t, os.WriteFile(secret, []byte(peers.NewSecret()), 0o600))
+	secret := tempFile(t, "secret", peers.NewSecret())
 	newMember := func() *bucketSite {
 		site := newBucketSite(t, fake)
 		site.configure("sync: none", fmt.Sprintf("secret: %q, cluster: %q, clusterlisten: %[2]q", secret, porttest.Address(t)))

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -31,8 +30,8 @@ func TestWipeBeforeLastGroupStarts(t *testing.T) {
 		return n
 	}
 	m := &testMember{t: t, config: filepath.Join(dir, "config.yml"), base: "http://" + addresses[0]}
-	require.NoError(t, os.WriteFile(m.config, fmt.Appendf(nil, "version: 0.1\nhttp: {addr: %q}\nstorage: {elliptics: {nodes: %q, groups: [1, 2, 3], checktimeout: 1s}}\n",
-		addresses[0], strings.Join(addresses[1:], " ")), 0o600))
+	writeFile(t, m.config, fmt.Sprintf("version: 0.1\nhttp: {addr: %q}\nstorage: {elliptics: {nodes: %q, groups: [1, 2, 3], checktimeout: 1s}}\n",
+		addresses[0], strings.Join(addresses[1:], " ")))
 	wiped, intact := start(1), start(2)
 	m.start()
 	m.await("/readyz")

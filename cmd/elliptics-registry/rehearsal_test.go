@@ -223,11 +223,11 @@ func TestNodeIsGone(t *testing.T) {
 	tool := &testMember{t: t, config: filepath.Join(dir, "config.yml")}
 	configure := func(nodes []string) {
 		text := "version: 0.1\nstorage: {elliptics: {nodes: [" + strings.Join(nodes, ", ") + "], groups: [1, 2, 3], checktimeout: 100ms}}\n"
-		require.NoError(t, os.WriteFile(tool.config, []byte(text), 0o600))
+		writeFile(t, tool.config, text)
 	}
 	configure(c.Remotes())
 	source := stored(t, "[1]", func(p *pusher) { p.image("shop/app", "1.0", "anna", "the app", nil) })
-	require.Zero(t, runCommand(t, "export", filepath.Join(dir, "images"), "--config", source).status)
+	mustRun(t, "export", filepath.Join(dir, "images"), "--config", source)
 	tool.run(0, "import", filepath.Join(dir, "images"))
 	tool.run(0, "merge")
 

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -38,9 +37,7 @@ func TestToolsRefuseMistakes(t *testing.T) {
 		require.ErrorContains(t, err, c.want, c.args)
 		require.Equal(t, cli.StatusUsage, cli.ExitStatus(err), c.args)
 	}
-	left, err := os.ReadDir(dir)
-	require.NoError(t, err)
-	require.Empty(t, left)
+	require.Empty(t, contentsOf(t, dir))
 }
 
 // makeStore creates a store without any images.
@@ -88,9 +85,7 @@ func TestToolsNeedAStore(t *testing.T) {
 				require.Empty(t, r.out)
 			}
 			require.NoDirExists(t, missing)
-			left, err := os.ReadDir(empty)
-			require.NoError(t, err)
-			require.Empty(t, left)
+			require.Empty(t, contentsOf(t, empty))
 
 			store := makeStore(t)
 			t.Setenv("REGISTRY_STORAGE_ELLIPTICS_GROUPS", "1 2")
@@ -115,10 +110,7 @@ func TestToolsOnAnEmptyRegistry(t *testing.T) {
 		out, err := output(tool, "--data", dir, "--report", report)
 		require.NoError(t, err)
 		require.Contains(t, out, "nothing found")
-		b, err := os.ReadFile(report)
-		require.NoError(t, err)
-		var r fsck.Report
-		require.NoError(t, json.Unmarshal(b, &r))
+		r := decodeAs[fsck.Report](t, readFile(t, report))
 		require.Equal(t, tool, r.Command)
 		require.True(t, r.Complete)
 	}
@@ -154,9 +146,8 @@ func TestToolsOfAnotherUser(t *testing.T) {
 // The address of a leaving node may omit the address family, as it may in the configuration.
 func TestMergeLeave(t *testing.T) {
 	c := ellipticstest.Start(t, 1, 1)
-	file := filepath.Join(t.TempDir(), "config.yml")
 	text := "version: 0.1\nstorage: {elliptics: {nodes: [" + strings.Join(c.Remotes(), ", ") + "], groups: [1]}}\n"
-	require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
+	file := tempFile(t, "config.yml", text)
 	for given, want := range map[string]string{
 		"127.0.0.1:1":   "--leave 127.0.0.1:1:2: no group has a node with this address",
 		"127.0.0.1:1:2": "--leave 127.0.0.1:1:2: no group has a node with this address",
@@ -183,17 +174,15 @@ func TestMergeLeaveStatus(t *testing.T) {
 		_, err := s.WriteData(t.Context(), s.Key(fmt.Sprint(i)), []byte("theirs"))
 		require.NoError(t, err)
 	}
-	file := filepath.Join(t.TempDir(), "config.yml")
 	text := "version: 0.1\nstorage: {elliptics: {nodes: [" + strings.Join(c.Remotes(), ", ") + "], groups: [1], checktimeout: 100ms}}\n"
-	require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
+	file := tempFile(t, "config.yml", text)
 	leave := []string{"merge", "--config", file, "--leave", c.Remote(1)}
 	r := runCommand(t, leave...)
 	require.Equal(t, cli.StatusProblems, r.status, r.errOut)
 	require.Contains(t, r.errOut, c.Remote(1)+" cannot be stopped yet")
 	require.Contains(t, r.out, "merge --leave "+c.Remote(1)+" --all-namespaces")
 	require.NotContains(t, r.out, "may be stopped")
-	r = runCommand(t, append(leave, "--all-namespaces")...)
-	require.Zero(t, r.status, r.errOut)
+	r = mustRun(t, append(leave, "--all-namespaces")...)
 	require.Contains(t, r.out, "can be stopped and removed from the configuration: "+c.Remote(1))
 }
 
@@ -203,8 +192,7 @@ func TestToolsNameNodesThatAreDown(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)
-	file := filepath.Join(t.TempDir(), "config.yml")
-	require.NoError(t, os.WriteFile(file, []byte("version: 0.1\nstorage: {elliptics: {nodes: ["+strings.Join(c.Remotes(), ", ")+"], groups: [1, 2, 3]}}\n"), 0o600))
+	file := tempFile(t, "config.yml", "version: 0.1\nstorage: {elliptics: {nodes: ["+strings.Join(c.Remotes(), ", ")+"], groups: [1, 2, 3]}}\n")
 	run := func(args ...string) result { return runCommand(t, append(args, "--config", file)...) }
 	require.Zero(t, run("ls").status)
 	const wayOut = "; start the nodes that are down and try again"

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net/http"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -20,7 +19,6 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-	"golang.org/x/crypto/bcrypt"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
@@ -107,13 +105,10 @@ func TestRestoredRegistryIsTheSame(t *testing.T) {
 func newSiteWithRules(t *testing.T, fake *s3test.Server, bucketKeys string) *bucketSite {
 	site := newBucketSite(t, fake)
 	file := filepath.Join(site.dir, "registry.yml")
-	text, err := os.ReadFile(file)
-	require.NoError(t, err)
+	text := readFile(t, file)
 	edit := strings.NewReplacer("embedded: ", "reviewwindow: "+distantWindow()+", embedded: ", "bucket: {", "bucket: {"+bucketKeys, "DIR", site.dir)
-	require.NoError(t, os.WriteFile(file, []byte(edit.Replace(string(text)+sameRules)), 0o600))
-	hash, err := bcrypt.GenerateFromPassword([]byte("s3cr3t"), bcrypt.MinCost)
-	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(filepath.Join(site.dir, "htpasswd"), append([]byte("anna:"), hash...), 0o600))
+	writeFile(t, file, edit.Replace(text+sameRules))
+	writeFile(t, filepath.Join(site.dir, "htpasswd"), usersWith(t, "s3cr3t", "anna"))
 	return site
 }
 

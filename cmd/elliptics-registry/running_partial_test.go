@@ -5,8 +5,6 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -50,9 +48,7 @@ func TestOlderRegistryAcceptsOnePageOfPods(t *testing.T) {
 		fmt.Fprint(w, `{"environment": {"name": "production", "images": 1}}`)
 	}))
 	defer older.Close()
-	file := filepath.Join(t.TempDir(), "list.json")
-	require.NoError(t, os.WriteFile(file, []byte(podList("next", "a")), 0o600))
-	r := runCommand(t, "running", "report", older.URL, "production", "--file", file)
-	require.Zero(t, r.status, r.errOut)
+	file := tempFile(t, "list.json", podList("next", "a"))
+	r := mustRun(t, "running", "report", older.URL, "production", "--file", file)
 	require.Contains(t, r.out, "production: 1 reference of this registry")
 }

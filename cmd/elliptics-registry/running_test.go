@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"net/http"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -12,7 +11,6 @@ import (
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
-	"golang.org/x/crypto/bcrypt"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
@@ -50,9 +48,7 @@ func newRunningSite(t *testing.T, upstream string) *runningSite {
 	s := &runningSite{worldSite: &worldSite{bucketSite: bucketSite{t: t, dir: t.TempDir()}, address: porttest.Address(t), client: new(http.Client)}}
 	s.config = strings.NewReplacer("ADDRESS", s.address, "DIR", s.dir, "KEY", signaturetest.NewSigner(t).KeyFile, "UPSTREAM", upstream).Replace(runningConfig)
 	s.write("registry.yml", s.config)
-	hash, err := bcrypt.GenerateFromPassword([]byte(worldPassword), bcrypt.MinCost)
-	require.NoError(t, err)
-	s.write("users", fmt.Sprintf("ci:%s\nroot:%[1]s\n", hash))
+	s.write("users", usersWith(t, worldPassword, "ci", "root"))
 	past := func() time.Time { return time.Now().Add(-3 * imagestest.Day) }
 	withImageStore(t, filepath.Join(s.dir, "data"), past, nil, func(store *images.Store) {
 		imagestest.CollectedUntil(t, store.DB().Records(), past())
@@ -66,11 +62,6 @@ func newRunningSite(t *testing.T, upstream string) *runningSite {
 		s.write(strings.TrimPrefix(user, "robot:"), token.Secret)
 	}
 	return s
-}
-
-func (s *runningSite) write(name, content string) string {
-	require.NoError(s.t, os.WriteFile(filepath.Join(s.dir, name), []byte(content), 0o600))
-	return filepath.Join(s.dir, name)
 }
 
 // running runs a subcommand of "running" as a user, and returns all of its output.
@@ -167,9 +158,8 @@ warning: ignored local image IDs, which name no repository: 0123456789ab
 		reloadServer(t, s.server)
 	})
 
-	audit, err := os.ReadFile(filepath.Join(s.dir, "audit.log"))
-	require.NoError(t, err)
+	audit := readFile(t, filepath.Join(s.dir, "audit.log"))
 	for _, record := range []string{`"report","user":"robot:k8s"`, `"report","denied":true,"user":"ci"`, `"running-confirm","user":"root"`} {
-		require.Regexp(t, `"action":`+record+`.*"environment":"production"`, string(audit))
+		require.Regexp(t, `"action":`+record+`.*"environment":"production"`, audit)
 	}
 }

@@ -2,8 +2,6 @@ package main
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -26,9 +24,8 @@ func TestConfigurationMistakesRevealNoSecret(t *testing.T) {
 	check := func(templates []string, values ...string) {
 		for _, template := range templates {
 			for _, value := range values {
-				file := filepath.Join(t.TempDir(), "config.yml")
 				text := "version: 0.1\nstorage: {elliptics: {embedded: /data}}\n" + fmt.Sprintf(template, value)
-				require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
+				file := tempFile(t, "config.yml", text)
 				r := runCommand(t, "check-config", file)
 				require.Contains(t, r.out+r.errOut, file, "the command has read the file")
 			}

@@ -144,9 +144,8 @@ func TestRefusedStarts(t *testing.T) {
 			data := filepath.Join(dir, "data")
 			args := []string{"serve", "--data", data, "--listen", c.listen}
 			if c.http != "" {
-				file := filepath.Join(t.TempDir(), "config.yml")
 				text := "version: 0.1\nhttp: " + c.http + "\nstorage: {elliptics: {embedded: " + data + "}}\n" + c.more + "\n"
-				require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
+				file := tempFile(t, "config.yml", text)
 				args = []string{"serve", "--config", file}
 			}
 			for name, value := range c.env {
@@ -157,9 +156,7 @@ func TestRefusedStarts(t *testing.T) {
 			require.Empty(t, r.out)
 			line := strings.Split(strings.TrimSpace(r.errOut), "\n")
 			require.Contains(t, line[len(line)-1], c.want)
-			left, err := os.ReadDir(dir)
-			require.NoError(t, err)
-			require.Empty(t, left)
+			require.Empty(t, contentsOf(t, dir))
 		})
 	}
 }

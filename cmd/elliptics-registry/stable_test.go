@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"reflect"
 	"strings"
@@ -184,7 +183,7 @@ func TestDocuments(t *testing.T) {
 		gone = p.image("shop/gone", "1.0", "anna", "a deleted app", nil)
 		p.delete("shop/gone", gone, "anna")
 	})
-	require.NoError(t, os.WriteFile(filepath.Join(dir, "greeting"), []byte("hello"), 0o600))
+	writeFile(t, filepath.Join(dir, "greeting"), "hello")
 	var token newToken
 	run := func(args string) []byte {
 		args = strings.NewReplacer("TOKEN", token.Secret, "FILE", filepath.Join(dir, "greeting"), "DIGEST", string(secret.Digest), "DELETED", string(gone.Digest)).Replace(args)

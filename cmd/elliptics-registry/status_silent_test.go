@@ -31,7 +31,7 @@ func TestSilentRegistryIsExplained(t *testing.T) {
 		require.NoError(t, os.Symlink(filepath.Join(data, "file"), filepath.Join(process, "fd", fmt.Sprint(fd))))
 	}
 	write := func(name, text string) {
-		require.NoError(t, os.WriteFile(filepath.Join(process, name), []byte(text), 0o600))
+		writeFile(t, filepath.Join(process, name), text)
 	}
 	write("limits", "Max open files            1024                 4096                 files\n")
 	require.Empty(t, diagnoseProcess(proc, data))
@@ -44,8 +44,7 @@ func TestSilentRegistryIsExplained(t *testing.T) {
 
 func TestStatusWithABrokenFileNamesAlternatives(t *testing.T) {
 	t.Parallel()
-	file := filepath.Join(t.TempDir(), "config.yml")
-	require.NoError(t, os.WriteFile(file, []byte("{{{"), 0o600))
+	file := tempFile(t, "config.yml", "{{{")
 	r := runProgram(t, nil, "status", "--config", file)
 	require.Equal(t, cli.StatusUsage, r.status)
 	require.Contains(t, r.errOut, "--data")

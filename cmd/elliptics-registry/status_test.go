@@ -2,7 +2,6 @@ package main
 
 import (
 	"encoding/base64"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -67,7 +66,7 @@ func TestStatus(t *testing.T) {
 	m := startSite(t, "embedded", "policy: {access: [{name: a, repositories: ['**'], push: ['robot:ci'], admin: ['robot:admin']}]}")[0]
 	token := func(owner string) (file, secret string) {
 		file, secret = filepath.Join(t.TempDir(), "token"), m.run(0, "token", "create", "--for", owner).out
-		require.NoError(t, os.WriteFile(file, []byte(secret), 0o600))
+		writeFile(t, file, secret)
 		return file, strings.TrimSpace(secret)
 	}
 	run := func(status int, args ...string) result {
@@ -116,13 +115,11 @@ func TestStatus(t *testing.T) {
 
 	require.NoError(t, os.Rename(m.config, m.config+".moved"))
 	require.NoError(t, m.process.Process.Signal(syscall.SIGHUP))
-	secret, err := os.ReadFile(admin)
-	require.NoError(t, err)
-	problemtest.Registry{URL: m.base, User: "token", Password: strings.TrimSpace(string(secret))}.Await(t, "config-reload-failed")
+	secret := readFile(t, admin)
+	problemtest.Registry{URL: m.base, User: "token", Password: strings.TrimSpace(secret)}.Await(t, "config-reload-failed")
 	require.NoError(t, os.Rename(m.config+".moved", m.config))
 	require.Regexp(t, `^1 problem\nwarning  config-reload-failed  The reload .*\n +Correct the error.*\n(notice .*\n .*\n)*Version: `, run(cli.StatusProblems, "status", "--config", m.config).out)
-	var status problem.Status
-	require.NoError(t, json.Unmarshal([]byte(run(cli.StatusProblems, "status", m.base, "--token-file", admin, "--json").out), &status))
+	status := decodeAs[problem.Status](t, run(cli.StatusProblems, "status", m.base, "--token-file", admin, "--json").out)
 	require.Equal(t, "warning", status.Verdict)
 
 	m.kill()
@@ -149,7 +146,7 @@ func TestStatusDuringAStart(t *testing.T) {
 	address := fmt.Appendf(nil, `{"network": "tcp", "address": %q}`, starting.Listener.Addr())
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "registry.json"), address, 0o600))
 	require.Contains(t, runProgram(t, nil, "status", "--config", m.config).out, "Version: ")
-	require.NoError(t, os.WriteFile(keyFile, []byte("the key of a killed process"), 0o600))
+	writeFile(t, keyFile, "the key of a killed process")
 	require.NotContains(t, runProgram(t, nil, "status", "--config", m.config).out, "has no status")
 }
 
@@ -208,12 +205,11 @@ func damageLayer(t *testing.T, data, layer string) {
 	t.Helper()
 	segments, err := filepath.Glob(filepath.Join(data, "group-1", "*.seg"))
 	require.NoError(t, err)
-	content, err := os.ReadFile(segments[0])
-	require.NoError(t, err)
+	content := readFile(t, segments[0])
 	file, err := os.OpenFile(segments[0], os.O_WRONLY, 0)
 	require.NoError(t, err)
 	defer file.Close()
-	_, err = file.WriteAt([]byte("?"), int64(strings.Index(string(content), layer[:1000])))
+	_, err = file.WriteAt([]byte("?"), int64(strings.Index(content, layer[:1000])))
 	require.NoError(t, err)
 }
 

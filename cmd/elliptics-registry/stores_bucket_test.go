@@ -53,8 +53,7 @@ func (*storeBackup) serve(t *testing.T, dir string) {
 // evicted layers are intact, and that it remembers what was purged.
 func requireBackupContinues(t *testing.T, dir, address string, want storeContents) {
 	t.Helper()
-	var status bucket.Status
-	require.NoError(t, json.Unmarshal([]byte(inStore(t, dir, "bucket", "sync", "--json")), &status))
+	status := decodeAs[bucket.Status](t, inStore(t, dir, "bucket", "sync", "--json"))
 	require.True(t, strings.HasPrefix(want.Backup.Earlier, status.Branch), "the branch changed to %s", status.Branch)
 	require.Empty(t, status.OpenBranches)
 	require.Equal(t, want.Backup.EvictedBlobs, status.EvictedBlobs)
@@ -76,13 +75,12 @@ func requireMissing(t *testing.T, address string, answers []storeAnswer) {
 // to that of a single server. The disk keeps all layers unless evict is true.
 func replacementOf(t *testing.T, original string, evict bool) (dir string) {
 	dir = t.TempDir()
-	text, err := os.ReadFile(filepath.Join(original, "registry.yml"))
-	require.NoError(t, err)
-	text = regexp.MustCompile(`embedded: .*, namespace`).ReplaceAll(text, []byte("embedded: "+dir+"/data, namespace"))
+	text := readFile(t, filepath.Join(original, "registry.yml"))
+	text = regexp.MustCompile(`embedded: .*, namespace`).ReplaceAllString(text, "embedded: "+dir+"/data, namespace")
 	if !evict {
-		text = bytes.Replace(text, []byte(", local: 16MiB"), nil, 1)
+		text = strings.Replace(text, ", local: 16MiB", "", 1)
 	}
-	require.NoError(t, os.WriteFile(filepath.Join(dir, "registry.yml"), text, 0o600))
+	writeFile(t, filepath.Join(dir, "registry.yml"), text)
 	return dir
 }
 

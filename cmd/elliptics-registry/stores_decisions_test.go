@@ -47,8 +47,7 @@ func (d *storeDecisions) requireExceptions(t *testing.T, dir, address string) {
 	require.True(t, stored.IsWithdrawn(d.Withdrawn.ID))
 
 	pull := func(e exceptions.Exception) int {
-		resp := storeClient(t, address).Do(http.MethodGet, "/v2/"+e.Repository+"/manifests/"+e.Target, nil, "Accept", ociImage)
-		return resp.StatusCode
+		return storeClient(t, address).Do(http.MethodGet, "/v2/"+e.Repository+"/manifests/"+e.Target, nil, "Accept", ociImage).StatusCode
 	}
 	require.Equal(t, http.StatusForbidden, pull(d.Withdrawn))
 	switch left := time.Until(d.Approved.Until); {

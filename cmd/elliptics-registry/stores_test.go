@@ -69,9 +69,7 @@ type storeAnswer struct {
 func storeOf(t *testing.T, commit string) (dir string, contents storeContents) {
 	t.Helper()
 	from := filepath.Join("..", "..", "testdata", "stores", commit)
-	text, err := os.ReadFile(from + ".json")
-	require.NoError(t, err)
-	require.NoError(t, json.Unmarshal(text, &contents))
+	contents = decodeAs[storeContents](t, readFile(t, from+".json"))
 	require.NotEmpty(t, contents.Answers)
 	file, err := os.Open(from + ".tar.gz")
 	require.NoError(t, err)
@@ -238,8 +236,7 @@ func TestVolumeOfEarlierVersion(t *testing.T) {
 	address, stop := serveStoreWith(t, link, dir)
 	defer stop()
 	require.Eventually(t, func() bool {
-		resp := storeClient(t, address).Do(http.MethodGet, "/readyz", nil)
-		return resp.StatusCode == http.StatusOK
+		return storeClient(t, address).Do(http.MethodGet, "/readyz", nil).StatusCode == http.StatusOK
 	}, storeTimeout, 50*time.Millisecond)
 	requirePages(t, address, want.Pages)
 	requireAnswers(t, address, want.Answers)
@@ -269,13 +266,8 @@ func testRecoverEarlierMember(t *testing.T, dir string, want storeContents) {
 	source := filepath.Join(dir, "source")
 	dir = filepath.Join(dir, "reg2")
 
-	// The ports in the archive may be in use on this machine.
 	address := porttest.Address(t)
-	file := filepath.Join(dir, "registry.yml")
-	text, err := os.ReadFile(file)
-	require.NoError(t, err)
-	text = regexp.MustCompile(`cluster: \[.*\], clusterlisten: "[^"]*"`).ReplaceAll(text, fmt.Appendf(nil, "cluster: [%q], clusterlisten: %[1]q", address))
-	require.NoError(t, os.WriteFile(file, text, 0o600))
+	moveMember(t, dir, address, []string{address})
 
 	inStore(t, dir, "cluster", "recover")
 	testEarlierStore(t, dir, source, want)
@@ -291,12 +283,7 @@ func TestClusterOfEarlierVersion(t *testing.T) {
 func testEarlierCluster(t *testing.T, dir string, want storeContents) {
 	addresses := unusedAddresses(t, 3)
 	for i, address := range addresses {
-		file := filepath.Join(dir, fmt.Sprint("reg", i+1), "registry.yml")
-		text, err := os.ReadFile(file)
-		require.NoError(t, err)
-		text = regexp.MustCompile(`cluster: \[.*\], clusterlisten: "[^"]*"`).ReplaceAll(text,
-			fmt.Appendf(nil, `cluster: ["%s"], clusterlisten: %q`, strings.Join(addresses, `", "`), address))
-		require.NoError(t, os.WriteFile(file, text, 0o600))
+		moveMember(t, filepath.Join(dir, fmt.Sprint("reg", i+1)), address, addresses)
 	}
 	var registries []string
 	for i := range addresses {
@@ -333,9 +320,7 @@ func testEarlierStore(t *testing.T, dir, sourceDir string, want storeContents) {
 		source, stopSource = serveStore(t, sourceDir)
 		defer stopSource()
 		file := filepath.Join(dir, "registry.yml")
-		text, err := os.ReadFile(file)
-		require.NoError(t, err)
-		require.NoError(t, os.WriteFile(file, bytes.Replace(text, []byte(`"http://127.0.0.1:2"`), []byte(source), 1), 0o600))
+		editFile(t, file, `"http://127.0.0.1:2"`, source)
 	}
 	address, stop := serveStore(t, dir)
 	requirePages(t, address, slices.Concat(want.Pages, want.BackedUpPages)) // first, because pulls change the pages
@@ -489,9 +474,7 @@ func withoutRepository(t *testing.T, answers []storeAnswer, repository string) [
 // inStore runs a command on the registry in a directory.
 func inStore(t *testing.T, dir string, args ...string) string {
 	t.Helper()
-	r := runIn(t, dir, args...)
-	require.Zero(t, r.status, "%s: %s%s", args, r.out, r.errOut)
-	return r.out
+	return mustRun(t, append(args, "--config", filepath.Join(dir, "registry.yml"))...).out
 }
 
 // A store that commit af6ed6b wrote uses the layout of CNCF Distribution. The first start converts
@@ -545,4 +528,11 @@ func TestImportConverts(t *testing.T) {
 		storeClient(t, address).Expect(http.StatusOK, http.MethodGet, a.Path, nil, "Accept", ociImage+", "+ociIndex)
 	}
 	stop()
+}
+
+// moveMember changes the addresses of an archived member, whose ports may be in use here.
+func moveMember(t *testing.T, dir, address string, cluster []string) {
+	file := filepath.Join(dir, "registry.yml")
+	old := regexp.MustCompile(`cluster: \[.*\], clusterlisten: "[^"]*"`).FindString(readFile(t, file))
+	editFile(t, file, old, fmt.Sprintf(`cluster: ["%s"], clusterlisten: %q`, strings.Join(cluster, `", "`), address))
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -33,8 +32,7 @@ func TestPrintedCommandsWork(t *testing.T) {
 			s := newDailySite(t, 1)
 			run := s.locally
 			if way == "by URL" {
-				token := filepath.Join(s.dir, "root's $token")
-				require.NoError(t, os.WriteFile(token, []byte(s.locally("token create --for root").out), 0o600))
+				token := writeFile(t, filepath.Join(s.dir, "root's $token"), s.locally("token create --for root").out)
 				run = func(line string) result { return runCommand(t, append(s.args(line, s.base), "--token-file", token)...) }
 			}
 			follow := func(printed result, command string) result {

@@ -19,7 +19,6 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-	"golang.org/x/crypto/bcrypt"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
@@ -66,12 +65,9 @@ type dailySite struct {
 func newDailySite(t *testing.T, machines int) *dailySite {
 	s := &dailySite{dir: t.TempDir(), issuer: oidctest.Start(t, "")}
 	write := func(name, content string) string {
-		require.NoError(t, os.WriteFile(filepath.Join(s.dir, name), []byte(content), 0o600))
-		return filepath.Join(s.dir, name)
+		return writeFile(t, filepath.Join(s.dir, name), content)
 	}
-	hash, err := bcrypt.GenerateFromPassword([]byte(worldPassword), bcrypt.MinCost)
-	require.NoError(t, err)
-	write("users", strings.ReplaceAll("root operator reader writer cleaner ", " ", ":"+string(hash)+"\n"))
+	write("users", usersWith(t, worldPassword, "root", "operator", "reader", "writer", "cleaner"))
 	write("ca.pem", string(s.issuer.PEM))
 	secret := write("secret", peers.NewSecret())
 	hub := upstream(t, func(p *pusher) { p.image("library/alpine", "3", "", "alpine", nil) })
@@ -340,7 +336,7 @@ func TestRemoteCommandsStayWithinTheirLogin(t *testing.T) {
 	require.Equal(t, result{out: "REPOSITORY\npublic/base\n"}, s.remotely("", "ls URL"))
 	require.Contains(t, s.remotely("", "ls URL shop/app").message(t), "docker login")
 	require.Equal(t, s.locally("du shop --json"), s.remotely("writer:"+worldPassword, "du URL shop --json"))
-	space := decodeAs[imageadmin.SpaceReport](t, []byte(s.remotely("", "du URL --unique --json").out))
+	space := decodeAs[imageadmin.SpaceReport](t, s.remotely("", "du URL --unique --json").out)
 	require.Len(t, space.Repositories, 1)
 	require.Equal(t, space.Total.Bytes, space.Repositories[0].Unique, "hidden repositories have the same layers")
 

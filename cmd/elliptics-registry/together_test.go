@@ -349,7 +349,7 @@ func (w *world) switchFollower() {
 // importCopy fills a new registry from the running main site, and checks it once.
 func (w *world) importCopy() {
 	s, password := w.newSite("copy", ""), filepath.Join(w.t.TempDir(), "password")
-	require.NoError(w.t, os.WriteFile(password, []byte(worldPassword), 0o600))
+	writeFile(w.t, password, worldPassword)
 	s.run(0, "import "+w.hq.base+" prod --username ci --password-file "+password)
 	require.NoError(w.t, s.start())
 	defer s.shutDown()
@@ -366,8 +366,8 @@ func (w *world) await(what string, done func() bool) {
 	}
 }
 
-func decodeAs[T any](t *testing.T, content []byte) (v T) {
+func decodeAs[T any, Text string | []byte](t *testing.T, content Text) (v T) {
 	t.Helper()
-	require.NoError(t, json.Unmarshal(content, &v), "%s", content)
+	require.NoError(t, json.Unmarshal([]byte(content), &v), "%s", content)
 	return v
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -14,7 +13,6 @@ import (
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
-	"golang.org/x/crypto/bcrypt"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
@@ -70,13 +68,7 @@ type worldSite struct {
 func newWorld(t *testing.T, seed uint64) *world {
 	w := &world{t: t, random: rand.New(rand.NewPCG(seed, 0)), users: filepath.Join(t.TempDir(), "users")}
 	w.signers = [2]*signaturetest.Signer{signaturetest.NewSigner(t), signaturetest.NewSigner(t)}
-	hash, err := bcrypt.GenerateFromPassword([]byte(worldPassword), bcrypt.MinCost)
-	require.NoError(t, err)
-	var users []byte
-	for _, user := range []string{"root", "ci", "node", "guest", "scanner", "lead"} {
-		users = fmt.Appendf(users, "%s:%s\n", user, hash)
-	}
-	require.NoError(t, os.WriteFile(w.users, users, 0o600))
+	writeFile(t, w.users, usersWith(t, worldPassword, "root", "ci", "node", "guest", "scanner", "lead"))
 
 	s3 := s3test.NewServer(t).Options
 	w.hq = w.newSite("the main site", fmt.Sprintf(`
@@ -130,7 +122,7 @@ policy:
 		s.address, s.dir, w.users, w.signers[0].KeyFile, w.signers[1].KeyFile, ifSet(p.admitsGuest, ", guest"), ifSet(p.robotIsAdmin, `, "robot:shop/ci"`),
 		ifSet(!p.distrustsSecondKey, ", second"), cmp.Or(ifSet(p.reportOnly, "report"), "enforce"), ifSet(p.excepted != "", exception),
 		ifSet(!p.hasNoApprovers, ", approvers: [lead]"), tagQuota)
-	require.NoError(w.t, os.WriteFile(filepath.Join(s.dir, "registry.yml"), []byte(text+s.sections+"\n"), 0o600))
+	writeFile(w.t, filepath.Join(s.dir, "registry.yml"), text+s.sections+"\n")
 }
 
 func (s *worldSite) shutDown() {

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -10,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"golang.org/x/crypto/bcrypt"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
@@ -27,10 +25,7 @@ func TestToken(t *testing.T) {
 	file := filepath.Join(dir, "registry.yml")
 	configuration, err := os.ReadFile(file)
 	require.NoError(t, err)
-	hash, err := bcrypt.GenerateFromPassword([]byte("s3cr3t"), bcrypt.MinCost)
-	require.NoError(t, err)
-	users := filepath.Join(dir, "users")
-	require.NoError(t, os.WriteFile(users, append([]byte("alice:"), hash...), 0o600))
+	users := writeFile(t, filepath.Join(dir, "users"), usersWith(t, "s3cr3t", "alice"))
 	without := configuration
 	configuration = fmt.Appendf(nil, "%s\nauth: {htpasswd: {realm: test, path: %s}}\n", configuration, users)
 	require.NoError(t, os.WriteFile(file, configuration, 0o600))
@@ -40,17 +35,14 @@ func TestToken(t *testing.T) {
 	listed := runIn(t, dir, "token", "list")
 	require.Regexp(t, `^ID +FOR +EXPIRES +LAST USE +ONLY FOR\n[0-9a-f]{16} +alice +never +never *\n`+id[1]+` +robot:shop-ci +\S+Z +never +pull push shop/\*\*\n$`, listed.out)
 	require.NotContains(t, listed.out, strings.TrimSpace(created.out))
-	var list tokenList
-	require.NoError(t, json.Unmarshal([]byte(runIn(t, dir, "token", "ls", "--json").out), &list))
+	list := decodeAs[tokenList](t, runIn(t, dir, "token", "ls", "--json").out)
 	require.Len(t, list.Tokens, 2)
 	require.Equal(t, []string{"shop/**"}, list.Tokens[1].Repositories)
 	require.Zero(t, runIn(t, dir, "token", "create", "--for", "alice", "--name", "laptop").status)
 	require.Regexp(t, `^ID +FOR +EXPIRES +LAST USE +ONLY FOR +NAME\n[^\0]* alice [^\n]* laptop\n`, runIn(t, dir, "token", "list").out)
 
 	// Changing the owner's password invalidates the token.
-	hash, err = bcrypt.GenerateFromPassword([]byte("another"), bcrypt.MinCost)
-	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(users, append([]byte("alice:"), hash...), 0o600))
+	writeFile(t, users, usersWith(t, "another", "alice"))
 	require.Regexp(t, `\n[0-9a-f]{16} +alice +ended +never *\n`, runIn(t, dir, "token", "list").out)
 
 	for _, check := range []string{"fsck", "scrub"} {
@@ -63,13 +55,12 @@ func TestToken(t *testing.T) {
 
 	// The audit log records these commands, but no secrets.
 	audit := filepath.Join(dir, "audit.log")
-	require.NoError(t, os.WriteFile(file, []byte(strings.Replace(string(configuration), "log: {", "log: {audit: "+audit+", ", 1)), 0o600))
+	writeFile(t, file, strings.Replace(string(configuration), "log: {", "log: {audit: "+audit+", ", 1))
 	secret := strings.TrimSpace(runIn(t, dir, "token", "create", "--for", "robot:audited").out)
 	require.Zero(t, runIn(t, dir, "token", "revoke", secret).status)
-	lines, err := os.ReadFile(audit)
-	require.NoError(t, err)
-	require.Regexp(t, `(?s)"action":"token create",.*"for":"robot:audited".*"action":"token revoke",.*"for":"robot:audited"`, string(lines))
-	require.NotContains(t, string(lines), secret)
+	lines := readFile(t, audit)
+	require.Regexp(t, `(?s)"action":"token create",.*"for":"robot:audited".*"action":"token revoke",.*"for":"robot:audited"`, lines)
+	require.NotContains(t, lines, secret)
 
 	for _, c := range []struct {
 		args   string
@@ -101,7 +92,7 @@ func TestToken(t *testing.T) {
 
 	// The commands apply policy.robots, and warn of tokens that will not work.
 	teams := strings.Replace(string(without), "policy:\n", "policy:\n  access: []\n  robots: [{name: shop, robots: ['shop/*'], expires: 7d}]\n", 1)
-	require.NoError(t, os.WriteFile(file, []byte(teams), 0o600))
+	writeFile(t, file, teams)
 	require.Contains(t, runIn(t, dir, "token", "create", "--for", "robot:shop/ci", "--expires", "8d").message(t), "limits tokens of robot:shop/ci to 7 days")
 	require.Regexp(t, `it expires at .*\nwarning: no rule in policy.access names robot:shop/ci`, runIn(t, dir, "token", "create", "--for", "robot:shop/ci").errOut)
 	require.Regexp(t, `warning: token \w+ of robot:shop/ci expires at `, runIn(t, dir, "token", "list").errOut)

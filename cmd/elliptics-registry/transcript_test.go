@@ -2,10 +2,8 @@ package main
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"fmt"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -17,7 +15,6 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/goldentest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
@@ -166,21 +163,13 @@ http: {addr: '127.0.0.1:0'}
 log: {level: error}
 storage: {delete: {enabled: true}, elliptics: {embedded: %s, sync: none}}
 %s`, data, transcriptRules)
-	require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
+	writeFile(t, file, text)
 	settings, err := config.Load(file)
 	require.NoError(t, err)
-	log := slog.New(slog.DiscardHandler)
-	opened, err := backend.Open(t.Context(), settings.Storage, log)
-	require.NoError(t, err)
-	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
-	defer cancel()
-	require.NoError(t, opened.Client.Wait(ctx, settings.Storage.Groups...))
-	records := opened.Store()
-	store, err := images.New(records, images.Options{})
-	require.NoError(t, err)
-	imagestest.CollectedUntil(t, records, time.Now())
-	before(&pusher{t, store})
-	require.NoError(t, opened.Close())
+	fillStorage(t, settings.Storage, func(p *pusher) {
+		imagestest.CollectedUntil(t, p.store.DB().Records(), time.Now())
+		before(p)
+	})
 	return dir, settings
 }
 

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -15,8 +14,7 @@ import (
 // is started.
 func TestUsageErrors(t *testing.T) {
 	dir := t.TempDir()
-	other := filepath.Join(dir, "other.yml")
-	require.NoError(t, os.WriteFile(other, []byte("version: 0.1\nstorage: {elliptics: {nodse: 'a:1:2'}}\n"), 0o600))
+	other := writeFile(t, filepath.Join(dir, "other.yml"), "version: 0.1\nstorage: {elliptics: {nodse: 'a:1:2'}}\n")
 	for _, c := range []struct {
 		args []string
 		want string

@@ -61,9 +61,7 @@ func TestUsers(t *testing.T) {
 	require.False(t, canLogIn(token), "the token of an earlier user with this name")
 
 	require.Contains(t, run("user", "rm", "alice").errOut, `remove "alice" from the policy`)
-	records, err := os.ReadFile(audit)
-	require.NoError(t, err)
-	require.Regexp(t, `"action":"user rm".*"for":"alice"`, string(records))
+	require.Regexp(t, `"action":"user rm".*"for":"alice"`, readFile(t, audit))
 }
 
 func TestPasswordsAsEditorsSaveThem(t *testing.T) {
@@ -88,7 +86,7 @@ func TestPasswordsAsEditorsSaveThem(t *testing.T) {
 func TestUserMistakes(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "htpasswd")
-	require.Zero(t, runCommand(t, "user", "add", "bob", "--file", file).status)
+	mustRun(t, "user", "add", "bob", "--file", file)
 	before := contentsOf(t, filepath.Dir(file))
 	for _, c := range []struct {
 		input, args string

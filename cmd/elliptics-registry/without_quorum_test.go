@@ -14,7 +14,6 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-	"golang.org/x/crypto/bcrypt"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
@@ -31,10 +30,7 @@ func startSurvivor(t *testing.T, edit func(string) string) (m *testMember, image
 	image = pushTestImage(t, upstream)
 	members, _ := startTestCluster(t, 3)
 	m = members[2]
-	hash, err := bcrypt.GenerateFromPassword([]byte("s3cr3t"), bcrypt.MinCost)
-	require.NoError(t, err)
-	users := filepath.Join(t.TempDir(), "users")
-	require.NoError(t, os.WriteFile(users, fmt.Appendf(nil, "anna:%s\n", hash), 0o600))
+	users := tempFile(t, "users", usersWith(t, "s3cr3t", "anna"))
 	m.restart(func(s string) string {
 		return s + fmt.Sprintf("auth: {htpasswd: {realm: test, path: %q}}\nmirror: {registries: [{name: example.com, url: %q}]}\n", users, upstream[0].base)
 	})
@@ -42,8 +38,7 @@ func startSurvivor(t *testing.T, edit func(string) string) (m *testMember, image
 	created := runProgram(t, nil, "token", "create", "--for", "robot:ci", "--config", m.config)
 	token = regexp.MustCompile(`ellreg_\w+`).FindString(created.out)
 	require.NotEmpty(t, token, created.errOut)
-	blocked := runProgram(t, nil, "mirror", "block", "example.com/app:bad", "--config", m.config)
-	require.Zero(t, blocked.status, blocked.errOut)
+	m.run(0, "mirror", "block", "example.com/app:bad")
 	require.Equal(t, http.StatusOK, first(m.get("/v2/app/manifests/"+image.String(), token)))
 
 	members[0].kill()
@@ -66,8 +61,7 @@ func TestAccessWithoutQuorum(t *testing.T) {
 	require.Equal(t, http.StatusOK, first(m.get("/v2/example.com/app/blobs/"+digest.FromString("{}").String(), "s3cr3t")))
 
 	// "status" blames the quorum, and not the token.
-	tokenFile := filepath.Join(t.TempDir(), "token")
-	require.NoError(t, os.WriteFile(tokenFile, []byte(token), 0o600))
+	tokenFile := tempFile(t, "token", token)
 	status := runProgram(t, nil, "status", m.base, "--token-file", tokenFile)
 	require.Regexp(t, `critical +registry-unavailable .*quorum`, status.out, status.errOut)
 }
@@ -91,8 +85,7 @@ func first(status int, _, _ string) int { return status }
 func TestQuorumLossManual(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	text, err := os.ReadFile("../../docs/runbooks/lost-quorum.md")
-	require.NoError(t, err)
+	text := readFile(t, "../../docs/runbooks/lost-quorum.md")
 	members, image := startTestCluster(t, 3)
 	m := members[2]
 	members[0].kill()
@@ -123,7 +116,7 @@ func TestQuorumLossManual(t *testing.T) {
 	status, _, warning := m.get("/v2/app/manifests/"+image.String(), "")
 	require.Equal(t, http.StatusOK, status)
 	require.NotEmpty(t, warning)
-	require.Contains(t, string(text), "Warning: "+warning)
+	require.Contains(t, text, "Warning: "+warning)
 	for path, want := range map[string]int{
 		"/v2/app/manifests/latest":                               http.StatusServiceUnavailable,
 		"/v2/app/blobs/" + digest.FromString("missing").String(): http.StatusServiceUnavailable,
@@ -137,8 +130,8 @@ func TestQuorumLossManual(t *testing.T) {
 
 	rescued := filepath.Join(t.TempDir(), "rescued")
 	here := strings.NewReplacer("/var/backups/rescued", rescued, "/etc/elliptics-registry/config.yml", m.config)
-	blocks := regexp.MustCompile("(?s)<!-- survivor (running|stopped) -->\\s+```console\n(.*?)```").FindAllStringSubmatch(string(text), -1)
-	require.Len(t, blocks, strings.Count(string(text), "```console"), "every block is run")
+	blocks := regexp.MustCompile("(?s)<!-- survivor (running|stopped) -->\\s+```console\n(.*?)```").FindAllStringSubmatch(text, -1)
+	require.Len(t, blocks, strings.Count(text, "```console"), "every block is run")
 	running := true
 	for _, block := range blocks {
 		switch {
@@ -147,8 +140,7 @@ func TestQuorumLossManual(t *testing.T) {
 			running = false
 			// An operator may have run "cluster rejoin" first. The recovery must cancel the pending
 			// rejoin.
-			r := runProgram(t, nil, "cluster", "rejoin", "--accept-loss", "--config", m.config)
-			require.Zero(t, r.status, r.errOut)
+			m.run(0, "cluster", "rejoin", "--accept-loss")
 		case !running:
 			m.start()
 			m.await("/v2/app/manifests/latest")

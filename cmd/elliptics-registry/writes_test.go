@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"net/http"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -38,8 +37,7 @@ mirror: {registries: [{name: vendor.test, url: %[1]q, repositories: ["shop/*"]}]
 		{proxy, "shop/app", http.StatusMethodNotAllowed},
 	} {
 		c.registry.api().Expect(c.status, "PUT", "/v2/"+c.repository+"/manifests/new", emptyIndex("new").Content, "Content-Type", ociIndex)
-		r := runCommand(t, "check-access", "anonymous", c.repository, "--config", c.registry.config)
-		require.Zero(t, r.status, r.errOut)
+		r := mustRun(t, "check-access", "anonymous", c.repository, "--config", c.registry.config)
 		require.Equal(t, c.status != http.StatusCreated, strings.Contains(r.errOut, "push is refused for everyone"), "%s: %s", c.repository, r.errOut)
 	}
 }
@@ -49,7 +47,7 @@ func TestProxyModeAcceptsReports(t *testing.T) {
 	proxy := startSite(t, "embedded", fmt.Sprintf("proxy: {remoteurl: 'http://%s', aliases: [vendor.test]}\n", porttest.Address(t)))[0]
 	input := filepath.Join(t.TempDir(), "images")
 	names := strings.TrimPrefix(proxy.base, "http://") + "/shop/app:1\nvendor.test/shop/app:2\nother.test/shop/app:3\n"
-	require.NoError(t, os.WriteFile(input, []byte(names), 0o600))
+	writeFile(t, input, names)
 
 	r := runCommand(t, "running", "report", proxy.base, "production", "--file", input)
 	require.Contains(t, r.out, "2 references of this registry, and 1 of other registries (other.test)", r.errOut)
