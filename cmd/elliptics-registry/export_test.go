@@ -96,7 +96,7 @@ func TestExportOfOneReplica(t *testing.T) {
 	r := runCommand(t, "export", out, "--config", file)
 	require.NotZero(t, r.status)
 	for _, args := range [][]string{{"--config", file, "--group", "2"}, {"--data", data}} {
-		r = mustRun(t, append([]string{"export", out, "--verify"}, args...)...)
+		mustRun(t, append([]string{"export", out, "--verify"}, args...)...)
 		require.Equal(t, []string{"1.0"}, tagsIn(t, filepath.Join(out, "shop/app")))
 		require.NoError(t, os.RemoveAll(out))
 	}

@@ -138,7 +138,7 @@ func TestHealthOfDirectory(t *testing.T) {
 	// configured address.
 	writeFile(t, filepath.Join(dir, "registry.json"), written)
 	onStore(t, dir, func(context.Context, *elliptics.Session) {
-		r = mustRun(t, "health", "--data", dir)
+		mustRun(t, "health", "--data", dir)
 	})
 }
 
