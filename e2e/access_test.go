@@ -17,6 +17,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidctest"
@@ -229,9 +230,9 @@ func accessRegistry(t *testing.T) (p *process, file, job string) {
 	for _, user := range []string{"reader", "writer", "root"} {
 		text.WriteString(passwordLine(t, user, secrettest.Password(user)))
 	}
-	writeFile(t, users, text.String())
+	filetest.Write(t, users, text.String())
 	file = filepath.Join(dir, "config.yml")
-	writeFile(t, file, "version: 0.1\nhttp: {addr: '127.0.0.1:0'}\nstorage: {delete: {enabled: true}, elliptics: {embedded: "+
+	filetest.Write(t, file, "version: 0.1\nhttp: {addr: '127.0.0.1:0'}\nstorage: {delete: {enabled: true}, elliptics: {embedded: "+
 		filepath.Join(dir, "data")+"}}\nauth:\n  htpasswd: {realm: test, path: "+users+"}\n  oidc: [{name: ci, issuer: '"+issuer.URL+"', audience: registry, ca: "+authorities+", user: project}]\n"+accessRules)
 	claims := oidctest.Claims{"iss": issuer.URL, "aud": "registry", "project": "acme/shop", "exp": time.Now().Add(time.Hour).Unix()}
 	return serve(t, "--config", file), file, issuer.Token(claims)
@@ -342,7 +343,7 @@ func loginFile(t *testing.T, addr, user, password string) string {
 	if user != "" {
 		logins[addr] = map[string]string{"auth": base64.StdEncoding.EncodeToString([]byte(user + ":" + password))}
 	}
-	return tempFile(t, "config.json", string(mustJSON(t, map[string]any{"auths": logins})))
+	return filetest.Temp(t, "config.json", string(mustJSON(t, map[string]any{"auths": logins})))
 }
 
 // asRoot returns a client that logs in as root, with Basic authentication.
@@ -402,7 +403,7 @@ func TestLogins(t *testing.T) {
 			require.NoError(t, login(a, ":"))
 		})
 	}
-	kept := readFile(t, config)
+	kept := filetest.Read(t, config)
 	require.Contains(t, kept, base64.StdEncoding.EncodeToString([]byte("reader:"+secrettest.Password("reader"))))
 	require.NotContains(t, kept, "identitytoken")
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
@@ -262,7 +263,7 @@ func TestAlerts(t *testing.T) {
 func TestAlertsOfEmbeddedNode(t *testing.T) {
 	t.Parallel()
 	outer, dir := smallDisk(t, 150<<20), t.TempDir()
-	image := writeFile(t, filepath.Join(outer, "image"), "")
+	image := filetest.Write(t, filepath.Join(outer, "image"), "")
 	require.NoError(t, os.Truncate(image, 300<<20)) // larger than the backing disk, so that writes fail late, as on a broken disk
 	must(t, nil, "mkfs.ext4", "-q", "-O", "^has_journal", image)
 	must(t, nil, "mount", "-o", "loop", image, dir)

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 )
 
 // import reads the objects that Distribution's own s3 driver has written.
@@ -17,7 +19,7 @@ func TestBucketOfDistribution(t *testing.T) {
 	distribution := program(t, "distribution")
 	forEachS3Server(t, func(t *testing.T, s *s3Server) {
 		old := &process{addr: "127.0.0.1:" + freePort(t)}
-		config := tempFile(t, "config.yml", fmt.Sprintf(`version: 0.1
+		config := filetest.Temp(t, "config.yml", fmt.Sprintf(`version: 0.1
 http: {addr: %q}
 storage:
   delete: {enabled: true}

@@ -15,6 +15,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
 )
 
@@ -63,7 +64,7 @@ func runServer(t *testing.T, env []string, url string, status int, path string, 
 func startGarage(t *testing.T) *s3Server {
 	s, dir := newS3Server(t, "garage"), t.TempDir()
 	config := filepath.Join(dir, "garage.toml")
-	writeFile(t, config, fmt.Sprintf(`metadata_dir = "%[1]s/meta"
+	filetest.Write(t, config, fmt.Sprintf(`metadata_dir = "%[1]s/meta"
 data_dir = "%[1]s/data"
 db_engine = "sqlite"
 replication_factor = 1

@@ -13,11 +13,13 @@ import (
 
 	"github.com/minio/minio-go/v7"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 )
 
 // markedBlock returns the code block that follows a comment in a page of the manual.
 func markedBlock(t *testing.T, page, comment string) string {
-	_, rest, found := strings.Cut(readFile(t, "../docs/"+page), "<!-- "+comment+" -->\n")
+	_, rest, found := strings.Cut(filetest.Read(t, "../docs/"+page), "<!-- "+comment+" -->\n")
 	require.True(t, found, "the page has no comment %q", comment)
 	return codeBlock.FindStringSubmatch(rest)[2]
 }
@@ -105,7 +107,7 @@ func TestBucketSetupErrors(t *testing.T) {
 			t.Run(c.name, func(t *testing.T) {
 				t.Parallel()
 				text := fmt.Appendf(nil, "version: 0.1\nstorage: {elliptics: {embedded: %s}}\nbucket: {url: %s}\n", t.TempDir(), c.url)
-				config := tempFile(t, "config.yml", string(text))
+				config := filetest.Temp(t, "config.yml", string(text))
 				out, err := command(t, slices.Concat(s.env(s.writer), c.env), "elliptics-registry", "check-config", "--connect", "--timeout", "1m", config)
 				require.Contains(t, out, c.want)
 				if c.want == works {

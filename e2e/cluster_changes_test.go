@@ -18,6 +18,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
@@ -65,7 +66,7 @@ var (
 // follow executes all commands in one section of docs/recipes/cluster-changes.md.
 func (r *runbook) follow(heading string) {
 	r.t.Helper()
-	_, section, _ := strings.Cut(readFile(r.t, "../docs/recipes/cluster-changes.md"), "\n## "+heading+"\n")
+	_, section, _ := strings.Cut(filetest.Read(r.t, "../docs/recipes/cluster-changes.md"), "\n## "+heading+"\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	lines := runbookLine.FindAllStringSubmatch(section, -1)
 	require.NotEmpty(r.t, lines, "the page has commands under %q", heading)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/certs"
 )
 
@@ -88,7 +89,7 @@ func (e swapEngine) exec(t *testing.T, args ...string) (string, error) {
 
 // addShell builds the recipe's Dockerfile. Debian's static BusyBox stands in for Docker Hub's.
 func (e swapEngine) addShell(t *testing.T) swapEngine {
-	_, rest, _ := strings.Cut(readFile(t, "../docs/recipes/replace-distribution.md"), "```dockerfile\n")
+	_, rest, _ := strings.Cut(filetest.Read(t, "../docs/recipes/replace-distribution.md"), "```dockerfile\n")
 	recipe, _, _ := strings.Cut(rest, "```")
 	dir := t.TempDir()
 	must(t, nil, "cp", program(t, "busybox"), dir)

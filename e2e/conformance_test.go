@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"path/filepath"
 	"testing"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 )
 
 // TestConformance runs the OCI conformance suite with its default options, both for the released
@@ -33,7 +35,7 @@ http: {addr: 127.0.0.1:0}
 storage: {delete: {enabled: true}, elliptics: {embedded: %q}}
 validation: {disabled: true}
 `, filepath.Join(dir, "data"))
-		writeFile(t, file, text)
+		filetest.Write(t, file, text)
 		conformance(t, serve(t, "--config", file), "OCI_VERSION=dev", "OCI_DATA_SPARSE=true")
 	})
 }

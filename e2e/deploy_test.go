@@ -19,6 +19,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 )
 
 // container is a container defined by a file under deploy/: its host name and its command.
@@ -75,7 +77,7 @@ func (d deployment) run(t *testing.T) {
 		names = append(names, name, "127.0.0.1:"+freePort(t))
 	}
 	if len(d.cluster) > 0 {
-		writeFile(t, secret, must(t, nil, "elliptics-registry", "cluster", "secret"))
+		filetest.Write(t, secret, must(t, nil, "elliptics-registry", "cluster", "secret"))
 	}
 	for i, c := range d.registry {
 		var env []string
@@ -87,7 +89,7 @@ func (d deployment) run(t *testing.T) {
 		text := strings.Replace(config, "addr: :5000", "addr: 127.0.0.1:"+freePort(t), 1)
 		require.NotEqual(t, config, text)
 		inThisProcess := strings.NewReplacer(append(names, inImage, data, "/etc/elliptics-registry/cluster.secret", secret, "/run/secrets/cluster", secret, "/etc/elliptics-registry/config.yml", file)...)
-		writeFile(t, file, inThisProcess.Replace(text))
+		filetest.Write(t, file, inThisProcess.Replace(text))
 		args := slices.Clone(c.args)
 		for i := range args {
 			args[i] = inThisProcess.Replace(args[i])
@@ -144,7 +146,7 @@ func composeDeployment(t *testing.T) (d deployment) {
 	for range d.cluster {
 		d.registry = append(d.registry, container{args: args})
 	}
-	d.config = readFile(t, "../deploy/container/config.yml")
+	d.config = filetest.Read(t, "../deploy/container/config.yml")
 	return d
 }
 
@@ -160,7 +162,7 @@ func renderChart(t *testing.T, values string, flags ...string) string {
 func chartDeployment(t *testing.T, values string) deployment {
 	t.Helper()
 	rendered := strings.ReplaceAll(renderChart(t, values), "/var/backups/elliptics-registry", inImage+"-backup")
-	file := tempFile(t, "rendered.yml", rendered)
+	file := filetest.Temp(t, "rendered.yml", rendered)
 	return kubernetesDeployment(t, file)
 }
 
@@ -185,7 +187,7 @@ func unpackChart(t *testing.T, rendered, dir, port string) {
 				require.NoError(t, err)
 				content = string(b)
 			}
-			writeFile(t, filepath.Join(dir, name), here.Replace(content))
+			filetest.Write(t, filepath.Join(dir, name), here.Replace(content))
 		}
 	}
 }
@@ -198,7 +200,7 @@ func TestChartLogins(t *testing.T) {
 	file := func(name string) string { return filepath.Join(dir, name) }
 	unpackChart(t, renderChart(t, "url=http://localhost:"+port+",auth.anonymousPull=true"), dir, port)
 	p := start(t, registryLine, "serve", "--config", file("config.yml"))
-	password := readFile(t, file("password"))
+	password := filetest.Read(t, file("password"))
 	image, anonymous, admin := imageTar(t), []string{"DOCKER_CONFIG=" + t.TempDir()}, []string{"DOCKER_CONFIG=" + t.TempDir()}
 	must(t, admin, "crane", "auth", "login", p.addr, "-u", "admin", "-p", password)
 
@@ -286,7 +288,7 @@ func kubernetesDeployment(t *testing.T, file string) (d deployment) {
 // The crontab has the same commands as the systemd timers. TestDebianPackage runs the commands of
 // the timers.
 func TestCrontabIsThatOfTheTimers(t *testing.T) {
-	b := readFile(t, "../deploy/cron/elliptics-registry")
+	b := filetest.Read(t, "../deploy/cron/elliptics-registry")
 	words := func(s string) []string { // ignores the order, and the arguments that only silence cron
 		list := slices.DeleteFunc(strings.Fields(s), func(w string) bool { return w == "--quiet" })
 		slices.Sort(list)
@@ -300,7 +302,7 @@ func TestCrontabIsThatOfTheTimers(t *testing.T) {
 		if job == "export" {
 			job = "backup"
 		}
-		unit := readFile(t, "../deploy/systemd/elliptics-registry-"+job+".service")
+		unit := filetest.Read(t, "../deploy/systemd/elliptics-registry-"+job+".service")
 		_, command, _ := strings.Cut(unit, "ExecStart=/usr/bin/elliptics-registry ")
 		command, _, _ = strings.Cut(command, "\n")
 		require.Equal(t, words(command), words(m[1]))

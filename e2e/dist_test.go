@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 )
 
 // dist returns the directory with the output of `make dist` for this platform. That output is built
@@ -58,7 +60,7 @@ func TestDistIsReproducible(t *testing.T) {
 	require.NoError(t, buildDist(clone, again))
 
 	sums := func(dir string) []string {
-		return strings.Split(strings.TrimSpace(readFile(t, filepath.Join(dir, "SHA256SUMS"))), "\n")
+		return strings.Split(strings.TrimSpace(filetest.Read(t, filepath.Join(dir, "SHA256SUMS"))), "\n")
 	}
 	first, second := sums(dist(t)), sums(again)
 	require.GreaterOrEqual(t, len(second), 5, "program, SBOM, two packages, image")

@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
@@ -90,7 +91,7 @@ func helloRoot(t *testing.T, size int64) string {
 	data, err := io.ReadAll(content(7, size))
 	require.NoError(t, err)
 	archive := registrytest.Tar("hello", string(helloProgram(t)), "data", string(data))
-	return tempFile(t, "root.tar", string(archive))
+	return filetest.Temp(t, "root.tar", string(archive))
 }
 
 // helloImage imports the root file system from helloRoot into the engine as an image.

@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 )
 
 // manualPage hands out the code blocks of a Markdown file in order.
@@ -25,7 +27,7 @@ var codeBlock = regexp.MustCompile("(?ms)^```(\\w*)\n(.*?)^```$")
 // readManualPage reads a file of the repository, and replaces text as strings.NewReplacer does, for
 // example the addresses on the page with those of the test.
 func readManualPage(t *testing.T, path string, oldnew ...string) *manualPage {
-	text := readFile(t, filepath.Join("..", path))
+	text := filetest.Read(t, filepath.Join("..", path))
 	return &manualPage{t, codeBlock.FindAllStringSubmatch(strings.NewReplacer(oldnew...).Replace(text), -1)}
 }
 
@@ -50,7 +52,7 @@ func (p *manualPage) skipTo(language string) {
 func (p *manualPage) save(language, path string) {
 	p.t.Helper()
 	require.NoError(p.t, os.MkdirAll(filepath.Dir(path), 0o700))
-	writeFile(p.t, path, p.next(language))
+	filetest.Write(p.t, path, p.next(language))
 }
 
 // run runs the commands of the next code block in dir. If the block shows output, the commands must
@@ -115,7 +117,7 @@ func TestEllipticsPage(t *testing.T) {
 	page.run(dir, nil, registryLine)
 	page.run(dir, docker, nil)
 	pushAndPull("localhost" + ports[":5000"])
-	require.Contains(t, readFile(t, filepath.Join(dir, "elliptics.log")), "connected to an elliptics node")
+	require.Contains(t, filetest.Read(t, filepath.Join(dir, "elliptics.log")), "connected to an elliptics node")
 	page.run(dir, nil, nil) // convert-config
 
 	clone, err := filepath.Abs("..")

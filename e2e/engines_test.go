@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 )
 
 // containersStore returns the arguments that give podman and buildah an isolated image store.
@@ -70,7 +72,7 @@ func startContainerd(t *testing.T) []string {
 	t.Helper()
 	dir := t.TempDir()
 	in := func(name string) string { return filepath.Join(dir, name) }
-	writeFile(t, in("config.toml"), "version = 2\ndisabled_plugins = [\"io.containerd.grpc.v1.cri\"]\n")
+	filetest.Write(t, in("config.toml"), "version = 2\ndisabled_plugins = [\"io.containerd.grpc.v1.cri\"]\n")
 	log, err := os.Create(in("log"))
 	require.NoError(t, err)
 	defer log.Close()
@@ -130,13 +132,13 @@ func TestContainerd(t *testing.T) {
 // containerd accepts the configuration from docs/recipes/container-runtimes.md, without which
 // containerd would ignore certs.d.
 func TestContainerdConfigPath(t *testing.T) {
-	_, after, ok := strings.Cut(readFile(t, "../docs/recipes/container-runtimes.md"), "```toml\nversion = 2\n")
+	_, after, ok := strings.Cut(filetest.Read(t, "../docs/recipes/container-runtimes.md"), "```toml\nversion = 2\n")
 	require.True(t, ok)
 	section, _, _ := strings.Cut(after, "```")
-	file := tempFile(t, "config.toml", "version = 2\n"+section)
+	file := filetest.Temp(t, "config.toml", "version = 2\n"+section)
 	require.Regexp(t, `config_path = ["']/etc/containerd/certs\.d["']`, must(t, nil, "containerd", "--config", file, "config", "dump"))
 
-	writeFile(t, file, "version = 2\n")
+	filetest.Write(t, file, "version = 2\n")
 	_, err := command(t, nil, "elliptics-registry", "mirror", "check", "--containerd-config", file, "docker.io/library/app:1")
 	require.ErrorContains(t, err, "containerd reads no hosts.toml")
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
@@ -70,14 +71,14 @@ func (b *bucketBed) setBucket(url, local string) {
 
 func setBucketSection(t *testing.T, m *machine, url, local string) {
 	file := m.args[len(m.args)-1]
-	text, _, _ := strings.Cut(readFile(t, file), "bucket:")
+	text, _, _ := strings.Cut(filetest.Read(t, file), "bucket:")
 	if url != "" {
 		text += "bucket:\n  url: " + url + "\n"
 	}
 	if local != "" {
 		text += "  local: " + local + "\n"
 	}
-	writeFile(t, file, text)
+	filetest.Write(t, file, text)
 }
 
 func (b *bucketBed) startAll() {

@@ -21,6 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/certtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
@@ -45,7 +46,7 @@ func newExample(t *testing.T, replace ...string) *example {
 	dir := t.TempDir()
 	pair := exampleCertificate(t, time.Now().Add(time.Hour))
 	pair.Write(t, dir)
-	writeFile(t, filepath.Join(dir, "htpasswd"), passwordLine(t, "alice", "s3cr3t"))
+	filetest.Write(t, filepath.Join(dir, "htpasswd"), passwordLine(t, "alice", "s3cr3t"))
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "auth.pem"), pair.CertPEM, 0o600))
 	pool := x509.NewCertPool()
 	pool.AddCert(pair.Cert)
@@ -55,8 +56,8 @@ func newExample(t *testing.T, replace ...string) *example {
 
 // file copies a file of the example.
 func (e *example) file(t *testing.T, path string) string {
-	text := readFile(t, filepath.Join("..", "examples", path))
-	return writeFile(t, filepath.Join(e.dir, filepath.Base(path)), e.replace.Replace(text))
+	text := filetest.Read(t, filepath.Join("..", "examples", path))
+	return filetest.Write(t, filepath.Join(e.dir, filepath.Base(path)), e.replace.Replace(text))
 }
 
 // serve checks the configuration, and starts a registry with it.
@@ -78,7 +79,7 @@ func (e *example) api(t *testing.T, address string) registrytest.Client {
 func (e *example) pushAndPull(t *testing.T, address, credentials string, flags ...string) {
 	dir := filepath.Join(e.dir, "certs")
 	require.NoError(t, os.MkdirAll(dir, 0o700))
-	writeFile(t, filepath.Join(dir, "ca.crt"), readFile(t, filepath.Join(e.dir, "cert.pem")))
+	filetest.Write(t, filepath.Join(dir, "ca.crt"), filetest.Read(t, filepath.Join(e.dir, "cert.pem")))
 	image := imageTar(t)
 	push, pull := []string{"copy", "--dest-cert-dir", dir}, []string{"copy", "--src-cert-dir", dir}
 	if credentials != "" {
@@ -166,7 +167,7 @@ func (e *example) nginx(t *testing.T, port string, paths ...string) {
 		fmt.Fprintf(&includes, "include %s; ", e.file(t, path))
 	}
 	whole := filepath.Join(e.dir, "whole.conf")
-	writeFile(t, whole, fmt.Sprintf("daemon off; master_process off; pid %s/pid; error_log stderr; events {}\nhttp { access_log off; client_body_temp_path %[1]s; proxy_temp_path %[1]s; %s}\n", e.dir, &includes))
+	filetest.Write(t, whole, fmt.Sprintf("daemon off; master_process off; pid %s/pid; error_log stderr; events {}\nhttp { access_log off; client_body_temp_path %[1]s; proxy_temp_path %[1]s; %s}\n", e.dir, &includes))
 	must(t, nil, "nginx", "-t", "-c", whole)
 	background(t, port, "nginx", "-c", whole)
 }
@@ -189,7 +190,7 @@ func TestExampleCaddy(t *testing.T) {
 		"# /etc/caddy/Caddyfile", "{\n\tadmin off\n\tauto_https disable_redirects\n}")
 	e.serve(t, "caddy/config.yml")
 	file := e.file(t, "caddy/Caddyfile")
-	writeFile(t, file, e.replace.Replace(readFile(t, file))) // a second pass replaces the paths inside the replacements
+	filetest.Write(t, file, e.replace.Replace(filetest.Read(t, file))) // a second pass replaces the paths inside the replacements
 	background(t, front, "caddy", "run", "--adapter", "caddyfile", "--config", file)
 	e.pushAndPull(t, "127.0.0.1:"+front, "alice:s3cr3t")
 	e.takesLongPasswords(t, "127.0.0.1:"+front)
@@ -248,12 +249,12 @@ func TestExampleKubernetesCache(t *testing.T) {
 	require.NoError(t, os.WriteFile(config, text, 0o600))
 	start(t, registryLine, "serve", "--config", config)
 
-	_, hosts, _ := strings.Cut(readFile(t, guide+"README.md"), "hosts.toml <<END\n")
+	_, hosts, _ := strings.Cut(filetest.Read(t, guide+"README.md"), "hosts.toml <<END\n")
 	hosts, _, ended := strings.Cut(hosts, "END\n")
 	require.True(t, ended)
 	require.NoError(t, os.Mkdir(filepath.Join(dir, "_default"), 0o700))
 	hosts = strings.Replace(hosts, "https://mirror.example.com", address, 1)
-	writeFile(t, filepath.Join(dir, "_default", "hosts.toml"), hosts)
+	filetest.Write(t, filepath.Join(dir, "_default", "hosts.toml"), hosts)
 
 	found := must(t, nil, "elliptics-registry", "mirror", "check", "--hosts-dir", dir, "docker.io/library/app:1")
 	require.Contains(t, found, address+" has docker.io/library/app:1")

@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
@@ -24,7 +25,7 @@ func TestFailedSync(t *testing.T) {
 	dir := t.TempDir()
 	disk := mountFaulty(t, dir)
 	data := filepath.Join(disk.mount, "data")
-	file := writeFile(t, filepath.Join(dir, "value"), strings.Repeat("value ", 20_000))
+	file := filetest.Write(t, filepath.Join(dir, "value"), strings.Repeat("value ", 20_000))
 	elliptics := func(args ...string) (string, error) {
 		return command(t, nil, "elliptics-registry", append([]string{"elliptics", "--data", data}, args...)...)
 	}

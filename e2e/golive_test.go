@@ -25,6 +25,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
@@ -128,7 +129,7 @@ func TestGoLiveWithREADME(t *testing.T) {
 	must(t, docker, "docker", "push", "localhost:5000/first")
 	first.stop()
 
-	readme := readFile(t, "../README.md")
+	readme := filetest.Read(t, "../README.md")
 	install := regexp.MustCompile(`(?m)^\$ sudo (install .*)`).FindStringSubmatch(readme)
 	h.run("sh", "-ec", "cd /home/ann; "+install[1])
 	section := regexp.MustCompile("(?s)## Go live.*?`sudo (.*?)`.*?```console\n(.*?)\n```").FindStringSubmatch(readme)
@@ -160,7 +161,7 @@ func TestGoLiveWithContainer(t *testing.T) {
 	_, image, _ := strings.Cut(strings.TrimSpace(loaded), "Loaded image: ")
 	t.Cleanup(func() { _, _ = command(t, docker, "docker", "rm", "-f", "registry") })
 
-	manual := readFile(t, "../docs/guide/02-go-live.md")
+	manual := filetest.Read(t, "../docs/guide/02-go-live.md")
 	commands, _ := splitTranscript(regexp.MustCompile("(?m)^\\$ docker run .* init [^`]*").FindString(manual))
 	steps := must(t, docker, "sh", "-ec", strings.NewReplacer("elliptics-registry:V", image, "--rm", "--rm --network none",
 		"-p 80:80 -p 443:443", "--network host --read-only --cap-drop ALL --health-interval 1s -e SSL_CERT_FILE=/trust.pem -e "+usePebbleEnv+" -v "+authority.trust+":/trust.pem",
@@ -187,7 +188,7 @@ func newACMERegistry(t *testing.T, number int) acmeRegistry {
 // start returns the running registry and its configuration file.
 func (r acmeRegistry) start(t *testing.T) (*process, string) {
 	users := filepath.Join(t.TempDir(), "users")
-	config := tempFile(t, "config.yml", fmt.Sprintf(`version: 0.1
+	config := filetest.Temp(t, "config.yml", fmt.Sprintf(`version: 0.1
 http: {addr: "%s:443", tls: {letsencrypt: {hosts: [%s], cachefile: %q, directoryurl: %q}}}
 storage: {elliptics: {embedded: %q}}
 auth: {htpasswd: {realm: test, path: %q}}

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 )
 
 const (
@@ -195,7 +197,7 @@ func (r *guideReader) addRobot() string {
 
 // replaceServer installs the package on a new server, and copies the given paths to it.
 func (r *guideReader) replaceServer(paths string) {
-	saved := tempFile(r.t, "saved.tar", r.onServer("tar -cP "+paths))
+	saved := filetest.Temp(r.t, "saved.tar", r.onServer("tar -cP "+paths))
 	r.server = r.newMachine("/")
 	r.onServer("apt install")
 	copyInto(r.t, r.server, saved, "/saved.tar")

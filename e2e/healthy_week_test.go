@@ -21,6 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/probe"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
@@ -67,7 +68,7 @@ func newCompany(t *testing.T, keepsNotices bool) *company {
 
 	c.certificate = certificateUntil(t, time.Now().Add(time.Hour))
 	proxy := fmt.Sprintf(faultyProxy, t.TempDir(), port, c.certificate, back, "proxy_buffering on;")
-	file := writeFile(t, filepath.Join(dir, "nginx.conf"), strings.ReplaceAll(proxy, "http://", "https://"))
+	file := filetest.Write(t, filepath.Join(dir, "nginx.conf"), strings.ReplaceAll(proxy, "http://", "https://"))
 	background(t, port, "nginx", "-c", file)
 	return c
 }
@@ -78,9 +79,9 @@ func (c *company) run(args ...string) string {
 }
 
 func (c *company) edit(pattern, replacement string) {
-	text := readFile(c.t, c.config)
+	text := filetest.Read(c.t, c.config)
 	require.Regexp(c.t, pattern, text)
-	writeFile(c.t, c.config, regexp.MustCompile(pattern).ReplaceAllLiteralString(text, replacement))
+	filetest.Write(c.t, c.config, regexp.MustCompile(pattern).ReplaceAllLiteralString(text, replacement))
 }
 
 // problems runs "status", and returns its problems by their codes.
@@ -182,7 +183,7 @@ func (c *company) liveThroughAWeek() {
 	requireLog(c.t, c.process, "parts=")
 	c.run("rm", "team/old:1")
 	c.run("garbage-collect")
-	approver := tempFile(c.t, "token", c.token("alice").password)
+	approver := filetest.Temp(c.t, "token", c.token("alice").password)
 	exception := func(action string, args ...string) string {
 		common := []string{"exception", action, "https://" + c.front, "--token-file", approver, "--ca", c.certificate}
 		return must(c.t, nil, "elliptics-registry", append(common, args...)...)

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 )
 
 func TestHelm(t *testing.T) {
@@ -24,8 +26,8 @@ func TestHelm(t *testing.T) {
 
 	out := t.TempDir()
 	must(t, env, "helm", "pull", "--plain-http", repo+"/web", "--version", "1.2.3+build.4", "--destination", out)
-	want := readFile(t, packed)
-	got := readFile(t, filepath.Join(out, "web-1.2.3+build.4.tgz"))
+	want := filetest.Read(t, packed)
+	got := filetest.Read(t, filepath.Join(out, "web-1.2.3+build.4.tgz"))
 	require.Equal(t, want, got)
 
 	// Helm finds the newest version through the tag list.

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.yaml.in/yaml/v3"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
@@ -52,7 +53,7 @@ func newFilm(t *testing.T, address string, step time.Duration) *film {
 // take scrapes the metrics, and repeats their values for the given number of steps.
 func (f *film) take(steps int) {
 	f.t.Helper()
-	watched := metricName.FindAllString(readFile(f.t, f.rules), -1)
+	watched := metricName.FindAllString(filetest.Read(f.t, f.rules), -1)
 	now := map[string]string{`up{job="elliptics-registry"}`: "0"}
 	if resp, err := registrytest.New(f.t, "http://"+f.address).Try(http.MethodGet, "/metrics", nil); resp.Response != nil {
 		require.Equal(f.t, http.StatusOK, resp.StatusCode)

@@ -17,6 +17,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 )
 
@@ -45,7 +46,7 @@ func TestImportFromRunningRegistry(t *testing.T) {
 // and the data directory.
 func serveOther(t *testing.T, path, name, configFormat string) string {
 	port, file := freePort(t), filepath.Join(t.TempDir(), name)
-	writeFile(t, file, fmt.Sprintf(configFormat, port, t.TempDir()))
+	filetest.Write(t, file, fmt.Sprintf(configFormat, port, t.TempDir()))
 	cmd := exec.Command(path, "serve", file)
 	cmd.Env = append(os.Environ(), "OTEL_TRACES_EXPORTER=none")
 	p := begin(t, regexp.MustCompile(`()`), cmd)
@@ -57,7 +58,7 @@ func serveOther(t *testing.T, path, name, configFormat string) string {
 func checkImport(t *testing.T, source string) {
 	dir := t.TempDir()
 	file := func(name, content string) string {
-		return writeFile(t, filepath.Join(dir, name), content)
+		return filetest.Write(t, filepath.Join(dir, name), content)
 	}
 	push := func(reference, config, layer string, flags ...string) {
 		must(t, nil, "oras", append([]string{"push", "--plain-http", "--disable-path-validation", "--config", config, source + "/" + reference, layer}, flags...)...)

@@ -25,6 +25,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
@@ -91,7 +92,7 @@ func TestMirrorManyClients(t *testing.T) {
 	const clients, layers, limit = 100, 8, 400 << 20
 	size := mebibytes(t, "E2E_MIRROR", 32)
 	upstream := newSlowRegistry(t, layers, size/layers)
-	config := tempFile(t, "config.yml", fmt.Sprintf("version: 0.1\nstorage: {elliptics: {embedded: %s}}\nmirror: {registries: [{name: docker.io, url: '%s'}]}\n", t.TempDir(), upstream.URL))
+	config := filetest.Temp(t, "config.yml", fmt.Sprintf("version: 0.1\nstorage: {elliptics: {embedded: %s}}\nmirror: {registries: [{name: docker.io, url: '%s'}]}\n", t.TempDir(), upstream.URL))
 	p := serve(t, "--config", config)
 	small := mustPushBlob(t, p, "small", content(200, 10_000))
 	others := startTimedPulls(t, p, "small", small)

@@ -14,6 +14,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 )
 
 // mirrorGuide is the text of docs/guide/07-cache.md, with its addresses replaced by those of the
@@ -24,7 +26,7 @@ type mirrorGuide struct {
 }
 
 func readMirrorGuide(t *testing.T, replace ...string) *mirrorGuide {
-	return &mirrorGuide{readFile(t, "../docs/guide/07-cache.md"), strings.NewReplacer(replace...)}
+	return &mirrorGuide{filetest.Read(t, "../docs/guide/07-cache.md"), strings.NewReplacer(replace...)}
 }
 
 // configuration returns a registry configuration with the given section from the guide.
@@ -56,7 +58,7 @@ func (g *mirrorGuide) client(t *testing.T, name string) string {
 	require.NotEmpty(t, path, "the guide names no file for %s", name)
 	file := filepath.Join(t.TempDir(), path)
 	require.NoError(t, os.MkdirAll(filepath.Dir(file), 0o700))
-	writeFile(t, file, g.replace.Replace(content))
+	filetest.Write(t, file, g.replace.Replace(content))
 	return file
 }
 
@@ -110,7 +112,7 @@ func TestMirrorClients(t *testing.T) {
 		"https://registry-1.docker.io", "http://"+hub.addr,
 		"registry.example.com", address)
 	run := func(port, section string) *process {
-		file := tempFile(t, "config.yml", fmt.Sprintf("version: 0.1\nhttp: {addr: '127.0.0.1:%s', host: 'https://127.0.0.1:%[1]s', tls: {certificate: %s/cert.pem, key: %[2]s/key.pem}}\nstorage: {elliptics: {embedded: %s}}\n%s",
+		file := filetest.Temp(t, "config.yml", fmt.Sprintf("version: 0.1\nhttp: {addr: '127.0.0.1:%s', host: 'https://127.0.0.1:%[1]s', tls: {certificate: %s/cert.pem, key: %[2]s/key.pem}}\nstorage: {elliptics: {embedded: %s}}\n%s",
 			port, e.dir, t.TempDir(), guide.configuration(t, section)))
 		must(t, nil, "elliptics-registry", "check-config", file)
 		return start(t, registryLine, "serve", "--config", file)
@@ -124,7 +126,7 @@ func TestMirrorClients(t *testing.T) {
 	daemon := guide.client(t, "Docker")
 	if !dockerTakesPaths(t) {
 		run(single, "proxy")
-		writeFile(t, daemon, fmt.Sprintf(`{"registry-mirrors": ["https://127.0.0.1:%s"]}`, single))
+		filetest.Write(t, daemon, fmt.Sprintf(`{"registry-mirrors": ["https://127.0.0.1:%s"]}`, single))
 	}
 	docker := append(startDocker(t, "--config-file", daemon), "DOCKER_CONFIG="+dockerHubLogin(t))
 
@@ -175,11 +177,11 @@ func TestMirrorBuildKit(t *testing.T) {
 	hub := serve(t, "--data", t.TempDir())
 	must(t, nil, "crane", "push", imageTar(t), hub.addr+"/library/app:1")
 	staysHere(t)
-	config := tempFile(t, "config.yml", fmt.Sprintf("version: 0.1\nstorage: {elliptics: {embedded: %s}}\nmirror: {registries: [{name: docker.io, url: 'http://%s'}]}\n", t.TempDir(), hub.addr))
+	config := filetest.Temp(t, "config.yml", fmt.Sprintf("version: 0.1\nstorage: {elliptics: {embedded: %s}}\nmirror: {registries: [{name: docker.io, url: 'http://%s'}]}\n", t.TempDir(), hub.addr))
 	cache := serve(t, "--config", config) // BuildKit uses plain HTTP for localhost
 
 	dir := t.TempDir()
-	writeFile(t, filepath.Join(dir, "Dockerfile"), "FROM app:1\nCOPY Dockerfile /\n")
+	filetest.Write(t, filepath.Join(dir, "Dockerfile"), "FROM app:1\nCOPY Dockerfile /\n")
 	for _, state := range []string{"cold", "Docker Hub is down"} {
 		t.Run(state, func(t *testing.T) {
 			root := t.TempDir()

@@ -18,6 +18,8 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 )
 
 // For a given hosts.toml, "mirror check" must succeed if and only if containerd, with that file,
@@ -87,7 +89,7 @@ func TestMirrorCheckAgreesWithContainerd(t *testing.T) {
 	for _, text := range files {
 		dir := t.TempDir()
 		require.NoError(t, os.Mkdir(filepath.Join(dir, "_default"), 0o700))
-		writeFile(t, filepath.Join(dir, "_default", "hosts.toml"), replacer.Replace(text))
+		filetest.Write(t, filepath.Join(dir, "_default", "hosts.toml"), replacer.Replace(text))
 		versions := []string{":1"}
 		if strings.Contains(text, "capabilities") {
 			versions = append(versions, byDigest)

@@ -13,6 +13,8 @@ import (
 
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 )
 
 // containerd never gets the image of a hijacked tag through a mirror with a delay, and no pull
@@ -25,7 +27,7 @@ func TestMirrorDelaysAHijackedTag(t *testing.T) {
 	config, data, hosts := filepath.Join(dir, "config.yml"), filepath.Join(dir, "data"), filepath.Join(dir, "hosts")
 	require.NoError(t, os.MkdirAll(filepath.Join(hosts, "_default"), 0o700))
 	// The mirror is the only host, so that containerd cannot fall back.
-	writeFile(t, filepath.Join(hosts, "_default", "hosts.toml"), fmt.Sprintf("server = 'http://%s'\n[host]\n", address))
+	filetest.Write(t, filepath.Join(hosts, "_default", "hosts.toml"), fmt.Sprintf("server = 'http://%s'\n[host]\n", address))
 
 	var mirror *process
 	restart := func(program, delay, space string) {
@@ -34,7 +36,7 @@ func TestMirrorDelaysAHijackedTag(t *testing.T) {
 		}
 		text := fmt.Sprintf("version: 0.1\nstorage: {elliptics: {embedded: %s}}\nbucket: {url: '%s'}\n", data, bucketURL)
 		text += fmt.Sprintf("mirror: {space: %s, registries: [{name: upstream.test, url: 'http://%s', check: 0s, delay: %s}]}\n", space, upstream.addr, delay)
-		writeFile(t, config, text)
+		filetest.Write(t, config, text)
 		mirror = startProgram(t, program, s3.env(s3.writer), registryLine, "serve", "--restore", "--listen", address, "--config", config)
 		awaitHTTP(t, mirror.url("/readyz"), http.StatusOK)
 	}

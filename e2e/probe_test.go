@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/probe"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 )
 
 const probedRegistry = `version: 0.1
@@ -46,7 +47,7 @@ http {
 // certificateUntil writes a self-signed certificate and its key into one file.
 func certificateUntil(t *testing.T, expiry time.Time) string {
 	pair := exampleCertificate(t, expiry)
-	return tempFile(t, "pair.pem", string(slices.Concat(pair.CertPEM, pair.KeyPEM)))
+	return filetest.Temp(t, "pair.pem", string(slices.Concat(pair.CertPEM, pair.KeyPEM)))
 }
 
 // occupyProxy begins a request whose body never arrives, and waits until the proxy has accepted it.
@@ -64,7 +65,7 @@ func TestProbeBehindNginx(t *testing.T) {
 	t.Parallel()
 	e := newExample(t)
 	config, token := filepath.Join(e.dir, "config.yml"), filepath.Join(e.dir, "token")
-	writeFile(t, config, fmt.Sprintf(probedRegistry, e.dir))
+	filetest.Write(t, config, fmt.Sprintf(probedRegistry, e.dir))
 	registry := serve(t, "--config", config)
 	must(t, nil, "sh", "-c", `"$0" token create --for robot:probe --config "$1" >"$2"`, program(t, "elliptics-registry"), config, token)
 
@@ -100,11 +101,11 @@ func TestProbeBehindNginx(t *testing.T) {
 			}
 			dir, port, certificate := t.TempDir(), freePort(t), certificateUntil(t, expiry)
 			file := filepath.Join(dir, "nginx.conf")
-			writeFile(t, file, fmt.Sprintf(faultyProxy, dir, port, certificate, registry.addr, c.mistake))
+			filetest.Write(t, file, fmt.Sprintf(faultyProxy, dir, port, certificate, registry.addr, c.mistake))
 			background(t, port, "nginx", "-p", dir, "-c", file)
 			occupyProxy(t, port)
 			require.NoError(t, os.RemoveAll(filepath.Join(dir, "lost")))
-			writeFile(t, filepath.Join(dir, "lost"), "")
+			filetest.Write(t, filepath.Join(dir, "lost"), "")
 
 			args := []string{"monitoring/probe:" + name, "--token-file", token, "--ca", certificate, "--json"}
 			must(t, nil, "elliptics-registry", slices.Concat([]string{"probe", registry.url("")}, args)...)

@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"oras.land/oras-go/v2/registry/remote/auth"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
@@ -38,7 +39,7 @@ func startGuarded(t *testing.T) *guarded {
 	for _, user := range []string{"node", "ci", "signer", "follower"} {
 		users += passwordLine(t, user, user)
 	}
-	writeFile(t, g.file("htpasswd"), users)
+	filetest.Write(t, g.file("htpasswd"), users)
 	require.NoError(t, runCosign(t, "generate-key-pair", "--output-key-prefix", g.file("release")))
 	g.configure(t, "report")
 	g.process = serve(t, "--config", g.file("config.yml"))
@@ -48,7 +49,7 @@ func startGuarded(t *testing.T) *guarded {
 func (g *guarded) file(name string) string { return filepath.Join(g.dir, name) }
 
 func (g *guarded) configure(t *testing.T, mode string) {
-	writeFile(t, g.file("config.yml"), fmt.Sprintf(`version: 0.1
+	filetest.Write(t, g.file("config.yml"), fmt.Sprintf(`version: 0.1
 storage: {elliptics: {embedded: %[1]s/data}}
 auth: {htpasswd: {realm: test, path: %[1]s/htpasswd}}
 signatures: [{name: release, file: %[1]s/release.pub}]
@@ -135,7 +136,7 @@ func TestPullRules(t *testing.T) {
 	requireLog(t, g.process, "reloaded")
 
 	formats, indexes := map[string]bool{"prod/bundle": true, "prod/legacy": false}, make(map[string]registrytest.Manifest)
-	writeFile(t, g.file("sbom"), `{"spdxVersion":"SPDX-2.3"}`)
+	filetest.Write(t, g.file("sbom"), `{"spdxVersion":"SPDX-2.3"}`)
 	for repository, bundles := range formats {
 		indexes[repository] = g.multiPlatform(t, repository)
 		image := g.addr + "/" + repository + ":1"
@@ -251,7 +252,7 @@ func TestPullRules(t *testing.T) {
 	})
 
 	t.Run("follower", func(t *testing.T) {
-		config := tempFile(t, "config.yml", fmt.Sprintf(`version: 0.1
+		config := filetest.Temp(t, "config.yml", fmt.Sprintf(`version: 0.1
 storage: {elliptics: {embedded: %s}}
 signatures: [{name: release, file: %s}]
 follow: [{name: hq, url: "http://%s", username: follower, password: follower, check: 1s}]

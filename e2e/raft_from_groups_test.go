@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 )
 
 // Three static groups are migrated to a Raft cluster. After "scrub" has brought one node up to
@@ -32,7 +34,7 @@ func TestGroupsBecomeACluster(t *testing.T) {
 		n.stop()
 	}
 
-	secret := tempFile(t, "secret", must(t, nil, "elliptics-registry", "cluster", "secret"))
+	secret := filetest.Temp(t, "secret", must(t, nil, "elliptics-registry", "cluster", "secret"))
 	address := "127.0.0.1:" + freePort(t)
 	formed := writeConfig(t, fmt.Sprintf("embedded: %s, groups: [2], cluster: [%q], clusterlisten: %[2]q, secret: %s", dirs[1], address, secret))
 	p = serve(t, "--config", formed)

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 )
 
 // All disks of a cluster are full, and no command has ever written on any machine. The advice of
@@ -20,8 +22,8 @@ func TestFullDisksOfARaftCluster(t *testing.T) {
 		require.NoError(t, os.Symlink(smallDisk(t, fillerDisk), m.data))
 		// Drop the policy, which would make the tags of the filler immutable.
 		file := m.args[len(m.args)-1]
-		withoutPolicy, _, _ := strings.Cut(readFile(t, file), "policy:")
-		writeFile(t, file, withoutPolicy)
+		withoutPolicy, _, _ := strings.Cut(filetest.Read(t, file), "policy:")
+		filetest.Write(t, file, withoutPolicy)
 	}
 	w.start(w.registries[:]...)
 	w.awaitComplete()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
@@ -54,7 +55,7 @@ func TestContainerdPullsWithoutQuorum(t *testing.T) {
 
 	last.kill()
 	file := last.args[len(last.args)-1]
-	writeFile(t, file, strings.Replace(readFile(t, file), "embedded:", "stalereads: all, embedded:", 1))
+	filetest.Write(t, file, strings.Replace(filetest.Read(t, file), "embedded:", "stalereads: all, embedded:", 1))
 	w.start(last)
 	out, err = pull(":c")
 	require.NoError(t, err, out)

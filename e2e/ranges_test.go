@@ -19,6 +19,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
@@ -83,7 +84,7 @@ func writeRoot(t *testing.T, files [][]byte) string {
 	for i, b := range files {
 		entries = append(entries, fmt.Sprint("file-", i), string(b))
 	}
-	return tempFile(t, "root.tar", string(registrytest.Tar(entries...)))
+	return filetest.Temp(t, "root.tar", string(registrytest.Tar(entries...)))
 }
 
 // Podman updates a zstd:chunked image by requesting the ranges of the changed files at once.
@@ -94,7 +95,7 @@ func TestPodmanPartialPull(t *testing.T) {
 	dir := t.TempDir()
 	// Only the overlay driver supports partial pulls. With skip_mount_home, it leaves no mount.
 	config := filepath.Join(dir, "storage.conf")
-	writeFile(t, config, fmt.Sprintf(`[storage]
+	filetest.Write(t, config, fmt.Sprintf(`[storage]
 driver = "overlay"
 graphroot = %q
 runroot = %q

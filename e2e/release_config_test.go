@@ -14,6 +14,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 )
 
 // releaseUsers is an htpasswd file in which every user has the password "secret".
@@ -26,8 +28,8 @@ const releaseHash = "$2a$04$UGKPEvudnjiswNxSsBVpeeKqCHHKEel1FYvDe8COlgJh7ecEhmvr
 func configDir(t *testing.T, config string) string {
 	dir := t.TempDir()
 	config = strings.NewReplacer("/etc/elliptics-registry", dir, "/var/lib/elliptics-registry", dir+"/data").Replace(config)
-	writeFile(t, filepath.Join(dir, "config.yml"), config)
-	writeFile(t, filepath.Join(dir, "htpasswd"), releaseUsers)
+	filetest.Write(t, filepath.Join(dir, "config.yml"), config)
+	filetest.Write(t, filepath.Join(dir, "htpasswd"), releaseUsers)
 	return dir
 }
 
@@ -38,7 +40,7 @@ func compareConfigurations(t *testing.T, earlier release) observer {
 	examples, err := filepath.Glob(filepath.Join(earlier.source, "examples", "*", "config.yml"))
 	require.NoError(t, err)
 	for _, path := range examples {
-		files["example "+filepath.Base(filepath.Dir(path))] = readFile(t, path)
+		files["example "+filepath.Base(filepath.Dir(path))] = filetest.Read(t, path)
 	}
 	keys := singleKeys(files["example complete"])
 	require.Greater(t, len(keys), 80)
@@ -156,7 +158,7 @@ func compareCharts(t *testing.T, _ release) observer {
 		b := make(behavior)
 		for _, line := range inputLines(t, "values.txt") {
 			name, values, _ := strings.Cut(line, ": ")
-			file := tempFile(t, "values.yaml", values)
+			file := filetest.Temp(t, "values.yaml", values)
 			rendered, err := command(t, []string{"KUBECONFIG=" + filepath.Join(t.TempDir(), "none")},
 				"helm", "template", "registry", filepath.Join(r.source, "deploy", "helm"), "--kube-version", "1.31.0", "--values", file)
 			b[name+": renders"] = fmt.Sprint(err == nil)

@@ -10,6 +10,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 )
 
 // People upgrade their own program and the registry at different times.
@@ -24,7 +26,7 @@ func TestReleasesCallEachOther(t *testing.T) {
 		s.awaitBackgroundWork(t, p, "alice")
 		admin, _ := server.run(t, dir, "token", "create", "--for", "alice", "--config", "config.yml")
 		require.NoError(t, os.WriteFile(filepath.Join(dir, "admin"), admin, 0o600))
-		writeFile(t, filepath.Join(dir, "robot"), s.token)
+		filetest.Write(t, filepath.Join(dir, "robot"), s.token)
 		b := make(behavior)
 		for _, login := range []string{"", " --token-file robot", " --token-file admin"} {
 			for _, line := range inputLines(t, "remote.txt") {

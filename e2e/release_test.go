@@ -18,6 +18,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 )
 
 // previousRelease is the commit whose behavior the working tree must keep. After a release, change
@@ -126,7 +128,7 @@ func (b behavior) differences(later behavior) (lines []string) {
 // intendedDifferences returns the lines of differencesFile. Each paragraph must begin with a
 // comment that gives its reason.
 func intendedDifferences(t *testing.T) (lines []string) {
-	for paragraph := range strings.SplitSeq(strings.TrimSpace(readFile(t, differencesFile)), "\n\n") {
+	for paragraph := range strings.SplitSeq(strings.TrimSpace(filetest.Read(t, differencesFile)), "\n\n") {
 		require.True(t, strings.HasPrefix(paragraph, "# "), "%s gives no reason for:\n%s", differencesFile, paragraph)
 		for line := range strings.SplitSeq(paragraph, "\n") {
 			if !strings.HasPrefix(line, "#") {
@@ -189,6 +191,6 @@ type observer func(*testing.T, release) behavior
 
 // inputLines returns the lines of a file in testdata/release, without comments.
 func inputLines(t *testing.T, name string) []string {
-	text := readFile(t, filepath.Join("testdata", "release", name))
+	text := filetest.Read(t, filepath.Join("testdata", "release", name))
 	return slices.DeleteFunc(strings.Split(text, "\n"), func(line string) bool { return line == "" || line[0] == '#' })
 }

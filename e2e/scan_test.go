@@ -18,6 +18,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/search"
 )
@@ -49,7 +50,7 @@ var scannerDatabases = map[string]func(t *testing.T, dir string) []string{
 		require.NoError(t, err)
 		require.NoError(t, os.MkdirAll(filepath.Join(dir, "db"), 0o700))
 		require.NoError(t, os.WriteFile(filepath.Join(dir, "db", "trivy.db"), content, 0o600))
-		writeFile(t, filepath.Join(dir, "db", "metadata.json"), `{"Version":2,"UpdatedAt":"2026-12-01T00:00:00Z"}`)
+		filetest.Write(t, filepath.Join(dir, "db", "metadata.json"), `{"Version":2,"UpdatedAt":"2026-12-01T00:00:00Z"}`)
 		return []string{
 			"TRIVY_CACHE_DIR=" + dir, "TRIVY_SKIP_DB_UPDATE=true", "TRIVY_SKIP_JAVA_DB_UPDATE=true", "TRIVY_OFFLINE_SCAN=true",
 			"TRIVY_SKIP_VERSION_CHECK=true", "TRIVY_DISABLE_TELEMETRY=true",
@@ -78,14 +79,14 @@ func newScanSite(t *testing.T, p *process, config string) *scanSite {
 		out := must(t, nil, "elliptics-registry", "token", "create", "--config", config, "--for", "robot:"+robot, "--json")
 		require.NoError(t, json.NewDecoder(strings.NewReader(out[strings.Index(out, "{"):])).Decode(&token))
 		s.tokenFiles[robot] = filepath.Join(t.TempDir(), robot+".token")
-		writeFile(t, s.tokenFiles[robot], token.Secret)
+		filetest.Write(t, s.tokenFiles[robot], token.Secret)
 	}
 	return s
 }
 
 // ci returns a client with the token of the robot ci.
 func (s *scanSite) ci() registrytest.Client {
-	return s.api(s.t).As("robot", readFile(s.t, s.tokenFiles["ci"]))
+	return s.api(s.t).As("robot", filetest.Read(s.t, s.tokenFiles["ci"]))
 }
 
 // push pushes an image with one uncompressed layer, and returns the image's digest.
@@ -108,7 +109,7 @@ func TestScanAndSearch(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
 			config, database := filepath.Join(dir, "config.yml"), filepath.Join(dir, "database")
-			writeFile(t, config, fmt.Sprintf(scanConfig, filepath.Join(dir, "data")))
+			filetest.Write(t, config, fmt.Sprintf(scanConfig, filepath.Join(dir, "data")))
 			s := newScanSite(t, serve(t, "--config", config), config)
 			vulnerable := s.push("shop/app", "1", npmLayer(t, "lodash", "4.17.4")).Digest
 			fixed := s.push("shop/app", "2", npmLayer(t, "lodash", "4.17.21")).Digest
@@ -189,7 +190,7 @@ func TestOnlyTheOperatorsVEXCounts(t *testing.T) {
 			dir := t.TempDir()
 			config, vex := filepath.Join(dir, "config.yml"), filepath.Join(dir, "vex.json")
 			const rule = "  pull: [{name: patched, repositories: ['shop/**'], severity: critical, grace: 0d, mode: enforce}]\n"
-			writeFile(t, config, fmt.Sprintf(scanConfig+rule, filepath.Join(dir, "data")))
+			filetest.Write(t, config, fmt.Sprintf(scanConfig+rule, filepath.Join(dir, "data")))
 			s := newScanSite(t, serve(t, "--config", config), config)
 
 			// The pusher puts a statement into the image, and attaches it too.
@@ -200,7 +201,7 @@ func TestOnlyTheOperatorsVEXCounts(t *testing.T) {
 
 			env, tool := installDatabase(t, filepath.Join(dir, "database")), offlineScanner(t, name)
 			scan := func(document string) string {
-				writeFile(t, vex, document)
+				filetest.Write(t, vex, document)
 				return must(t, env, "elliptics-registry", "scan", s.url(""), "--with", tool, "--token-file", s.tokenFiles["scanner"], "--vex", vex)
 			}
 			page := func() string { return s.ci().Expect(http.StatusOK, "GET", "/ui/image/shop/app:1", nil).Text() }
@@ -216,7 +217,7 @@ func TestOnlyTheOperatorsVEXCounts(t *testing.T) {
 
 			second := filepath.Join(dir, "second.json")
 			scanBoth := func(document string) (string, error) {
-				writeFile(t, second, document)
+				filetest.Write(t, second, document)
 				return command(t, env, "elliptics-registry", "scan", s.url(""), "--with", tool, "--token-file", s.tokenFiles["scanner"], "--vex", vex, "--vex", second)
 			}
 			for year, want := range map[string]string{"2025": "1 suppressed", "2026": "1 critical"} {
@@ -245,7 +246,7 @@ func TestScannersFindDespiteSettingsAndShapes(t *testing.T) {
 			dir := t.TempDir()
 			config := filepath.Join(dir, "config.yml")
 			const allowForeign = "validation: {manifests: {urls: {allow: ['^https://base.invalid/']}}}\n"
-			writeFile(t, config, fmt.Sprintf(scanConfig+allowForeign, filepath.Join(dir, "data")))
+			filetest.Write(t, config, fmt.Sprintf(scanConfig+allowForeign, filepath.Join(dir, "data")))
 			s := newScanSite(t, serve(t, "--config", config), config)
 			s.push("shop/app", "nameless", npmLayer(t, "lodash", "4.17.4", "etc/os-release", "PRETTY_NAME=Custom\nVERSION_ID=1\n"))
 			layer := s.ci().PushBlob("shop/app", registrytest.Layer(npmLayer(t, "lodash", "4.17.4")))
@@ -256,8 +257,8 @@ func TestScannersFindDespiteSettingsAndShapes(t *testing.T) {
 			manifest := registrytest.ManifestOf(s.ci().PushBlob("shop/app", registrytest.JSON(v1.MediaTypeImageConfig, windows)), base, layer)
 			require.NoError(t, s.ci().TryPutManifest("shop/app", "windows", registrytest.JSON(manifestType, manifest)))
 
-			writeFile(t, filepath.Join(dir, ".trivyignore"), "CVE-2019-10744\n")
-			writeFile(t, filepath.Join(dir, ".grype.yaml"), "ignore: [{vulnerability: CVE-2019-10744}, {vulnerability: GHSA-jf85-cpcp-j695}]\n")
+			filetest.Write(t, filepath.Join(dir, ".trivyignore"), "CVE-2019-10744\n")
+			filetest.Write(t, filepath.Join(dir, ".grype.yaml"), "ignore: [{vulnerability: CVE-2019-10744}, {vulnerability: GHSA-jf85-cpcp-j695}]\n")
 			env := append(installDatabase(t, filepath.Join(dir, "database")), "GRYPE_FAIL_ON_SEVERITY=low")
 			out := must(t, env, "env", "--chdir", dir, program(t, "elliptics-registry"), "scan", s.url(""), "--with", offlineScanner(t, name), "--token-file", s.tokenFiles["scanner"])
 			require.Equal(t, 2, strings.Count(out, ": 1 package, 1 critical\n"), out)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
 
@@ -130,7 +131,7 @@ func TestHealthCommand(t *testing.T) {
 	p := serve(t, "--data", t.TempDir())
 	config := filepath.Join(t.TempDir(), "config.yml")
 	addr := strings.Replace(p.addr, "localhost", "127.0.0.1", 1)
-	writeFile(t, config, "version: 0.1\nhttp: {addr: '"+addr+"'}\nstorage: {elliptics: {nodes: ['127.0.0.1:1:2']}}\n")
+	filetest.Write(t, config, "version: 0.1\nhttp: {addr: '"+addr+"'}\nstorage: {elliptics: {nodes: ['127.0.0.1:1:2']}}\n")
 	must(t, nil, "elliptics-registry", "health", "--config", config)
 	p.stop()
 	out, err := command(t, nil, "elliptics-registry", "health", "--config", config)

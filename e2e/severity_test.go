@@ -14,6 +14,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
@@ -35,9 +36,9 @@ func TestSeverityRule(t *testing.T) {
 	signer := signaturetest.NewSigner(t)
 	configure := func(storage, more string) (path string) {
 		text := fmt.Sprintf("version: 0.1\nstorage: {elliptics: {embedded: %s, %s}}\nsignatures: [{name: release, file: %s}]\n", t.TempDir(), storage, signer.KeyFile)
-		return tempFile(t, "config.yml", text+more+severityPolicy)
+		return filetest.Temp(t, "config.yml", text+more+severityPolicy)
 	}
-	secret := tempFile(t, "secret", must(t, nil, "elliptics-registry", "cluster", "secret"))
+	secret := filetest.Temp(t, "secret", must(t, nil, "elliptics-registry", "cluster", "secret"))
 	names := []string{"127.0.0.1:" + freePort(t), "127.0.0.1:" + freePort(t), "127.0.0.1:" + freePort(t)}
 	var machines []*process
 	var config string
@@ -110,7 +111,7 @@ func TestSeverityRule(t *testing.T) {
 	requireStatus(machines[2], "shop/app:2", http.StatusOK, "")
 	requireStatus(machines[2], "shop/app:1", http.StatusForbidden, refused)
 
-	token := readFile(t, cluster.tokenFiles["ci"])
+	token := filetest.Read(t, cluster.tokenFiles["ci"])
 	upstream := fmt.Sprintf("url: %q, username: robot, password: %s", machines[2].url(""), token)
 
 	config = configure("", "follow: [{name: hq, check: 1s, "+upstream+"}]")

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.yaml.in/yaml/v3"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidctest"
 )
@@ -92,7 +93,7 @@ func TestExampleGitHubActions(t *testing.T) {
 	}
 	require.NoError(t, yaml.Unmarshal(text, &workflow))
 	checkout := t.TempDir()
-	writeFile(t, filepath.Join(checkout, "Dockerfile"), "FROM scratch\nCOPY Dockerfile /\n")
+	filetest.Write(t, filepath.Join(checkout, "Dockerfile"), "FROM scratch\nCOPY Dockerfile /\n")
 	job := append(startDocker(t), "DOCKER_BUILDKIT=0", "GITHUB_SHA=0123abc", "GITHUB_REPOSITORY=acme/shop", "CURL_CA_BUNDLE="+filepath.Join(e.dir, "cert.pem"),
 		"ACTIONS_ID_TOKEN_REQUEST_URL="+tokens.URL+"/?api-version=2.0", "ACTIONS_ID_TOKEN_REQUEST_TOKEN=of the job")
 	for name, value := range workflow.Env {

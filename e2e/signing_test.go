@@ -17,6 +17,8 @@ import (
 
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 )
 
 // Signatures are referrers: every client that has the image finds them, and a copy includes them.
@@ -52,7 +54,7 @@ func cosign(t *testing.T, key *ecdsa.PrivateKey, repository, digest string) {
 	require.NoError(t, err)
 	dir := t.TempDir()
 	text, notes := filepath.Join(dir, "payload"), filepath.Join(dir, "annotations")
-	writeFile(t, text, payload)
+	filetest.Write(t, text, payload)
 	annotations, err := json.Marshal(map[string]map[string]string{text: {"dev.cosignproject.cosign/signature": base64.StdEncoding.EncodeToString(signature)}})
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(notes, annotations, 0o600))
@@ -87,7 +89,7 @@ func TestMirroredSignatures(t *testing.T) {
 	cosign(t, key, source, digest)
 	must(t, nil, "notation", "sign", keys, source+"@"+digest)
 
-	config := tempFile(t, "config.yml", fmt.Sprintf("version: 0.1\nstorage: {elliptics: {embedded: %s}}\nmirror: {registries: [{name: docker.io, url: 'http://%s'}]}\n", t.TempDir(), hub.addr))
+	config := filetest.Temp(t, "config.yml", fmt.Sprintf("version: 0.1\nstorage: {elliptics: {embedded: %s}}\nmirror: {registries: [{name: docker.io, url: 'http://%s'}]}\n", t.TempDir(), hub.addr))
 	p := serve(t, "--config", config)
 	name := p.addr + "/docker.io/library/app"
 	must(t, nil, "crane", "pull", name+":1", filepath.Join(t.TempDir(), "image.tar"))

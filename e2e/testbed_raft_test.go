@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 )
 
 // formedDeck lists the faults that apply only to a Raft cluster.
@@ -42,7 +44,7 @@ func newFormed(t *testing.T, name string, seed uint64) *testbed {
 	// Limit each clock's offset, so that any two clocks differ by less than the minute that a
 	// cluster allows.
 	w.deck, w.skew = slices.Concat(deck, formedDeck), 25*time.Second
-	secret := tempFile(t, "secret", must(t, nil, name, "cluster", "secret"))
+	secret := filetest.Temp(t, "secret", must(t, nil, name, "cluster", "secret"))
 	listen := make([]string, len(w.registries))
 	for i := range w.registries {
 		listen[i] = "127.0.0.1:" + freePort(t)

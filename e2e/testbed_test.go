@@ -20,6 +20,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 )
 
 // testbed is a complete deployment: three single-node groups and three registries, each with its
@@ -144,7 +146,7 @@ func (w *testbed) config(nodes []string, groups ...int) string {
 func withReleases(t *testing.T, file string) string {
 	t.Helper()
 	rule := fmt.Sprintf("policy:\n  immutable:\n    - {name: releases, repositories: [\"**\"], tags: [\"%s[0-9]*\"]}\n", immutablePrefix)
-	return writeFile(t, file, readFile(t, file)+rule)
+	return filetest.Write(t, file, filetest.Read(t, file)+rule)
 }
 
 // environment returns a machine's environment, including its clock offset.
@@ -376,7 +378,7 @@ func (w *testbed) emptyDisk(node *machine, ids []byte) {
 	node.kill()
 	require.NoError(w.t, os.RemoveAll(node.data))
 	require.NoError(w.t, os.MkdirAll(filepath.Dir(file), 0o700))
-	writeFile(w.t, file, string(ids))
+	filetest.Write(w.t, file, string(ids))
 }
 
 // backfills counts the backfills that the running registries have completed.

@@ -19,6 +19,7 @@ import (
 	orascontent "oras.land/oras-go/v2/content"
 	"oras.land/oras-go/v2/registry/remote"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
@@ -69,7 +70,7 @@ func TestVerdictsAgreeWithCosignAndNotation(t *testing.T) {
 			sources = append(sources, map[string]any{"file": s.TrustedRoot, "issuer": signaturetest.Issuer, "identities": []string{signaturetest.Identity}})
 		}
 	}
-	settings := tempFile(t, "config.yml", fmt.Sprintf("version: 0.1\nstorage: {elliptics: {embedded: %s}}\nsignatures: %s\n", t.TempDir(), mustJSON(t, sources)))
+	settings := filetest.Temp(t, "config.yml", fmt.Sprintf("version: 0.1\nstorage: {elliptics: {embedded: %s}}\nsignatures: %s\n", t.TempDir(), mustJSON(t, sources)))
 	p := serve(t, "--config", settings)
 
 	for i, trial := range trials {
@@ -131,8 +132,8 @@ func TestPageReadsCosignOutput(t *testing.T) {
 	dir := t.TempDir()
 	key, sbom, settings := filepath.Join(dir, "release"), filepath.Join(dir, "sbom.json"), filepath.Join(dir, "config.yml")
 	require.NoError(t, runCosign(t, "generate-key-pair", "--output-key-prefix", key))
-	writeFile(t, sbom, `{"spdxVersion":"SPDX-2.3","packages":[{"name":"openssl","versionInfo":"3"}]}`)
-	writeFile(t, settings, fmt.Sprintf("version: 0.1\nstorage: {elliptics: {embedded: %s}}\nsignatures: [{file: %s.pub}]\n", t.TempDir(), key))
+	filetest.Write(t, sbom, `{"spdxVersion":"SPDX-2.3","packages":[{"name":"openssl","versionInfo":"3"}]}`)
+	filetest.Write(t, settings, fmt.Sprintf("version: 0.1\nstorage: {elliptics: {embedded: %s}}\nsignatures: [{file: %s.pub}]\n", t.TempDir(), key))
 	p := serve(t, "--config", settings)
 	// cosign would download a trusted root if it had none.
 	root := signaturetest.Cases()[0].Sign(t, v1.Descriptor{}).TrustedRoot
@@ -209,9 +210,9 @@ func verifyWithNotation(t *testing.T, s *signaturetest.Signed, reference string)
 	dir := t.TempDir()
 	for kind, file := range map[string]string{"ca": s.CA, "tsa": s.TSA} {
 		store := filepath.Join(dir, "truststore", "x509", kind, "tests")
-		certificates := readFile(t, file)
+		certificates := filetest.Read(t, file)
 		require.NoError(t, os.MkdirAll(store, 0o700))
-		writeFile(t, filepath.Join(store, "cert.pem"), certificates)
+		filetest.Write(t, filepath.Join(store, "cert.pem"), certificates)
 	}
 	_, err := command(t, nil, "notation", "verify", dir, reference)
 	return err

@@ -15,6 +15,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 )
 
 // advice is a command that a message or a runbook tells the operator to run.
@@ -158,7 +160,7 @@ func eachAdvice(t *testing.T, f func(position string, a advice)) {
 	}
 	eachMessage(t, visit)
 	for _, page := range runbooks {
-		for i, line := range strings.Split(readFile(t, filepath.Join("../../docs", page)), "\n") {
+		for i, line := range strings.Split(filetest.Read(t, filepath.Join("../../docs", page)), "\n") {
 			visit(fmt.Sprintf("docs/%s:%d", page, i+1), strings.Replace(line, "$ elliptics-registry ", "run elliptics-registry ", 1))
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
@@ -36,7 +37,7 @@ func TestCommandsAreAudited(t *testing.T) {
 	secret := strings.TrimSpace(run("token", "create", "--for", "robot:ci"))
 	run("token", "revoke", secret)
 
-	text := readFile(t, log)
+	text := filetest.Read(t, log)
 	require.NotContains(t, text, secret)
 	var got []string
 	for line := range strings.Lines(text) {
@@ -70,14 +71,14 @@ func TestRetentionIsAudited(t *testing.T) {
 		p.image("ci/app", "2", "anna", "new", nil)
 	})
 	file, log := filepath.Join(dir, "registry.yml"), filepath.Join(dir, "audit.log")
-	text := readFile(t, file)
+	text := filetest.Read(t, file)
 	rule := "policy: {retention: [{name: newest, repositories: ['**'], tags: ['*'], newest: 1}]}\n"
-	writeFile(t, file, strings.Replace(text, transcriptRules, rule, 1))
+	filetest.Write(t, file, strings.Replace(text, transcriptRules, rule, 1))
 	t.Setenv("REGISTRY_LOG_AUDIT", log)
 	dry := runIn(t, dir, "garbage-collect", "--dry-run")
 	require.Contains(t, dry.out, "ci/app:1", dry.errOut)
 	require.NoFileExists(t, log)
 	runIn(t, dir, "garbage-collect")
-	r := decodeAs[access.Record](t, readFile(t, log))
+	r := decodeAs[access.Record](t, filetest.Read(t, log))
 	require.Equal(t, "delete (rule newest) ci/app [1]", fmt.Sprint(r.Action, " ", r.User, " ", r.Repository, " ", r.Tags))
 }

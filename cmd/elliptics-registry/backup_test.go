@@ -20,6 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/export"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -173,7 +174,7 @@ func TestBackupWhileClientsPush(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	text := "version: 0.1\nhttp: {addr: '127.0.0.1:0'}\nlog: {level: error, accesslog: {disabled: true}}\nstorage: {delete: {enabled: true}, elliptics: {embedded: data, sync: none}}\n"
-	writeFile(t, filepath.Join(dir, "registry.yml"), text)
+	filetest.Write(t, filepath.Join(dir, "registry.yml"), text)
 	address, stop := serveStore(t, dir)
 	defer stop()
 

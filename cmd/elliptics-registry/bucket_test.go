@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
@@ -51,7 +52,7 @@ func newBucketSite(t *testing.T, s *s3test.Server) *bucketSite {
 	text := fmt.Sprintf("version: 0.1\nhttp: {addr: '127.0.0.1:0'}\nlog: {level: error, accesslog: {disabled: true}}\n"+
 		"storage: {elliptics: {embedded: %s/data, sync: none}}\nbucket: {url: %s, endpoint: %s, region: %s, credentials: %s}\n",
 		site.dir, o.URL, o.Endpoint, o.Region, o.Credentials)
-	writeFile(t, filepath.Join(site.dir, "registry.yml"), text)
+	filetest.Write(t, filepath.Join(site.dir, "registry.yml"), text)
 	return site
 }
 
@@ -94,7 +95,7 @@ func (s *bucketSite) json(status int, args string, into any) {
 
 // write writes a file in the site's directory, and returns its path.
 func (s *bucketSite) write(name, content string) string {
-	return writeFile(s.t, filepath.Join(s.dir, name), content)
+	return filetest.Write(s.t, filepath.Join(s.dir, name), content)
 }
 
 func (s *bucketSite) api() registrytest.Client {
@@ -358,7 +359,7 @@ func TestImportDistributionFromBucket(t *testing.T) {
 	require.Contains(t, site.run(cli.StatusUsage, "import s3://images/old"), "GitLab")
 	dir := t.TempDir()
 	require.NoError(t, os.MkdirAll(filepath.Dir(dir+lock), 0o700))
-	writeFile(t, dir+lock, "")
+	filetest.Write(t, dir+lock, "")
 	require.Contains(t, site.run(cli.StatusUsage, "import "+dir), "GitLab")
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
@@ -31,7 +32,7 @@ func TestStatusWithClientCertificates(t *testing.T) {
 	require.NoError(t, os.WriteFile(key, keyPEM, 0o600))
 	m := &testMember{t: t, config: filepath.Join(dir, "config.yml")}
 	const format = "version: 0.1\nhttp: {addr: %q, tls: {certificate: %q, key: %q, clientcas: [%[2]q], clientauth: require-any-client-cert}}\nstorage: {elliptics: {embedded: %[4]q}}\n"
-	writeFile(t, m.config, fmt.Sprintf(format, address, cert, key, data))
+	filetest.Write(t, m.config, fmt.Sprintf(format, address, cert, key, data))
 	m.start()
 	var at server.Listening
 	require.Eventually(t, func() bool {
@@ -55,7 +56,7 @@ func TestStatusWithClientCertificates(t *testing.T) {
 func TestCommandsTrustTheCAInCertsDir(t *testing.T) {
 	longtest.Skip(t)
 	registry := goLive(t)
-	ca := readFile(t, filepath.Join(filepath.Dir(registry.config), "cert.pem"))
+	ca := filetest.Read(t, filepath.Join(filepath.Dir(registry.config), "cert.pem"))
 	host := strings.TrimPrefix(registry.url, "https://")
 	t.Setenv("DOCKER_CONFIG", "")
 	for dir, want := range map[string]string{
@@ -66,7 +67,7 @@ func TestCommandsTrustTheCAInCertsDir(t *testing.T) {
 		home := t.TempDir()
 		t.Setenv("HOME", home)
 		require.NoError(t, os.MkdirAll(filepath.Join(home, dir), 0o700))
-		writeFile(t, filepath.Join(home, dir, "ca.crt"), ca)
+		filetest.Write(t, filepath.Join(home, dir, "ca.crt"), ca)
 		require.Contains(t, runCommand(t, "token", "list", registry.url).errOut, want, dir)
 	}
 }

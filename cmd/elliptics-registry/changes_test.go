@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -144,7 +145,7 @@ func (c *changeTrial) spaceIsCurrent(query string) bool {
 
 func (c *changeTrial) requireAudited(t *testing.T, action string, denied bool) {
 	c.awaitAudit(strconv.Quote(c.repository))
-	log := readFile(t, filepath.Join(c.dir, "audit.log"))
+	log := filetest.Read(t, filepath.Join(c.dir, "audit.log"))
 	for _, line := range regexp.MustCompile(`.*"`+c.repository+`".*`).FindAllString(log, -1) {
 		record := decodeAs[access.Record](t, line)
 		require.Equal(t, action, record.Action)
@@ -158,8 +159,8 @@ func newChangesSite(t *testing.T) *dailySite {
 	dir := t.TempDir()
 	address := porttest.Address(t)
 	m := &testMember{t: t, data: filepath.Join(dir, "data"), config: filepath.Join(dir, "config.yml"), base: "http://" + address}
-	writeFile(t, filepath.Join(dir, "users"), usersWith(t, worldPassword, "root", "writer"))
-	writeFile(t, m.config, strings.NewReplacer("ADDRESS", address, "DIR", dir).Replace(changesConfig))
+	filetest.Write(t, filepath.Join(dir, "users"), usersWith(t, worldPassword, "root", "writer"))
+	filetest.Write(t, m.config, strings.NewReplacer("ADDRESS", address, "DIR", dir).Replace(changesConfig))
 	m.start()
 	m.await("/readyz")
 	return &dailySite{testMember: m, dir: dir}

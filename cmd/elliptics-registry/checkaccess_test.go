@@ -13,6 +13,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 )
@@ -22,7 +23,7 @@ func TestCheckAccess(t *testing.T) {
 	const storage = "version: 0.1\nstorage: {elliptics: {embedded: /data}}\n"
 	check := func(configuration string, args ...string) string {
 		t.Helper()
-		writeFile(t, file, storage+configuration)
+		filetest.Write(t, file, storage+configuration)
 		r := runCommand(t, append([]string{"check-access", "--config", file}, args...)...)
 		if r.status != 0 {
 			return "failed: " + r.errOut
@@ -73,8 +74,8 @@ policy: {access: [{name: hub, repositories: ["docker.io/library/*"], pull: [user
 func TestCheckAccessLooksBeyondRules(t *testing.T) {
 	dir := t.TempDir()
 	users, file := filepath.Join(dir, "htpasswd"), filepath.Join(dir, "config.yml")
-	writeFile(t, users, "alice:$2y$05$J5LyGbPHCTtFt8oSRsnWYOcGf1LBHfJD7OJMdTjnCSdvZTZX1Cu1i\n")
-	writeFile(t, file, `version: 0.1
+	filetest.Write(t, users, "alice:$2y$05$J5LyGbPHCTtFt8oSRsnWYOcGf1LBHfJD7OJMdTjnCSdvZTZX1Cu1i\n")
+	filetest.Write(t, file, `version: 0.1
 storage: {elliptics: {embedded: /data}}
 auth: {htpasswd: {realm: r, path: `+users+`}}
 policy: {access: [{name: all, repositories: ["**"], pull: [anonymous], push: [users], delete: [alice]}]}

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.yaml.in/yaml/v3"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
@@ -52,7 +53,7 @@ type planSite struct {
 
 func newPlanSite(t *testing.T) *planSite {
 	s := &planSite{bucketSite: bucketSite{t: t, dir: t.TempDir()}}
-	s.manual = readFile(t, "../../docs/recipes/preview-rules.md")
+	s.manual = filetest.Read(t, "../../docs/recipes/preview-rules.md")
 	s.proposed = strings.Replace(proposedPolicy, "KEY", signaturetest.NewSigner(t).KeyFile, 1)
 	const base = "version: 0.1\nhttp: {addr: '127.0.0.1:0'}\nlog: {level: error, accesslog: {disabled: true}}\nstorage: {elliptics: {embedded: %s/data, sync: none}}"
 	s.write("registry.yml", fmt.Sprintf(base, s.dir)+currentPolicy)
@@ -90,7 +91,7 @@ func (s *planSite) workflow(text string, accepted bool) int {
 	require.NoError(s.t, err)
 	bin := s.t.TempDir()
 	require.NoError(s.t, os.Symlink(self, filepath.Join(bin, "elliptics-registry")))
-	token := readFile(s.t, filepath.Join(s.dir, "planner"))
+	token := filetest.Read(s.t, filepath.Join(s.dir, "planner"))
 	s.write("config.yml", text)
 	script := exec.CommandContext(s.t.Context(), "sh", "-ec", workflow.Jobs["plan"].Steps[1].Run)
 	script.Dir = s.dir
@@ -167,7 +168,7 @@ func TestPlanSendsAKeyWhoseTimestampsAreMissing(t *testing.T) {
 func (m *testMember) requirePlan() {
 	m.t.Helper()
 	const rules = "policy: {immutable: [{name: a, repositories: [shop/app], tags: [v1]}], retention: [{name: b, repositories: ['**'], tags: ['*'], newest: 1}]}"
-	file := tempFile(m.t, "config.yml", rules)
+	file := filetest.Temp(m.t, "config.yml", rules)
 	r := runProgram(m.t, nil, "check-config", file, "--plan", m.base)
 	require.Equal(m.t, cli.StatusProblems, r.status, r.errOut)
 	require.Contains(m.t, r.out, "refuses to move or delete shop/app:v1")

@@ -10,6 +10,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
@@ -17,7 +18,7 @@ import (
 func TestCheckConfigConnects(t *testing.T) {
 	c := ellipticstest.Start(t, 1, 2, 3)
 	write := func(elliptics string) string {
-		return tempFile(t, "config.yml", "version: 0.1\nstorage: {elliptics: {"+elliptics+"}}\n")
+		return filetest.Temp(t, "config.yml", "version: 0.1\nstorage: {elliptics: {"+elliptics+"}}\n")
 	}
 	nodes := "nodes: [" + strings.Join(c.Remotes(), ", ") + "]"
 	out, err := output("check-config", "--connect", write(nodes+", groups: [1, 2, 3]"))
@@ -67,7 +68,7 @@ func TestCheckConfigRefusesAsServe(t *testing.T) {
 		{"embedded: " + data, "", "OTEL_TRACES_EXPORTER=jaeger", "OTEL_TRACES_EXPORTER: invalid value"},
 	} {
 		t.Run(c.want, func(t *testing.T) {
-			file := tempFile(t, "config.yml", "version: 0.1\nstorage: {elliptics: {"+c.elliptics+"}}\nhttp: {addr: '127.0.0.1:0'"+c.http+"}\n")
+			file := filetest.Temp(t, "config.yml", "version: 0.1\nstorage: {elliptics: {"+c.elliptics+"}}\nhttp: {addr: '127.0.0.1:0'"+c.http+"}\n")
 			if name, value, ok := strings.Cut(c.env, "="); ok {
 				t.Setenv(name, value)
 			}
@@ -78,11 +79,11 @@ func TestCheckConfigRefusesAsServe(t *testing.T) {
 			require.Contains(t, served.message(t), c.want)
 		})
 	}
-	good := tempFile(t, "config.yml", "version: 0.1\nstorage: {elliptics: {embedded: "+data+", logfile: "+dir+"/log}}\n")
+	good := filetest.Temp(t, "config.yml", "version: 0.1\nstorage: {elliptics: {embedded: "+data+", logfile: "+dir+"/log}}\n")
 	mustRun(t, "check-config", good)
 	require.Empty(t, contentsOf(t, dir), "neither a log nor a data directory is made")
 
-	bad := tempFile(t, "config.yml", "version: 0.1\n")
+	bad := filetest.Temp(t, "config.yml", "version: 0.1\n")
 	require.Equal(t, cli.StatusProblems, runCommand(t, "check-config", bad).status)
 	require.Equal(t, cli.StatusUsage, runCommand(t, "check-config").status)
 	require.Equal(t, cli.StatusUsage, runCommand(t, "serve", "--config", bad).status)
@@ -99,7 +100,7 @@ func TestCheckConfigNamesLines(t *testing.T) {
 		"signatures: [{name: a, file: ../../internal/formats/signature/testdata/cosign.pub, identities: [ann]}]": ":3: signatures[0].identities: ",
 		"mirror: {registries: [{name: docker.io}], platforms: [linux]}":                                          ":3: mirror.platforms: ",
 	} {
-		writeFile(t, file, "version: 0.1\nstorage: {elliptics: {embedded: /data}}\n"+text+"\n")
+		filetest.Write(t, file, "version: 0.1\nstorage: {elliptics: {embedded: /data}}\n"+text+"\n")
 		r := runCommand(t, "check-config", file)
 		require.Equal(t, cli.StatusProblems, r.status)
 		require.Contains(t, r.message(t), file+want)
@@ -110,7 +111,7 @@ func TestCheckConfigNamesLines(t *testing.T) {
 // "check-config" has succeeded.
 func TestCheckConfigStrict(t *testing.T) {
 	check := func(text string, flags ...string) result {
-		file := tempFile(t, "config.yml", "version: 0.1\n"+text+"\n")
+		file := filetest.Temp(t, "config.yml", "version: 0.1\n"+text+"\n")
 		return runCommand(t, append([]string{"check-config", file}, flags...)...)
 	}
 	const embedded, unused = "storage: {elliptics: {embedded: /data}}\n", "policy: {groups: {leads: [alice]}}\n"
@@ -137,7 +138,7 @@ func TestCheckConfigStrict(t *testing.T) {
 func TestCheckConfigReadsKeysAndPasswords(t *testing.T) {
 	dir := t.TempDir()
 	file := func(name, text string) string {
-		return writeFile(t, filepath.Join(dir, name), text)
+		return filetest.Write(t, filepath.Join(dir, name), text)
 	}
 	plain, empty := file("plain", "alice:s3cr3t\n"), file("empty", "")
 	quoted := file("quoted", `"a:$2y$05$J5LyGbPHCTtFt8oSRsnWYOcGf1LBHfJD7OJMdTjnCSdvZTZX1Cu1i"`)
@@ -163,8 +164,8 @@ func TestCheckConfigReadsKeysAndPasswords(t *testing.T) {
 
 // "check-config" also prints the warnings that "serve" would only log at startup.
 func TestCheckConfigWarnsOfPasswords(t *testing.T) {
-	passwords := tempFile(t, "htpasswd", "a:$2y$05$J5LyGbPHCTtFt8oSRsnWYOcGf1LBHfJD7OJMdTjnCSdvZTZX1Cu1i\nbert\n")
-	file := tempFile(t, "config.yml", "version: 0.1\nstorage: {elliptics: {embedded: /data}}\nauth: {htpasswd: {realm: r, path: "+passwords+"}}\n")
+	passwords := filetest.Temp(t, "htpasswd", "a:$2y$05$J5LyGbPHCTtFt8oSRsnWYOcGf1LBHfJD7OJMdTjnCSdvZTZX1Cu1i\nbert\n")
+	file := filetest.Temp(t, "config.yml", "version: 0.1\nstorage: {elliptics: {embedded: /data}}\nauth: {htpasswd: {realm: r, path: "+passwords+"}}\n")
 	out, err := output("check-config", file)
 	require.NoError(t, err)
 	require.Equal(t, 1, strings.Count(out, "warning: auth.htpasswd.path: "+passwords+": line 2 is ignored because it has no colon"), out)
@@ -176,16 +177,16 @@ func TestCheckConfigOfCluster(t *testing.T) {
 	good := runCommand(t, "cluster", "secret").out
 	check := func(machines string) (string, error) {
 		text := fmt.Sprintf("version: 0.1\nstorage: {elliptics: {embedded: %s/data, secret: %s, cluster: %s}}\n", dir, secret, machines)
-		writeFile(t, file, text)
+		filetest.Write(t, file, text)
 		return output("check-config", file)
 	}
 	const three = `[reg1, "reg_2.example.org:5011", "[::1]"]`
 	_, err := check(three)
 	require.ErrorContains(t, err, secret, "a missing secret")
-	writeFile(t, secret, good[:60])
+	filetest.Write(t, secret, good[:60])
 	_, err = check(three)
 	require.ErrorContains(t, err, secret+": line 1", "a truncated secret")
-	writeFile(t, secret, good)
+	filetest.Write(t, secret, good)
 	out, err := check(three)
 	require.NoError(t, err)
 	require.Contains(t, out, "; cluster of 3 machines (")
@@ -213,7 +214,7 @@ func TestCheckConfigFindsInstalledFile(t *testing.T) {
 	installedConfig = filepath.Join(t.TempDir(), "config.yml")
 	_, err := output("check-config")
 	require.ErrorContains(t, err, installedConfig+" does not exist; name the file to check")
-	writeFile(t, installedConfig, "version: 0.1\nstorage: {elliptics: {embedded: /data}}\n")
+	filetest.Write(t, installedConfig, "version: 0.1\nstorage: {elliptics: {embedded: /data}}\n")
 	out, err := output("check-config")
 	require.NoError(t, err)
 	require.Contains(t, out, installedConfig+": ok")
@@ -232,11 +233,11 @@ func TestCheckConfigExplainsCommonMistakes(t *testing.T) {
 		start + "auth: {oidc: [{name: a, issuer: 'https://i.example', audience: r, claims: {ref: 'refs/tags/v*'}}]}": `"refs/tags/v*" is compared exactly`,
 		start + "mirror: {registries: [{name: docker.io, exec: {command: /no/such/helper}}]}":                        "install the credential helper",
 	} {
-		writeFile(t, file, text)
+		filetest.Write(t, file, text)
 		out, err := output("check-config", file)
 		require.Contains(t, fmt.Sprint(out, err), want)
 	}
-	writeFile(t, file, zot)
+	filetest.Write(t, file, zot)
 	_, err := output("convert-config", file)
 	require.ErrorContains(t, err, "this is a configuration of zot")
 }

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 )
 
 // output runs a command and returns its output.
@@ -23,7 +25,7 @@ func output(args ...string) (string, error) {
 func TestConvertAndCheck(t *testing.T) {
 	dir := t.TempDir()
 	write := func(name, text string) string {
-		return writeFile(t, filepath.Join(dir, name), text)
+		return filetest.Write(t, filepath.Join(dir, name), text)
 	}
 	t.Setenv("SETTINGS_FLAVOR", "prod")
 	old := write("old.yml", "prod: {storage: elliptics, elliptics_nodes: 'db1:1025:2 db2:1025:2', elliptics_groups: '[1, 2]', bugsnag: x}\n")
@@ -53,7 +55,7 @@ func TestConvertAndCheck(t *testing.T) {
 // The maintenance commands also work on a mirror.
 func TestToolsOnMirrors(t *testing.T) {
 	text := "version: 0.1\nstorage: {elliptics: {embedded: " + makeStore(t) + "}}\nproxy: {remoteurl: 'https://registry-1.docker.io'}\n"
-	file := tempFile(t, "mirror.yml", text)
+	file := filetest.Temp(t, "mirror.yml", text)
 	for _, args := range [][]string{{"du"}, {"garbage-collect"}, {"fsck"}, {"scrub"}} {
 		r := runCommand(t, append(args, "--config", file)...)
 		require.Zero(t, r.status, "%s: %s", args, r.errOut)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
@@ -36,8 +37,8 @@ func TestDryRunPredictsTheRealRun(t *testing.T) {
 
 	// The repository is now at its quota, so the deleted tag cannot return.
 	file := filepath.Join(dir, "registry.yml")
-	storage, _, _ := strings.Cut(readFile(t, file), "policy:")
-	writeFile(t, file, storage+"policy: {quotas: [{name: two, repositories: [shop/web], tags: 2}]}\n")
+	storage, _, _ := strings.Cut(filetest.Read(t, file), "policy:")
+	filetest.Write(t, file, storage+"policy: {quotas: [{name: two, repositories: [shop/web], tags: 2}]}\n")
 	compare(cli.StatusProblems, "undelete shop/web:1")
 	compare(0, "repository rm shop/web")
 	compare(0, "undelete shop/web")

@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
@@ -109,7 +110,7 @@ func TestEllipticsConfig(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "config.yml")
 	text := "version: 0.1\nstorage: {elliptics: {nodes: ['" + strings.Join(c.cluster.Remotes(), "', '") + "'], groups: [2], namespace: IMAGES}}\n"
-	writeFile(t, file, text)
+	filetest.Write(t, file, text)
 	c.run("old", "write", "greeting", "--namespace", "IMAGES", "--group", "1")
 	c.run("new", "write", "greeting", "--namespace", "IMAGES", "--group", "2")
 	c.run("other", "write", "greeting", "--group", "2")

@@ -19,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
@@ -58,7 +59,7 @@ func newEvictedSite(t *testing.T) *evictedSite {
 	original.stop()
 
 	s.bucketSite = newBucketSite(t, s.fake)
-	s.config = strings.Replace(readFile(t, filepath.Join(s.dir, "registry.yml")), "bucket: {", "bucket: {local: 16MiB, ", 1)
+	s.config = strings.Replace(filetest.Read(t, filepath.Join(s.dir, "registry.yml")), "bucket: {", "bucket: {local: 16MiB, ", 1)
 	s.write("registry.yml", s.config)
 	s.restored = s.run(0, "restore s3://images/production --claim")
 	return s

@@ -12,6 +12,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
@@ -32,7 +33,7 @@ import (
 func newApprovingSite(t *testing.T, fake *s3test.Server) *worldSite {
 	s := &worldSite{bucketSite: *newBucketSite(t, fake), client: &http.Client{Transport: new(http.Transport), Timeout: storeTimeout}}
 	t.Cleanup(s.client.CloseIdleConnections)
-	writeFile(t, filepath.Join(s.dir, "users"), usersWith(t, worldPassword, "root", "lead", "ci", "node"))
+	filetest.Write(t, filepath.Join(s.dir, "users"), usersWith(t, worldPassword, "root", "lead", "ci", "node"))
 	s.configure("log: {", "log: {audit: "+s.dir+"/audit.log, ")
 	s.configure("bucket: {", `auth: {htpasswd: {realm: test, path: `+s.dir+`/users}}
 policy:
@@ -69,7 +70,7 @@ func TestExceptionCommands(t *testing.T) {
 	require.NoError(t, s.start())
 	image := s.pushVulnerable("1", "CVE-2026-1234")
 	tokenFile := func(secret string) string {
-		return tempFile(t, "token", secret)
+		return filetest.Temp(t, "token", secret)
 	}
 	token := func(args string) string {
 		return tokenFile(runIn(t, s.dir, strings.Fields("token create --for "+args)...).out)

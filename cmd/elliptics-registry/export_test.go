@@ -10,6 +10,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
@@ -21,7 +22,7 @@ func stored(t *testing.T, groups string, before func(p *pusher)) (file string) {
 	dir := t.TempDir()
 	file = filepath.Join(dir, "registry.yml")
 	text := fmt.Sprintf("version: 0.1\nlog: {level: error}\nstorage: {elliptics: {embedded: %s, groups: %s, sync: none}}\n", filepath.Join(dir, "data"), groups)
-	writeFile(t, file, text)
+	filetest.Write(t, file, text)
 	settings, err := config.Load(file)
 	require.NoError(t, err)
 	fillStorage(t, settings.Storage, before)
@@ -31,7 +32,7 @@ func stored(t *testing.T, groups string, before func(p *pusher)) (file string) {
 // tagsIn returns the tags in an OCI layout.
 func tagsIn(t *testing.T, dir string) (tags []string) {
 	t.Helper()
-	index := decodeAs[v1.Index](t, readFile(t, filepath.Join(dir, v1.ImageIndexFile)))
+	index := decodeAs[v1.Index](t, filetest.Read(t, filepath.Join(dir, v1.ImageIndexFile)))
 	for _, m := range index.Manifests {
 		tags = append(tags, m.Annotations[v1.AnnotationRefName])
 	}
@@ -132,7 +133,7 @@ func TestExportOfALostSegment(t *testing.T) {
 // The test of an export in the documentation works as written, with only the directories changed.
 func TestRestoreDrill(t *testing.T) {
 	t.Parallel()
-	text := readFile(t, "../../docs/guide/06-back-up-and-watch.md")
+	text := filetest.Read(t, "../../docs/guide/06-back-up-and-watch.md")
 	_, after, ok := strings.Cut(text, "<!-- test an export -->\n```console\n")
 	require.True(t, ok)
 	drill, _, _ := strings.Cut(after, "```")

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"oras.land/oras-go/v2/registry/remote/auth"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
@@ -83,7 +84,7 @@ func TestFailoverKeepsLogins(t *testing.T) {
 
 	password := filepath.Join(t.TempDir(), "hq.token")
 	login := func(actions string) {
-		writeFile(t, password, command(hq, "token create --for robot:dr --actions "+actions))
+		filetest.Write(t, password, command(hq, "token create --for robot:dr --actions "+actions))
 	}
 	login("pull")
 	dr := startSite(t, "embedded", rules+fmt.Sprintf(`follow: [{name: hq, url: %q, check: 100ms, username: robot, passwordfile: %q, tokens: true}]`, hq.base, password))[0]

@@ -22,6 +22,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
@@ -51,7 +52,7 @@ func startSite(t *testing.T, backend, sections string) (members []*testMember) {
 	storage := []string{fmt.Sprintf("embedded: %q", filepath.Join(dir, "data"))}
 	switch backend {
 	case "cluster":
-		secret := writeFile(t, filepath.Join(dir, "secret"), runCommand(t, "cluster", "secret").out)
+		secret := filetest.Write(t, filepath.Join(dir, "secret"), runCommand(t, "cluster", "secret").out)
 		storage = nil
 		for i, address := range addresses[3:] {
 			storage = append(storage, fmt.Sprintf("embedded: %q, secret: %q, clusterlisten: %q, cluster: %q",
@@ -67,7 +68,7 @@ func startSite(t *testing.T, backend, sections string) (members []*testMember) {
 			m.data = filepath.Join(dir, "data")
 		}
 		text := fmt.Sprintf("version: 0.1\nlog: {accesslog: {disabled: true}}\nhttp: {addr: %q}\nstorage: {delete: {enabled: true}, elliptics: {%s}}\n", addresses[i], keys)
-		writeFile(t, m.config, text+sections)
+		filetest.Write(t, m.config, text+sections)
 		m.start()
 		members = append(members, m)
 	}
@@ -142,7 +143,7 @@ func TestFollowOnEveryBackend(t *testing.T) {
 // Anonymous clients are refused.
 func TestFollowWithAccessRules(t *testing.T) {
 	t.Parallel()
-	users := tempFile(t, "htpasswd", usersWith(t, "s3cr3t", "alice", "dr"))
+	users := filetest.Temp(t, "htpasswd", usersWith(t, "s3cr3t", "alice", "dr"))
 	source := startSite(t, "embedded", fmt.Sprintf(`auth: {htpasswd: {realm: hq, path: %q}}
 policy: {access: [{name: all, repositories: ["**"], push: [alice]}, {name: dr, repositories: ["shop/**"], pull: [dr]}]}`, users))[0]
 	alice := source.api().As("alice", "s3cr3t")
@@ -175,12 +176,12 @@ func TestEditedFollowSectionIsNotInSync(t *testing.T) {
 // TestMoveFromHarbor runs the configuration and the commands of docs/recipes/harbor.md.
 func TestMoveFromHarbor(t *testing.T) {
 	t.Parallel()
-	page := readFile(t, "../../docs/recipes/harbor.md")
+	page := filetest.Read(t, "../../docs/recipes/harbor.md")
 	old := imagestest.NewStore(t, imagestest.NewMemStore(1), db.Options{})
 	imagestest.PutImage(t, old, "shop/app", 1, "1.0", "latest")
 	harbor := httptest.NewServer(&remotetest.Fake{Product: remotetest.Products[0], Store: old, Content: api.New(old, api.Options{})})
 	t.Cleanup(harbor.Close)
-	password := tempFile(t, "secret", remotetest.Password)
+	password := filetest.Temp(t, "secret", remotetest.Password)
 	var sections string
 	for _, block := range regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllStringSubmatch(page, -1) {
 		sections += regexp.MustCompile(`https://\S+`).ReplaceAllString(block[1], harbor.URL+"\n    check: 100ms")
@@ -212,9 +213,9 @@ func TestMoveFromHarbor(t *testing.T) {
 func TestFollowManual(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	before, list, _ := strings.Cut(readFile(t, "../../docs/recipes/second-site.md"), "## Failback")
+	before, list, _ := strings.Cut(filetest.Read(t, "../../docs/recipes/second-site.md"), "## Failback")
 	page := before + strings.ReplaceAll(list, "\n   ", "\n") // unindent the code blocks of the failback steps
-	password := tempFile(t, "token", "s3cr3t")
+	password := filetest.Temp(t, "token", "s3cr3t")
 	sections := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllStringSubmatch(page, -1)
 	require.Len(t, sections, 2)
 	section := func(i int, source *testMember) string {
@@ -252,7 +253,7 @@ func TestFollowManual(t *testing.T) {
 	run(1)
 	dr.pushTag("v2", http.StatusCreated)
 
-	writeFile(t, hq.config, readFile(t, hq.config)+section(1, dr))
+	filetest.Write(t, hq.config, filetest.Read(t, hq.config)+section(1, dr))
 	hq.start()
 	hq.await("/v2/")
 	hq.awaitFollowStatus("dr: shop/app: it has local images")
@@ -280,7 +281,7 @@ var followScale = flag.Int("follow.repositories", 0, "run TestFollowAtScale with
 // processorTime returns the CPU time that running processes have used. It needs Linux.
 func processorTime(t *testing.T, members []*testMember) (total time.Duration) {
 	for _, m := range members {
-		stat := readFile(t, fmt.Sprintf("/proc/%d/stat", m.process.Process.Pid))
+		stat := filetest.Read(t, fmt.Sprintf("/proc/%d/stat", m.process.Process.Pid))
 		for _, field := range strings.Fields(stat[strings.LastIndex(stat, ")"):])[12:14] {
 			ticks, err := strconv.Atoi(field)
 			require.NoError(t, err)

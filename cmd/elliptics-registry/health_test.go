@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
@@ -119,7 +120,7 @@ func TestHealthOfDirectory(t *testing.T) {
 	_, stop := startServer(t, settings)
 	mustRun(t, "health", "--data", dir)
 
-	written := readFile(t, filepath.Join(dir, "registry.json"))
+	written := filetest.Read(t, filepath.Join(dir, "registry.json"))
 	stop()
 	require.NoFileExists(t, filepath.Join(dir, "registry.json"))
 
@@ -131,12 +132,12 @@ func TestHealthOfDirectory(t *testing.T) {
 	requireStopped()
 	// A killed registry leaves registry.json behind, and another registry may take its address.
 	taken := `{"network": "tcp", "address": "` + other.Listener.Addr().String() + `"}`
-	writeFile(t, filepath.Join(dir, "registry.json"), taken)
+	filetest.Write(t, filepath.Join(dir, "registry.json"), taken)
 	requireStopped()
 
 	// If the next registry on the directory cannot replace the file, the command uses the
 	// configured address.
-	writeFile(t, filepath.Join(dir, "registry.json"), written)
+	filetest.Write(t, filepath.Join(dir, "registry.json"), written)
 	onStore(t, dir, func(context.Context, *elliptics.Session) {
 		mustRun(t, "health", "--data", dir)
 	})

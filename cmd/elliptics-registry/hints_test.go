@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
@@ -48,8 +49,8 @@ func TestCommandsFindTheConfigurationOfInit(t *testing.T) {
 	installedConfig = filepath.Join(t.TempDir(), "missing.yml")
 	require.Equal(t, cli.StatusUsage, runCommand(t, "user", "list").status)
 
-	writeFile(t, "users", "")
-	writeFile(t, localConfig, "version: 0.1\nstorage: {elliptics: {embedded: data}}\nauth: {htpasswd: {realm: r, path: users}}\n")
+	filetest.Write(t, "users", "")
+	filetest.Write(t, localConfig, "version: 0.1\nstorage: {elliptics: {embedded: data}}\nauth: {htpasswd: {realm: r, path: users}}\n")
 	mustRun(t, "user", "add", "bob")
 	require.Equal(t, "bob\n", runCommand(t, "user", "list").out)
 	require.Contains(t, runCommand(t, "check-config").out, "config.yml: ok")

@@ -10,6 +10,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
@@ -21,7 +22,7 @@ func writeLayout(t *testing.T, dir string) {
 	write := func(name, content string) {
 		name = filepath.Join(dir, name)
 		require.NoError(t, os.MkdirAll(filepath.Dir(name), 0o755))
-		writeFile(t, name, content)
+		filetest.Write(t, name, content)
 	}
 	blob := func(b registrytest.Blob) v1.Descriptor {
 		write("blobs/sha256/"+b.Digest.Encoded(), string(b.Content))
@@ -70,7 +71,7 @@ func TestImport(t *testing.T) {
 	require.Equal(t, 1, report.ProblemCount)
 
 	require.NoError(t, os.Mkdir(filepath.Join(dir, "docker"), 0o755))
-	writeFile(t, filepath.Join(dir, "docker", "manifest.json"), "[]")
+	filetest.Write(t, filepath.Join(dir, "docker", "manifest.json"), "[]")
 	for args, want := range map[string]string{
 		"import DIR/layout":              "a single layout without a name",
 		"import DIR/layout Team":         "invalid repository name",

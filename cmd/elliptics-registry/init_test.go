@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
@@ -114,7 +115,7 @@ func TestInitWithEachSourceOfCertificates(t *testing.T) {
 
 // The end-to-end tests run the guide's commands with real clients.
 func TestInitPrintsTheTrustStepOfTheGuide(t *testing.T) {
-	guide := readFile(t, "../../docs/guide/02-go-live.md")
+	guide := filetest.Read(t, "../../docs/guide/02-go-live.md")
 	step := regexp.MustCompile("<!-- trust -->\n```console([^`]+)").FindStringSubmatch(guide)[1]
 	for host, scope := range map[string]string{"registry.lan": "registry.lan and its subdomains.", "192.0.2.1": "192.0.2.1."} {
 		r := runCommand(t, "init", host, "--tls", "self-signed", "--config", filepath.Join(t.TempDir(), "config.yml"))
@@ -177,7 +178,7 @@ func TestInitOverwritesOnlyAnUneditedConfiguration(t *testing.T) {
 			file := filepath.Join(dir, "config.yml")
 			require.NoError(t, os.WriteFile(file, text, 0o640))
 			if edited != "" {
-				writeFile(t, filepath.Join(dir, edited), string(text)+"# mine\n")
+				filetest.Write(t, filepath.Join(dir, edited), string(text)+"# mine\n")
 			}
 			before := contentsOf(t, dir)
 			r := runCommand(t, "init", "registry.example.test", "--tls", "self-signed", "--config", file)
@@ -207,7 +208,7 @@ func contentsOf(t *testing.T, dir string) map[string]string {
 	require.NoError(t, err)
 	contents := map[string]string{}
 	for _, entry := range entries {
-		contents[entry.Name()] = readFile(t, filepath.Join(dir, entry.Name()))
+		contents[entry.Name()] = filetest.Read(t, filepath.Join(dir, entry.Name()))
 	}
 	return contents
 }

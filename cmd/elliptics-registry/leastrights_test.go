@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 )
 
@@ -93,7 +94,7 @@ func TestCheckConfigWarnsAboutAccessRisks(t *testing.T) {
 		passwords + "policy: {access: [{name: a, repositories: [a], push: [alice]}]}": nobody,
 	} {
 		const base = "version: 0.1\nhttp: {addr: '127.0.0.1:0'}\nstorage: {elliptics: {embedded: data}}\n"
-		writeFile(t, file, base+strings.Replace(text, "USERS", users, 1))
+		filetest.Write(t, file, base+strings.Replace(text, "USERS", users, 1))
 		r := mustRun(t, "check-config", file)
 		for _, warning := range []string{everyPod, nobody} {
 			assert.Equal(t, warning == want, strings.Contains(r.out, warning), "%s\n%s", text, r.out)

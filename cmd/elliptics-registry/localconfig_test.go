@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
@@ -50,7 +51,7 @@ func TestCommandsFindTheFileOfInit(t *testing.T) {
 	require.Contains(t, run(0, "garbage-collect --dry-run").out, "would delete app:nightly-1")
 	require.Contains(t, run(0, "garbage-collect --now").errOut, "only with --config")
 	require.Zero(t, run(0, "rm app:nightly-1 --quiet"))
-	require.Contains(t, readFile(t, "audit.log"), `"tags":["nightly-1"]`)
+	require.Contains(t, filetest.Read(t, "audit.log"), `"tags":["nightly-1"]`)
 
 	editFile(t, localConfig, immutable, "") // The registry still has the rule.
 	require.Contains(t, run(cli.StatusProblems, "rm app:v1").errOut, "releases")

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
@@ -16,7 +17,7 @@ import (
 // command line.
 func TestToolsLogAsServe(t *testing.T) {
 	c := ellipticstest.Start(t, 1)
-	file := tempFile(t, "config.yml", "version: 0.1\nstorage: {elliptics: {nodes: ['"+c.Remote(0)+"']}}\n")
+	file := filetest.Temp(t, "config.yml", "version: 0.1\nstorage: {elliptics: {nodes: ['"+c.Remote(0)+"']}}\n")
 	settings, err := config.Load(file)
 	require.NoError(t, err)
 	newStore(t, settings.Storage)
@@ -32,7 +33,7 @@ func TestToolsLogAsServe(t *testing.T) {
 	} {
 		// An unreachable node causes a warning.
 		text := "version: 0.1\nlog: " + test.section + "\nstorage: {elliptics: {nodes: ['" + c.Remote(0) + "', '127.0.0.1:1:2']}}\n"
-		writeFile(t, file, text)
+		filetest.Write(t, file, text)
 		r := mustRun(t, append([]string{"garbage-collect", "--config", file}, test.args...)...)
 		require.NotContains(t, r.out, "level", "log lines are not part of the output")
 		lines := strings.Split(strings.TrimSpace(r.errOut), "\n")

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 )
 
 func TestPrecedenceOfStoredLogins(t *testing.T) {
@@ -38,7 +40,7 @@ func TestPrecedenceOfStoredLogins(t *testing.T) {
 			text = fmt.Sprintf(`{"credHelpers": {%q: "test"}}`, host)
 		}
 		require.NoError(t, os.MkdirAll(filepath.Dir(file), 0o700))
-		writeFile(t, file, text)
+		filetest.Write(t, file, text)
 	}
 	for _, c := range []struct {
 		docker, podman, persistent, want string

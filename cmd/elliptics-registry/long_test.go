@@ -18,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/importv1/v1test"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
@@ -190,7 +191,7 @@ func TestReports(t *testing.T) {
 	} {
 		t.Run(args[0], func(t *testing.T) {
 			args := append(args, "--data", dir)
-			file := tempFile(t, "report.json", "old")
+			file := filetest.Temp(t, "report.json", "old")
 			r := mustRun(t, append(args, "--report", file)...)
 			require.NotEmpty(t, r.out)
 			var inFile, printed map[string]any

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 )
@@ -163,14 +164,14 @@ func TestInstalledConfiguration(t *testing.T) {
 	require.NoDirExists(t, "registry-data")
 
 	socket := filepath.Join(t.TempDir(), "registry.sock")
-	writeFile(t, installedConfig, "version: 0.1\nhttp: {net: unix, addr: "+socket+"}\nstorage: {elliptics: {embedded: "+data+"}}\n")
+	filetest.Write(t, installedConfig, "version: 0.1\nhttp: {net: unix, addr: "+socket+"}\nstorage: {elliptics: {embedded: "+data+"}}\n")
 	_, err = output("health")
 	require.ErrorContains(t, err, "no response from "+socket)
 
 	require.NoError(t, os.Remove(installedConfig))
 	_, err = output("ls")
 	require.ErrorContains(t, err, "no registry data: stat ./registry-data")
-	writeFile(t, installedConfig, "version: 0.1\n")
+	filetest.Write(t, installedConfig, "version: 0.1\n")
 	_, err = output("ls")
 	require.ErrorContains(t, err, installedConfig)
 	require.NoError(t, os.CopyFS("registry-data", os.DirFS(data)))

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
@@ -32,12 +33,12 @@ type testMember struct {
 func startTestCluster(t *testing.T, n int) (members []*testMember, image digest.Digest) {
 	t.Helper()
 	dir := t.TempDir()
-	secret := writeFile(t, filepath.Join(dir, "secret"), peers.NewSecret())
+	secret := filetest.Write(t, filepath.Join(dir, "secret"), peers.NewSecret())
 	addresses := unusedAddresses(t, 2*n)
 	for i := range n {
 		m := &testMember{t: t, data: filepath.Join(dir, fmt.Sprint("reg", i+1)), base: "http://" + addresses[n+i]}
 		m.config = m.data + ".yml"
-		writeFile(t, m.config, fmt.Sprintf("version: 0.1\nhttp: {addr: %q}\nstorage: {elliptics: {embedded: %q, secret: %q, clusterlisten: %q, cluster: %q}}\n",
+		filetest.Write(t, m.config, fmt.Sprintf("version: 0.1\nhttp: {addr: %q}\nstorage: {elliptics: {embedded: %q, secret: %q, clusterlisten: %q, cluster: %q}}\n",
 			addresses[n+i], m.data, secret, addresses[i], strings.Join(addresses[:n], ",")))
 		m.start()
 		members = append(members, m)
@@ -180,7 +181,7 @@ func (m *testMember) get(path, password string) (status int, body, warning strin
 func (m *testMember) restart(edit func(string) string) {
 	m.t.Helper()
 	m.kill()
-	writeFile(m.t, m.config, edit(readFile(m.t, m.config)))
+	filetest.Write(m.t, m.config, edit(filetest.Read(m.t, m.config)))
 	m.start()
 	m.await("/startupz")
 }

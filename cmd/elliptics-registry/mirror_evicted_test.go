@@ -12,6 +12,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
@@ -40,9 +41,9 @@ func TestMirrorServesWhileItsLayerIsEvicted(t *testing.T) {
 	})
 	s := newBucketSite(t, fake)
 	file := filepath.Join(s.dir, "registry.yml")
-	config := strings.Replace(readFile(t, file), "bucket: {", "bucket: {local: 16MiB, ", 1)
+	config := strings.Replace(filetest.Read(t, file), "bucket: {", "bucket: {local: 16MiB, ", 1)
 	config += fmt.Sprintf("mirror: {registries: [{name: docker.io, url: '%s'}]}\n", address)
-	writeFile(t, file, config)
+	filetest.Write(t, file, config)
 	p := s.serve()
 
 	s.requireImage("docker.io/library/base:1", base, shared)

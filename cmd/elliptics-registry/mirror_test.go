@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -103,7 +104,7 @@ func TestMirror(t *testing.T) {
 	list := decodeAs[mirroradmin.BlockList](t, run("mirror blocked --json"))
 	require.Len(t, list.Blocked, 2)
 	require.NotContains(t, run("mirror blocked --json"), "removed")
-	lines := readFile(t, audit)
+	lines := filetest.Read(t, audit)
 	require.Regexp(t, `(?s)"action":"mirror block",.*"repository":"docker.io/library/app".*"action":"mirror unblock",`, lines)
 
 	for _, c := range []struct {
@@ -134,7 +135,7 @@ func TestMirrorRelease(t *testing.T) {
 	require.NoError(t, err)
 	text = bytes.Replace(text, []byte("log: {"), []byte("log: {audit: "+audit+", "), 1)
 	configure := func(delay string) {
-		writeFile(t, file, fmt.Sprintf("%s\nmirror: {registries: [{name: docker.io, url: '%s', delay: %s}]}\n", text, address, delay))
+		filetest.Write(t, file, fmt.Sprintf("%s\nmirror: {registries: [{name: docker.io, url: '%s', delay: %s}]}\n", text, address, delay))
 	}
 	run := func(status int, args string) string {
 		t.Helper()
@@ -163,5 +164,5 @@ func TestMirrorRelease(t *testing.T) {
 	require.Contains(t, run(0, "ls --json docker.io/library/app"), fix)
 	require.JSONEq(t, `{"images": []}`, run(0, "mirror waiting --json"))
 	run(0, "fsck")
-	require.Regexp(t, `"action":"mirror release",.*`+fix, readFile(t, audit))
+	require.Regexp(t, `"action":"mirror release",.*`+fix, filetest.Read(t, audit))
 }

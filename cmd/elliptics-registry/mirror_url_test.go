@@ -13,6 +13,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
@@ -63,7 +64,7 @@ func TestHijackedImageManual(t *testing.T) {
 	s.requireSameByURL(0, "waiting")
 	s.requireSameByURL(0, "waiting --json")
 
-	text := readFile(t, "../../docs/runbooks/hijacked-image.md")
+	text := filetest.Read(t, "../../docs/runbooks/hijacked-image.md")
 	section := strings.NewReplacer("\n   ", "\n", "https://mirror.example.com", s.base, "sha256:9b2a…", string(hijacked), "sha256:47c1…", string(fix)).Replace(text)
 	steps := regexp.MustCompile("(?m)^\\$ elliptics-registry (.*)\n((?:[^$`].*\n)*)").FindAllStringSubmatch(section, -1)
 	require.Len(t, steps, 4)
@@ -110,7 +111,7 @@ func TestHijackedImageManual(t *testing.T) {
 	s.run(0, "mirror block "+blocked) // The refusal advises the local form.
 	s.requireSameByURL(0, "blocked")
 
-	audit := readFile(t, filepath.Join(s.dir, "audit.log"))
+	audit := filetest.Read(t, filepath.Join(s.dir, "audit.log"))
 	for _, action := range []string{"block", "release", "unblock"} {
 		require.Contains(t, audit, `"action":"mirror `+action+`","user":"root","client":"127.0.0.1","repository":"docker.io/library/alpine"`)
 	}
@@ -124,7 +125,7 @@ func TestMirrorURLMistakes(t *testing.T) {
 		fmt.Fprint(w, `{"error": "There is no such page."}`)
 	}))
 	defer older.Close()
-	token := tempFile(t, "token", "s3cr3t")
+	token := filetest.Temp(t, "token", "s3cr3t")
 	for _, c := range []struct {
 		args   string
 		status int

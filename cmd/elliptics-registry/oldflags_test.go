@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 )
 
 // Command lines written for earlier versions keep working.
@@ -57,5 +59,5 @@ func TestLegacyFlags(t *testing.T) {
 
 // configOf writes a configuration file for a data directory and returns its path.
 func configOf(t *testing.T, data string) string {
-	return tempFile(t, "registry.yml", "version: 0.1\nstorage: {elliptics: {embedded: "+data+"}}\n")
+	return filetest.Temp(t, "registry.yml", "version: 0.1\nstorage: {elliptics: {embedded: "+data+"}}\n")
 }

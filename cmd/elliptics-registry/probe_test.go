@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/probe"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
@@ -22,7 +23,7 @@ func TestProbe(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	m := startSite(t, "embedded", "policy: {access: [{name: a, repositories: [check], push: ['robot:probe'], pull: [anonymous]}]}")[0]
-	token := tempFile(t, "token", m.run(0, "token", "create", "--for", "robot:probe").out)
+	token := filetest.Temp(t, "token", m.run(0, "token", "create", "--for", "robot:probe").out)
 
 	require.Contains(t, m.probe(cli.StatusProblems, "check", "--read-only").Cause, "image is missing")
 	require.Equal(t, "upload", m.probe(cli.StatusProblems, "check").Failed)
@@ -30,7 +31,7 @@ func TestProbe(t *testing.T) {
 	require.Len(t, m.probe(0, "check", "--token-file", token).Steps, 7)
 	require.Len(t, m.probe(0, "check", "--read-only").Steps, 4)
 
-	writeFile(t, token, "s3cr3t")
+	filetest.Write(t, token, "s3cr3t")
 	require.Equal(t, "login", m.probe(cli.StatusProblems, "check", "--token-file", token).Failed)
 	require.Equal(t, cli.StatusUsage, runCommand(t, "probe", m.base, "../check").status)
 	m.kill()

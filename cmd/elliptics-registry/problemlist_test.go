@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/goldentest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 )
@@ -28,7 +29,7 @@ These are the codes that [~status~](monitoring.md#status) can report. Its output
 // docs/reference/problems.md has a row for each code that the program defines.
 func TestProblemList(t *testing.T) {
 	const path = "../../docs/reference/problems.md"
-	page := readFile(t, path)
+	page := filetest.Read(t, path)
 	meanings := make(map[string]string)
 	for _, row := range regexp.MustCompile("(?m)^\\| `(.+?)` \\| \\w+ \\| (.*) \\|$").FindAllStringSubmatch(page, -1) {
 		meanings[row[1]] = row[2]

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
@@ -116,10 +117,10 @@ func TestProtectionsFollowTheConfiguration(t *testing.T) {
 
 	// Later versions must read this file as it is written today.
 	recorded := filepath.Join(data, "protections.json")
-	writeFile(t, recorded, `{"immutable": [{"Name": "a", "Repositories": ["**"], "Tags": ["*"], "Except": null}]}`)
+	filetest.Write(t, recorded, `{"immutable": [{"Name": "a", "Repositories": ["**"], "Tags": ["*"], "Except": null}]}`)
 	require.Contains(t, remove().errOut, "immutable")
 
-	writeFile(t, recorded, "{")
+	filetest.Write(t, recorded, "{")
 	require.Contains(t, remove().errOut, "give the registry's configuration with --config")
 	require.Zero(t, runCommand(t, "ls", "--data", data).status, "damaged rules do not prevent reading")
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
@@ -94,7 +95,7 @@ func TestOlderDiskLosesNoDecision(t *testing.T) {
 	commands := regexp.MustCompile(`"((?:token revoke|purge --yes) [^"]+)"`).FindAllStringSubmatch(advice, -1)
 	require.Len(t, commands, 2, advice)
 
-	users := writeFile(t, filepath.Join(older.dir, "htpasswd"), usersWith(t, "secret", "anna"))
+	users := filetest.Write(t, filepath.Join(older.dir, "htpasswd"), usersWith(t, "secret", "anna"))
 	older.configure("bucket: {", "auth: {htpasswd: {realm: r, path: "+users+"}}\nbucket: {")
 	older.serve()
 	(&world{t: t}).await("the refusal", func() bool { return older.loginStatus(revokedLater) == http.StatusUnauthorized })

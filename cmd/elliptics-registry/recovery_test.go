@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
@@ -285,7 +286,7 @@ func TestEmptyClusterOnUsedBucket(t *testing.T) {
 	app := old.serve().image("shop/app", "1.0", "anna", "the app", nil)
 	old.run(0, "bucket sync")
 	old.stop()
-	secret := tempFile(t, "secret", peers.NewSecret())
+	secret := filetest.Temp(t, "secret", peers.NewSecret())
 	newMember := func() *bucketSite {
 		site := newBucketSite(t, fake)
 		site.configure("sync: none", fmt.Sprintf("secret: %q, cluster: %q, clusterlisten: %[2]q", secret, porttest.Address(t)))

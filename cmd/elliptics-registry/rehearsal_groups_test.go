@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
@@ -30,7 +31,7 @@ func TestWipeBeforeLastGroupStarts(t *testing.T) {
 		return n
 	}
 	m := &testMember{t: t, config: filepath.Join(dir, "config.yml"), base: "http://" + addresses[0]}
-	writeFile(t, m.config, fmt.Sprintf("version: 0.1\nhttp: {addr: %q}\nstorage: {elliptics: {nodes: %q, groups: [1, 2, 3], checktimeout: 1s}}\n",
+	filetest.Write(t, m.config, fmt.Sprintf("version: 0.1\nhttp: {addr: %q}\nstorage: {elliptics: {nodes: %q, groups: [1, 2, 3], checktimeout: 1s}}\n",
 		addresses[0], strings.Join(addresses[1:], " ")))
 	wiped, intact := start(1), start(2)
 	m.start()

@@ -15,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/local"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
@@ -223,7 +224,7 @@ func TestNodeIsGone(t *testing.T) {
 	tool := &testMember{t: t, config: filepath.Join(dir, "config.yml")}
 	configure := func(nodes []string) {
 		text := "version: 0.1\nstorage: {elliptics: {nodes: [" + strings.Join(nodes, ", ") + "], groups: [1, 2, 3], checktimeout: 100ms}}\n"
-		writeFile(t, tool.config, text)
+		filetest.Write(t, tool.config, text)
 	}
 	configure(c.Remotes())
 	source := stored(t, "[1]", func(p *pusher) { p.image("shop/app", "1.0", "anna", "the app", nil) })

@@ -15,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
@@ -110,7 +111,7 @@ func TestToolsOnAnEmptyRegistry(t *testing.T) {
 		out, err := output(tool, "--data", dir, "--report", report)
 		require.NoError(t, err)
 		require.Contains(t, out, "nothing found")
-		r := decodeAs[fsck.Report](t, readFile(t, report))
+		r := decodeAs[fsck.Report](t, filetest.Read(t, report))
 		require.Equal(t, tool, r.Command)
 		require.True(t, r.Complete)
 	}
@@ -147,7 +148,7 @@ func TestToolsOfAnotherUser(t *testing.T) {
 func TestMergeLeave(t *testing.T) {
 	c := ellipticstest.Start(t, 1, 1)
 	text := "version: 0.1\nstorage: {elliptics: {nodes: [" + strings.Join(c.Remotes(), ", ") + "], groups: [1]}}\n"
-	file := tempFile(t, "config.yml", text)
+	file := filetest.Temp(t, "config.yml", text)
 	for given, want := range map[string]string{
 		"127.0.0.1:1":   "--leave 127.0.0.1:1:2: no group has a node with this address",
 		"127.0.0.1:1:2": "--leave 127.0.0.1:1:2: no group has a node with this address",
@@ -175,7 +176,7 @@ func TestMergeLeaveStatus(t *testing.T) {
 		require.NoError(t, err)
 	}
 	text := "version: 0.1\nstorage: {elliptics: {nodes: [" + strings.Join(c.Remotes(), ", ") + "], groups: [1], checktimeout: 100ms}}\n"
-	file := tempFile(t, "config.yml", text)
+	file := filetest.Temp(t, "config.yml", text)
 	leave := []string{"merge", "--config", file, "--leave", c.Remote(1)}
 	r := runCommand(t, leave...)
 	require.Equal(t, cli.StatusProblems, r.status, r.errOut)
@@ -192,7 +193,7 @@ func TestToolsNameNodesThatAreDown(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)
-	file := tempFile(t, "config.yml", "version: 0.1\nstorage: {elliptics: {nodes: ["+strings.Join(c.Remotes(), ", ")+"], groups: [1, 2, 3]}}\n")
+	file := filetest.Temp(t, "config.yml", "version: 0.1\nstorage: {elliptics: {nodes: ["+strings.Join(c.Remotes(), ", ")+"], groups: [1, 2, 3]}}\n")
 	run := func(args ...string) result { return runCommand(t, append(args, "--config", file)...) }
 	require.Zero(t, run("ls").status)
 	const wayOut = "; start the nodes that are down and try again"

@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
@@ -105,10 +106,10 @@ func TestRestoredRegistryIsTheSame(t *testing.T) {
 func newSiteWithRules(t *testing.T, fake *s3test.Server, bucketKeys string) *bucketSite {
 	site := newBucketSite(t, fake)
 	file := filepath.Join(site.dir, "registry.yml")
-	text := readFile(t, file)
+	text := filetest.Read(t, file)
 	edit := strings.NewReplacer("embedded: ", "reviewwindow: "+distantWindow()+", embedded: ", "bucket: {", "bucket: {"+bucketKeys, "DIR", site.dir)
-	writeFile(t, file, edit.Replace(text+sameRules))
-	writeFile(t, filepath.Join(site.dir, "htpasswd"), usersWith(t, "s3cr3t", "anna"))
+	filetest.Write(t, file, edit.Replace(text+sameRules))
+	filetest.Write(t, filepath.Join(site.dir, "htpasswd"), usersWith(t, "s3cr3t", "anna"))
 	return site
 }
 

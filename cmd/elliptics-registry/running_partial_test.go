@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 )
 
 // podList returns a page of the Kubernetes API whose pod runs the given tags of prod/app.
@@ -48,7 +50,7 @@ func TestOlderRegistryAcceptsOnePageOfPods(t *testing.T) {
 		fmt.Fprint(w, `{"environment": {"name": "production", "images": 1}}`)
 	}))
 	defer older.Close()
-	file := tempFile(t, "list.json", podList("next", "a"))
+	file := filetest.Temp(t, "list.json", podList("next", "a"))
 	r := mustRun(t, "running", "report", older.URL, "production", "--file", file)
 	require.Contains(t, r.out, "production: 1 reference of this registry")
 }

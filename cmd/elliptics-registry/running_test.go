@@ -12,6 +12,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
@@ -158,7 +159,7 @@ warning: ignored local image IDs, which name no repository: 0123456789ab
 		reloadServer(t, s.server)
 	})
 
-	audit := readFile(t, filepath.Join(s.dir, "audit.log"))
+	audit := filetest.Read(t, filepath.Join(s.dir, "audit.log"))
 	for _, record := range []string{`"report","user":"robot:k8s"`, `"report","denied":true,"user":"ci"`, `"running-confirm","user":"root"`} {
 		require.Regexp(t, `"action":`+record+`.*"environment":"production"`, audit)
 	}

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 )
 
 // Messages about a configuration do not quote a secret, even if the secret's value is the mistake.
@@ -25,7 +27,7 @@ func TestConfigurationMistakesRevealNoSecret(t *testing.T) {
 		for _, template := range templates {
 			for _, value := range values {
 				text := "version: 0.1\nstorage: {elliptics: {embedded: /data}}\n" + fmt.Sprintf(template, value)
-				file := tempFile(t, "config.yml", text)
+				file := filetest.Temp(t, "config.yml", text)
 				r := runCommand(t, "check-config", file)
 				require.Contains(t, r.out+r.errOut, file, "the command has read the file")
 			}

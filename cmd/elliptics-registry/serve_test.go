@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
@@ -145,7 +146,7 @@ func TestRefusedStarts(t *testing.T) {
 			args := []string{"serve", "--data", data, "--listen", c.listen}
 			if c.http != "" {
 				text := "version: 0.1\nhttp: " + c.http + "\nstorage: {elliptics: {embedded: " + data + "}}\n" + c.more + "\n"
-				file := tempFile(t, "config.yml", text)
+				file := filetest.Temp(t, "config.yml", text)
 				args = []string{"serve", "--config", file}
 			}
 			for name, value := range c.env {

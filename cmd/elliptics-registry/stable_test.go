@@ -24,6 +24,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/probe"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/scanner"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/restore"
@@ -183,7 +184,7 @@ func TestDocuments(t *testing.T) {
 		gone = p.image("shop/gone", "1.0", "anna", "a deleted app", nil)
 		p.delete("shop/gone", gone, "anna")
 	})
-	writeFile(t, filepath.Join(dir, "greeting"), "hello")
+	filetest.Write(t, filepath.Join(dir, "greeting"), "hello")
 	var token newToken
 	run := func(args string) []byte {
 		args = strings.NewReplacer("TOKEN", token.Secret, "FILE", filepath.Join(dir, "greeting"), "DIGEST", string(secret.Digest), "DELETED", string(gone.Digest)).Replace(args)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
@@ -31,7 +32,7 @@ func TestSilentRegistryIsExplained(t *testing.T) {
 		require.NoError(t, os.Symlink(filepath.Join(data, "file"), filepath.Join(process, "fd", fmt.Sprint(fd))))
 	}
 	write := func(name, text string) {
-		writeFile(t, filepath.Join(process, name), text)
+		filetest.Write(t, filepath.Join(process, name), text)
 	}
 	write("limits", "Max open files            1024                 4096                 files\n")
 	require.Empty(t, diagnoseProcess(proc, data))
@@ -44,7 +45,7 @@ func TestSilentRegistryIsExplained(t *testing.T) {
 
 func TestStatusWithABrokenFileNamesAlternatives(t *testing.T) {
 	t.Parallel()
-	file := tempFile(t, "config.yml", "{{{")
+	file := filetest.Temp(t, "config.yml", "{{{")
 	r := runProgram(t, nil, "status", "--config", file)
 	require.Equal(t, cli.StatusUsage, r.status)
 	require.Contains(t, r.errOut, "--data")

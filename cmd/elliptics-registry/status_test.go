@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
@@ -66,7 +67,7 @@ func TestStatus(t *testing.T) {
 	m := startSite(t, "embedded", "policy: {access: [{name: a, repositories: ['**'], push: ['robot:ci'], admin: ['robot:admin']}]}")[0]
 	token := func(owner string) (file, secret string) {
 		file, secret = filepath.Join(t.TempDir(), "token"), m.run(0, "token", "create", "--for", owner).out
-		writeFile(t, file, secret)
+		filetest.Write(t, file, secret)
 		return file, strings.TrimSpace(secret)
 	}
 	run := func(status int, args ...string) result {
@@ -115,7 +116,7 @@ func TestStatus(t *testing.T) {
 
 	require.NoError(t, os.Rename(m.config, m.config+".moved"))
 	require.NoError(t, m.process.Process.Signal(syscall.SIGHUP))
-	secret := readFile(t, admin)
+	secret := filetest.Read(t, admin)
 	problemtest.Registry{URL: m.base, User: "token", Password: strings.TrimSpace(secret)}.Await(t, "config-reload-failed")
 	require.NoError(t, os.Rename(m.config+".moved", m.config))
 	require.Regexp(t, `^1 problem\nwarning  config-reload-failed  The reload .*\n +Correct the error.*\n(notice .*\n .*\n)*Version: `, run(cli.StatusProblems, "status", "--config", m.config).out)
@@ -146,7 +147,7 @@ func TestStatusDuringAStart(t *testing.T) {
 	address := fmt.Appendf(nil, `{"network": "tcp", "address": %q}`, starting.Listener.Addr())
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "registry.json"), address, 0o600))
 	require.Contains(t, runProgram(t, nil, "status", "--config", m.config).out, "Version: ")
-	writeFile(t, keyFile, "the key of a killed process")
+	filetest.Write(t, keyFile, "the key of a killed process")
 	require.NotContains(t, runProgram(t, nil, "status", "--config", m.config).out, "has no status")
 }
 
@@ -205,7 +206,7 @@ func damageLayer(t *testing.T, data, layer string) {
 	t.Helper()
 	segments, err := filepath.Glob(filepath.Join(data, "group-1", "*.seg"))
 	require.NoError(t, err)
-	content := readFile(t, segments[0])
+	content := filetest.Read(t, segments[0])
 	file, err := os.OpenFile(segments[0], os.O_WRONLY, 0)
 	require.NoError(t, err)
 	defer file.Close()

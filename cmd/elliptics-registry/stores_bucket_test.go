@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
@@ -75,12 +76,12 @@ func requireMissing(t *testing.T, address string, answers []storeAnswer) {
 // to that of a single server. The disk keeps all layers unless evict is true.
 func replacementOf(t *testing.T, original string, evict bool) (dir string) {
 	dir = t.TempDir()
-	text := readFile(t, filepath.Join(original, "registry.yml"))
+	text := filetest.Read(t, filepath.Join(original, "registry.yml"))
 	text = regexp.MustCompile(`embedded: .*, namespace`).ReplaceAllString(text, "embedded: "+dir+"/data, namespace")
 	if !evict {
 		text = strings.Replace(text, ", local: 16MiB", "", 1)
 	}
-	writeFile(t, filepath.Join(dir, "registry.yml"), text)
+	filetest.Write(t, filepath.Join(dir, "registry.yml"), text)
 	return dir
 }
 

@@ -25,6 +25,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
@@ -69,7 +70,7 @@ type storeAnswer struct {
 func storeOf(t *testing.T, commit string) (dir string, contents storeContents) {
 	t.Helper()
 	from := filepath.Join("..", "..", "testdata", "stores", commit)
-	contents = decodeAs[storeContents](t, readFile(t, from+".json"))
+	contents = decodeAs[storeContents](t, filetest.Read(t, from+".json"))
 	require.NotEmpty(t, contents.Answers)
 	file, err := os.Open(from + ".tar.gz")
 	require.NoError(t, err)
@@ -533,6 +534,6 @@ func TestImportConverts(t *testing.T) {
 // moveMember changes the addresses of an archived member, whose ports may be in use here.
 func moveMember(t *testing.T, dir, address string, cluster []string) {
 	file := filepath.Join(dir, "registry.yml")
-	old := regexp.MustCompile(`cluster: \[.*\], clusterlisten: "[^"]*"`).FindString(readFile(t, file))
+	old := regexp.MustCompile(`cluster: \[.*\], clusterlisten: "[^"]*"`).FindString(filetest.Read(t, file))
 	editFile(t, file, old, fmt.Sprintf(`cluster: ["%s"], clusterlisten: %q`, strings.Join(cluster, `", "`), address))
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
@@ -81,7 +82,7 @@ func TestPastedNames(t *testing.T) {
 	}
 	require.Equal(t, 3, run("ls URL/typo").status)
 	require.Equal(t, 1, run("ls URL typo").status)
-	writeFile(t, localConfig, "")
+	filetest.Write(t, localConfig, "")
 	require.Equal(t, run("ls URL shop/app"), paste(t, run("ls HOST/shop/app"), "ls"))
 	require.Equal(t, run("ls URL shop/app"), paste(t, run("ls "+registry.Host+"/shop/app"), "ls"), "without TLS")
 	require.Zero(t, run("rm my.app:2 shop/app:1.0 127.0.0.1/cached:1.0 LOCAL").status, "no mistake has removed an image")

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
@@ -32,7 +33,7 @@ func TestPrintedCommandsWork(t *testing.T) {
 			s := newDailySite(t, 1)
 			run := s.locally
 			if way == "by URL" {
-				token := writeFile(t, filepath.Join(s.dir, "root's $token"), s.locally("token create --for root").out)
+				token := filetest.Write(t, filepath.Join(s.dir, "root's $token"), s.locally("token create --for root").out)
 				run = func(line string) result { return runCommand(t, append(s.args(line, s.base), "--token-file", token)...) }
 			}
 			follow := func(printed result, command string) result {

@@ -22,6 +22,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -65,7 +66,7 @@ type dailySite struct {
 func newDailySite(t *testing.T, machines int) *dailySite {
 	s := &dailySite{dir: t.TempDir(), issuer: oidctest.Start(t, "")}
 	write := func(name, content string) string {
-		return writeFile(t, filepath.Join(s.dir, name), content)
+		return filetest.Write(t, filepath.Join(s.dir, name), content)
 	}
 	write("users", usersWith(t, worldPassword, "root", "operator", "reader", "writer", "cleaner"))
 	write("ca.pem", string(s.issuer.PEM))

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/plantedtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
@@ -349,7 +350,7 @@ func (w *world) switchFollower() {
 // importCopy fills a new registry from the running main site, and checks it once.
 func (w *world) importCopy() {
 	s, password := w.newSite("copy", ""), filepath.Join(w.t.TempDir(), "password")
-	writeFile(w.t, password, worldPassword)
+	filetest.Write(w.t, password, worldPassword)
 	s.run(0, "import "+w.hq.base+" prod --username ci --password-file "+password)
 	require.NoError(w.t, s.start())
 	defer s.shutDown()

@@ -14,6 +14,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/exceptions"
@@ -68,7 +69,7 @@ type worldSite struct {
 func newWorld(t *testing.T, seed uint64) *world {
 	w := &world{t: t, random: rand.New(rand.NewPCG(seed, 0)), users: filepath.Join(t.TempDir(), "users")}
 	w.signers = [2]*signaturetest.Signer{signaturetest.NewSigner(t), signaturetest.NewSigner(t)}
-	writeFile(t, w.users, usersWith(t, worldPassword, "root", "ci", "node", "guest", "scanner", "lead"))
+	filetest.Write(t, w.users, usersWith(t, worldPassword, "root", "ci", "node", "guest", "scanner", "lead"))
 
 	s3 := s3test.NewServer(t).Options
 	w.hq = w.newSite("the main site", fmt.Sprintf(`
@@ -122,7 +123,7 @@ policy:
 		s.address, s.dir, w.users, w.signers[0].KeyFile, w.signers[1].KeyFile, ifSet(p.admitsGuest, ", guest"), ifSet(p.robotIsAdmin, `, "robot:shop/ci"`),
 		ifSet(!p.distrustsSecondKey, ", second"), cmp.Or(ifSet(p.reportOnly, "report"), "enforce"), ifSet(p.excepted != "", exception),
 		ifSet(!p.hasNoApprovers, ", approvers: [lead]"), tagQuota)
-	writeFile(w.t, filepath.Join(s.dir, "registry.yml"), text+s.sections+"\n")
+	filetest.Write(w.t, filepath.Join(s.dir, "registry.yml"), text+s.sections+"\n")
 }
 
 func (s *worldSite) shutDown() {

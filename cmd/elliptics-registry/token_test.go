@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
@@ -25,7 +26,7 @@ func TestToken(t *testing.T) {
 	file := filepath.Join(dir, "registry.yml")
 	configuration, err := os.ReadFile(file)
 	require.NoError(t, err)
-	users := writeFile(t, filepath.Join(dir, "users"), usersWith(t, "s3cr3t", "alice"))
+	users := filetest.Write(t, filepath.Join(dir, "users"), usersWith(t, "s3cr3t", "alice"))
 	without := configuration
 	configuration = fmt.Appendf(nil, "%s\nauth: {htpasswd: {realm: test, path: %s}}\n", configuration, users)
 	require.NoError(t, os.WriteFile(file, configuration, 0o600))
@@ -42,7 +43,7 @@ func TestToken(t *testing.T) {
 	require.Regexp(t, `^ID +FOR +EXPIRES +LAST USE +ONLY FOR +NAME\n[^\0]* alice [^\n]* laptop\n`, runIn(t, dir, "token", "list").out)
 
 	// Changing the owner's password invalidates the token.
-	writeFile(t, users, usersWith(t, "another", "alice"))
+	filetest.Write(t, users, usersWith(t, "another", "alice"))
 	require.Regexp(t, `\n[0-9a-f]{16} +alice +ended +never *\n`, runIn(t, dir, "token", "list").out)
 
 	for _, check := range []string{"fsck", "scrub"} {
@@ -55,10 +56,10 @@ func TestToken(t *testing.T) {
 
 	// The audit log records these commands, but no secrets.
 	audit := filepath.Join(dir, "audit.log")
-	writeFile(t, file, strings.Replace(string(configuration), "log: {", "log: {audit: "+audit+", ", 1))
+	filetest.Write(t, file, strings.Replace(string(configuration), "log: {", "log: {audit: "+audit+", ", 1))
 	secret := strings.TrimSpace(runIn(t, dir, "token", "create", "--for", "robot:audited").out)
 	require.Zero(t, runIn(t, dir, "token", "revoke", secret).status)
-	lines := readFile(t, audit)
+	lines := filetest.Read(t, audit)
 	require.Regexp(t, `(?s)"action":"token create",.*"for":"robot:audited".*"action":"token revoke",.*"for":"robot:audited"`, lines)
 	require.NotContains(t, lines, secret)
 
@@ -92,7 +93,7 @@ func TestToken(t *testing.T) {
 
 	// The commands apply policy.robots, and warn of tokens that will not work.
 	teams := strings.Replace(string(without), "policy:\n", "policy:\n  access: []\n  robots: [{name: shop, robots: ['shop/*'], expires: 7d}]\n", 1)
-	writeFile(t, file, teams)
+	filetest.Write(t, file, teams)
 	require.Contains(t, runIn(t, dir, "token", "create", "--for", "robot:shop/ci", "--expires", "8d").message(t), "limits tokens of robot:shop/ci to 7 days")
 	require.Regexp(t, `it expires at .*\nwarning: no rule in policy.access names robot:shop/ci`, runIn(t, dir, "token", "create", "--for", "robot:shop/ci").errOut)
 	require.Regexp(t, `warning: token \w+ of robot:shop/ci expires at `, runIn(t, dir, "token", "list").errOut)

@@ -15,6 +15,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/goldentest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
@@ -163,7 +164,7 @@ http: {addr: '127.0.0.1:0'}
 log: {level: error}
 storage: {delete: {enabled: true}, elliptics: {embedded: %s, sync: none}}
 %s`, data, transcriptRules)
-	writeFile(t, file, text)
+	filetest.Write(t, file, text)
 	settings, err := config.Load(file)
 	require.NoError(t, err)
 	fillStorage(t, settings.Storage, func(p *pusher) {

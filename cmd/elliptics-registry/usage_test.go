@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
@@ -14,7 +15,7 @@ import (
 // is started.
 func TestUsageErrors(t *testing.T) {
 	dir := t.TempDir()
-	other := writeFile(t, filepath.Join(dir, "other.yml"), "version: 0.1\nstorage: {elliptics: {nodse: 'a:1:2'}}\n")
+	other := filetest.Write(t, filepath.Join(dir, "other.yml"), "version: 0.1\nstorage: {elliptics: {nodse: 'a:1:2'}}\n")
 	for _, c := range []struct {
 		args []string
 		want string

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/crypto/bcrypt"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
@@ -61,7 +62,7 @@ func TestUsers(t *testing.T) {
 	require.False(t, canLogIn(token), "the token of an earlier user with this name")
 
 	require.Contains(t, run("user", "rm", "alice").errOut, `remove "alice" from the policy`)
-	require.Regexp(t, `"action":"user rm".*"for":"alice"`, readFile(t, audit))
+	require.Regexp(t, `"action":"user rm".*"for":"alice"`, filetest.Read(t, audit))
 }
 
 func TestPasswordsAsEditorsSaveThem(t *testing.T) {

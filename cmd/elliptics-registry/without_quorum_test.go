@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 )
 
@@ -30,7 +31,7 @@ func startSurvivor(t *testing.T, edit func(string) string) (m *testMember, image
 	image = pushTestImage(t, upstream)
 	members, _ := startTestCluster(t, 3)
 	m = members[2]
-	users := tempFile(t, "users", usersWith(t, "s3cr3t", "anna"))
+	users := filetest.Temp(t, "users", usersWith(t, "s3cr3t", "anna"))
 	m.restart(func(s string) string {
 		return s + fmt.Sprintf("auth: {htpasswd: {realm: test, path: %q}}\nmirror: {registries: [{name: example.com, url: %q}]}\n", users, upstream[0].base)
 	})
@@ -61,7 +62,7 @@ func TestAccessWithoutQuorum(t *testing.T) {
 	require.Equal(t, http.StatusOK, first(m.get("/v2/example.com/app/blobs/"+digest.FromString("{}").String(), "s3cr3t")))
 
 	// "status" blames the quorum, and not the token.
-	tokenFile := tempFile(t, "token", token)
+	tokenFile := filetest.Temp(t, "token", token)
 	status := runProgram(t, nil, "status", m.base, "--token-file", tokenFile)
 	require.Regexp(t, `critical +registry-unavailable .*quorum`, status.out, status.errOut)
 }
@@ -85,7 +86,7 @@ func first(status int, _, _ string) int { return status }
 func TestQuorumLossManual(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	text := readFile(t, "../../docs/runbooks/lost-quorum.md")
+	text := filetest.Read(t, "../../docs/runbooks/lost-quorum.md")
 	members, image := startTestCluster(t, 3)
 	m := members[2]
 	members[0].kill()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 )
@@ -47,7 +48,7 @@ func TestProxyModeAcceptsReports(t *testing.T) {
 	proxy := startSite(t, "embedded", fmt.Sprintf("proxy: {remoteurl: 'http://%s', aliases: [vendor.test]}\n", porttest.Address(t)))[0]
 	input := filepath.Join(t.TempDir(), "images")
 	names := strings.TrimPrefix(proxy.base, "http://") + "/shop/app:1\nvendor.test/shop/app:2\nother.test/shop/app:3\n"
-	writeFile(t, input, names)
+	filetest.Write(t, input, names)
 
 	r := runCommand(t, "running", "report", proxy.base, "production", "--file", input)
 	require.Contains(t, r.out, "2 references of this registry, and 1 of other registries (other.test)", r.errOut)

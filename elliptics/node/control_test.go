@@ -5,13 +5,13 @@ import (
 	"log/slog"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/logtest"
 )
 
 // twoBackends configures backend 1 in group 1 and backend 3 in group 2.
@@ -276,7 +276,7 @@ func TestMonitor(t *testing.T) {
 
 // A change that makes stored records unreachable is logged as a warning that names the client.
 func TestSwitchingOffIsLogged(t *testing.T) {
-	var log syncBuffer
+	var log logtest.Buffer
 	n := startNode(t, listening, func(cfg *Config) {
 		cfg.Logger = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	})
@@ -292,22 +292,4 @@ func TestSwitchingOffIsLogged(t *testing.T) {
 	for _, want := range []string{"change=read-only", `change="set delay"`, "change=disable", "level=WARN", c.nc.LocalAddr().String()} {
 		require.Contains(t, log.String(), want)
 	}
-}
-
-// syncBuffer is a log buffer that is safe for concurrent use.
-type syncBuffer struct {
-	mu sync.Mutex
-	b  strings.Builder
-}
-
-func (b *syncBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.b.Write(p)
-}
-
-func (b *syncBuffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.b.String()
 }

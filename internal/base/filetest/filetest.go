@@ -18,12 +18,17 @@ func Read(t testing.TB, path string) string {
 	return string(content)
 }
 
-// Temp writes a file with mode 0600 into a new temporary directory, and returns its path.
-func Temp[T string | []byte](t testing.TB, name string, content T) string {
+// Write writes a file with mode 0600, and returns its path.
+func Write[T string | []byte](t testing.TB, path string, content T) string {
 	t.Helper()
-	path := filepath.Join(t.TempDir(), name)
 	require.NoError(t, os.WriteFile(path, []byte(content), 0o600))
 	return path
+}
+
+// Temp is like Write, but creates the file in a new temporary directory.
+func Temp[T string | []byte](t testing.TB, name string, content T) string {
+	t.Helper()
+	return Write(t, filepath.Join(t.TempDir(), name), content)
 }
 
 // Script is like Temp, but writes an executable shell script.
