@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -46,7 +47,14 @@ func findRelease() (*release, error) {
 		return nil, fmt.Errorf("SOURCE_DATE_EPOCH: %q is not a number of seconds", epoch)
 	}
 	r.date = time.Unix(seconds, 0).UTC()
-	describe, err := output("git", "describe", "--tags", "--match", "v[0-9]*", "--dirty", "--long")
+	// If the commit has several tags, git describe could prefer a prerelease.
+	const versionTags = "v[0-9]*"
+	tags, err := output("git", "-c", "versionsort.suffix=-", "tag", "--points-at", "HEAD", "--sort=-version:refname", "--list", versionTags)
+	if err != nil {
+		return nil, err
+	}
+	highest, _, _ := strings.Cut(tags, "\n")
+	describe, err := output("git", "describe", "--tags", "--match", cmp.Or(highest, versionTags), "--dirty", "--long")
 	if err != nil { // git describe fails if there is no version tag yet.
 		describe = ""
 	}

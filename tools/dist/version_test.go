@@ -68,3 +68,28 @@ func TestChartVersion(t *testing.T) {
 		t.Error("no error without a version")
 	}
 }
+
+// A release often has the same commit as its last candidate.
+func TestHighestTagOfCommitIsTheVersion(t *testing.T) {
+	t.Chdir(t.TempDir())
+	t.Setenv("GIT_CONFIG_GLOBAL", os.DevNull)
+	git := func(args ...string) {
+		author := []string{"-c", "user.name=test", "-c", "user.email=test@example.com"}
+		if _, err := output("git", append(author, args...)...); err != nil {
+			t.Fatal(err)
+		}
+	}
+	git("init")
+	git("commit", "--allow-empty", "--message", "first")
+	git("tag", "v0.1.0-rc.1", "--message", "annotated")
+	for _, tag := range []string{"v0.1.0-rc.2", "v0.1.0-rc.10", "v0.1.0"} {
+		git("tag", tag)
+		r, err := findRelease()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if r.version != tag {
+			t.Errorf("the version is %s instead of %s", r.version, tag)
+		}
+	}
+}
