@@ -196,7 +196,7 @@ func TestFullDiskIsEmptied(t *testing.T) {
 // engine.TestDiskFullOfSmallRecords and gc.TestFullDiskCanBeEmptied cover this behavior.
 func TestFullDiskOfSmallImages(t *testing.T) {
 	t.Parallel()
-	if os.Getenv("E2E_FULL") == "" {
+	if os.Getenv("E2E_FULL") != "1" {
 		t.Skip("E2E_FULL=1 fills 32 MiB with hundreds of images, again and again")
 	}
 	const disk, purged = 32 << 20, 50
@@ -252,7 +252,7 @@ func TestFullDiskOfSmallImages(t *testing.T) {
 // engine.TestFullDiskIsEmptiedAndFilledAgain cover this.
 func TestFullDiskEmptiesItself(t *testing.T) {
 	t.Parallel()
-	if os.Getenv("E2E_FULL") == "" {
+	if os.Getenv("E2E_FULL") != "1" {
 		t.Skip("E2E_FULL=1 waits for days of seconds, which a busy machine can miss")
 	}
 	dir := smallDisk(t, fillerDisk)
@@ -285,7 +285,7 @@ func TestFullDisksOfACluster(t *testing.T) {
 	t.Parallel()
 	for name, empty := range waysToEmpty {
 		for full, quick := range map[int]string{1: "DELETE", 3: "repository rm"} {
-			if os.Getenv("E2E_FULL") == "" && name != quick {
+			if os.Getenv("E2E_FULL") != "1" && name != quick {
 				continue
 			}
 			t.Run(fmt.Sprint(name, ", ", full, " of 3 full"), func(t *testing.T) {
