@@ -78,7 +78,8 @@ func (b *recoveryBed) wipe() {
 
 // manifestStatus returns the status of a request for an image's tag, or 0 without a response.
 func (i taggedImage) manifestStatus(addr string) int {
-	return registrytest.New(nil, "").Status(http.MethodHead, i.manifestURL(addr), "Accept", manifestType)
+	client := registrytest.New(nil, "").Via(&http.Client{Timeout: time.Minute})
+	return client.Status(http.MethodHead, i.manifestURL(addr), "Accept", manifestType)
 }
 
 // watch keeps asking every machine for safe images, until the returned function is called. A

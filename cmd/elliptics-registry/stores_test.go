@@ -167,7 +167,7 @@ func serveStoreWith(t *testing.T, exe, dir string) (address string, stop func())
 
 // storeClient returns a client with the login that all archived stores have.
 func storeClient(t *testing.T, address string) registrytest.Client {
-	return registrytest.New(t, address).As("anna", "secret")
+	return registrytest.New(t, address).Via(&http.Client{Timeout: storeTimeout}).As("anna", "secret")
 }
 
 const (

@@ -7,6 +7,8 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -97,7 +99,6 @@ func (g *registry) serve(s *httptest.Server) {
 	g.client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 }
 
-// send sends a request that registrytest cannot build, as with an empty or repeated header.
 func (g *registry) send(r *http.Request) registrytest.Response {
 	g.t.Helper()
 	resp, err := g.client.Do(r)
@@ -108,12 +109,21 @@ func (g *registry) send(r *http.Request) registrytest.Response {
 	return registrytest.Response{Response: resp, Content: content}
 }
 
-// do is like Do, but streams the body.
+// do is like Do, but streams the body, and keeps empty and repeated headers.
 func (g *registry) do(method, path string, body io.Reader, headers ...string) registrytest.Response {
 	g.t.Helper()
-	a, err := g.Try(method, path, body, headers...)
+	if !strings.HasPrefix(path, "http") {
+		path = g.url + path
+	}
+	r, err := http.NewRequest(method, path, body)
 	require.NoError(g.t, err)
-	return a
+	for pair := range slices.Chunk(headers, 2) {
+		r.Header.Add(pair[0], pair[1])
+		if pair[0] == "Host" {
+			r.Host = pair[1]
+		}
+	}
+	return g.send(r)
 }
 
 // refuses checks that a response is an OCI error with the given status and code.
