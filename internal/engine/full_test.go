@@ -122,6 +122,26 @@ func TestIndexCompactionThatFillsTheDiskAtStartupOnlyFails(t *testing.T) {
 	})
 }
 
+// If a compaction waited between two of its tables, it would keep the space that deletions need, so
+// the disk could never be emptied.
+func TestStartedIndexCompactionDoesNotWaitForRoom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs := newFaultFS(newMemFS(), 1)
+		require.NoError(t, fs.MkdirAll("store", 0o700))
+		fsys := newIndexFS(fs, "store", newDiskReserve(fs, "store", 512<<10, quiet), quiet, func(error) {})
+		defer fsys.end(ErrClosed)
+		_, err := fsys.Create("store/000001.sst", compactionCategory)
+		require.NoError(t, err)
+
+		fs.free(fsys.reserve.fileSize)
+		require.False(t, fsys.hasCompactionRoom())
+		within(t, time.Minute, "creating the second table", func() {
+			_, err = fsys.Create("store/000002.sst", compactionCategory)
+		})
+		require.NoError(t, err)
+	})
+}
+
 // Once a full disk has space again, the store recovers without a restart, even if the index was
 // blocked.
 func TestIndexWaitsForRoom(t *testing.T) {
@@ -153,6 +173,7 @@ func storeWithBlockedCompaction(t *testing.T) (*DB, Options) {
 	fs.set(fault{full: true, err: syscall.ENOSPC}, 0)
 	opt := Options{FS: fs, SegmentSize: 1 << 20, MinFree: 512 << 10, Logger: quiet}
 	s := newStore(t, opt)
+	s.index.fsys.compactionAdmitted.Store(true) // as after an earlier compaction
 	for i := 0; s.index.fsys.delayed.Load() == 0; i++ {
 		require.Less(t, i, 100, "no index compaction has started")
 		fs.free(1 << 30)

@@ -81,6 +81,7 @@ func (s *DB) openIndex(name string, create bool) (x *index, err error) {
 	// Limit the rate of log messages, because pebble retries a failed operation without a pause.
 	failures := rate.Sometimes{First: 20, Interval: 10 * time.Second}
 	opt.EventListener = &pebble.EventListener{
+		CompactionBegin: func(pebble.CompactionInfo) { h.compactionAdmitted.Store(false) },
 		DataCorruption: func(info pebble.DataCorruptionInfo) {
 			once.Do(func() {
 				h.noCompactions.Store(true)

@@ -45,6 +45,9 @@ type indexFS struct {
 	noCompactions atomic.Bool
 	waiting       atomic.Int32
 	delayed       atomic.Int32 // the number of compactions that are waiting for disk space
+	// compactionAdmitted is set once the current compaction has found room to start. Pebble runs
+	// one compaction at a time.
+	compactionAdmitted atomic.Bool
 
 	mu           sync.Mutex
 	detachReason error
@@ -207,10 +210,12 @@ func (fsys *indexFS) Create(name string, category vfs.DiskWriteCategory) (vfs.Fi
 		return nil, errNoCompactions
 	}
 	compacts := category == compactionCategory
-	if compacts {
+	// Wait only before the first table, because finished tables hold space that deletions need.
+	if compacts && !fsys.compactionAdmitted.Load() {
 		if err := fsys.awaitCompactionRoom(); err != nil {
 			return nil, err
 		}
+		fsys.compactionAdmitted.Store(true)
 	}
 	f := &indexFile{fsys: fsys, name: name, compacts: compacts}
 	if !fsys.try(func() (err error) { f.file, err = fsys.FS.Create(name, category); return err }) {
