@@ -1,6 +1,9 @@
 package groups
 
-import "time"
+import (
+	"context"
+	"time"
+)
 
 // SetTimeouts replaces logTimeout and disconnectTimeout. The store must be idle.
 func (s *KV) SetTimeouts(log, disconnect time.Duration) {
@@ -14,4 +17,10 @@ func (s *KV) SetClock(now func() time.Time) {
 	for _, p := range s.placements {
 		p.now = now
 	}
+}
+
+// RetryOnDisconnect sends a request as a read of an unbalanced group does.
+func (s *KV) RetryOnDisconnect(ctx context.Context, group uint32, request func(nodes int) error) error {
+	p := s.placements[group]
+	return p.retryOnDisconnect(ctx, p.current.Load(), func(v *view) error { return request(len(v.backends)) })
 }

@@ -541,3 +541,23 @@ func TestChangeFromTheFuture(t *testing.T) {
 	require.ErrorIs(t, err, kv.ErrRingPropagating)
 	f.rebalance()
 }
+
+// On a busy machine, reading the other nodes' logs can outlast the wait for a node to disconnect.
+func TestReadIsRetriedEvenIfTheNewViewIsSlow(t *testing.T) {
+	t.Parallel()
+	f := start(t, 2, 2)
+	f.rebalance()
+	f.store.SetTimeouts(testTimeout, 0)
+	f.cluster.Stop(1)
+	f.await(1)
+	var attempts []int
+	err := f.store.RetryOnDisconnect(t.Context(), 1, func(nodes int) error {
+		attempts = append(attempts, nodes)
+		if nodes == 2 {
+			return elliptics.ErrConnectionReset
+		}
+		return nil
+	})
+	require.NoError(t, err)
+	require.Equal(t, []int{2, 1}, attempts)
+}

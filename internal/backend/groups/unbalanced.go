@@ -134,14 +134,14 @@ func isDisconnect(err error) bool {
 const disconnectTimeout = time.Second
 
 func (p *placement) awaitChange(ctx context.Context, v *view) (next *view, changed bool) {
-	ctx, cancel := context.WithTimeout(ctx, p.disconnectTimeout)
+	wait, cancel := context.WithTimeout(ctx, p.disconnectTimeout)
 	defer cancel()
 	for {
-		next, err := p.view(ctx)
+		next, err := p.view(ctx) // The requests for a new view have their own timeouts.
 		if err == nil && !slices.Equal(next.backends, v.backends) {
 			return next, true
 		}
-		if sleep.For(ctx, time.Millisecond) != nil {
+		if sleep.For(wait, time.Millisecond) != nil {
 			return nil, false
 		}
 	}
