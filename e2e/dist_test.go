@@ -5,8 +5,8 @@ package e2e
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"runtime"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -30,12 +30,12 @@ func dist(t *testing.T) string {
 
 var builtDist = sync.OnceValues(func() (string, error) {
 	dir := filepath.Join(bin, "dist") // removed together with the built programs
-	return dir, buildDist("..", dir)
+	return dir, buildDist("..", dir, "linux/"+runtime.GOARCH)
 })
 
 // buildDist builds the release artifacts from the repository at dir.
-func buildDist(dir, out string) error {
-	_, err := output("go", "-C", filepath.Join(dir, "tools/dist"), "run", ".", "-targets", "linux/"+runtime.GOARCH, "-out", out)
+func buildDist(dir, out string, targets ...string) error {
+	_, err := output("go", "-C", filepath.Join(dir, "tools/dist"), "run", ".", "-targets", strings.Join(targets, ","), "-out", out)
 	return err
 }
 
@@ -56,15 +56,17 @@ func TestDistIsReproducible(t *testing.T) {
 	}
 	clone := filepath.Join(t.TempDir(), "elsewhere")
 	must(t, nil, "git", "clone", "-q", "..", clone)
-	again := filepath.Join(t.TempDir(), "dist")
-	require.NoError(t, buildDist(clone, again))
 
-	sums := func(dir string) []string {
-		return strings.Split(strings.TrimSpace(filetest.Read(t, filepath.Join(dir, "SHA256SUMS"))), "\n")
+	// The image's index depends on the platforms, so build the same ones. Each has an SBOM.
+	want := filetest.Read(t, filepath.Join(dist(t), "SHA256SUMS"))
+	var targets []string
+	for _, sbom := range regexp.MustCompile(`_([a-z]+)_([a-z0-9]+)\.cdx\.json`).FindAllStringSubmatch(want, -1) {
+		targets = append(targets, sbom[1]+"/"+sbom[2])
 	}
-	first, second := sums(dist(t)), sums(again)
-	require.GreaterOrEqual(t, len(second), 5, "program, SBOM, two packages, image")
-	for _, line := range second {
-		require.True(t, slices.Contains(first, line), "%s is not in\n%s", line, strings.Join(first, "\n"))
-	}
+	again := filepath.Join(t.TempDir(), "dist")
+	require.NoError(t, buildDist(clone, again, targets...))
+
+	got := filetest.Read(t, filepath.Join(again, "SHA256SUMS"))
+	require.GreaterOrEqual(t, strings.Count(got, "\n"), 5, "program, SBOM, two packages, image")
+	require.Equal(t, want, got)
 }
