@@ -67,8 +67,13 @@ const commandTimeout = 3 * time.Minute
 // command runs a program to completion in an isolated environment.
 func command(t testing.TB, env []string, name string, args ...string) (string, error) {
 	t.Helper()
+	return commandWithin(t, commandTimeout, env, name, args...)
+}
+
+func commandWithin(t testing.TB, timeout time.Duration, env []string, name string, args ...string) (string, error) {
+	t.Helper()
 	path := program(t, name) // may build the program first
-	ctx, cancel := context.WithTimeout(context.Background(), commandTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, path, args...)
 	cmd.Env = append(os.Environ(), env...)

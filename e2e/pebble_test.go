@@ -39,7 +39,8 @@ func isolated(t *testing.T, env ...string) bool {
 	self, err := os.Executable()
 	require.NoError(t, err)
 	env = append(env, isolatedEnv+"=1", "NO_PROXY=*", "no_proxy=*")
-	out, err := command(t, env, "unshare", "--net", "--mount", "--propagation", "private",
+	const timeout = 5 * commandTimeout // A test runs many commands.
+	out, err := commandWithin(t, timeout, env, "unshare", "--net", "--mount", "--propagation", "private",
 		self, "-test.v", "-test.run", "^"+t.Name()+"$", "-program", program(t, "elliptics-registry"))
 	require.NoError(t, err)
 	require.Contains(t, out, "--- PASS: "+t.Name())
