@@ -11,8 +11,11 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
@@ -94,6 +97,51 @@ func TestRegistriesLearnOfDepartures(t *testing.T) {
 	other.await(2)
 	require.True(t, other.hasMissingNode())
 	require.False(t, other.store.HasLeft(t.Context(), f.cluster.Remote(1)))
+}
+
+// A stopping node is still in the routes when the loss of its first connection starts a check of
+// all disks. Its failure must not take the rest of the group out of service.
+func TestNodeStopsWhileDisksAreChecked(t *testing.T) {
+	t.Parallel()
+	for name, ids := range map[string][]uint32{"one group": {1}, "several groups": {1, 2}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := start(t, 2, 2)
+			stopping := f.cluster.Fail(1, wire.CmdRead, -1, node.Fault{Status: wire.ErrAgain})
+			store := newStore(f.client, groups.OptionsFor(config.Driver{Groups: ids, Namespace: "TEST"}))
+			store.SetTimeouts(testTimeout, testTimeout)
+			result := make(chan error, 1)
+			go func() {
+				_, err := store.SyncState(t.Context(), 1)
+				result <- err
+			}()
+			require.Eventually(t, func() bool { return stopping.Hits() > 0 }, testTimeout, time.Millisecond)
+			f.cluster.Stop(1)
+			require.NoError(t, <-result)
+		})
+	}
+}
+
+// A node that stays busy does not make each request repeat the retries of the disk check.
+func TestDiskCheckIsRetriedOncePerOutage(t *testing.T) {
+	t.Parallel()
+	f := start(t, 2, 2)
+	f.store.SetTimeouts(testTimeout, 10*time.Millisecond)
+	for range 2 {
+		busy := f.cluster.Fail(0, wire.CmdRead, -1, node.Fault{Status: wire.ErrAgain})
+		reads := func() int {
+			before := busy.Hits()
+			require.ErrorIs(t, f.store.CheckBalanced(t.Context(), 1), wire.ErrAgain)
+			return busy.Hits() - before
+		}
+		f.cluster.Stop(1) // Each route change starts a check.
+		f.await(1)
+		first := reads()
+		f.join(1)
+		require.Less(t, reads(), first)
+		busy.Stop()
+		f.rebalance()
+	}
 }
 
 // If a leaving node stops before its records were moved, it counts as missing for every registry

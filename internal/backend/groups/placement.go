@@ -13,6 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -65,6 +66,8 @@ type placement struct {
 	appendErr      error     // why appending view.pending to the log last failed
 	copyFailedAt   time.Time // when copying the log to a node last failed
 	markFailedAt   time.Time // when writing a disk marker last failed
+
+	retryPause time.Duration // the latest pause of checkDisksWithRetry; 0 after a successful check
 }
 
 const (
@@ -226,7 +229,7 @@ func (p *placement) update(ctx context.Context, reread bool) *view {
 		p.ids, p.ringChangedAt = nil, time.Time{}
 		v = p.buildView(ctx, reread)
 	}
-	v, checked := p.checkDisks(ctx, v)
+	v, checked := p.checkDisksWithRetry(ctx, v)
 	mayBeOutOfSync := (v.readErr != nil || !checked) && !v.syncState.InSync
 	if mayBeOutOfSync || v.distrust != nil {
 		v.expires = p.now().Add(time.Second)
@@ -250,6 +253,32 @@ func (p *placement) update(ctx context.Context, reread bool) *view {
 		}
 	}
 	return v
+}
+
+// checkDisksWithRetry repeats checkDisks while a stopping node interrupts it. Such a node closes
+// its connections one at a time: the first loss starts a check, but only the last one removes the
+// node from the routes. All callers share one backoff, so that a node that stays busy delays them
+// only once. Called with p.lock held.
+func (p *placement) checkDisksWithRetry(ctx context.Context, v *view) (_ *view, ok bool) {
+	v, ok = p.checkDisks(ctx, v)
+	for p.isInterrupted(v) && p.retryPause < p.disconnectTimeout {
+		p.retryPause = max(time.Millisecond, 10*p.retryPause)
+		if sleep.For(ctx, p.retryPause) != nil {
+			break
+		}
+		v, ok = p.checkDisks(ctx, p.buildView(ctx, true))
+	}
+	if v.readErr == nil {
+		p.retryPause = 0
+	}
+	return v, ok
+}
+
+// isInterrupted reports whether v would take the group out of service because of a node that may
+// be stopping.
+func (p *placement) isInterrupted(v *view) bool {
+	outOfService := v.distrust != nil || p.replicated && !v.syncState.InSync
+	return outOfService && isDisconnect(v.readErr) && !errors.Is(v.readErr, errWiped)
 }
 
 // buildView builds a view by comparing the nodes' topology logs with the current routes. If all is

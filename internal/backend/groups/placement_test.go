@@ -406,6 +406,8 @@ func TestReadWhileANodeStops(t *testing.T) {
 	f.store.SetTimeouts(testTimeout, testTimeout)
 	require.NoError(t, f.write("a", record("a", "content", 1)))
 	f.join(1)
+	_, err := f.read("a") // Build the view now, so that the fault hits the read of the record.
+	require.NoError(t, err)
 	busy := f.cluster.Fail(1, wire.CmdRead, -1, node.Fault{Status: wire.ErrAgain})
 	type answer struct {
 		text string
