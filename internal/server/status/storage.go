@@ -61,7 +61,8 @@ func (m *Monitor) storageProblems(ctx context.Context) (list []problem.Problem, 
 			unreachable = append(unreachable, fmt.Sprintf("node %s is not connected", n.Address))
 		}
 	}
-	reconnect := `Restart the nodes, or check the network. Afterwards, run "scrub" to copy the writes that they have missed.`
+	reconnect := `Restart the nodes, or check the network. Afterwards, run "scrub" to copy the writes that they have missed. ` +
+		`If a node has left with "merge --leave", remove it from the configuration instead, and restart the registry.`
 	if len(unreachable) == 0 {
 		reconnect = `Check the logs and the disks of the nodes, and run "scrub" once they answer. If a node has run with another disk, ` +
 			`mount the right one; if its group still does not answer, run "merge --gone" while all nodes are up.`
