@@ -97,6 +97,7 @@ func TestBucketOfEarlierVersion(t *testing.T) {
 		{"eddac052", ".", true}, {"eddac052-cluster", "reg1", false},
 		{"4b952b8a", ".", false}, {"4b952b8a-cluster", "reg1", true},
 		{"01183edb", ".", true}, {"01183edb-cluster", "reg1", false},
+		{"3e130906", ".", false}, {"3e130906-cluster", "reg1", true},
 	} {
 		t.Run(c.archive, func(t *testing.T) {
 			t.Parallel()

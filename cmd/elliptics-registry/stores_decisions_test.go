@@ -29,18 +29,25 @@ type storeDecisions struct {
 	Dismissed           string // the ID of a problem
 }
 
-// requireExceptions checks the exceptions of the running registry in dir. It reads them as of the
-// time of the archive, so that it still checks them after they have expired.
-func (d *storeDecisions) requireExceptions(t *testing.T, dir, address string) {
+// openArchivedStore connects to the storage of the registry in dir.
+func openArchivedStore(t *testing.T, dir string) (_ *images.Store, closeStore func()) {
 	t.Helper()
 	settings, err := config.Load(filepath.Join(dir, "registry.yml"))
 	require.NoError(t, err)
 	storage, err := backend.OpenForTool(t.Context(), settings.Storage, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
-	defer storage.Close()
 	require.NoError(t, storage.WaitForTool(t.Context()))
 	store, err := images.New(storage.Store(), images.Options{})
 	require.NoError(t, err)
+	return store, func() { require.NoError(t, storage.Close()) }
+}
+
+// requireExceptions checks the exceptions of the running registry in dir. It reads them as of the
+// time of the archive, so that it still checks them after they have expired.
+func (d *storeDecisions) requireExceptions(t *testing.T, dir, address string) {
+	t.Helper()
+	store, closeStore := openArchivedStore(t, dir)
+	defer closeStore()
 	stored, err := exceptions.Read(t.Context(), store)
 	require.NoError(t, err)
 	require.Equal(t, []exceptions.Exception{d.Approved}, stored.Current(d.Time))

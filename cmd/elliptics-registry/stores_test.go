@@ -22,6 +22,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -55,6 +56,8 @@ type storeContents struct {
 		Repository, Cleanup string
 		Deleted             []storeAnswer
 	}
+	Untagged map[digest.Digest]time.Time
+	Healed   digest.Digest
 }
 
 // followCounts holds the numbers that "follow status" reports for a source.
@@ -212,7 +215,7 @@ func requireUpload(t *testing.T, address string, want storeContents) {
 // testdata/stores/README.md lists.
 func TestStoreOfEarlierVersion(t *testing.T) {
 	t.Parallel()
-	commits := []string{"ee2d9e7", "d687163", "fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a", "01183edb"}
+	commits := []string{"ee2d9e7", "d687163", "fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a", "01183edb", "3e130906"}
 	for _, commit := range commits {
 		t.Run(commit, func(t *testing.T) {
 			if commit != commits[len(commits)-1] {
@@ -229,7 +232,13 @@ func TestStoreOfEarlierVersion(t *testing.T) {
 func TestVolumeOfEarlierVersion(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	dir, want := storeOf(t, "01183edb-volume")
+	for _, commit := range []string{"01183edb", "3e130906"} {
+		t.Run(commit, func(t *testing.T) { testEarlierVolume(t, commit) })
+	}
+}
+
+func testEarlierVolume(t *testing.T, commit string) {
+	dir, want := storeOf(t, commit+"-volume")
 	exe, err := os.Executable()
 	require.NoError(t, err)
 	link := filepath.Join(dir, "registry")
@@ -246,7 +255,7 @@ func TestVolumeOfEarlierVersion(t *testing.T) {
 
 // forEachArchivedCluster runs a test on the unpacked directory of each archived cluster.
 func forEachArchivedCluster(t *testing.T, test func(t *testing.T, dir string, want storeContents)) {
-	for _, commit := range []string{"fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a", "01183edb"} {
+	for _, commit := range []string{"fa26b40", "b4c51f11", "d4bd9191", "eddac052", "4b952b8a", "01183edb", "3e130906"} {
 		t.Run(commit, func(t *testing.T) {
 			t.Parallel()
 			dir, want := storeOf(t, commit+"-cluster")

@@ -60,15 +60,15 @@ func (w *writer) approve(scanner *writer, tag string) json.RawMessage {
 	return exception
 }
 
-// problemID waits until "status" reports a problem with the given code, and returns its ID.
+// problemID waits until "status" reports a problem or notice with the code, and returns its ID.
 func problemID(program, dir, code string) (id string) {
 	await(func() error {
 		cmd := exec.Command(program, "status", "--json", "--config", "registry.yml")
 		cmd.Dir = dir
 		out, _ := cmd.Output() // The exit status is 1 if there is a problem.
-		var status struct{ Problems []struct{ Code, ID string } }
+		var status struct{ Problems, Notices []struct{ Code, ID string } }
 		check(json.Unmarshal(out, &status))
-		for _, p := range status.Problems {
+		for _, p := range append(status.Problems, status.Notices...) {
 			if p.Code == code {
 				id = p.ID
 				return nil

@@ -51,6 +51,10 @@ type Contents struct {
 	BackedUpPages []Page     `json:"backed_up_pages,omitempty"`
 	Decisions     *Decisions `json:"decisions,omitempty"`
 	Cleanup       *Cleanup   `json:"cleanup,omitempty"`
+	// Untagged holds, by digest, the time at which retention first found an image untagged.
+	Untagged map[string]time.Time `json:"untagged,omitempty"`
+	// Healed is the digest of a blob that was repaired from the bucket.
+	Healed string `json:"healed,omitempty"`
 }
 
 // Answer is a recorded response to a GET.
@@ -106,8 +110,8 @@ func main() {
 	if len(os.Args) == 4 {
 		mode = os.Args[3]
 	}
-	if len(os.Args) != 3 && !slices.Contains([]string{"first", "cluster", "volume"}, mode) {
-		log.Fatal("usage: go run ./testdata/stores PROGRAM NAME [first|cluster|volume]")
+	if len(os.Args) != 3 && !slices.Contains([]string{"first", "cluster", "volume", "group", "aged"}, mode) {
+		log.Fatal("usage: go run ./testdata/stores PROGRAM NAME [first|cluster|volume|group|aged]")
 	}
 	program, err := filepath.Abs(os.Args[1])
 	check(err)
@@ -123,6 +127,10 @@ func main() {
 		contents = writeCluster(program, dir)
 	case "volume":
 		contents = writeVolume(program, dir)
+	case "group":
+		contents = writeGroup(program, dir)
+	case "aged":
+		contents = writeAged(program, dir)
 	default:
 		contents = writeStandalone(program, dir)
 	}
@@ -202,14 +210,18 @@ func (w *writer) fill(program, dir string, upstream *writer, s *source, b *bucke
 	w.delayTag(upstream)
 	w.cleanUp()
 	w.push()
-	for _, tag := range []string{"library/hello:latest", "library/hello:moved", "team/app:v1"} {
-		w.found.Histories[tag] = output(program, dir, "history", "--json", "--config", "registry.yml", tag)
-	}
+	w.recordHistories(program, dir)
 	w.token(program, dir, "robot:ci", "team/**", "/v2/team/app/manifests/v1", "/v2/library/hello/manifests/1.0")
 	w.token(program, dir, user, "library/*", "/v2/library/hello/manifests/1.0", "/v2/team/app/manifests/v1")
 	w.tokensWithCreators(program, dir)
 	w.revokedToken(program, dir)
 	w.awaitEviction(program, dir)
+}
+
+func (w *writer) recordHistories(program, dir string) {
+	for _, tag := range []string{"library/hello:latest", "library/hello:moved", "team/app:v1"} {
+		w.found.Histories[tag] = output(program, dir, "history", "--json", "--config", "registry.yml", tag)
+	}
 }
 
 func check(err error) {

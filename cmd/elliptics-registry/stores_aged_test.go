@@ -1,0 +1,63 @@
+package main
+
+import (
+	"fmt"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+)
+
+// Retention counts from the times at which an earlier version found images untagged, both on that
+// version's disk and after a restore from its bucket.
+func TestUntaggedTimesOfEarlierVersion(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	dir, want := storeOf(t, "3e130906-aged")
+	restored := replacementOf(t, dir, false)
+	inStore(t, restored, "restore", archivedBucket, "--drill")
+	requireUntaggedTimes(t, dir, want.Untagged)
+	requireUntaggedTimes(t, restored, want.Untagged)
+}
+
+func requireUntaggedTimes(t *testing.T, dir string, want map[digest.Digest]time.Time) {
+	t.Helper()
+	require.NotEmpty(t, want)
+	// With a period that ends tomorrow, a dry run reports the time of each deletion.
+	var period time.Duration
+	for _, since := range want {
+		period = max(period, time.Since(since).Round(time.Hour)+24*time.Hour)
+	}
+	editFile(t, filepath.Join(dir, "registry.yml"), "36500d", fmt.Sprintf("%.0fh", period.Hours()))
+	report := decodeAs[struct{ Deferred []gc.Expired }](t, inStore(t, dir, "garbage-collect", "--dry-run", "--json"))
+	got := make(map[digest.Digest]time.Time)
+	for _, deletion := range report.Deferred {
+		got[deletion.Digest] = deletion.NotBefore.Add(-period)
+	}
+	require.Equal(t, want, got)
+}
+
+// The blobs that an earlier version has repaired are intact, and the repairs are still known.
+func TestRepairsOfEarlierVersion(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	dir, want := storeOf(t, "3e130906-aged")
+	address, stop := serveStore(t, dir)
+	defer stop()
+	requireAnswers(t, address, want.Answers)
+	inStore(t, dir, "fsck", "--digests", "--download")
+
+	// Read the record, because "status" shows a repair only for a week.
+	store, closeStore := openArchivedStore(t, dir)
+	defer closeStore()
+	repairs, err := state.RepairsRecord.Load(t.Context(), store)
+	require.NoError(t, err)
+	require.Equal(t, want.Healed, repairs.Value.HealedBlob)
+	require.NotZero(t, repairs.Value.Refilled)
+}

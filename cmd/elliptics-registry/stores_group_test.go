@@ -1,0 +1,54 @@
+package main
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/filetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
+)
+
+// A single group of two nodes opens with all its data.
+func TestGroupOfEarlierVersion(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	dir, want := storeOf(t, "3e130906-group")
+	startArchivedNodes(t, dir, "node1", "node2")
+	testEarlierStore(t, dir, "", want)
+}
+
+// The markers of an earlier version reveal a node that was wiped during the upgrade.
+func TestMarkersOfEarlierVersion(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	dir, want := storeOf(t, "3e130906-group")
+	require.NoError(t, os.MkdirAll(filepath.Join(dir, "wiped/group-1"), 0o700))
+	require.NoError(t, os.Rename(filepath.Join(dir, "node2/group-1/ids"), filepath.Join(dir, "wiped/group-1/ids")))
+	startArchivedNodes(t, dir, "node1", "wiped")
+	address, stop := serveStore(t, dir)
+	defer stop()
+	storeClient(t, address).Expect(http.StatusServiceUnavailable, http.MethodGet, want.Answers[0].Path, nil)
+}
+
+// startArchivedNodes runs a node of group 1 in each of the named directories below dir, and enters
+// their addresses in the configuration.
+func startArchivedNodes(t *testing.T, dir string, names ...string) {
+	var remotes []string
+	for _, name := range names {
+		n, err := node.OpenDir(filepath.Join(dir, name), []uint32{1}, node.Config{Listen: "127.0.0.1:0"})
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, n.Close()) })
+		remotes = append(remotes, n.Remote())
+	}
+	file := filepath.Join(dir, "registry.yml")
+	old := regexp.MustCompile(`nodes: "[^"]*"`).FindString(filetest.Read(t, file))
+	editFile(t, file, old, fmt.Sprintf("reviewwindow: %s, nodes: %q", distantWindow(), strings.Join(remotes, " ")))
+}
