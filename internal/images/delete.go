@@ -124,11 +124,15 @@ func (s *Store) DeleteIfUntagged(ctx context.Context, repository string, d diges
 // mark is not cleared, because a concurrent deletion may rely on it.
 func (s *Store) DeleteUnless(ctx context.Context, repository string, d digest.Digest, rec *format.Record, actor string, checkTag func(tag string) error) error {
 	backrefs := func() (tags []string, err error) {
-		u, tags, err := s.db.Backrefs(ctx, repository, d)
+		users, err := s.db.Users(ctx, db.Majority, db.Object{Repository: repository, Digest: d})
+		if err != nil {
+			return nil, err
+		}
+		u, err := users.Uses(ctx, nil)
 		if user := cmp.Or(u.Current, u.Pending); err == nil && user != "" {
 			err = &InUseError{Digest: d, User: user, Pending: u.Current == ""}
 		}
-		return tags, err
+		return users.Tags(), err
 	}
 	if _, err := backrefs(); err != nil {
 		return err

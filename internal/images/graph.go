@@ -13,7 +13,11 @@ import (
 // if there is none. d itself need not be stored.
 func (s *Store) Parent(ctx context.Context, repository string, d digest.Digest) (digest.Digest, error) {
 	u, err := s.db.ManifestUses(ctx, repository, d)
-	return digest.Digest(u.Current), err
+	parent := digest.Digest(u.Current)
+	if db.ValidateDigest(parent) != nil { // no user, or an unknown one
+		return "", err
+	}
+	return parent, err
 }
 
 // StoredReferences returns the references of the manifest d, whose record is rec. There are none if

@@ -34,9 +34,7 @@ type HoldQuery struct {
 	// IgnoredTags and IgnoredManifests are treated as if they were already deleted.
 	IgnoredTags      map[string]bool
 	IgnoredManifests map[digest.Digest]bool
-	// Everywhere makes the query read from all groups instead of a majority. The query then fails
-	// if any group does not answer.
-	Everywhere bool
+	From             db.Reads // default: db.Majority
 }
 
 // Holds describes what keeps a manifest from being garbage collected. The search stops at the first
@@ -75,21 +73,17 @@ type Parent struct {
 // Holds finds the tag, index, or subject that keeps a manifest from being garbage collected. If
 // there is none, the result says whether the manifest belonged to a deleted index or image.
 func (s *Store) Holds(ctx context.Context, q HoldQuery) (Holds, error) {
-	f := &holdFinder{HoldQuery: q, store: s, read: s.records.Read}
-	readList := s.records.List
-	if q.Everywhere {
-		f.read, readList = s.records.ReadEverywhere, s.records.ListEverywhere
-	}
-	backrefs, err := readList(ctx, db.BackrefList(q.Repository, q.Digest))
+	f := &holdFinder{HoldQuery: q, store: s}
+	users, err := s.db.Users(ctx, q.From, db.Object{Repository: q.Repository, Digest: q.Digest})
 	if err != nil {
 		return Holds{}, err
 	}
-	if err := f.find(ctx, backrefs); err != nil {
+	if err := f.find(ctx, users); err != nil {
 		return Holds{}, err
 	}
 	f.Orphaned = f.Orphaned && f.Holder == ""
-	f.Repushed = Repushed(q.Record, backrefs)
-	f.NewestBackref = backrefs.Newest()
+	f.Repushed = Repushed(q.Record, users.Backrefs)
+	f.NewestBackref = users.Backrefs.Newest()
 	return f.Holds, nil
 }
 
@@ -122,24 +116,21 @@ type holdFinder struct {
 	HoldQuery
 	Holds
 	store *Store
-	read  func(ctx context.Context, name string) (*format.Record, error)
 }
 
 // find searches for a tag or manifest that keeps the queried manifest, and stores the first match
 // in f.Holder. It examines the back-references, newest first, and then the manifest's subject.
-func (f *holdFinder) find(ctx context.Context, backrefs *store.List) error {
-	for e := range backrefs.ByAge() {
-		index, tag, err := db.ParseBackref(e.Name)
+func (f *holdFinder) find(ctx context.Context, users db.Users) error {
+	for user, err := range users.Read(ctx, nil) {
 		switch {
-		case e.Dropped():
-			continue
 		case err != nil:
-			f.Holder = e.Name
-			return nil //nolint:nilerr // a newer release may have written this back-reference, so keep the manifest
-		case tag != "":
-			err = f.addTag(ctx, tag, e.Timestamp)
+			return err
+		case user.Kind == db.TagUser:
+			err = f.addTag(ctx, user.Name, user.Announced())
+		case user.Keeps() && !f.IgnoredManifests[digest.Digest(user.Name)]:
+			f.Holder = user.Name
 		default:
-			err = f.addIndex(ctx, index, e.Timestamp)
+			f.addFormerIndex(user)
 		}
 		if err != nil || f.Holder != "" {
 			return err
@@ -156,7 +147,7 @@ func (f *holdFinder) find(ctx context.Context, backrefs *store.List) error {
 		}
 		return err
 	}
-	if backrefs.Len() == 1 && len(f.OtherTags) == 1 {
+	if users.Backrefs.Len() == 1 && len(f.OtherTags) == 1 {
 		if t := f.OtherTags[0]; t.Digest == f.Digest && t.Name == DigestTag(f.Digest) {
 			f.Holder = t.Name
 		}
@@ -187,29 +178,19 @@ func (f *holdFinder) addTag(ctx context.Context, name string, announced format.T
 	return nil
 }
 
-func (f *holdFinder) addIndex(ctx context.Context, index digest.Digest, announced format.Timestamp) error {
-	rec, err := f.read(ctx, db.ManifestKey(f.Repository, index))
-	if err != nil {
-		return err
-	}
-	if (db.Visible(rec) || db.Revivable(rec)) && !f.IgnoredManifests[index] {
-		f.Holder = string(index)
-		return nil
-	}
+func (f *holdFinder) addFormerIndex(index db.User) {
+	rec := index.Record
 	if rec != nil && rec.State == format.StateTombstone && rec.Mtime < pushTime(f.Record) {
 		// The manifest was pushed again after the deleted index was permanently removed. That push
 		// is independent of the index, so the index's deletion does not make the manifest an
 		// orphan.
-		return nil
+		return
 	}
-	if !db.Superseded(rec, announced) {
-		f.Announced = max(f.Announced, announced)
-	}
+	f.Announced = max(f.Announced, index.Announced())
 	f.Orphaned = true
 	if rec != nil {
-		f.Parents = append(f.Parents, Parent{index, rec})
+		f.Parents = append(f.Parents, Parent{digest.Digest(index.Name), rec})
 	}
-	return nil
 }
 
 // addImage reads the record of an image that the manifest is attached to, and reports whether the
@@ -217,7 +198,7 @@ func (f *holdFinder) addIndex(ctx context.Context, index digest.Digest, announce
 // orphaned. An image that was never pushed does not make the manifest an orphan, because
 // attachments may arrive before their image.
 func (f *holdFinder) addImage(ctx context.Context, image digest.Digest) (exists bool, err error) {
-	rec, err := f.read(ctx, db.ManifestKey(f.Repository, image))
+	rec, err := f.store.db.Read(ctx, f.From, db.ManifestKey(f.Repository, image))
 	switch {
 	case err != nil || rec == nil || rec.Attrs[db.AttrRefused] != nil:
 		return false, err

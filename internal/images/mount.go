@@ -158,7 +158,7 @@ func (s *Store) keepMounted(ctx context.Context, source string, d digest.Digest,
 // empty, only that repository is considered.
 func (s *Store) mountable(ctx context.Context, source string, d digest.Digest) (string, error) {
 	if source == "" {
-		u, err := s.db.LinkUses(ctx, d)
+		u, err := s.db.Uses(ctx, db.Object{Digest: d}, nil)
 		return u.Current, err
 	}
 	rec, err := s.records.Read(ctx, db.LinkKey(source, d))

@@ -241,7 +241,7 @@ func (w *garbageSum) examineNextLinks(ctx context.Context, suspects []*suspect) 
 		// it since, because the client may still push its manifest.
 		inUse := link.Timestamp.Time().Add(timescale.Hour).After(w.now) && !referencedSince(backrefs[i], link.Timestamp)
 		if !inUse && backrefs[i].Len() > 0 {
-			u, err := w.db.ManifestUsesExcept(ctx, link.Name, c.digest, w.orphans[link.Name])
+			u, err := w.db.Uses(ctx, db.Object{Repository: link.Name, Digest: c.digest}, w.orphans[link.Name])
 			if err != nil {
 				return err
 			}

@@ -130,17 +130,10 @@ func (r *collection) withoutRemoved(ctx context.Context, reviews []db.Review) []
 
 // removableKeys returns the records that collectNow can remove for a review.
 func removableKeys(review db.Review) []string {
-	switch review.Kind {
-	case db.ReviewManifest:
-		return []string{db.ManifestKey(review.Repository, review.Digest)}
-	case db.ReviewLink:
-		return []string{db.LinkKey(review.Repository, review.Digest), db.BlobKey(review.Digest)}
-	case db.ReviewBlob:
-		return []string{db.BlobKey(review.Digest)}
-	case db.ReviewUpload:
-		return []string{db.UploadKey(review.Name)}
+	if review.Kind == db.ReviewLink {
+		return []string{recordKey(review), db.BlobKey(review.Digest)}
 	}
-	return nil
+	return []string{recordKey(review)}
 }
 
 // countPurged adds the results of the purge p to the run's counters. err is the error that the

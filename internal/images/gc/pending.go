@@ -116,11 +116,7 @@ func (c *Collector) recordReader(ctx context.Context, f func(db.Review, *format.
 	return &batcher{size: store.BulkReads, process: func(reviews []db.Review) error {
 		keys := make([]string, len(reviews))
 		for i, review := range reviews {
-			if review.Kind == db.ReviewUpload {
-				keys[i] = db.UploadKey(review.Name)
-			} else {
-				keys[i] = db.ManifestKey(review.Repository, review.Digest)
-			}
+			keys[i] = recordKey(review)
 		}
 		return c.records.EachRecord(ctx, keys, func(i int, rec *format.Record) error {
 			f(reviews[i], rec)

@@ -14,6 +14,28 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
+// recordKey returns the key of the record that a review examines.
+func recordKey(review db.Review) string {
+	switch review.Kind {
+	case db.ReviewManifest:
+		return db.ManifestKey(review.Repository, review.Digest)
+	case db.ReviewLink:
+		return db.LinkKey(review.Repository, review.Digest)
+	case db.ReviewBlob:
+		return db.BlobKey(review.Digest)
+	case db.ReviewUpload:
+		return db.UploadKey(review.Name)
+	}
+	return db.RemovalKey(review.Repository)
+}
+
+func objectOf(review db.Review) db.Object {
+	if review.Kind == db.ReviewBlob {
+		return db.Object{Digest: review.Digest}
+	}
+	return db.Object{Repository: review.Repository, Digest: review.Digest}
+}
+
 // reviewRemoval cleans up after a repository was removed. A removal leaves two things for undelete:
 // a record that describes the removal, and a list of what was removed. reviewRemoval deletes both
 // once the repository can no longer be restored.
@@ -150,7 +172,7 @@ func (r *collection) reportManifest(review db.Review) {
 // This is the case if a push in progress or an undelete may make the orphan needed again, or if an
 // environment reports it as running.
 func (r *collection) manifestNeeded(ctx context.Context, review db.Review, rec *format.Record) (needed, later bool, err error) {
-	h, err := r.images.Holds(ctx, images.HoldQuery{Repository: review.Repository, Digest: review.Digest, Record: rec, Everywhere: true})
+	h, err := r.images.Holds(ctx, images.HoldQuery{Repository: review.Repository, Digest: review.Digest, Record: rec, From: db.AllGroups})
 	if err != nil || !h.Orphaned {
 		return true, false, err
 	}

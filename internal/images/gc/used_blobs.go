@@ -29,15 +29,15 @@ func (u usedBlobs) has(review db.Review) bool {
 }
 
 // noteBlobs adds the blobs of an existing manifest to r.usedBlobs, unless that is nil or full.
-func (r *collection) noteBlobs(ctx context.Context, manifest *subject, rec *format.Record) {
-	if r.usedBlobs == nil || len(r.usedBlobs) >= maxUsedBlobs {
+func (r *collection) noteBlobs(ctx context.Context, review db.Review, rec *format.Record) {
+	if review.Kind != db.ReviewManifest || r.usedBlobs == nil || len(r.usedBlobs) >= maxUsedBlobs {
 		return
 	}
-	doc, err := r.db.Document(ctx, manifest.digest, rec)
+	doc, err := r.db.Document(ctx, review.Digest, rec)
 	if err != nil {
 		return // The blobs are reviewed as usual.
 	}
 	for _, reference := range doc.References {
-		r.usedBlobs[hashLink(manifest.repository, reference.Digest)] = struct{}{}
+		r.usedBlobs[hashLink(review.Repository, reference.Digest)] = struct{}{}
 	}
 }
