@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
-	"strings"
 
 	"github.com/opencontainers/go-digest"
 
@@ -147,35 +145,6 @@ func (p *purge) absentManifest(ctx context.Context) error {
 		name, images.ErrManifestUnknown)
 }
 
-// Eviction is a request to remove a mirrored manifest from the cache.
-type Eviction struct {
-	Repository string
-	Digest     digest.Digest
-	By         string // the user name that tag histories record for the eviction
-	// SkipTrash removes content immediately instead of moving it to the trash. Reads of that
-	// content that are in progress then fail.
-	SkipTrash bool
-	// MirroredAt returns the time at which a blob of the repository was mirrored.
-	MirroredAt func(blob digest.Digest) format.Timestamp
-}
-
-// Evict permanently removes a manifest from the pull-through cache, together with the blobs that
-// nothing else needs. Unlike Purge, it ignores the rules that protect tags, and never removes
-// content that a client has pushed. It fails with ErrPushed if a client has pushed the manifest,
-// and with *images.InUseError while an index lists it.
-//
-// The caller must first call store.Records.VerifyBalanced, because a record that is being
-// rebalanced between nodes could look missing.
-func (c *Collector) Evict(ctx context.Context, e Eviction) error {
-	p := &purge{
-		collection: &collection{Collector: c, now: c.opt.Now()},
-		request:    Purge{Repository: e.Repository, Digest: e.Digest, By: e.By},
-		evicts:     true, mirrored: e.MirroredAt, gentle: !e.SkipTrash,
-	}
-	_, err := p.manifest(ctx)
-	return err
-}
-
 // purge holds the state of a running Purge.
 type purge struct {
 	*collection
@@ -218,31 +187,6 @@ func (p *purge) manifest(ctx context.Context) (found bool, err error) {
 		return true, err
 	}
 	return true, p.blobs(ctx, references)
-}
-
-// blobs removes the blobs of an erased manifest. It skips the blobs that a push in progress may
-// need, and returns an error that lists their digests. The operator needs these digests to purge
-// the blobs later, because the manifest that listed them is gone.
-func (p *purge) blobs(ctx context.Context, references []db.Reference) error {
-	var delayed []string
-	for _, r := range references {
-		if r.Child {
-			p.result.Children = append(p.result.Children, r.Digest)
-			continue
-		}
-		switch user, err := p.blob(ctx, r.Digest); {
-		case errors.Is(err, ErrPushInProgress):
-			delayed = append(delayed, p.request.Repository+"@"+string(r.Digest))
-		case err != nil:
-			return err
-		case user != "":
-			p.result.Shared = append(p.result.Shared, SharedBlob{r.Digest, user})
-		}
-	}
-	if len(delayed) > 0 {
-		return fmt.Errorf("%w; in %.0f minutes, purge each remaining blob: %s", ErrPushInProgress, db.PendingUseTimeout.Minutes(), strings.Join(delayed, " "))
-	}
-	return nil
 }
 
 // eraseManifest deletes a manifest with its tags, and erases its record. It returns what the
@@ -326,19 +270,6 @@ func (p *purge) scheduleReferrers(ctx context.Context) error {
 	return p.db.ScheduleReviews(ctx, p.records.Now(), reviews...)
 }
 
-// ErrPushed means that a mirrored manifest cannot be evicted, because a client has since pushed the
-// same manifest.
-var ErrPushed = errors.New("a client has pushed the mirrored manifest")
-
-// checkEvictable fails with ErrPushed if the purge is an eviction and the manifest was pushed
-// rather than mirrored.
-func (p *purge) checkEvictable(rec *format.Record) error {
-	if p.evicts && !db.WasMirrored(rec) {
-		return ErrPushed
-	}
-	return nil
-}
-
 // checkDeletable returns an error if a rule protects a tag from deletion. The rule then also
 // protects the tag's manifest.
 func (p *purge) checkDeletable(tag string) error {
@@ -346,145 +277,6 @@ func (p *purge) checkDeletable(tag string) error {
 		return nil
 	}
 	return p.db.CheckDeletable(p.request.Repository, tag)
-}
-
-// delete deletes the manifest with its tags.
-func (p *purge) delete(ctx context.Context) error {
-	repository, d := p.request.Repository, p.request.Digest
-	if !p.evicts {
-		return p.images.DeleteManifestForPurge(ctx, repository, d, p.request.By)
-	}
-	ctx, cancel := p.db.Detach(ctx)
-	defer cancel()
-	return p.db.Retry(ctx, "delete manifest "+repository+"@"+string(d), func(format.Timestamp) error {
-		rec, err := p.records.Read(ctx, db.ManifestKey(repository, d))
-		if err != nil || !db.Visible(rec) {
-			return err
-		}
-		if err := p.checkEvictable(rec); err != nil {
-			return err
-		}
-		return p.images.DeleteUnless(ctx, repository, d, rec, p.request.By, p.checkDeletable)
-	})
-}
-
-// blob removes a blob from the repository. It also removes the blob's content if no other
-// repository has the blob. If a manifest still needs the blob, the blob stays, and that manifest's
-// digest is returned as user.
-func (p *purge) blob(ctx context.Context, d digest.Digest) (user string, err error) {
-	repository := p.request.Repository
-	// Schedule a review of the blob in this repository, so that garbage collection completes the
-	// purge if it is interrupted.
-	if err := p.db.ScheduleReviews(ctx, p.records.Now(), db.Review{Kind: db.ReviewLink, Repository: repository, Digest: d}); err != nil {
-		return "", err
-	}
-	user, err = p.removeBlob(ctx, d)
-	if err == nil && user == "" && !p.evicts {
-		err = p.markPurged(ctx, db.LinkKey(repository, d))
-	}
-	return user, err
-}
-
-// markPurged marks the record with the given key as purged, if that record is already a tombstone.
-// This matters for a blob that was deleted from the repository before the purge. Its content may
-// still exist in another repository, so without the mark, an undelete could add the blob to this
-// repository again.
-func (p *purge) markPurged(ctx context.Context, key string) error {
-	rec, err := p.records.ReadEverywhere(ctx, key)
-	if err != nil || rec == nil || rec.State != format.StateTombstone {
-		return err
-	}
-	if by, purged := rec.Attrs[db.AttrPurged]; purged && (string(by) == images.ByPurge || p.request.By != images.ByPurge) {
-		return nil
-	}
-	attrs := make(map[string][]byte)
-	maps.Copy(attrs, rec.Attrs)
-	attrs[db.AttrPurged] = []byte(p.request.By)
-	marked := &format.Record{State: format.StateTombstone, Timestamp: rec.Timestamp.Step(db.StepPurged), Mtime: rec.Mtime, Name: rec.Name, Attrs: attrs}
-	if err := p.images.ListPurge(ctx, marked); err != nil {
-		return err
-	}
-	return p.records.Write(ctx, marked)
-}
-
-// removeBlob removes a blob from the repository, and removes the blob's content if no other
-// repository has it. If the blob is still needed, it stays, and the result user names what needs
-// it. The caller must ensure that a review of the blob is scheduled, so that garbage collection
-// finishes the removal if it is interrupted.
-func (p *purge) removeBlob(ctx context.Context, d digest.Digest) (user string, err error) {
-	repository := p.request.Repository
-	user, err = p.condemnAndErase(ctx, db.LinkKey(repository, d), func() (db.Uses, error) {
-		if waits, err := p.waitsForManifest(ctx, d); err != nil || waits {
-			return db.Uses{Current: repository}, err
-		}
-		return p.currentUses(ctx, db.BackrefList(repository, d), func(name string) (*format.Record, bool, error) {
-			user, tag, err := db.ParseBackref(name)
-			if err != nil || tag != "" {
-				return nil, err != nil, nil //nolint:nilerr // a back-reference that a newer release wrote may still need the blob
-			}
-			rec, err := p.records.ReadEverywhere(ctx, db.ManifestKey(repository, user))
-			if err != nil {
-				return nil, false, err
-			}
-			spared, err := p.spared(ctx, repository, user, rec)
-			return rec, db.Visible(rec) || db.Revivable(rec) || spared || p.evicts && db.Restorable(rec) && !db.WasMirrored(rec), err
-		})
-	})
-	if err != nil || user != "" {
-		return userName(user), err
-	}
-	p.result.Blobs = append(p.result.Blobs, d)
-	rec, err := p.records.ReadEverywhere(ctx, db.LinkKey(repository, d))
-	if err == nil && rec != nil && !db.Visible(rec) {
-		err = p.db.RemoveFromLedgers(ctx, db.QuotaItem{Kind: db.ItemBlob, Repository: repository, Digest: d}, rec.Timestamp)
-	}
-	if err != nil {
-		return "", err
-	}
-	return "", p.removeContent(ctx, d)
-}
-
-// waitsForManifest reports whether an eviction must keep a mirrored blob, because a client has
-// recently pushed the same blob to the repository and may still push a manifest for it. If no
-// manifest follows, garbage collection removes the blob later. The result is always false if the
-// purge is not an eviction.
-func (p *purge) waitsForManifest(ctx context.Context, d digest.Digest) (bool, error) {
-	if !p.evicts {
-		return false, nil
-	}
-	links, err := p.records.ListEverywhere(ctx, db.BlobBackrefList(d))
-	if err != nil {
-		return false, err
-	}
-	e, ok := links.Get(p.request.Repository)
-	return ok && !e.Dropped() && e.Timestamp > p.mirrored(d) && p.db.MayArrive(e.Timestamp), nil
-}
-
-// removeContent removes the content of a blob if no repository has it.
-func (p *purge) removeContent(ctx context.Context, d digest.Digest) error {
-	rec, err := p.records.ReadEverywhere(ctx, db.BlobKey(d))
-	if err != nil || rec == nil || rec.State == format.StateTombstone {
-		return err
-	}
-	other, err := p.condemnAndErase(ctx, db.BlobKey(d), func() (db.Uses, error) {
-		return p.currentUses(ctx, db.BlobBackrefList(d), func(name string) (*format.Record, bool, error) {
-			rec, err := p.records.ReadEverywhere(ctx, db.LinkKey(name, d))
-			return rec, rec != nil && (rec.State != format.StateTombstone || p.mayReturn(rec)), err
-		})
-	})
-	switch {
-	case err != nil:
-		return err
-	case other != "":
-		p.result.Shared = append(p.result.Shared, SharedBlob{d, other})
-		return nil
-	}
-	p.result.Gone = append(p.result.Gone, d)
-	p.result.Bytes += rec.Size()
-	if rec.Evicted != nil {
-		p.result.Evicted = append(p.result.Evicted, d)
-	}
-	return nil
 }
 
 // mayReturn reports whether an undelete can still restore the link, so that the blob's content must
@@ -532,80 +324,4 @@ func (p *purge) currentUses(ctx context.Context, list string, needs func(user st
 		}
 	}
 	return u, nil
-}
-
-// ErrPushInProgress means that a push may be about to refer to the target of a purge.
-var ErrPushInProgress = errors.New("a push or undelete that needs a blob may be in progress")
-
-// condemnAndErase permanently removes a record from all groups, unless it is referenced. It calls
-// find to check for references both before and after it condemns the record. If find reports a
-// reference, the record stays, and that reference is returned as user.
-func (p *purge) condemnAndErase(ctx context.Context, key string, find func() (db.Uses, error)) (user string, err error) {
-	unused := func() (bool, error) {
-		u, err := find()
-		user = u.Current
-		if err == nil && user == "" && u.Pending != "" {
-			err = fmt.Errorf("%s: %w (announced by %s); try again later", key, ErrPushInProgress, userName(u.Pending))
-		}
-		return err == nil && user == "", err
-	}
-	err = p.db.Retry(ctx, "purge "+key, func(format.Timestamp) error {
-		rec, err := p.records.ReadEverywhere(ctx, key)
-		if err != nil || rec == nil || rec.State == format.StateTombstone {
-			return err
-		}
-		if ok, err := unused(); err != nil || !ok {
-			return err
-		}
-		if rec.State != format.StateCondemned {
-			if rec, err = p.db.SetState(ctx, rec, format.StateCondemned, db.StepCondemned); err != nil {
-				return err
-			}
-		}
-		if ok, err := unused(); err != nil || !ok {
-			// Leave the record marked for deletion. The push that now refers to it will clear the
-			// mark.
-			return err
-		}
-		return p.erase(ctx, key, func(now *format.Record) bool { return now.Timestamp == rec.Timestamp })
-	})
-	return user, err
-}
-
-// erase replaces a record with a tombstone in all groups, and removes its content. It first rereads
-// the record, and fails with db.ErrConflict unless the record exists and is(rec) returns true.
-func (p *purge) erase(ctx context.Context, key string, is func(rec *format.Record) bool) error {
-	rec, err := p.records.ReadEverywhere(ctx, key)
-	if err != nil {
-		return err
-	}
-	if rec == nil || !is(rec) {
-		return db.ErrConflict
-	}
-	gone := db.Tombstone(rec, p.records.Now())
-	if gone.Attrs == nil {
-		gone.Attrs = make(map[string][]byte)
-	}
-	gone.Attrs[db.AttrPurged] = []byte(p.request.By)
-	if err := p.images.ListPurge(ctx, gone); err != nil {
-		return err
-	}
-	// Add the content to the trash before removing the record. In the opposite order, a crash
-	// between the two steps would leak the content.
-	if !rec.Content.Empty() {
-		if err := p.records.Discard(ctx, rec.Content, rec.Name); err != nil {
-			return err
-		}
-	}
-	if err := p.records.Remove(ctx, gone, rec); err != nil {
-		return err
-	}
-	if rec.Content.Empty() || p.gentle {
-		return nil
-	}
-	left, err := p.records.Destroy(ctx, rec.Content, rec.Name)
-	if err == nil && left {
-		err = fmt.Errorf("an unfinished upload still uses content of %s: cancel the upload or try again later", key)
-	}
-	return err
 }

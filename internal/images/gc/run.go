@@ -426,24 +426,6 @@ func (r *collection) unanimous(ctx context.Context, rec *format.Record) (bool, e
 	return r.records.Unanimous(ctx, rec)
 }
 
-// remove replaces the record rec with an empty tombstone. It fails with kv.ErrStale if a concurrent
-// request has changed or revived the record.
-func (r *collection) remove(ctx context.Context, rec *format.Record) error {
-	if err := r.records.CheckHealthy(ctx); err != nil {
-		return err
-	}
-	return r.records.Remove(ctx, db.Tombstone(rec, r.records.Now()), rec)
-}
-
-// condemn marks an unused record for deletion.
-func (r *collection) condemn(ctx context.Context, rec *format.Record) error {
-	if err := r.records.CheckHealthy(ctx); err != nil {
-		return err
-	}
-	_, err := r.db.SetState(ctx, rec, format.StateCondemned, db.StepCondemned)
-	return err
-}
-
 // runInterval is the average time between garbage collection runs. Each interval randomly differs
 // from it by up to a third, so that several registries do not keep running at the same time.
 const runInterval = timescale.Hour / 3
