@@ -81,7 +81,7 @@ func (c *Collector) initCursors(ctx context.Context) error {
 	if err := c.records.InitTrash(ctx); err != nil {
 		return err
 	}
-	return (&collection{Collector: c, now: now}).writeCursor(ctx, reviewCursor{due: hour, final: hour, orphansUntil: now})
+	return c.newCollection(scheduled).writeCursor(ctx, reviewCursor{due: hour, final: hour, orphansUntil: now})
 }
 
 // Start collects garbage, applies retention rules, and empties the trash in the background. The

@@ -3,6 +3,7 @@ package gc
 import (
 	"cmp"
 	"context"
+	"errors"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -26,7 +27,7 @@ func (r *collection) reviewLink(ctx context.Context, review db.Review) error {
 	if err != nil {
 		return err
 	}
-	if rec == nil || rec.State == format.StateTombstone {
+	if !rec.Exists() {
 		review := db.Review{Kind: db.ReviewBlob, Digest: review.Digest}
 		if key := review.Encode(); !r.seen[key] {
 			r.markSeen(key)
@@ -34,8 +35,8 @@ func (r *collection) reviewLink(ctx context.Context, review db.Review) error {
 		}
 		return err
 	}
-	u, err := r.linkUses(ctx, review)
-	if err != nil || u.current {
+	u, err := r.findUses(ctx, objectOf(review))
+	if err != nil || u.keeper != "" {
 		// A link that is in use can stay condemned: it is served, and the next push revives it.
 		return err
 	}
@@ -67,12 +68,13 @@ func (r *collection) nextStepOfLink(ctx context.Context, review db.Review, link 
 	}
 	upload, _ := backrefs.Get(review.Repository)
 	grace := format.Timestamp(r.opt.Grace)
+	announced := max(u.pushed.Announced(), u.damaged)
 	if !db.Visible(link) {
-		return (max(link.Mtime, upload.Timestamp+grace/2, u.announced, u.deleted) + grace).Time(), nil
+		return (max(link.Mtime, upload.Timestamp+grace/2, announced, u.deleted) + grace).Time(), nil
 	}
 	// Earlier versions remove a link a grace period after its mark, so the mark itself must wait
 	// for a recent upload.
-	due := max(link.Mtime+grace/2, upload.Timestamp+grace/2, u.announced+grace)
+	due := max(link.Mtime+grace/2, upload.Timestamp+grace/2, announced+grace)
 	for _, d := range u.manifests {
 		// A running container may still be fetching its layers lazily.
 		if runs, err := r.isRunning(ctx, review.Repository, d); err != nil || runs {
@@ -124,8 +126,7 @@ func (r *collection) removeCondemnedLink(ctx context.Context, review db.Review, 
 	if err := r.records.CheckHealthy(ctx); err != nil {
 		return err
 	}
-	gone := db.Tombstone(rec, r.records.Now())
-	gone.Attrs = map[string][]byte{db.AttrPurged: []byte(db.ByReview)} // no undelete restores it
+	gone := purgedBy(db.Tombstone(rec, r.records.Now()), db.ByReview)
 	if err := r.records.Remove(ctx, gone, rec); err != nil {
 		return err
 	}
@@ -137,51 +138,37 @@ func (r *collection) removeCondemnedLink(ctx context.Context, review db.Review, 
 }
 
 // reviewBlob removes a blob if no repository links to it. No client can see such a blob, so its
-// removal follows its mark at once. Between the two, the back-references are read again: either
-// that read sees a concurrent push, or the push sees the mark.
+// removal follows its mark at once.
 func (r *collection) reviewBlob(ctx context.Context, review db.Review) error {
-	rec, err := r.unusedBlob(ctx, review)
-	if err != nil || rec == nil {
+	rec, err := r.condemnUnused(ctx, recordKey(review), func(rec *format.Record) (bool, error) { return r.isBlobDue(ctx, review, rec) })
+	if errors.Is(err, db.ErrConflict) {
+		return r.postponeUntil(ctx, review, r.now)
+	}
+	if rec == nil {
 		return err
 	}
-	if !db.Revivable(rec) {
-		if err := r.condemn(ctx, rec); err != nil {
-			return err
-		}
-		rec, err = r.unusedBlob(ctx, review)
-		if err != nil || rec == nil {
-			return err
-		}
-	}
-	if same, err := r.unanimous(ctx, rec); err != nil || !same || !db.Revivable(rec) {
+	if same, err := r.unanimous(ctx, rec); err != nil || !same {
 		return cmp.Or(err, r.postponeUntil(ctx, review, r.now))
 	}
 	r.Blobs++
 	r.Bytes += rec.Size()
 	r.reportDecision(Removed, review, rec.Size(), time.Time{})
-	if err := r.db.DiscardContent(ctx, rec); err != nil {
-		return err
-	}
 	return r.remove(ctx, rec)
 }
 
-// unusedBlob returns the record of a blob that can be removed, or nil. It postpones the review if a
-// push or an undelete may still link the blob.
-func (r *collection) unusedBlob(ctx context.Context, review db.Review) (*format.Record, error) {
-	rec, err := r.records.ReadEverywhere(ctx, db.BlobKey(review.Digest))
-	if err != nil || rec == nil || rec.State == format.StateTombstone {
-		return nil, err
+// isBlobDue reports whether a blob can be removed. It postpones the review if a push or an undelete
+// may still link the blob.
+func (r *collection) isBlobDue(ctx context.Context, review db.Review, rec *format.Record) (bool, error) {
+	u, err := r.findUses(ctx, objectOf(review))
+	if err != nil || u.keeper != "" {
+		return false, err
 	}
-	u, err := r.blobUses(ctx, review.Digest)
-	if err != nil || u.current {
-		return nil, err
-	}
-	last := max(u.announced, u.deleted)
+	last := max(u.pushed.Announced(), u.deleted)
 	if !db.Revivable(rec) {
 		last = max(last, rec.Mtime)
 	}
 	if r.withinGrace(last) {
-		return nil, r.postponeUntil(ctx, review, last.Time().Add(r.opt.Grace))
+		return false, r.postponeUntil(ctx, review, last.Time().Add(r.opt.Grace))
 	}
-	return rec, nil
+	return true, nil
 }

@@ -12,6 +12,9 @@
 // If the link is still unreferenced, that review replaces it with a tombstone. A blob is removed
 // with its last link.
 //
+// Purges, evictions, and immediate runs remove the same objects without these waits. mode.go says
+// what each mode keeps, uses.go finds an object's users, and remove.go removes an unused object.
+//
 // The package also uses these terms:
 //
 //   - The grace period (db.Options.Grace) is how long unreferenced data is kept, and how long a

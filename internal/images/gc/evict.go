@@ -34,56 +34,37 @@ var ErrPushed = errors.New("a client has pushed the mirrored manifest")
 // The caller must first call store.Records.VerifyBalanced, because a record that is being
 // rebalanced between nodes could look missing.
 func (c *Collector) Evict(ctx context.Context, e Eviction) error {
-	p := &purge{
-		collection: &collection{Collector: c, now: c.opt.Now()},
-		request:    Purge{Repository: e.Repository, Digest: e.Digest, By: e.By},
-		evicts:     true, mirrored: e.MirroredAt, gentle: !e.SkipTrash,
+	p := &purge{collection: c.newCollection(evicting), repository: e.Repository, by: e.By, mirroredAt: e.MirroredAt}
+	if e.SkipTrash {
+		p.mode = evictingNow
 	}
-	_, err := p.manifest(ctx)
-	return err
+	return p.manifest(ctx, e.Digest)
 }
 
-// checkEvictable fails with ErrPushed if the purge is an eviction and the manifest was pushed
-// rather than mirrored.
-func (p *purge) checkEvictable(rec *format.Record) error {
-	if p.evicts && !db.WasMirrored(rec) {
-		return ErrPushed
-	}
-	return nil
-}
-
-// delete deletes the manifest with its tags.
-func (p *purge) delete(ctx context.Context) error {
-	repository, d := p.request.Repository, p.request.Digest
-	if !p.evicts {
-		return p.images.DeleteManifestForPurge(ctx, repository, d, p.request.By)
-	}
+// deleteMirrored deletes a mirrored manifest with its tags, even if rules protect them.
+func (p *purge) deleteMirrored(ctx context.Context, d digest.Digest) error {
 	ctx, cancel := p.db.Detach(ctx)
 	defer cancel()
-	return p.db.Retry(ctx, "delete manifest "+repository+"@"+string(d), func(format.Timestamp) error {
-		rec, err := p.records.Read(ctx, db.ManifestKey(repository, d))
+	return p.db.Retry(ctx, "delete manifest "+p.repository+"@"+string(d), func(format.Timestamp) error {
+		rec, err := p.records.Read(ctx, db.ManifestKey(p.repository, d))
 		if err != nil || !db.Visible(rec) {
 			return err
 		}
-		if err := p.checkEvictable(rec); err != nil {
-			return err
+		if !p.mode.mayErase(rec) {
+			return ErrPushed
 		}
-		return p.images.DeleteUnless(ctx, repository, d, rec, p.request.By, p.checkDeletable)
+		return p.images.DeleteUnless(ctx, p.repository, d, rec, p.by, func(string) error { return nil })
 	})
 }
 
 // waitsForManifest reports whether an eviction must keep a mirrored blob, because a client has
 // recently pushed the same blob to the repository and may still push a manifest for it. If no
-// manifest follows, garbage collection removes the blob later. The result is always false if the
-// purge is not an eviction.
+// manifest follows, garbage collection removes the blob later.
 func (p *purge) waitsForManifest(ctx context.Context, d digest.Digest) (bool, error) {
-	if !p.evicts {
-		return false, nil
-	}
 	links, err := p.records.ListEverywhere(ctx, db.BlobBackrefList(d))
 	if err != nil {
 		return false, err
 	}
-	e, ok := links.Get(p.request.Repository)
-	return ok && !e.Dropped() && e.Timestamp > p.mirrored(d) && p.db.MayArrive(e.Timestamp), nil
+	e, ok := links.Get(p.repository)
+	return ok && !e.Dropped() && e.Timestamp > p.mirroredAt(d) && p.db.MayArrive(e.Timestamp), nil
 }

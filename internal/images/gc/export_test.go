@@ -24,7 +24,7 @@ func (c *Collector) FreeSpace(ctx context.Context) (uploads int, bytes int64, er
 // SetCursor marks all review lists before now as processed.
 func (c *Collector) SetCursor(ctx context.Context, now time.Time) error {
 	hour := now.Unix() / 3600
-	return (&collection{Collector: c, now: now}).writeCursor(ctx, reviewCursor{due: hour, final: hour})
+	return c.newCollection(scheduled).writeCursor(ctx, reviewCursor{due: hour, final: hour})
 }
 
 // GarbageInParts exposes the partitions of Garbage.
@@ -39,7 +39,7 @@ func (c *Collector) NeededAtOnce(ctx context.Context) (decided int, wrong []db.R
 	if err := c.EachPendingReview(ctx, nil, func(review db.Review) error { reviews = append(reviews, review); return nil }); err != nil {
 		return 0, nil, err
 	}
-	r := &collection{Collector: c, seen: make(map[string]bool), now: c.opt.Now()}
+	r := c.newCollection(scheduled)
 	for i, needed := range r.areNeeded(ctx, reviews) {
 		if !needed {
 			continue

@@ -16,13 +16,14 @@ import (
 // FreeQuota fails with *db.PolicyError unless each repository has a quota that limits bytes. Every
 // group must be reachable. The call can be repeated after an interruption.
 func (c *Collector) FreeQuota(ctx context.Context, repositories []string) (Result, error) {
-	r := &collection{Collector: c, seen: make(map[string]bool), now: c.opt.Now(), only: make(map[string]bool)}
-	r.ignoresGrace, r.removedManifests = true, make(map[string]bool)
+	r := c.newCollection(freeingQuota)
+	r.repositories = make(map[string]bool)
+	r.removedManifests = make(map[string]bool)
 	for _, repository := range repositories {
 		if !slices.ContainsFunc(c.db.Rules().Scopes(repository), limitsBytes) {
 			return r.Result, &db.PolicyError{Message: repository + " has no quota of bytes; its deleted images are removed automatically"}
 		}
-		r.only[repository] = true
+		r.repositories[repository] = true
 	}
 	ctx = kv.Reclaim(ctx)
 	if err := c.records.VerifyBalanced(ctx); err != nil {

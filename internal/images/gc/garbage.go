@@ -55,7 +55,7 @@ func (c *Collector) garbage(ctx context.Context, weight Weight, partitionReviews
 		return Garbage{}, err
 	}
 	w := &garbageSum{
-		collection: &collection{Collector: c, now: c.opt.Now()}, weight: weight,
+		collection: c.newCollection(scheduled), weight: weight,
 		parts: pending/partitionReviews + 1, orphans: make(map[string]map[digest.Digest]bool),
 	}
 	measured := 1

@@ -21,7 +21,6 @@ import (
 // Manifests that other requests delete after collectNow has started remain restorable. collectNow
 // therefore ends even if clients keep deleting manifests.
 func (r *collection) collectNow(ctx context.Context) error {
-	r.immediate = true
 	// r.start must be later than every past deletion, even if the deleting registry's clock is
 	// ahead of ours. Every deletion has scheduled a review, and reading that review advances our
 	// logical clock past the review's timestamp. So read all pending reviews before taking the
@@ -40,9 +39,8 @@ func (r *collection) collectNow(ctx context.Context) error {
 		}
 	}
 	err := r.eachBatch(ctx, db.ReviewLink, func(reviews []db.Review) error { return r.removeLinks(ctx, reviews) })
-	// If r.only is set, the caller is FreeQuota, and its work is done. The remaining steps remove
-	// uploads and blobs that are in no repository, and neither counts towards a quota.
-	if err != nil || r.only != nil {
+	// Uploads, and blobs that are in no repository, count towards no quota.
+	if err != nil || r.mode == freeingQuota {
 		return err
 	}
 	err = r.eachReview(ctx, db.ReviewBlob, func(review db.Review) error {
@@ -62,7 +60,7 @@ func (r *collection) collectNow(ctx context.Context) error {
 }
 
 func (r *collection) newPurge(repository string) *purge {
-	return &purge{collection: r, request: Purge{Repository: repository, By: db.ByReview}, gentle: r.only != nil}
+	return &purge{collection: r, repository: repository, by: db.ByReview}
 }
 
 // eachReview is like eachBatch, but passes the reviews one by one.
@@ -96,7 +94,8 @@ func (r *collection) eachBatch(ctx context.Context, kind db.ReviewKind, f func([
 	err := r.eachPendingReview(ctx, []db.ReviewKind{kind}, func(review db.Review) error {
 		review.Content = format.ContentID{}
 		key := review.Encode()
-		if r.seen[key] || r.usedBlobs.has(review) || r.only != nil && !r.only[review.Repository] {
+		isExcluded := r.mode == freeingQuota && !r.repositories[review.Repository]
+		if isExcluded || r.seen[key] || r.usedBlobs.has(review) {
 			return nil
 		}
 		r.markSeen(key)

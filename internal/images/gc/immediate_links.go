@@ -110,7 +110,7 @@ func (l *linkRemoval) run(ctx context.Context, review db.Review) error {
 		return err
 	}
 	if until.IsZero() {
-		_, err = p.removeBlob(ctx, review.Digest)
+		_, err = p.unlink(ctx, review)
 		return err
 	}
 	blob, err := p.records.Read(ctx, db.BlobKey(review.Digest))

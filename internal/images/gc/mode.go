@@ -9,17 +9,64 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// withinGrace reports whether less than a grace period has passed since ts. It is always false
-// during collectNow, which ignores grace periods.
+// A mode is the reason for a removal. No mode removes an object that a push in progress or an
+// existing user needs (db.User.Keeps). The modes differ in what they keep for an undelete, and in
+// whether running downloads can finish.
+type mode int
+
+const (
+	// scheduled executes the reviews that are due. It alone waits for grace periods.
+	scheduled mode = iota
+	// immediate keeps a deleted image only if it is running, if it was deleted during the run, or if
+	// a retention rule deleted it. Users need time to notice an automatic deletion.
+	immediate
+	// immediateWithExpired also removes the images that retention rules deleted.
+	immediateWithExpired
+	// freeingQuota is like immediateWithExpired, but keeps what other repositories can restore.
+	freeingQuota
+	// purging keeps nothing for an undelete.
+	purging
+	// evicting keeps everything that a client has pushed, because upstream cannot provide it again.
+	evicting
+	// evictingNow is like evicting, but skips the trash.
+	evictingNow
+)
+
+// isImmediate reports whether the mode executes reviews before they are due (see collectNow).
+func (m mode) isImmediate() bool {
+	return m == immediate || m == immediateWithExpired || m == freeingQuota
+}
+
+func (m mode) evicts() bool { return m == evicting || m == evictingNow }
+
+func (m mode) usesTrash() bool { return m == scheduled || m == freeingQuota || m == evicting }
+
+func (m mode) mayErase(manifest *format.Record) bool { return !m.evicts() || db.WasMirrored(manifest) }
+
+// keeps reports whether a user keeps a link or blob in the collection's mode.
+func (r *collection) keeps(ctx context.Context, o db.Object, user db.User) (bool, error) {
+	switch {
+	case !user.IsDeleted():
+		return user.Keeps(), nil
+	case user.Kind == db.LinkUser:
+		keepsDeletedLinks := r.mode.evicts() || r.mode == freeingQuota
+		return keepsDeletedLinks && r.db.RestorableUntil(user.Record).After(r.now), nil
+	case !r.mode.mayErase(user.Record):
+		return true, nil
+	}
+	return r.spared(ctx, o.Repository, digest.Digest(user.Name), user.Record)
+}
+
+// withinGrace reports whether the mode must still wait for a grace period that began at ts.
 func (r *collection) withinGrace(ts format.Timestamp) bool {
-	return !r.immediate && ts.Time().Add(r.opt.Grace).After(r.now)
+	return r.mode == scheduled && ts.Time().Add(r.opt.Grace).After(r.now)
 }
 
 // mayArrive reports whether a push that added a back-reference at the given time may still be in
 // progress. A push first adds the back-reference, and only later writes the record that holds the
 // reference.
 func (r *collection) mayArrive(announced format.Timestamp) bool {
-	if r.immediate {
+	if r.mode.isImmediate() {
 		return announced.Time().Add(min(db.PendingUseTimeout, r.opt.Grace)).After(r.now)
 	}
 	return r.db.MayArrive(announced)
@@ -33,27 +80,19 @@ func (r *collection) staysRestorable(ctx context.Context, repository string, d d
 	return r.spared(ctx, repository, d, rec)
 }
 
-// spared reports whether a deleted manifest must stay restorable even during collectNow, which
-// ignores grace periods. There are three such cases:
-//   - The manifest was deleted after collectNow started.
-//   - An environment reports the image as running.
-//   - A retention rule deleted the manifest, and r.sparesExpired is set. The deletion was
-//     automatic, so users need time to notice it.
+// spared reports whether an immediate run must leave a deleted manifest restorable.
 func (r *collection) spared(ctx context.Context, repository string, d digest.Digest, rec *format.Record) (bool, error) {
 	if r.deletedMeanwhile(rec) {
 		return true, nil
 	}
-	if !db.Restorable(rec) || !r.db.RestorableUntil(rec).After(r.now) {
+	isRestorable := db.Restorable(rec) && r.db.RestorableUntil(rec).After(r.now)
+	if !r.mode.isImmediate() || !isRestorable {
 		return false, nil
 	}
-	// Only collectNow spares running images. Purge also calls this method, but must remove an
-	// image's data even if the image is running.
-	if r.immediate {
-		if runs, err := r.running.Protects(ctx, r.images, repository, d); err != nil || runs {
-			return runs, err
-		}
+	if runs, err := r.running.Protects(ctx, r.images, repository, d); err != nil || runs {
+		return runs, err
 	}
-	if !r.sparesExpired {
+	if r.mode != immediate {
 		return false, nil
 	}
 	if db.Expired(rec) {
@@ -68,7 +107,7 @@ func (r *collection) spared(ctx context.Context, repository string, d digest.Dig
 // deletedMeanwhile reports whether another request has deleted the manifest rec, or has begun to
 // delete it, after this run started its immediate collection (collectNow).
 func (r *collection) deletedMeanwhile(rec *format.Record) bool {
-	if r.start == 0 || rec == nil || rec.Mtime <= r.start || r.removedManifests[rec.Name] {
+	if !r.mode.isImmediate() || rec.Mtime <= r.start || r.removedManifests[rec.Name] {
 		return false
 	}
 	return rec.State == format.StateDeleted || rec.State == format.StateDeleting
@@ -76,8 +115,8 @@ func (r *collection) deletedMeanwhile(rec *format.Record) bool {
 
 // sparedTag reports whether the manifest d must be kept so that an undelete can restore its tag t.
 // A retention rule sometimes deletes a tag but not the manifest, for example if an index lists the
-// manifest. If r.sparesExpired is set, such a tag stays restorable for a grace period.
+// manifest. In the mode immediate, such a tag stays restorable for a grace period.
 func (r *collection) sparedTag(t *db.Tag, d digest.Digest) bool {
 	expired := t.Digest == "" && db.IsRuleActor(t.By) && len(t.History) > 0 && t.History[0].Digest == d
-	return r.sparesExpired && expired && t.Set.Add(r.opt.Grace).After(r.now)
+	return r.mode == immediate && expired && t.Set.Add(r.opt.Grace).After(r.now)
 }

@@ -97,7 +97,7 @@ func (c *Collector) removeOrphanedNamesAfterStart(ctx context.Context) {
 		return
 	}
 	ctx = kv.Reclaim(ctx)
-	r := &collection{Collector: c, now: c.opt.Now()}
+	r := c.newCollection(scheduled)
 	cursor, err := r.readCursor(ctx)
 	if err == nil {
 		err = r.removeOrphanedNames(ctx, cursor.orphansUntil, r.now.Add(-c.pushTimeout()))

@@ -17,7 +17,7 @@ import (
 // list of reviews in memory, because a list can have a hundred thousand entries while a large
 // registry is imported.
 func (c *Collector) EachPendingReview(ctx context.Context, kinds []db.ReviewKind, f func(db.Review) error) error {
-	return (&collection{Collector: c, now: c.opt.Now()}).eachPendingReview(ctx, kinds, f)
+	return c.newCollection(scheduled).eachPendingReview(ctx, kinds, f)
 }
 
 // EachPendingBatch is like EachPendingReview, but passes only the selected reviews, and passes them
@@ -37,7 +37,7 @@ func (c *Collector) EachPendingBatch(ctx context.Context, kinds []db.ReviewKind,
 }
 
 func (r *collection) eachPendingReview(ctx context.Context, kinds []db.ReviewKind, f func(db.Review) error) error {
-	cursor, err := (&collection{Collector: r.Collector, now: r.opt.Now()}).readCursor(ctx)
+	cursor, err := r.newCollection(scheduled).readCursor(ctx)
 	if err != nil {
 		return err
 	}
@@ -62,7 +62,7 @@ func (r *collection) eachEntryDueIn(ctx context.Context, hour int64, kinds []db.
 	scan := r.records.ScanList
 	// collectNow schedules new reviews while it reads these lists. ScanSnapshot hides the entries
 	// that are added during the scan.
-	if r.immediate {
+	if r.mode.isImmediate() {
 		scan = r.records.ScanSnapshot
 	}
 	for _, list := range db.ReviewLists(hour) {
@@ -128,7 +128,8 @@ func (c *Collector) recordReader(ctx context.Context, f func(db.Review, *format.
 // Pending counts the reviews that are not due yet. If found is not nil, Pending also reads their
 // objects, and calls found for each restorable manifest and unfinished upload.
 func (c *Collector) Pending(ctx context.Context, found func(Decision)) (reviews int, first, last time.Time, err error) {
-	r := &collection{Collector: c, report: found, seen: make(map[string]bool), now: c.opt.Now()}
+	r := c.newCollection(scheduled)
+	r.report = found
 	manifests := c.recordReader(ctx, func(review db.Review, rec *format.Record) {
 		if db.Restorable(rec) {
 			r.reportDecision(Kept, review, 0, c.db.RestorableUntil(rec))
@@ -170,7 +171,7 @@ func (c *Collector) Pending(ctx context.Context, found func(Decision)) (reviews 
 // are already due. It is cheaper than Pending, because it searches backward from the latest hour,
 // and stops at the first review that it finds.
 func (c *Collector) LastReviewDue(ctx context.Context) (time.Time, error) {
-	r, found := &collection{Collector: c, now: c.opt.Now()}, errors.New("found a review")
+	r, found := c.newCollection(scheduled), errors.New("found a review")
 	for hour := c.db.NextReviewHour(); hour > db.HourOf(r.now); hour-- {
 		switch err := r.eachReviewDueIn(ctx, hour, nil, func(db.Review) error { return found }); {
 		case errors.Is(err, found):

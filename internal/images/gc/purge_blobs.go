@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"strings"
 
 	"github.com/opencontainers/go-digest"
@@ -14,9 +13,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// blobs removes the blobs of an erased manifest. It skips the blobs that a push in progress may
-// need, and returns an error that lists their digests. The operator needs these digests to purge
-// the blobs later, because the manifest that listed them is gone.
+// ErrPushInProgress means that a push may be about to refer to the target of a purge.
+var ErrPushInProgress = errors.New("a push or undelete that needs a blob may be in progress")
+
+// blobs removes the blobs of an erased manifest. Its error lists the blobs that a push in progress
+// may need, because the operator cannot look them up in the manifest anymore.
 func (p *purge) blobs(ctx context.Context, references []db.Reference) error {
 	var delayed []string
 	for _, r := range references {
@@ -24,13 +25,14 @@ func (p *purge) blobs(ctx context.Context, references []db.Reference) error {
 			p.result.Children = append(p.result.Children, r.Digest)
 			continue
 		}
-		switch user, err := p.blob(ctx, r.Digest); {
+		keeper, err := p.blob(ctx, r.Digest)
+		switch {
 		case errors.Is(err, ErrPushInProgress):
-			delayed = append(delayed, p.request.Repository+"@"+string(r.Digest))
+			delayed = append(delayed, p.repository+"@"+string(r.Digest))
 		case err != nil:
 			return err
-		case user != "":
-			p.result.Shared = append(p.result.Shared, SharedBlob{r.Digest, user})
+		case keeper != "":
+			p.result.Shared = append(p.result.Shared, SharedBlob{r.Digest, keeper})
 		}
 	}
 	if len(delayed) > 0 {
@@ -39,77 +41,53 @@ func (p *purge) blobs(ctx context.Context, references []db.Reference) error {
 	return nil
 }
 
-// blob removes a blob from the repository. It also removes the blob's content if no other
-// repository has the blob. If a manifest still needs the blob, the blob stays, and that manifest's
-// digest is returned as user.
-func (p *purge) blob(ctx context.Context, d digest.Digest) (user string, err error) {
-	repository := p.request.Repository
-	// Schedule a review of the blob in this repository, so that garbage collection completes the
-	// purge if it is interrupted.
-	if err := p.db.ScheduleReviews(ctx, p.records.Now(), db.Review{Kind: db.ReviewLink, Repository: repository, Digest: d}); err != nil {
+// blob is like unlink, but schedules the review itself.
+func (p *purge) blob(ctx context.Context, d digest.Digest) (keeper string, err error) {
+	link := db.Review{Kind: db.ReviewLink, Repository: p.repository, Digest: d}
+	if err := p.reschedule(ctx, link); err != nil {
 		return "", err
 	}
-	user, err = p.removeBlob(ctx, d)
-	if err == nil && user == "" && !p.evicts {
-		err = p.markPurged(ctx, db.LinkKey(repository, d))
+	keeper, err = p.unlink(ctx, link)
+	if err != nil || keeper != "" || p.mode.evicts() {
+		return keeper, err
 	}
-	return user, err
+	return "", p.markPurged(ctx, recordKey(link))
 }
 
-// removeBlob removes a blob from the repository, and removes the blob's content if no other
-// repository has it. If the blob is still needed, it stays, and the result user names what needs
-// it. The caller must ensure that a review of the blob is scheduled, so that garbage collection
-// finishes the removal if it is interrupted.
-func (p *purge) removeBlob(ctx context.Context, d digest.Digest) (user string, err error) {
-	repository := p.request.Repository
-	user, err = p.condemnAndErase(ctx, db.LinkKey(repository, d), func() (db.Uses, error) {
-		if waits, err := p.waitsForManifest(ctx, d); err != nil || waits {
-			return db.Uses{Current: repository}, err
-		}
-		return p.currentUses(ctx, db.BackrefList(repository, d), func(name string) (*format.Record, bool, error) {
-			user, tag, err := db.ParseBackref(name)
-			if err != nil || tag != "" {
-				return nil, err != nil, nil //nolint:nilerr // a back-reference that a newer release wrote may still need the blob
-			}
-			rec, err := p.records.ReadEverywhere(ctx, db.ManifestKey(repository, user))
-			if err != nil {
-				return nil, false, err
-			}
-			spared, err := p.spared(ctx, repository, user, rec)
-			return rec, db.Visible(rec) || db.Revivable(rec) || spared || p.evicts && db.Restorable(rec) && !db.WasMirrored(rec), err
-		})
-	})
-	if err != nil || user != "" {
-		return userName(user), err
+// unlink removes a link, and then its blob if no other repository has it. If the link stays, unlink
+// returns the name of the user that keeps it. The link's review must be scheduled, so that garbage
+// collection finishes an interrupted removal.
+func (p *purge) unlink(ctx context.Context, link db.Review) (keeper string, err error) {
+	keeper, err = p.eraseUnused(ctx, link)
+	if err != nil || keeper != "" {
+		return keeper, err
 	}
-	p.result.Blobs = append(p.result.Blobs, d)
-	rec, err := p.records.ReadEverywhere(ctx, db.LinkKey(repository, d))
-	if err == nil && rec != nil && !db.Visible(rec) {
-		err = p.db.RemoveFromLedgers(ctx, db.QuotaItem{Kind: db.ItemBlob, Repository: repository, Digest: d}, rec.Timestamp)
-	}
+	p.result.Blobs = append(p.result.Blobs, link.Digest)
+	rec, err := p.records.ReadEverywhere(ctx, recordKey(link))
 	if err != nil {
 		return "", err
 	}
-	return "", p.removeContent(ctx, d)
+	if rec != nil && !db.Visible(rec) {
+		item := db.QuotaItem{Kind: db.ItemBlob, Repository: link.Repository, Digest: link.Digest}
+		if err := p.db.RemoveFromLedgers(ctx, item, rec.Timestamp); err != nil {
+			return "", err
+		}
+	}
+	return "", p.removeContent(ctx, link.Digest)
 }
 
-// removeContent removes the content of a blob if no repository has it.
+// removeContent removes a blob if no repository has it.
 func (p *purge) removeContent(ctx context.Context, d digest.Digest) error {
 	rec, err := p.records.ReadEverywhere(ctx, db.BlobKey(d))
-	if err != nil || rec == nil || rec.State == format.StateTombstone {
+	if err != nil || !rec.Exists() {
 		return err
 	}
-	other, err := p.condemnAndErase(ctx, db.BlobKey(d), func() (db.Uses, error) {
-		return p.currentUses(ctx, db.BlobBackrefList(d), func(name string) (*format.Record, bool, error) {
-			rec, err := p.records.ReadEverywhere(ctx, db.LinkKey(name, d))
-			return rec, rec != nil && (rec.State != format.StateTombstone || p.mayReturn(rec)), err
-		})
-	})
-	switch {
-	case err != nil:
+	keeper, err := p.eraseUnused(ctx, db.Review{Kind: db.ReviewBlob, Digest: d})
+	if err != nil {
 		return err
-	case other != "":
-		p.result.Shared = append(p.result.Shared, SharedBlob{d, other})
+	}
+	if keeper != "" {
+		p.result.Shared = append(p.result.Shared, SharedBlob{d, keeper})
 		return nil
 	}
 	p.result.Gone = append(p.result.Gone, d)
@@ -120,22 +98,53 @@ func (p *purge) removeContent(ctx context.Context, d digest.Digest) error {
 	return nil
 }
 
-// markPurged marks the record with the given key as purged, if that record is already a tombstone.
-// This matters for a blob that was deleted from the repository before the purge. Its content may
-// still exist in another repository, so without the mark, an undelete could add the blob to this
-// repository again.
+// eraseUnused erases a link or blob, or returns the name of the user that keeps it.
+func (p *purge) eraseUnused(ctx context.Context, target db.Review) (keeper string, err error) {
+	key := recordKey(target)
+	isUnused := func(*format.Record) (_ bool, err error) {
+		keeper, err = p.findKeeper(ctx, target)
+		return keeper == "", err
+	}
+	err = p.db.Retry(ctx, "purge "+key, func(format.Timestamp) error {
+		rec, err := p.condemnUnused(ctx, key, isUnused)
+		if rec == nil {
+			return err
+		}
+		return p.erase(ctx, rec)
+	})
+	return keeper, err
+}
+
+// findKeeper returns the name of a user that keeps a link or blob, or "". It fails with
+// ErrPushInProgress if a push may be about to write such a user.
+func (p *purge) findKeeper(ctx context.Context, target db.Review) (string, error) {
+	if p.mode.evicts() && target.Kind == db.ReviewLink {
+		if waits, err := p.waitsForManifest(ctx, target.Digest); err != nil || waits {
+			return p.repository, err
+		}
+	}
+	u, err := p.findUses(ctx, objectOf(target))
+	if err == nil && u.keeper == "" && p.db.IsPending(u.pushed.Announced()) {
+		err = fmt.Errorf("%s: %w (announced by %s); try again later", recordKey(target), ErrPushInProgress, u.pushed.Name)
+	}
+	return u.keeper, err
+}
+
+// markPurged marks a record that was already a tombstone before the purge. Otherwise, an undelete
+// or an import could restore it from another repository or a backup.
 func (p *purge) markPurged(ctx context.Context, key string) error {
 	rec, err := p.records.ReadEverywhere(ctx, key)
-	if err != nil || rec == nil || rec.State != format.StateTombstone {
+	if err != nil || rec == nil || rec.Exists() {
 		return err
 	}
-	if by, purged := rec.Attrs[db.AttrPurged]; purged && (string(by) == images.ByPurge || p.request.By != images.ByPurge) {
+	// Only an operator's mark stops an import, so it replaces any other mark.
+	by, isMarked := rec.Attrs[db.AttrPurged]
+	replacesMark := p.by == images.ByPurge && string(by) != images.ByPurge
+	if isMarked && !replacesMark {
 		return nil
 	}
-	attrs := make(map[string][]byte)
-	maps.Copy(attrs, rec.Attrs)
-	attrs[db.AttrPurged] = []byte(p.request.By)
-	marked := &format.Record{State: format.StateTombstone, Timestamp: rec.Timestamp.Step(db.StepPurged), Mtime: rec.Mtime, Name: rec.Name, Attrs: attrs}
+	marked := purgedBy(rec, p.by)
+	marked.Timestamp = rec.Timestamp.Step(db.StepPurged)
 	if err := p.images.ListPurge(ctx, marked); err != nil {
 		return err
 	}

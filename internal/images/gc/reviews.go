@@ -99,7 +99,7 @@ func (r *collection) reviewManifest(ctx context.Context, review db.Review) error
 // restore period, so that nesting does not multiply the wait.
 func (r *collection) deleteOrphan(ctx context.Context, review db.Review, rec *format.Record) error {
 	refusal := r.images.DeleteUntagged(ctx, review.Repository, review.Digest, rec, db.ByReview)
-	if err := r.countDeletion(review, refusal); refusal != nil || r.immediate {
+	if err := r.countDeletion(review, refusal); refusal != nil || r.mode.isImmediate() {
 		return err
 	}
 	if r.deletedOrphans == nil || len(r.deletedOrphans) >= maxSeen {
@@ -154,7 +154,7 @@ func (r *collection) countDeletion(review db.Review, err error) error {
 // reportManifest reports a manifest that was deleted or erased. A run that ignores grace periods
 // can do both to the same manifest, and reports it once.
 func (r *collection) reportManifest(review db.Review) {
-	if r.ignoresGrace {
+	if r.removedManifests != nil {
 		key := db.ManifestKey(review.Repository, review.Digest)
 		if r.removedManifests[key] {
 			return
@@ -214,7 +214,7 @@ func (r *collection) eraseDeleted(ctx context.Context, review db.Review, rec *fo
 		r.Postponed++
 		// collectNow executes reviews early, and leaves them in their lists. A later run will
 		// execute this review again when it is due, so there is no need to reschedule it.
-		if r.immediate {
+		if r.mode.isImmediate() {
 			return nil
 		}
 		// Do not report the manifest as kept here, because Collector.Pending does that.
@@ -223,36 +223,37 @@ func (r *collection) eraseDeleted(ctx context.Context, review db.Review, rec *fo
 	if err := r.images.FinishDeletion(ctx, review.Repository, review.Digest, rec, db.ByReview); err != nil {
 		return err
 	}
-	referrers, err := r.records.List(ctx, db.ReferrersList(review.Repository, review.Digest))
+	referrers, err := r.scheduleReferrers(ctx, review.Repository, review.Digest)
 	if err != nil {
-		return err
-	}
-	var reviews []db.Review
-	for e := range referrers.ByAge() {
-		if d, err := db.UnpackDigest(e.Name); err == nil && !e.Dropped() {
-			reviews = append(reviews, db.Review{Kind: db.ReviewManifest, Repository: review.Repository, Digest: d})
-		}
-	}
-	if err := r.db.ScheduleReviews(ctx, r.records.Now(), reviews...); err != nil {
 		return err
 	}
 	if err := r.db.RemoveScan(ctx, review.Repository, review.Digest, false); err != nil {
 		return err
-	}
-	if !rec.Content.Empty() {
-		if err := r.records.Discard(ctx, rec.Content, rec.Name); err != nil {
-			return err
-		}
 	}
 	if err := r.remove(ctx, rec); err != nil {
 		return err
 	}
 	r.Erased++
 	r.reportManifest(review)
-	if r.immediate || len(reviews) == 0 {
+	if r.mode.isImmediate() || referrers == 0 {
 		return nil
 	}
 	return r.reviewDependents(ctx, review)
+}
+
+// scheduleReferrers schedules a review of each referrer of a manifest, and returns their number.
+func (r *collection) scheduleReferrers(ctx context.Context, repository string, subject digest.Digest) (int, error) {
+	referrers, err := r.records.List(ctx, db.ReferrersList(repository, subject))
+	if err != nil {
+		return 0, err
+	}
+	var reviews []db.Review
+	for e := range referrers.ByAge() {
+		if d, err := db.UnpackDigest(e.Name); err == nil && !e.Dropped() {
+			reviews = append(reviews, db.Review{Kind: db.ReviewManifest, Repository: repository, Digest: d})
+		}
+	}
+	return len(reviews), r.db.ScheduleReviews(ctx, r.records.Now(), reviews...)
 }
 
 // reviewUpload removes an upload that has been idle for too long.
@@ -266,13 +267,13 @@ func (r *collection) reviewUpload(ctx context.Context, review db.Review) error {
 			return r.reschedule(ctx, review)
 		}
 		return r.records.ExpireTombstone(ctx, rec.Name) // an upload needs no tombstone, because its ID is never reused
-	case rec.Mtime.Time().Add(r.opt.UploadExpiry).After(r.now) && (!r.immediate || !r.isIdle(rec)):
+	case rec.Mtime.Time().Add(r.opt.UploadExpiry).After(r.now) && (!r.mode.isImmediate() || !r.isIdle(rec)):
 		return r.postpone(ctx, review)
 	}
 	r.Uploads++
 	r.reportDecision(Removed, review, rec.Size(), time.Time{})
 	abandon := r.abandonUpload
-	if r.immediate {
+	if r.mode.isImmediate() {
 		abandon = r.abandonUploadNow
 	}
 	if err := abandon(ctx, rec); err != nil {
@@ -284,10 +285,8 @@ func (r *collection) reviewUpload(ctx context.Context, review db.Review) error {
 // abandonUpload ends an upload and discards its content. It fails with kv.ErrStale if a client has
 // resumed the upload since rec was read, because a resumed upload starts by rewriting its record.
 func (r *collection) abandonUpload(ctx context.Context, rec *format.Record) error {
-	if !rec.Content.Empty() {
-		if err := r.records.Discard(ctx, rec.Content, rec.Name); err != nil {
-			return err
-		}
+	if err := r.db.DiscardContent(ctx, rec); err != nil {
+		return err
 	}
 	return r.records.Remove(ctx, &format.Record{
 		State: format.StateTombstone, Timestamp: rec.Timestamp + 1, Mtime: r.records.Now(), Name: rec.Name,

@@ -81,23 +81,15 @@ const (
 type collection struct {
 	*Collector
 	Result
-	// A run with RunOptions.Now has two phases. It first executes the due reviews as usual, and
-	// then calls collectNow, which ignores grace periods. ignoresGrace is true during both phases
-	// of such a run. It is also true in FreeQuota, which runs only the second phase.
-	ignoresGrace bool
-	// immediate is true only while collectNow runs.
-	immediate bool
-	// sparesExpired makes collectNow keep the images that retention rules deleted. These images
-	// then stay restorable for their grace period.
-	sparesExpired bool
-	// only, if not nil, is the set of repositories that an immediate run is limited to.
-	only   map[string]bool
-	rate   *rate.Limiter // limits the reviews per second; nil means unlimited
-	report func(Decision)
-	seen   map[string]bool // reviews that were executed in this run
-	now    time.Time
+	mode mode
+	// repositories limits the mode freeingQuota.
+	repositories map[string]bool
+	rate         *rate.Limiter // limits the reviews per second; nil means unlimited
+	report       func(Decision)
+	seen         map[string]bool // reviews that were executed in this run
+	now          time.Time
 	// removedManifests holds the keys of the manifests that were already reported as removed, so
-	// that none is reported twice. It is used only if ignoresGrace is set.
+	// that none is reported twice. It is nil unless the run ends with collectNow.
 	removedManifests map[string]bool
 	running          running.Guard
 	usedBlobs        usedBlobs // nil until collectNow runs
@@ -112,6 +104,10 @@ type collection struct {
 
 	progress  func(done, all int) // RunOptions.Progress; may be nil
 	done, all int                 // the numbers of finished and of due reviews, for progress
+}
+
+func (c *Collector) newCollection(m mode) *collection {
+	return &collection{Collector: c, mode: m, seen: make(map[string]bool), now: c.opt.Now()}
 }
 
 // Run executes the reviews that are due, and removes unreferenced data. Clients may push and pull
@@ -138,9 +134,11 @@ func (c *Collector) Run(ctx context.Context, opt RunOptions) (result Result, err
 
 func (c *Collector) run(ctx context.Context, opt RunOptions) (Result, error) {
 	ctx = kv.Reclaim(ctx)
-	r := &collection{Collector: c, report: opt.Found, seen: make(map[string]bool), now: c.opt.Now(), skips: new(store.Skips)}
+	r := c.newCollection(scheduled)
+	r.report = opt.Found
+	r.skips = new(store.Skips)
 	if opt.Now {
-		r.ignoresGrace, r.removedManifests = true, make(map[string]bool)
+		r.removedManifests = make(map[string]bool)
 	}
 	if opt.Rate > 0 {
 		r.rate = rate.NewLimiter(rate.Limit(opt.Rate), 1)
@@ -188,7 +186,10 @@ func (c *Collector) run(ctx context.Context, opt RunOptions) (Result, error) {
 	if opt.Now {
 		// Reset these counters, because collectNow examines the same objects and counts them again.
 		r.Condemned, r.Postponed = 0, 0
-		r.sparesExpired = !opt.IncludeExpired
+		r.mode = immediate
+		if opt.IncludeExpired {
+			r.mode = immediateWithExpired
+		}
 		err = r.collectNow(ctx)
 	}
 	return r.Result, cmp.Or(err, r.skips.Err())
@@ -367,7 +368,7 @@ func (r *collection) postponeUntil(ctx context.Context, review db.Review, until 
 	r.Postponed++
 	// collectNow executes reviews early, and leaves them in their lists. A later run will execute
 	// this review again when it is due, so there is no need to reschedule it.
-	if r.immediate {
+	if r.mode.isImmediate() {
 		return nil
 	}
 	hour := r.db.ReviewHourAfter(until)
@@ -388,7 +389,8 @@ func (r *collection) reschedule(ctx context.Context, review db.Review) error {
 func (r *collection) reportDecision(done string, review db.Review, bytes int64, until time.Time) {
 	// A run with RunOptions.Now reports only removals, because its final phase (collectNow) may
 	// still remove an object that is kept or marked for deletion at this point.
-	if r.report == nil || r.ignoresGrace && done != Removed {
+	isProvisional := r.removedManifests != nil && done != Removed
+	if r.report == nil || isProvisional {
 		return
 	}
 	found := Decision{Done: done, Bytes: bytes, Until: until}
@@ -442,7 +444,7 @@ func firstPause(sinceLastRun time.Duration) time.Duration {
 // PendingHours yields the hours for which reviews may still have to be executed.
 func (c *Collector) PendingHours(ctx context.Context) iter.Seq2[int64, error] {
 	return func(yield func(int64, error) bool) {
-		r := &collection{Collector: c, now: c.opt.Now()}
+		r := c.newCollection(scheduled)
 		cursor, err := r.readCursor(ctx)
 		if err != nil {
 			yield(0, err)
@@ -473,7 +475,8 @@ func (c *Collector) WouldCollect(ctx context.Context, review db.Review) (would D
 		}
 	}
 	err = c.dryRun(func(scratch *Collector) error {
-		r := &collection{Collector: scratch, seen: make(map[string]bool), now: c.opt.Now(), report: report}
+		r := scratch.newCollection(scheduled)
+		r.report = report
 		return r.review(ctx, review)
 	})
 	return would, err

@@ -31,7 +31,7 @@ func (c *Collector) UnfinishedUploads(ctx context.Context) ([]UnfinishedUpload, 
 }
 
 func (c *Collector) eachUnfinished(ctx context.Context, f func(UnfinishedUpload, *format.Record)) error {
-	r := &collection{Collector: c, seen: make(map[string]bool), now: c.opt.Now()}
+	r := c.newCollection(scheduled)
 	uploads := c.recordReader(ctx, func(review db.Review, rec *format.Record) {
 		if isOpen(rec) {
 			f(c.unfinished(review, rec), rec)
@@ -90,7 +90,7 @@ func (c *Collector) freeSpace(ctx context.Context) (uploads int, bytes int64, er
 		return 0, 0, err
 	}
 	slices.SortFunc(idle, func(a, b *format.Record) int { return cmp.Compare(a.Mtime, b.Mtime) })
-	r := &collection{Collector: c, now: c.opt.Now()}
+	r := c.newCollection(scheduled)
 	for _, rec := range idle {
 		if bytes >= max(minFreedBytes, all/10) {
 			break
