@@ -88,16 +88,11 @@ func (s *Store) TagList(ctx context.Context, repository string) ([]TagEntry, err
 // according to d's back-references, newest first. These manifests need not exist: they may have
 // been deleted, or their push may have failed.
 func (s *Store) ManifestBackrefs(ctx context.Context, repository string, d digest.Digest) (manifests []digest.Digest, err error) {
-	backrefs, err := s.records.List(ctx, db.BackrefList(repository, d))
-	if err != nil {
-		return nil, err
+	users, err := s.db.Users(ctx, db.Majority, db.Object{Repository: repository, Digest: d})
+	for _, name := range users.Names(db.ManifestUser) {
+		manifests = append(manifests, digest.Digest(name))
 	}
-	for e := range backrefs.ByAge() {
-		if m, _, err := db.ParseBackref(e.Name); err == nil && m != "" && !e.Dropped() {
-			manifests = append(manifests, m)
-		}
-	}
-	return manifests, nil
+	return manifests, err
 }
 
 // Sharing describes the manifests and repositories that use a blob.

@@ -132,7 +132,7 @@ func (s *Store) DeleteUnless(ctx context.Context, repository string, d digest.Di
 		if user := cmp.Or(u.Current, u.Pending); err == nil && user != "" {
 			err = &InUseError{Digest: d, User: user, Pending: u.Current == ""}
 		}
-		return users.Tags(), err
+		return users.Names(db.TagUser), err
 	}
 	if _, err := backrefs(); err != nil {
 		return err

@@ -117,12 +117,11 @@ func (s *Store) childrenOfErased(
 		if err != nil {
 			continue // skip an entry that only a newer release can decode
 		}
-		backrefs, err := s.records.List(ctx, db.BackrefList(repository, d))
+		parents, err := s.ManifestBackrefs(ctx, repository, d)
 		if err != nil {
 			return nil, err
 		}
-		for e := range backrefs.All() {
-			parent, _, _ := db.ParseBackref(e.Name) // parent is "" unless the back-reference names a manifest
+		for _, parent := range parents {
 			if list, ok := children[parent]; ok {
 				children[parent] = append(list, d)
 			}

@@ -28,24 +28,20 @@ func (a *AwaitedBlobs) Add(size int64, until time.Time) {
 	}
 }
 
-// ListReader reads a list. Callers pass store.Records.List to read from a majority of the groups,
-// or store.Records.ListEverywhere to read from all groups.
-type ListReader func(ctx context.Context, name string) (*store.List, error)
-
 // AwaitedUntil returns the time until which a recently pushed blob is kept because the manifest
 // that refers to it may still arrive. The result is zero if that time has passed, or if a manifest
 // of the repository has referred to the blob since the push.
-func (db *DB) AwaitedUntil(ctx context.Context, repository string, d digest.Digest, readList ListReader) (time.Time, error) {
-	links, err := readList(ctx, BlobBackrefList(d))
+func (db *DB) AwaitedUntil(ctx context.Context, repository string, d digest.Digest, from Reads) (time.Time, error) {
+	links, err := db.Users(ctx, from, Object{Digest: d})
 	if err != nil {
 		return time.Time{}, err
 	}
-	pushed, ok := links.Get(repository)
-	if !ok || pushed.Dropped() || !db.pendingUntil(pushed.Timestamp).After(db.opt.Now()) {
+	pushed, ok := links.Backrefs.Get(repository)
+	if !ok || pushed.Dropped() || !db.IsPending(pushed.Timestamp) {
 		return time.Time{}, nil
 	}
-	backrefs, err := readList(ctx, BackrefList(repository, d))
-	if err != nil || hasEntryAfter(backrefs, pushed.Timestamp) {
+	users, err := db.Users(ctx, from, Object{repository, d})
+	if err != nil || hasEntryAfter(users.Backrefs, pushed.Timestamp) {
 		return time.Time{}, err
 	}
 	return db.pendingUntil(pushed.Timestamp), nil
@@ -105,7 +101,7 @@ func (db *DB) awaitedIn(ctx context.Context, scope *policy.Scope) (awaited Await
 		if backrefs[i].Len() > 0 || counted[item.Digest] {
 			continue
 		}
-		until, err := db.AwaitedUntil(ctx, item.Repository, item.Digest, db.records.List)
+		until, err := db.AwaitedUntil(ctx, item.Repository, item.Digest, Majority)
 		if err != nil {
 			return awaited, err
 		}

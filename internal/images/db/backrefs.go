@@ -73,7 +73,7 @@ func (us Users) Uses(ctx context.Context, ignored map[digest.Digest]bool) (Uses,
 // process is newer than theirs.
 func (db *DB) TagsEverSet(ctx context.Context, repository string, d digest.Digest) (tags []string, err error) {
 	users, err := db.Users(ctx, Majority, Object{repository, d})
-	return users.Tags(), err
+	return users.Names(TagUser), err
 }
 
 // CurrentTags lists the tags that point to a manifest.

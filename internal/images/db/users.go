@@ -35,7 +35,7 @@ const (
 )
 
 // Keeps reports whether the user keeps its object, whatever the reason for the removal. A condemned
-// user does, because a push can revive it. Keeps is false for tags, which images.Store.Holds judges.
+// user does, because a push can revive it. Tags are left to images.Store.Holds.
 func (u User) Keeps() bool {
 	switch u.Kind {
 	case UnknownUser:
@@ -151,12 +151,12 @@ func (us Users) Read(ctx context.Context, ignored map[digest.Digest]bool) iter.S
 	}
 }
 
-// Tags returns the names of the tags among the users, newest first.
-func (us Users) Tags() (tags []string) {
+// Names returns the names of the users of one kind, newest first.
+func (us Users) Names(kind UserKind) (names []string) {
 	for user := range us.object.UsersIn(us.Backrefs) {
-		if user.Kind == TagUser {
-			tags = append(tags, user.Name)
+		if user.Kind == kind {
+			names = append(names, user.Name)
 		}
 	}
-	return tags
+	return names
 }

@@ -87,18 +87,16 @@ func (r *collection) nextStepOfLink(ctx context.Context, review db.Review, link 
 // isRunning reports whether a manifest or one of its indexes is running. Unlike the guard, it also
 // recognizes the platforms of an erased index.
 func (r *collection) isRunning(ctx context.Context, repository string, d digest.Digest) (bool, error) {
-	backrefs, err := r.records.List(ctx, db.BackrefList(repository, d))
+	indexes, err := r.images.ManifestBackrefs(ctx, repository, d)
 	if err != nil {
 		return false, err
 	}
-	for e := range backrefs.All() {
-		if index, _, _ := db.ParseBackref(e.Name); index != "" {
-			if runs, err := r.running.Protects(ctx, r.images, repository, index); err != nil || runs {
-				return runs, err
-			}
+	for _, manifest := range append(indexes, d) {
+		if runs, err := r.running.Protects(ctx, r.images, repository, manifest); err != nil || runs {
+			return runs, err
 		}
 	}
-	return r.running.Protects(ctx, r.images, repository, d)
+	return false, nil
 }
 
 // condemnLink marks an unused link for deletion, and schedules its removal.
@@ -113,7 +111,7 @@ func (r *collection) condemnLink(ctx context.Context, review db.Review, rec *for
 
 // removeCondemnedLink removes a link, and then its blob if no other repository links to the blob.
 func (r *collection) removeCondemnedLink(ctx context.Context, review db.Review, rec *format.Record) error {
-	if same, err := r.unanimous(ctx, rec); err != nil || !same {
+	if same, err := r.records.Unanimous(ctx, rec); err != nil || !same {
 		return cmp.Or(err, r.postpone(ctx, review))
 	}
 	r.Links++
@@ -147,7 +145,7 @@ func (r *collection) reviewBlob(ctx context.Context, review db.Review) error {
 	if rec == nil {
 		return err
 	}
-	if same, err := r.unanimous(ctx, rec); err != nil || !same {
+	if same, err := r.records.Unanimous(ctx, rec); err != nil || !same {
 		return cmp.Or(err, r.postponeUntil(ctx, review, r.now))
 	}
 	r.Blobs++

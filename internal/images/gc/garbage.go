@@ -122,16 +122,8 @@ func (w *garbageSum) addDeletedManifests(ctx context.Context, part int) error {
 			w.orphans[review.Repository] = nil
 		}
 	})
-	err := w.EachPendingReview(ctx, []db.ReviewKind{db.ReviewManifest}, func(review db.Review) error {
-		if w.weight(review) == 0 || !first(db.ManifestKey(review.Repository, review.Digest)) {
-			return nil
-		}
-		return manifests.add(review)
-	})
-	if err != nil {
-		return err
-	}
-	return manifests.flush()
+	selected := func(review db.Review) bool { return w.weight(review) != 0 && first(recordKey(review)) }
+	return w.EachPendingBatch(ctx, []db.ReviewKind{db.ReviewManifest}, selected, manifests.process)
 }
 
 func (w *garbageSum) addOrphansAndBlobs(ctx context.Context, part int) error {

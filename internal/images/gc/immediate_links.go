@@ -105,7 +105,7 @@ func (l *linkRemoval) run(ctx context.Context, review db.Review) error {
 	if !link.Exists() {
 		return p.removeContent(ctx, review.Digest)
 	}
-	until, err := p.db.AwaitedUntil(ctx, review.Repository, review.Digest, p.records.ListEverywhere)
+	until, err := p.db.AwaitedUntil(ctx, review.Repository, review.Digest, db.AllGroups)
 	if err != nil {
 		return err
 	}

@@ -17,8 +17,8 @@ type mode int
 const (
 	// scheduled executes the reviews that are due. It alone waits for grace periods.
 	scheduled mode = iota
-	// immediate keeps a deleted image only if it is running, if it was deleted during the run, or if
-	// a retention rule deleted it. Users need time to notice an automatic deletion.
+	// immediate keeps a deleted image only if it is running, if it was deleted during the run, or
+	// if a retention rule deleted it. Users need time to notice an automatic deletion.
 	immediate
 	// immediateWithExpired also removes the images that retention rules deleted.
 	immediateWithExpired

@@ -2,6 +2,7 @@ package gc
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
@@ -59,15 +60,11 @@ func (r *collection) removeOrphanedNames(ctx context.Context, from, to time.Time
 // such a tag does not exist, it removes the tag's entry from the repository's tag list. It keeps
 // entries that were added at or after until, because their push may still be in progress.
 func (r *collection) removeOrphanedNamesOf(ctx context.Context, review db.Review, until format.Timestamp) error {
-	backrefs, err := r.records.List(ctx, db.BackrefList(review.Repository, review.Digest))
+	names, err := r.db.TagsEverSet(ctx, review.Repository, review.Digest)
 	if err != nil {
 		return err
 	}
-	for u := range backrefs.All() {
-		_, tag, err := db.ParseBackref(u.Name)
-		if err != nil || tag == "" {
-			continue
-		}
+	for _, tag := range slices.Sorted(slices.Values(names)) {
 		tags, err := r.records.List(ctx, db.TagsList(review.Repository))
 		if err != nil {
 			return err

@@ -45,19 +45,14 @@ func (r *collection) eachPendingReview(ctx context.Context, kinds []db.ReviewKin
 		if err != nil {
 			return err
 		}
-		if err := r.eachReviewDueIn(ctx, hour, kinds, f); err != nil {
+		if err := r.eachEntryDueIn(ctx, hour, kinds, func(_ format.ListEntry, review db.Review) error { return f(review) }); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// eachReviewDueIn calls f for the reviews of the given kinds that are due in the given hour.
-func (r *collection) eachReviewDueIn(ctx context.Context, hour int64, kinds []db.ReviewKind, f func(db.Review) error) error {
-	return r.eachEntryDueIn(ctx, hour, kinds, func(_ format.ListEntry, review db.Review) error { return f(review) })
-}
-
-// eachEntryDueIn is like eachReviewDueIn, but also passes the list entry that stores each review.
+// eachEntryDueIn calls f for the reviews of the given kinds that are due in the given hour.
 func (r *collection) eachEntryDueIn(ctx context.Context, hour int64, kinds []db.ReviewKind, f func(format.ListEntry, db.Review) error) error {
 	scan := r.records.ScanList
 	// collectNow schedules new reviews while it reads these lists. ScanSnapshot hides the entries
@@ -173,7 +168,7 @@ func (c *Collector) Pending(ctx context.Context, found func(Decision)) (reviews 
 func (c *Collector) LastReviewDue(ctx context.Context) (time.Time, error) {
 	r, found := c.newCollection(scheduled), errors.New("found a review")
 	for hour := c.db.NextReviewHour(); hour > db.HourOf(r.now); hour-- {
-		switch err := r.eachReviewDueIn(ctx, hour, nil, func(db.Review) error { return found }); {
+		switch err := r.eachEntryDueIn(ctx, hour, nil, func(format.ListEntry, db.Review) error { return found }); {
 		case errors.Is(err, found):
 			return format.StartOfHour(hour), nil
 		case err != nil:

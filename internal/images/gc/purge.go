@@ -111,7 +111,7 @@ func (p *purge) manifestOrBlob(ctx context.Context, d digest.Digest) error {
 	if link == nil {
 		return p.absentManifest(ctx, d)
 	}
-	// Continue even if the link is a tombstone, because an interrupted purge may have left the blob.
+	// Even if the link is a tombstone, an interrupted purge may have left the blob.
 	keeper, err := p.blob(ctx, d)
 	if err == nil && keeper != "" {
 		return &images.InUseError{Digest: d, User: keeper}

@@ -202,7 +202,7 @@ func (r *collection) eraseDeleted(ctx context.Context, review db.Review, rec *fo
 	if len(tags) > 0 {
 		return r.images.BringBack(ctx, review.Repository, review.Digest, rec)
 	}
-	same, err := r.unanimous(ctx, rec)
+	same, err := r.records.Unanimous(ctx, rec)
 	if err != nil {
 		return err
 	}

@@ -421,13 +421,6 @@ func (c *Collector) FreeBy(lastReviewDue time.Time) time.Time {
 	return lastReviewDue.Add(c.opt.Grace + c.records.Options().TrashGrace + rounding)
 }
 
-// unanimous reports whether every group stores exactly the version rec. Garbage collection removes
-// a record only in that case. Otherwise, a repair could later bring the record back from a group
-// with a different version.
-func (r *collection) unanimous(ctx context.Context, rec *format.Record) (bool, error) {
-	return r.records.Unanimous(ctx, rec)
-}
-
 // runInterval is the average time between garbage collection runs. Each interval randomly differs
 // from it by up to a third, so that several registries do not keep running at the same time.
 const runInterval = timescale.Hour / 3

@@ -37,17 +37,12 @@ func (c *Collector) eachUnfinished(ctx context.Context, f func(UnfinishedUpload,
 			f(c.unfinished(review, rec), rec)
 		}
 	})
-	err := r.eachPendingReview(ctx, []db.ReviewKind{db.ReviewUpload}, func(review db.Review) error {
-		if r.seen[review.Name] {
-			return nil
-		}
+	isNew := func(review db.Review) bool {
+		wasSeen := r.seen[review.Name]
 		r.markSeen(review.Name)
-		return uploads.add(review)
-	})
-	if err != nil {
-		return err
+		return !wasSeen
 	}
-	return uploads.flush()
+	return c.EachPendingBatch(ctx, []db.ReviewKind{db.ReviewUpload}, isNew, uploads.process)
 }
 
 // isOpen reports whether a client can still resume the upload with the given record.

@@ -80,7 +80,8 @@ func (l *List) manifestsOf(ctx context.Context, repository, reference string) ([
 	if d == "" {
 		return nil, nil
 	}
-	above, err := closure(ctx, repository, d, l.indexes)
+	// A pod may pull an index while its runtime reports only the platform manifest.
+	above, err := closure(ctx, repository, d, l.images.ManifestBackrefs)
 	if err != nil {
 		return nil, err
 	}
@@ -120,18 +121,6 @@ func closure(ctx context.Context, repository string, start digest.Digest, next r
 		}
 	}
 	return slices.Collect(maps.Keys(seen)), nil
-}
-
-// indexes returns the indexes that list the manifest d. They need protection too, because a pod may
-// pull an index while its container runtime reports only the digest of the platform manifest.
-func (l *List) indexes(ctx context.Context, repository string, d digest.Digest) (indexes []digest.Digest, err error) {
-	backrefs, err := l.images.DB().Records().List(ctx, db.BackrefList(repository, d))
-	for e := range backrefs.All() {
-		if index, _, err := db.ParseBackref(e.Name); err == nil && index != "" {
-			indexes = append(indexes, index)
-		}
-	}
-	return indexes, err
 }
 
 // platforms returns the manifests that the index d lists. It returns none if d is not an index, or
