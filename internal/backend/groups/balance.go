@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -53,21 +54,42 @@ func (s *KV) RingHasReturned(ctx context.Context, group uint32) bool {
 }
 
 // BeginScan implements kv.Placer.
-func (s *KV) BeginScan(ctx context.Context, group uint32) (scan kv.Scan, err error) {
+func (s *KV) BeginScan(ctx context.Context, group uint32) (kv.Scan, error) {
 	p := s.placements[group]
-	if _, err := p.viewForWrite(ctx); err != nil {
-		return scan, err
+	if err := p.lock.LockContext(ctx); err != nil {
+		return kv.Scan{}, err
 	}
-	v, err := p.refresh(ctx)
+	defer p.lock.Unlock()
+	v, err := p.recordPending(ctx)
 	if err != nil {
-		return scan, err
+		return kv.Scan{}, err
 	}
 	if v.readErr != nil || len(v.missing) > 0 || v.propagating > 0 || len(v.backends) == 0 {
-		return scan, v.checkBalanced()
+		return kv.Scan{}, v.checkBalanced()
 	}
-	p.lock.Lock()
-	defer p.lock.Unlock()
-	return kv.Scan{Group: group, Routes: v.fingerprint, Newest: p.log[entryChanged].Timestamp}, nil
+	begun, err := p.announceScan(ctx, v)
+	return kv.Scan{Group: group, Begun: begun, RingEpoch: p.ringEpoch}, err
+}
+
+// announceScan logs the beginning of a scan on every node, and returns the entry's timestamp.
+// Called with p.lock held.
+func (p *placement) announceScan(ctx context.Context, v *view) (format.Timestamp, error) {
+	// Scans share an entry until something else is logged, so that retries do not grow the log.
+	e := p.log[entryScanning]
+	isUsed := e.Timestamp <= max(p.log[entryBalanced].Timestamp, p.log[entryChanged].Timestamp)
+	if isUsed || e.Timestamp < p.log.newest() {
+		e = p.entry(entryScanning, "")
+	}
+	lacking := slices.DeleteFunc(slices.Clone(v.backends), func(ref elliptics.BackendRef) bool {
+		return p.nodeLogs[ref][entryScanning].Timestamp == e.Timestamp
+	})
+	for _, err := range p.append(ctx, lacking, p.logKey, topologyKey, []format.ListEntry{e}) {
+		refusesChunksToo := kv.IsNoSpace(err) || errors.Is(err, wire.ErrReadOnly)
+		if err != nil && !refusesChunksToo {
+			return 0, fmt.Errorf("could not update the topology log of a node: %w: %w", err, kv.ErrDegraded)
+		}
+	}
+	return e.Timestamp, nil
 }
 
 var errChangedMeanwhile = fmt.Errorf("nodes have joined or left in the meantime; run the command again: %w", kv.ErrDegraded)
@@ -78,26 +100,19 @@ func (s *KV) EndScan(ctx context.Context, scan kv.Scan) error {
 	p.lock.Lock()
 	defer p.lock.Unlock()
 	v := p.update(ctx, true)
-	same := func() bool {
-		return v.readErr == nil && v.fingerprint == scan.Routes && len(v.missing) == 0 && p.log[entryChanged].Timestamp == scan.Newest
-	}
-	if !same() {
+	sawAllNodes := v.readErr == nil && len(v.missing) == 0 && p.ringEpoch == scan.RingEpoch
+	if !sawAllNodes || p.log[entryChanged].Timestamp >= scan.Begun {
 		return errChangedMeanwhile
 	}
-	entries := []format.ListEntry{p.entry(entryBalanced, v.fingerprint)}
+	// The result dates from the beginning of the scan. A concurrent ring change therefore wins,
+	// however long this process pauses here.
+	entries := []format.ListEntry{datedEntry(entryBalanced, v.fingerprint, scan.Begun)}
 	if v.syncState.InSync { // nodes that have joined an in-sync group are in sync too
 		entries = append(entries, p.markEntries(v, inSyncMark, v.syncState.GroupCount)...)
 	}
 	v, err := p.record(ctx, v, entries...)
 	if err != nil {
 		return err
-	}
-	if !same() {
-		// Another process has just logged a ring change, so the group must not count as balanced.
-		// But that entry's timestamp may be older than the entryBalanced entry written above, which
-		// would then win. Log the change again, with a newer timestamp.
-		_, err := p.record(ctx, v, p.changeEntries(v)...)
-		return errors.Join(errChangedMeanwhile, err)
 	}
 	return v.checkBalanced()
 }

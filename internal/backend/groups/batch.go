@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
@@ -44,10 +45,10 @@ func (s *KV) Batch(ctx context.Context, group uint32, parts []kv.Part) {
 	var others sync.WaitGroup
 	for ref, list := range byNode {
 		if len(byNode) == 1 {
-			s.sendTogether(ctx, group, ref, list)
+			s.sendTogether(ctx, v, ref, list)
 			return
 		}
-		others.Go(func() { s.sendTogether(ctx, group, ref, list) })
+		others.Go(func() { s.sendTogether(ctx, v, ref, list) })
 	}
 	others.Wait()
 }
@@ -59,7 +60,8 @@ type keyedPart struct {
 }
 
 // sendTogether sends requests to the node that owns their keys.
-func (s *KV) sendTogether(ctx context.Context, group uint32, ref elliptics.BackendRef, parts []keyedPart) {
+func (s *KV) sendTogether(ctx context.Context, v *view, ref elliptics.BackendRef, parts []keyedPart) {
+	group := ref.Group
 	ends := make([]func(error), len(parts))
 	for i, part := range parts {
 		op := "read"
@@ -99,9 +101,21 @@ func (s *KV) sendTogether(ctx context.Context, group uint32, ref elliptics.Backe
 		sess.Batch(ctx, ops)
 	}
 	for i, part := range parts {
-		part.Err = ops[i].Err
-		if part.Write == nil {
-			part.Value, part.Err = value(ops[i].Record, ops[i].Err)
-		}
+		part.Value, part.Err = s.placements[group].finishPart(ctx, v, part, &ops[i])
 	}
+}
+
+// finishPart takes the steps that follow the owner's reply in KV.Read and KV.Write.
+func (p *placement) finishPart(ctx context.Context, v *view, part keyedPart, reply *elliptics.Op) (kv.Value, error) {
+	if part.Write != nil {
+		if reply.Err != nil {
+			return kv.Value{}, reply.Err
+		}
+		return kv.Value{}, p.confirmWrite(ctx, v, part.id, format.IsChunk(part.Key))
+	}
+	val, err := value(reply.Record, reply.Err)
+	if v.mayBeDiverted(part.Key, err) {
+		return p.readUnbalanced(ctx, v, part.Key, part.Offset, part.Size)
+	}
+	return val, err
 }

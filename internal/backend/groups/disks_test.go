@@ -41,7 +41,7 @@ func TestKeysOfReplacedDiskAreNotMissing(t *testing.T) {
 	f.replaceDisk(1, 200)
 	refused := f.requireNoneMissing()
 	require.Less(t, refused, keys, "the keys of the other disk can be read")
-	require.NoError(t, f.write("other", record("other", "text", 200)))
+	require.NoError(t, f.writeChunk(keys))
 	require.Equal(t, refused, f.requireNoneMissing())
 	f.restartRegistry(2)
 	require.Equal(t, refused, f.requireNoneMissing())

@@ -11,6 +11,7 @@
 //   - A group is balanced if every record is on the owner of its key.
 //   - The routes are the client's current map from ids to connected nodes.
 //   - A node is missing if it belongs to the group, but is not connected.
+//   - A write is diverted if it goes to another node because the owner of its key is missing.
 //   - A node was wiped if it has lost its records. Disk markers (markers.go) reveal that.
 //   - A ring's fingerprint is a hash of its ids.
 //   - A journal is a record that grows by appends, such as a list (see format.IsLog). The copies of
@@ -36,6 +37,20 @@
 //   - No record is removed.
 //   - A read fails if a missing node has owned the key since the last rebalancing (rings.go). It
 //     could otherwise wrongly return "not found" or an older version.
+//
+// # Diverted writes
+//
+// A node can be missing for one registry only, while the others read from it. They would not see a
+// diverted version of a record, and across a network partition they cannot be told. So only chunks
+// are diverted (divert.go), and any other write fails if a read of its key would. A chunk has no
+// older version, and a reader that misses it on its owner asks every node.
+//
+// No scan may declare the group balanced although it has missed an acknowledged chunk. The rule
+// "announce, then read" ensures that without clocks:
+//
+//   - A scan announces itself in the log of every node, and then lists the node's records.
+//   - A registry diverts a chunk to a node, and then reads that node's log. If a scan was announced
+//     after the last ring change, it logs the change again, which voids the scan's result.
 //
 // # Rebalancing
 //

@@ -5,6 +5,9 @@ import (
 	"time"
 )
 
+// Request converts a write for the Elliptics client.
+var Request = request
+
 // SetTimeouts replaces logTimeout and disconnectTimeout. The store must be idle.
 func (s *KV) SetTimeouts(log, disconnect time.Duration) {
 	for _, p := range s.placements {

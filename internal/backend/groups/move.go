@@ -111,6 +111,9 @@ func (s *KV) Move(ctx context.Context, st kv.Stray) (moved int64, err error) {
 	if err != nil {
 		return 0, err
 	}
+	if len(v.missing) > 0 {
+		return 0, v.missingNodesError() // The routes may name a temporary owner.
+	}
 	owner, ok := v.routes.Owner(st.ID)
 	if !ok || owner == backendOf(st) {
 		// The routes have changed: either the node owns the record again, or the record has no

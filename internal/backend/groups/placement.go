@@ -55,6 +55,7 @@ type placement struct {
 
 	ids              []wire.ID        // the ids of the most recent ring that was not empty
 	ringChangedAt    time.Time        // when placement.ids last changed
+	ringEpoch        int              // increases whenever a view has other ids than the previous one, or none
 	lastChange       format.Timestamp // timestamp of the newest ring change in the log (entryChanged)
 	lastChangeSeenAt time.Time        // when this process first read the newest entryChanged
 
@@ -145,6 +146,18 @@ func (p *placement) refresh(ctx context.Context) (*view, error) {
 		return v, nil // another caller has read the logs in the meantime
 	}
 	return p.update(ctx, true), context.Cause(ctx)
+}
+
+// viewForRead returns the current view for a read of the given key.
+func (p *placement) viewForRead(ctx context.Context, id wire.ID) (*view, error) {
+	v, err := p.view(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if v.nodesUnknown {
+		return nil, fmt.Errorf("could not read the topology log of the group: %w", v.readErr)
+	}
+	return v, p.checkConnected(v, "read", id)
 }
 
 // viewForWrite returns the current view for a write. It first logs any ring change, because other
@@ -294,6 +307,9 @@ func (p *placement) buildView(ctx context.Context, all bool) *view {
 		}
 	}
 	now := p.now()
+	if !slices.Equal(ids, p.ids) {
+		p.ringEpoch++
+	}
 	if len(ids) > 0 && !slices.Equal(ids, p.ids) {
 		if p.ids != nil {
 			p.ringChangedAt = now
@@ -316,11 +332,17 @@ func (p *placement) buildView(ctx context.Context, all bool) *view {
 	if len(p.nodeLogs) == 0 {
 		p.logsReadAt = now
 	}
-	v.readErr = p.readLogs(ctx, p.logSession, v.backends)
+	session := p.logSession
+	if len(p.log) == 0 && !p.replicated {
+		session = p.session // Nothing can be served without a log, so wait for a slow node.
+	}
+	v.readAt = p.logsReadAt
+	v.readErr = p.readLogs(ctx, session, v.backends)
 	if !p.ringChangedAt.IsZero() {
 		v.propagating = max(0, p.propagationWindow-now.Sub(p.ringChangedAt))
 	}
 	p.evaluate(v, places)
+	v.nodesUnknown = p.usesMarkers && len(p.log) == 0 && p.isUnconfirmed(v, v.readErr)
 	v.expires = now.Add(refreshInterval)
 	for _, left := range []time.Duration{v.propagating, v.dualWrite} {
 		if left > 0 {

@@ -181,6 +181,12 @@ func record(name, text string, ts format.Timestamp) kv.Write {
 	return kv.Write{Data: [][]byte{r.Encode()}, Timestamp: ts, Flags: format.RecordFlags(name)}
 }
 
+func chunkKey(i int) string { return format.ChunkKey(format.ContentID{byte(i)}, 0) }
+
+func (f *fixture) writeChunk(i int) error {
+	return f.write(chunkKey(i), kv.Write{Data: [][]byte{[]byte("chunk")}, Timestamp: 100, Flags: format.FlagsChunk})
+}
+
 const keys = 40
 
 // populate writes records, journals and chunks.
@@ -188,7 +194,7 @@ func (f *fixture) populate() {
 	f.Helper()
 	for i := range keys {
 		require.NoError(f, f.write(fmt.Sprint("blob:", i), record(fmt.Sprint("blob:", i), "old", 100)))
-		require.NoError(f, f.write(format.ChunkKey(format.ContentID{byte(i)}, 0), kv.Write{Data: [][]byte{[]byte("chunk")}, Timestamp: 100, Flags: format.FlagsChunk}))
+		require.NoError(f, f.writeChunk(i))
 		f.add(fmt.Sprint("users:", i), "old", 100)
 	}
 }
@@ -359,7 +365,8 @@ func TestConditionsWhileMisplaced(t *testing.T) {
 	}
 }
 
-// Reads of records on an unreachable node must not return "not found".
+// Reads of records on an unreachable node must not return "not found". Of the writes to that node,
+// only those of chunks succeed.
 func TestUnreachableKeyIsNotReportedAsMissing(t *testing.T) {
 	t.Parallel()
 	f := start(t, 2, 2)
@@ -369,14 +376,16 @@ func TestUnreachableKeyIsNotReportedAsMissing(t *testing.T) {
 	unreachable := 0
 	for i := range keys {
 		_, err := f.read(fmt.Sprint("blob:", i))
+		writeErr := f.write(fmt.Sprint("blob:", i), record(fmt.Sprint("blob:", i), "meanwhile", 200))
 		if err != nil {
 			require.False(t, kv.IsNotFound(err))
 			require.ErrorIs(t, err, elliptics.ErrNoRoute)
+			require.ErrorIs(t, writeErr, elliptics.ErrNoRoute)
 			unreachable++
+		} else {
+			require.NoError(t, writeErr)
 		}
-		// Records that are written during the outage go to nodes that will no longer own them when
-		// the stopped node returns.
-		f.add(fmt.Sprint("users:", i), "meanwhile", 200)
+		require.NoError(t, f.writeChunk(keys+i))
 	}
 	require.Positive(t, unreachable)
 	err := f.store.CheckBalanced(t.Context(), 1)
@@ -388,14 +397,16 @@ func TestUnreachableKeyIsNotReportedAsMissing(t *testing.T) {
 	require.Eventually(t, func() bool { return len(other.Backends(1)) == 2 }, testTimeout, time.Millisecond)
 	require.ErrorIs(t, store.CheckBalanced(t.Context(), 1), kv.ErrDegraded, "others know it, too")
 	for i := range keys {
-		require.Len(t, f.names(fmt.Sprint("users:", i)), 2)
+		_, err := f.read(chunkKey(keys + i))
+		require.NoError(t, err)
 	}
 	found, err := f.scan(true)
 	require.NoError(t, err)
 	require.Positive(t, found)
 	require.NoError(t, store.CheckBalanced(t.Context(), 1))
 	for i := range keys {
-		require.Len(t, f.names(fmt.Sprint("users:", i)), 2)
+		_, err := f.read(chunkKey(keys + i))
+		require.NoError(t, err)
 	}
 }
 

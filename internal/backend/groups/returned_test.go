@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -85,7 +86,7 @@ func TestOutdatedDiskCancelsNoLoss(t *testing.T) {
 	f.runOnly(0, 1)
 	require.True(t, f.state().InSync)
 	f.runOnly(1)
-	require.NoError(t, f.write("other", record("other", "text", 200)))
+	require.NoError(t, f.writeChunk(keys))
 	for _, disks := range [][]int{{2}, {0, 2}} {
 		f.runOnly(disks...)
 		require.False(t, f.state().InSync)
@@ -117,7 +118,10 @@ func TestDisksAnswerInAnyOrder(t *testing.T) {
 				}
 				for i := range 8 * random.IntN(2) {
 					key := fmt.Sprint("tag:", step, i)
-					require.NoError(t, f.write(key, record(key, "text", format.Timestamp(200+step))))
+					if err := f.write(key, record(key, "text", format.Timestamp(200+step))); err != nil {
+						require.ErrorIs(t, err, elliptics.ErrNoRoute)
+						continue
+					}
 					written = append(written, key)
 				}
 			}
@@ -199,27 +203,21 @@ func TestGroupIsRebalancedOnlyAfterARestart(t *testing.T) {
 	records, err := store.New(f.store, store.Options{})
 	require.NoError(t, err)
 	defer records.Close()
-	appendToLists := func(name string) {
-		for i := range keys {
-			require.NoError(t, records.Append(t.Context(), fmt.Sprint("list:", i), format.Add(name, records.Now())))
-		}
-	}
-	appendToLists("before")
 	f.runOnly(0)
-	appendToLists("meanwhile")
+	for i := range keys {
+		require.NoError(t, f.writeChunk(i))
+	}
 	f.runOnly(0, 1)
 	for range 3 { // Every registry rebalances.
 		defer check.StartRebalancing(records)()
 	}
 	require.Eventually(t, func() bool { return f.store.CheckBalanced(t.Context(), 1) == nil }, 3*testTimeout, 100*time.Millisecond)
-	for i := range keys {
-		list, err := records.List(t.Context(), fmt.Sprint("list:", i))
-		require.NoError(t, err)
-		require.Equal(t, 2, list.Len())
-	}
+	found, err := f.scan(false)
+	require.NoError(t, err)
+	require.Zero(t, found)
 
 	f.runOnly(0, 1, 2)
-	found, err := f.scan(false)
+	found, err = f.scan(false)
 	require.NoError(t, err)
 	require.Positive(t, found)
 	require.False(t, f.store.RingHasReturned(t.Context(), 1))

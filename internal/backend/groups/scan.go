@@ -59,7 +59,7 @@ func (p *placement) iterateAll(ctx context.Context, it elliptics.Iteration) iter
 // ReadID implements kv.Store.
 func (s *KV) ReadID(ctx context.Context, group uint32, id wire.ID, offset, size uint64) (kv.Value, error) {
 	p := s.placements[group]
-	v, err := p.view(ctx)
+	v, err := p.viewForRead(ctx, id)
 	if err != nil {
 		return kv.Value{}, err
 	}

@@ -124,15 +124,18 @@ func (s *KV) read(ctx context.Context, sess *elliptics.Session, group uint32, ke
 	}
 	defer release()
 	p := s.placements[group]
-	v, err := p.view(ctx)
+	id := sess.Key(key)
+	v, err := p.viewForRead(ctx, id)
 	if err != nil {
 		return kv.Value{}, err
 	}
-	if !v.ownerOnly() {
-		return p.readUnbalanced(ctx, v, key, offset, size)
+	if v.ownerOnly() {
+		val, err := value(v.owner(sess, id).Read(ctx, id, offset, size))
+		if !v.mayBeDiverted(key, err) {
+			return val, err
+		}
 	}
-	id := sess.Key(key)
-	return value(v.owner(sess, id).Read(ctx, id, offset, size))
+	return p.readUnbalanced(ctx, v, key, offset, size)
 }
 
 // value converts the result of an Elliptics read to a kv.Value. It reports an empty record as not
@@ -166,7 +169,11 @@ func (s *KV) Write(ctx context.Context, group uint32, key string, w kv.Write) (e
 	}
 	sess := s.sessions[group]
 	id := sess.Key(key)
-	nodes := v.writers(id, format.IsChunk(key))
+	isChunk := format.IsChunk(key)
+	if err := p.checkWritable(v, id, isChunk); err != nil {
+		return err
+	}
+	nodes := v.writers(id, isChunk)
 	if !v.ownerOnly() && (w.IfNotNewer || w.IfSum != nil) {
 		for _, ref := range nodes {
 			err := p.retryOnDisconnect(ctx, v, func(v *view) error { return p.copyNewestTo(ctx, v, id, ref, w.IfSum != nil) })
@@ -178,9 +185,13 @@ func (s *KV) Write(ctx context.Context, group uint32, key string, w kv.Write) (e
 	req := request(ctx, w)
 	if len(nodes) < 2 {
 		_, err = v.owner(sess, id).Write(ctx, id, req)
+	} else {
+		err = writeBoth(ctx, sess, nodes, id, req)
+	}
+	if err != nil {
 		return err
 	}
-	return writeBoth(ctx, sess, nodes, id, req)
+	return p.confirmWrite(ctx, v, id, isChunk)
 }
 
 func (s *KV) tryWrite(ctx context.Context, group uint32, size int64) error {

@@ -44,6 +44,9 @@ const (
 	// entryBalanced names the entry whose timestamp says when the group was last balanced. The
 	// entry's value is the fingerprint of the ring at that time.
 	entryBalanced = "clean"
+	// entryScanning announces a scan for misplaced records. If the scan succeeds, entryBalanced gets
+	// the same timestamp.
+	entryScanning = "scanning"
 	// entryChanged names the entry that records a ring change. The entry's value is the fingerprint
 	// of the new ring. A process logs this entry before it writes with that ring.
 	entryChanged = "changed"
@@ -129,8 +132,13 @@ func (p *placement) entry(name, note string) format.ListEntry {
 // entryAt is like entry, but uses the given time instead of the current time. If a known entry is
 // at least as new, entryAt raises the timestamp to just after the newest known entry.
 func (p *placement) entryAt(at time.Time, name, note string) format.ListEntry {
-	e := format.Add(name, max(format.Timestamp(at.UnixNano()), p.log.newest()+1))
-	e.Value = []byte(note)
+	return datedEntry(name, note, max(format.Timestamp(at.UnixNano()), p.log.newest()+1))
+}
+
+// datedEntry returns a log entry with exactly the given timestamp.
+func datedEntry(name, value string, ts format.Timestamp) format.ListEntry {
+	e := format.Add(name, ts)
+	e.Value = []byte(value)
 	return e
 }
 

@@ -24,7 +24,8 @@ import (
 // ownerOnly reports whether requests need to go only to the owner of a key, because no other node
 // of the group can have data for that key.
 func (v *view) ownerOnly() bool {
-	return v.balanced || len(v.backends) == 0 || len(v.backends) == 1 && len(v.missingIDs) == 0
+	hasOneNode := len(v.backends) == 1 && len(v.missingIDs) == 0 && !v.nodesUnknown
+	return v.balanced || len(v.backends) == 0 || hasOneNode
 }
 
 // owner returns a session for the node that owns a key in this view. The session names that node's
@@ -184,10 +185,19 @@ func (p *placement) readAny(ctx context.Context, v *view, id wire.ID, offset, si
 			failed = err
 		}
 	}
-	if failed == nil {
-		failed = p.notFound(v, id)
+	switch {
+	case failed != nil:
+		return kv.Value{}, failed
+	case len(v.missing) > 0: // Another registry may have diverted the chunk to any node.
+		return kv.Value{}, &elliptics.Error{Op: "read", Group: p.group, Remote: v.missing[0], Key: id, Err: errOwnerMissing}
 	}
-	return kv.Value{}, failed
+	return kv.Value{}, p.notFound(id)
+}
+
+// mayBeDiverted reports whether the other nodes must be asked after the owner of a key has answered
+// a read with err. Another registry may have diverted a chunk since v was built.
+func (v *view) mayBeDiverted(key string, err error) bool {
+	return len(v.backends) > 1 && format.IsChunk(key) && kv.IsNotFound(err)
 }
 
 // nodeRecord is the result of reading a key from one node.
@@ -278,7 +288,7 @@ func (p *placement) readNewest(ctx context.Context, v *view, id wire.ID, offset,
 	}
 	best := newest(list)
 	if best < 0 {
-		return kv.Value{}, p.notFound(v, id)
+		return kv.Value{}, p.notFound(id)
 	}
 	rec := list[best].rec
 	list[best].rec = nil

@@ -1,6 +1,7 @@
 package groups
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -25,6 +26,7 @@ type view struct {
 	missingIDs     map[wire.ID]string // the ids of the missing nodes, with their addresses
 	ringHistory    [][]wire.ID        // rings used for writes since the last rebalancing; set only if nodes are missing
 	historyUnknown bool               // the field ringHistory could not be determined, so any key may be on a missing node
+	nodesUnknown   bool               // no topology log could be read yet, so nodes may be missing unnoticed
 
 	balanced     bool              // every record is on its owner
 	ringReturned bool              // records were written with another ring, but the last balanced ring is back
@@ -36,6 +38,7 @@ type view struct {
 	readErr   error              // why the log or the markers of a node could not be read
 	distrust  error              // why a single group refuses all requests; see checkSingleGroup
 	pending   []format.ListEntry // topology log entries, such as a ring change, to append before the next write
+	readAt    time.Time          // when the reading of the logs began
 	expires   time.Time          // when to refresh the view even if the routes are unchanged
 }
 
@@ -76,13 +79,22 @@ func (v *view) missingNodesError() error {
 		strings.Join(v.missing, " "), kv.ErrDegraded)
 }
 
-// notFound returns the error for a key that was not found on any connected node. The error is
-// wire.ErrNotFound only if the key cannot be on a missing node either.
-func (p *placement) notFound(v *view, id wire.ID) error {
-	if err := p.checkReachable(v, id); err != nil {
-		return err
-	}
+// notFound returns the error for a key that was not found on any connected node.
+func (p *placement) notFound(id wire.ID) error {
 	return &elliptics.Error{Op: "read", Group: p.group, Key: id, Err: wire.ErrNotFound}
+}
+
+// checkConnected returns an error if the view has no node. The client would send the request to
+// whichever node has connected since.
+func (p *placement) checkConnected(v *view, op string, id wire.ID) error {
+	if len(v.backends) > 0 {
+		return nil
+	}
+	var cause error = elliptics.ErrNoRoute
+	if _, err := p.session.Owner(p.group, id); err != nil {
+		cause = errors.Unwrap(err) // It names the groups that are connected.
+	}
+	return &elliptics.Error{Op: op, Group: p.group, Key: id, Err: cause}
 }
 
 // checkReachable returns an error if a missing node may have the newest version of a key.

@@ -61,15 +61,15 @@ type Placer interface {
 	MarkLost(ctx context.Context, group uint32) (remotes []string, err error)
 	// EndScan marks a group as balanced. Call it when the search that BeginScan started is complete
 	// and no misplaced records remain. It fails with ErrDegraded if the ring has changed during the
-	// search.
+	// search, or if another process has written with a different ring.
 	EndScan(ctx context.Context, scan Scan) error
 }
 
 // Scan identifies a running search for misplaced records.
 type Scan struct {
-	Group  uint32
-	Routes string           // fingerprint of the ring when the search began
-	Newest format.Timestamp // timestamp of the newest ring change when the search began
+	Group     uint32
+	Begun     format.Timestamp // timestamp of the search's announcement in the topology log
+	RingEpoch int              // how many ring changes this process had seen when the search began
 }
 
 // Holding describes what one node still owns or stores in one group; see Placer.Holdings.
