@@ -169,9 +169,8 @@ func foreignOrDamaged(ctx context.Context, s kv.Store, group uint32, id wire.ID,
 const maxPath = 64 << 10
 
 // VerifyBalanced verifies that every group is balanced. Only then can a "not found" answer be
-// trusted. If nodes have joined or left since the last verification, VerifyBalanced scans for
-// misplaced records of this store. If it finds one, it returns an error that wraps kv.ErrDegraded
-// and names the remedy.
+// trusted. If a group is not known to be balanced, VerifyBalanced scans it for misplaced records of
+// this store. If it finds one, it returns an error that wraps kv.ErrDegraded and names the remedy.
 func (s *Records) VerifyBalanced(ctx context.Context) error {
 	p, ok := s.groups.Store.(kv.Placer)
 	if !ok {
@@ -179,8 +178,8 @@ func (s *Records) VerifyBalanced(ctx context.Context) error {
 	}
 	for _, g := range s.groups.IDs {
 		err := p.CheckBalanced(ctx, g)
-		if errors.Is(err, kv.ErrDegraded) {
-			err = s.searchGroup(ctx, p, g)
+		if errors.Is(err, kv.ErrDegraded) || p.ScanIsDue(ctx, g) {
+			err = searchGroup(ctx, p, g)
 		}
 		if err != nil {
 			return fmt.Errorf("group %d: %w", g, err)
@@ -192,27 +191,52 @@ func (s *Records) VerifyBalanced(ctx context.Context) error {
 // allIDs is the entire ID range.
 var allIDs = kv.Range{First: wire.ID{}, Last: MaxID}
 
-func (s *Records) searchGroup(ctx context.Context, p kv.Placer, g uint32) error {
+func searchGroup(ctx context.Context, p kv.Placer, g uint32) error {
 	scan, err := p.BeginScan(ctx, g)
 	if err != nil {
 		return err
 	}
-	err = p.Strays(ctx, g, allIDs, nil, func(stray kv.Stray) error {
-		ours, err := Ours(ctx, p, stray)
-		if err == nil && ours {
-			err = fmt.Errorf("%s holds a record that now belongs to another node; run \"elliptics-registry merge\": %w", stray.Remote, kv.ErrDegraded)
-		}
-		return err
-	})
+	stray, err := FindStray(ctx, p, g)
 	if err != nil {
 		return err
+	}
+	if stray != nil {
+		return fmt.Errorf("%s holds a record that now belongs to another node; run \"elliptics-registry merge\": %w", stray.Remote, kv.ErrDegraded)
 	}
 	return p.EndScan(ctx, scan)
 }
 
+var errStrayFound = errors.New("a misplaced record was found")
+
+// FindStray returns a misplaced record of this store, or nil if the group has none. Finding one
+// marks the group as unbalanced.
+func FindStray(ctx context.Context, p kv.Placer, group uint32) (found *kv.Stray, err error) {
+	err = p.Strays(ctx, group, allIDs, nil, func(stray kv.Stray) error {
+		isOurs, err := Ours(ctx, p, stray)
+		if !isOurs {
+			return err
+		}
+		found = &stray
+		return errStrayFound
+	})
+	if found == nil {
+		return nil, err
+	}
+	return found, p.MarkUnbalanced(ctx, group)
+}
+
 // CheckHealthy returns nil if every group is known to be both in sync and balanced. Unlike
-// VerifyBalanced, it never scans the groups.
-func (s *Records) CheckHealthy(ctx context.Context) error { return s.groups.CheckHealthy(ctx) }
+// VerifyBalanced, it scans a group only if an older release has declared it balanced.
+func (s *Records) CheckHealthy(ctx context.Context) error {
+	if err := s.groups.CheckHealthy(ctx); err != nil {
+		return err
+	}
+	p, ok := s.groups.Store.(kv.Placer)
+	if ok && slices.ContainsFunc(s.groups.IDs, func(g uint32) bool { return p.ScanIsDue(ctx, g) }) {
+		return s.VerifyBalanced(ctx)
+	}
+	return nil
+}
 
 // strayReader reads a misplaced record (kv.Stray) from the node that stores it, instead of from the
 // node that owns its key.

@@ -29,7 +29,7 @@ func (s *Records) Release(ctx context.Context, c format.Content, name string) er
 	if slices.ContainsFunc(o.Paths, func(p string) bool { return p != name }) {
 		return nil
 	}
-	if err := s.groups.CheckHealthy(ctx); err != nil {
+	if err := s.CheckHealthy(ctx); err != nil {
 		return err
 	}
 	return s.removeContent(ctx, c.Extents)

@@ -36,6 +36,9 @@ func Fsck(ctx context.Context, s *backend.Storage, opt Options) (*Report, error)
 	if len(r.skipped) > 0 {
 		r.reportOnly()
 	}
+	if err := r.findStranded(ctx); err != nil {
+		return nil, err
+	}
 	if !r.opt.DryRun {
 		switch err := r.checker.VerifyBalanced(ctx); {
 		case errors.Is(err, kv.ErrDegraded) && len(r.result.Unreachable) > 0:

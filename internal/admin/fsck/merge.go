@@ -206,7 +206,7 @@ func (m *merger) mergeGroup(ctx context.Context, p kv.Placer, g uint32) error {
 		_, err := m.moveMisplaced(ctx, p, g, true)
 		return err
 	}
-	if len(p.Nodes(g)) < 2 && p.CheckBalanced(ctx, g) == nil {
+	if !p.HasSeveralNodes(g) && p.CheckBalanced(ctx, g) == nil {
 		return nil // With fewer than two nodes, no record can be on the wrong one.
 	}
 	for n := range maxPasses {
@@ -303,9 +303,14 @@ func (m *merger) moveMisplaced(ctx context.Context, p kv.Placer, g uint32, last 
 			return left, err
 		}
 		m.misplaced.Add(int64(found))
-		m.countProblem("misplaced record", found)
+		m.countProblem(problemMisplaced, found)
 		if m.opt.DryRun {
 			return nil, nil
+		}
+		if found > 0 {
+			if err := p.MarkUnbalanced(ctx, g); err != nil {
+				return left, err
+			}
 		}
 		m.phase(fmt.Sprintf("group %d: moving", g), "records", 0, int64(len(list)))
 		all, actx := errgroup.WithContext(ctx)
@@ -339,7 +344,7 @@ func (m *merger) moveMisplaced(ctx context.Context, p kv.Placer, g uint32, last 
 				// Subtract the records that could not be moved, because the caller's next attempt
 				// finds and counts them again.
 				m.misplaced.Add(-int64(len(failed)))
-				m.countProblem("misplaced record", -len(failed))
+				m.countProblem(problemMisplaced, -len(failed))
 			}
 			return left, ctx.Err()
 		}

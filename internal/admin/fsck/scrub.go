@@ -31,12 +31,14 @@ func Scrub(ctx context.Context, s *backend.Storage, opt Options) (*Report, error
 			return nil, err
 		}
 	}
-	if !opt.DryRun {
-		// Move misplaced records first, because the comparison would mistake a misplaced record for
-		// a missing record.
-		if err := r.moveMisplacedRecords(ctx); err != nil {
-			return nil, err
-		}
+	// The comparison would mistake a misplaced record for a missing record.
+	if opt.DryRun {
+		err = r.findStranded(ctx)
+	} else {
+		err = r.moveMisplacedRecords(ctx)
+	}
+	if err != nil {
+		return nil, err
 	}
 	return r.runSteps(ctx, []step{{
 		name: "copies", unit: "bytes",

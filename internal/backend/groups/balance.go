@@ -47,10 +47,33 @@ func (s *KV) CheckBalanced(ctx context.Context, group uint32) error {
 	return v.checkBalanced()
 }
 
-// RingHasReturned implements kv.Placer.
-func (s *KV) RingHasReturned(ctx context.Context, group uint32) bool {
+// HasSeveralNodes implements kv.Placer.
+func (s *KV) HasSeveralNodes(group uint32) bool { return len(s.client.Backends(group)) > 1 }
+
+// ScanIsDue implements kv.Placer.
+func (s *KV) ScanIsDue(ctx context.Context, group uint32) bool {
 	v, err := s.placements[group].view(ctx)
-	return err == nil && v.ringReturned && v.propagating == 0
+	return err == nil && v.scanIsDue && v.propagating == 0
+}
+
+// MarkUnbalanced implements kv.Placer.
+func (s *KV) MarkUnbalanced(ctx context.Context, group uint32) error {
+	p := s.placements[group]
+	if err := p.lock.LockContext(ctx); err != nil {
+		return err
+	}
+	defer p.lock.Unlock()
+	v := p.update(ctx, true)
+	balanced := p.log[entryBalanced]
+	if p.log[entryChanged].Timestamp >= balanced.Timestamp {
+		return nil
+	}
+	// A change with the same timestamp cancels entryBalanced. Unlike a later one, it starts no
+	// propagation window, and does not void the scan that has found the record.
+	_, err := p.record(ctx, v,
+		datedEntry(entryChanged, string(balanced.Value), balanced.Timestamp),
+		datedEntry(entryUnknownRing, "", balanced.Timestamp+1))
+	return err
 }
 
 // BeginScan implements kv.Placer.
@@ -106,7 +129,7 @@ func (s *KV) EndScan(ctx context.Context, scan kv.Scan) error {
 	}
 	// The result dates from the beginning of the scan. A concurrent ring change therefore wins,
 	// however long this process pauses here.
-	entries := []format.ListEntry{datedEntry(entryBalanced, v.fingerprint, scan.Begun)}
+	entries := []format.ListEntry{datedEntry(entryBalanced, v.fingerprint, scan.Begun), datedEntry(entryVerified, "", scan.Begun)}
 	if v.syncState.InSync { // nodes that have joined an in-sync group are in sync too
 		entries = append(entries, p.markEntries(v, inSyncMark, v.syncState.GroupCount)...)
 	}

@@ -400,7 +400,8 @@ func (p *placement) evaluate(v *view, places []elliptics.Place) {
 	}
 	matches := !joined && len(v.missingIDs) == 0 && string(balanced.Value) == v.fingerprint
 	v.balanced = matches && balanced.Timestamp > changed.Timestamp && v.propagating == 0 && len(p.nodeLogs) > 0
-	v.ringReturned = matches && changed.Timestamp >= balanced.Timestamp
+	isUnverified := len(v.backends) > 1 && p.log[entryVerified].Timestamp != balanced.Timestamp
+	v.scanIsDue = matches && (changed.Timestamp >= balanced.Timestamp || isUnverified)
 	if !matches && len(present) > 0 && (string(changed.Value) != v.fingerprint || changed.Timestamp <= balanced.Timestamp) {
 		v.pending = append(v.pending, p.changeEntries(v)...)
 	}

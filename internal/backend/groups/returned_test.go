@@ -220,5 +220,5 @@ func TestGroupIsRebalancedOnlyAfterARestart(t *testing.T) {
 	found, err = f.scan(false)
 	require.NoError(t, err)
 	require.Positive(t, found)
-	require.False(t, f.store.RingHasReturned(t.Context(), 1))
+	require.False(t, f.store.ScanIsDue(t.Context(), 1))
 }

@@ -47,6 +47,9 @@ const (
 	// entryScanning announces a scan for misplaced records. If the scan succeeds, entryBalanced gets
 	// the same timestamp.
 	entryScanning = "scanning"
+	// entryVerified repeats the timestamp of entryBalanced. Older releases, whose scans could miss
+	// diverted writes, do not write it.
+	entryVerified = "verified"
 	// entryChanged names the entry that records a ring change. The entry's value is the fingerprint
 	// of the new ring. A process logs this entry before it writes with that ring.
 	entryChanged = "changed"

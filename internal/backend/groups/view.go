@@ -29,7 +29,7 @@ type view struct {
 	nodesUnknown   bool               // no topology log could be read yet, so nodes may be missing unnoticed
 
 	balanced     bool              // every record is on its owner
-	ringReturned bool              // records were written with another ring, but the last balanced ring is back
+	scanIsDue    bool              // the last balanced ring is in use, but records may be misplaced
 	propagating  time.Duration     // how much longer other registries may be unaware of the latest ring change
 	previousRing []elliptics.Place // the ring that other registries may still use; nil if there is none
 	dualWrite    time.Duration     // how much longer records are also written to their owners on previousRing

@@ -48,17 +48,17 @@ func StartRebalancing(s *store.Records) (stop func()) {
 	return func() { cancel(); loops.Wait() }
 }
 
-// rebalance moves one batch of misplaced records if a group's ring has returned. After the last
+// rebalance moves one batch of misplaced records if a scan of the group is due. After the last
 // batch, it marks the group as balanced.
 //
 // In a rolling restart, the next node can stop at any moment. So rebalance leaves the emptied
 // records to "merge": Sweep would delete a write that has just been diverted to one of them.
 func rebalance(ctx context.Context, p kv.Placer, group uint32) error {
-	if !p.RingHasReturned(ctx, group) {
+	if !p.ScanIsDue(ctx, group) {
 		return nil
 	}
 	scan, err := p.BeginScan(ctx, group)
-	if err != nil || !p.RingHasReturned(ctx, group) { // Another process may have done the work.
+	if err != nil || !p.ScanIsDue(ctx, group) { // Another process may have done the work.
 		return err
 	}
 	var strays []kv.Stray
@@ -75,8 +75,13 @@ func rebalance(ctx context.Context, p kv.Placer, group uint32) error {
 	if err != nil && !errors.Is(err, errEnoughStrays) {
 		return err
 	}
+	if len(strays) > 0 {
+		if err := p.MarkUnbalanced(ctx, group); err != nil {
+			return err
+		}
+	}
 	for _, stray := range strays {
-		if !p.RingHasReturned(ctx, group) { // Move would send the record to a temporary owner.
+		if !p.ScanIsDue(ctx, group) { // The ring has changed, or another process has finished.
 			return nil
 		}
 		if _, err := p.Move(ctx, stray); err != nil {

@@ -17,6 +17,9 @@ type Placer interface {
 	Store
 	// Nodes lists the group's nodes to which this process is connected.
 	Nodes(group uint32) []string
+	// HasSeveralNodes reports whether several nodes of a group are connected. Each backend of a
+	// server counts as a node.
+	HasSeveralNodes(group uint32) bool
 	// Outage returns the part of a group that cannot be read because nodes are missing. It normally
 	// sends no requests.
 	Outage(ctx context.Context, group uint32) (Outage, error)
@@ -24,9 +27,12 @@ type Placer interface {
 	// that wraps ErrDegraded and names the remedy. To find out, it reads the group's topology log
 	// (the history of ring changes) from every node.
 	CheckBalanced(ctx context.Context, group uint32) error
-	// RingHasReturned reports whether a group is unbalanced although every registry uses the last
-	// balanced ring again, as after the restart of a node. It normally sends no requests.
-	RingHasReturned(ctx context.Context, group uint32) bool
+	// ScanIsDue reports whether a group may have misplaced records although no node has joined or
+	// left. That is so after the restart of a node, and if only an older release has declared the
+	// group balanced. It normally sends no requests.
+	ScanIsDue(ctx context.Context, group uint32) bool
+	// MarkUnbalanced records that a misplaced record was found. A running search stays valid.
+	MarkUnbalanced(ctx context.Context, group uint32) error
 	// BeginScan starts a search for misplaced records, which the caller then performs with Strays.
 	// It fails with ErrDegraded if the search could miss records, because a node is missing or
 	// other registries may not know the latest ring change yet.
