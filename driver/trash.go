@@ -14,8 +14,8 @@ import (
 // randomly by a third, so that several registries on one cluster do not run it at the same time.
 const trashInterval = 20 * time.Minute
 
-// startTrash starts the background work: it empties the trash periodically and backfills new disks
-// until the driver is closed.
+// startTrash starts the background work: it empties the trash periodically, backfills new disks,
+// and rebalances groups until the driver is closed.
 func (d *fileDriver) startTrash(ctx context.Context) {
 	d.done, d.ended = make(chan struct{}), make(chan struct{})
 	ctx, cancel := context.WithCancel(ctx)
@@ -26,6 +26,9 @@ func (d *fileDriver) startTrash(ctx context.Context) {
 	go func() {
 		defer close(d.ended)
 		defer check.StartBackfill(d.store)()
+		if d.mode != Inspect {
+			defer check.StartRebalancing(d.store)()
+		}
 		for {
 			pause := trashInterval*2/3 + rand.N(trashInterval*2/3)
 			if sleep.For(ctx, pause) != nil {
