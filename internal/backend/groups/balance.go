@@ -63,11 +63,11 @@ func (s *KV) MarkUnbalanced(ctx context.Context, group uint32) error {
 		return err
 	}
 	defer p.lock.Unlock()
-	v := p.update(ctx, true)
-	balanced := p.log[entryBalanced]
-	if p.log[entryChanged].Timestamp >= balanced.Timestamp {
+	v := p.update(ctx, freshLogs)
+	if !p.log.isBalanced() {
 		return nil
 	}
+	balanced := p.log[entryBalanced]
 	// A change with the same timestamp cancels entryBalanced. Unlike a later one, it starts no
 	// propagation window, and does not void the scan that has found the record.
 	_, err := p.record(ctx, v,
@@ -122,7 +122,7 @@ func (s *KV) EndScan(ctx context.Context, scan kv.Scan) error {
 	p := s.placements[scan.Group]
 	p.lock.Lock()
 	defer p.lock.Unlock()
-	v := p.update(ctx, true)
+	v := p.update(ctx, freshLogs)
 	sawAllNodes := v.readErr == nil && len(v.missing) == 0 && p.ringEpoch == scan.RingEpoch
 	if !sawAllNodes || p.log[entryChanged].Timestamp >= scan.Begun {
 		return errChangedMeanwhile

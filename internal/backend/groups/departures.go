@@ -53,7 +53,7 @@ func (s *KV) FinishLeave(ctx context.Context, group uint32, remote string, allNa
 	p := s.placements[group]
 	p.lock.Lock()
 	defer p.lock.Unlock()
-	v := p.update(ctx, true)
+	v := p.update(ctx, freshLogs)
 	var entries []format.ListEntry
 	for name, e := range p.log {
 		id, ok := strings.CutPrefix(name, leavePrefix)
@@ -166,19 +166,19 @@ func (s *KV) Leave(ctx context.Context, group uint32, remotes ...string) error {
 // leave removes the node at the address remote from the ring. leaving lists the addresses of all
 // nodes that are being removed. Called with p.lock held.
 func (p *placement) leave(ctx context.Context, remote string, leaving []string) error {
-	v := p.update(ctx, true)
+	v := p.update(ctx, freshLogs)
 	var old []wire.ID
 	var successor *wire.ID
 	var backends []elliptics.BackendRef
 	places := v.routes.Places()
 	for i, pl := range places {
-		switch e := p.log[idEntry(pl.ID)]; {
+		switch {
 		case pl.Backend.Remote == remote:
 			old = append(old, pl.ID)
 			if !slices.Contains(backends, pl.Backend) {
 				backends = append(backends, pl.Backend)
 			}
-		case successor == nil && !slices.Contains(leaving, pl.Backend.Remote) && (!e.Dropped() || !isNext(pl.ID, places[(i+1)%len(places)].ID)):
+		case successor == nil && !slices.Contains(leaving, pl.Backend.Remote) && !p.isPlaceholder(places, i):
 			successor = &pl.ID
 		}
 	}
@@ -256,7 +256,7 @@ func (s *KV) MarkLost(ctx context.Context, group uint32) ([]string, error) {
 	}
 	p.lock.Lock()
 	defer p.lock.Unlock()
-	v := p.update(ctx, true)
+	v := p.update(ctx, freshLogs)
 	v, wiped, err := p.acceptWipes(ctx, v)
 	if err != nil || len(v.missingIDs) == 0 {
 		return wiped, err

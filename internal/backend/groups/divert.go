@@ -52,7 +52,7 @@ func (p *placement) confirmWrite(ctx context.Context, v *view, id wire.ID, isChu
 // propagation window of a later ring change may be about to end. The lower limit keeps a very short
 // checktimeout from causing a refresh for every write.
 func (p *placement) mayHaveMissedJoin(v *view) bool {
-	return p.usesMarkers && p.now().Sub(v.readAt) > max(p.propagationWindow*2/3, time.Second)
+	return p.usesMarkers && p.now().Sub(v.readAt) > max(p.dualWriteWindow(), time.Second)
 }
 
 // voidScans follows a write that was diverted to the given node. It logs a ring change that is newer

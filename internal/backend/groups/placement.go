@@ -33,14 +33,12 @@ type placement struct {
 
 	// propagationWindow is how long other registries may take to learn of a ring change.
 	propagationWindow time.Duration
-	// disconnectTimeout bounds the wait until a stopping node has disconnected. It is a field so
-	// that tests can override the package constant of the same name.
+	// disconnectTimeout is the constant of the same name, unless a test overrides it.
 	disconnectTimeout time.Duration
 
 	current atomic.Pointer[view]
 
-	// lock guards all fields below. It is a ctxlock.Mutex so that a context can end the wait for
-	// it.
+	// lock guards all fields below.
 	lock ctxlock.Mutex
 
 	log      topologyLog                          // the merged logs of all nodes
@@ -71,6 +69,8 @@ const (
 	// refreshInterval is the maximum age of a view. An older view is rebuilt, because other
 	// registries may have added log entries.
 	refreshInterval = 30 * time.Second
+	// retryInterval replaces refreshInterval while a failure keeps the group out of service.
+	retryInterval = time.Second
 	// logTimeout bounds the wait for the log of one node.
 	logTimeout = 2 * time.Second
 	// startTimeout bounds the wait for known nodes that are not connected yet when a process
@@ -80,10 +80,18 @@ const (
 
 func newPlacement(client *elliptics.Client, session *elliptics.Session, group uint32) *placement {
 	return &placement{
-		client: client, session: session, logSession: session.WithTimeout(logTimeout), group: group,
-		logKey: session.Key(topologyKey), sharedLogKey: client.NewSession(group).Key(departuresKey),
-		propagationWindow: 3 * client.CheckTimeout(), disconnectTimeout: disconnectTimeout, now: time.Now,
-		lock: ctxlock.New(), nodeLogs: make(map[elliptics.BackendRef]topologyLog), log: make(topologyLog),
+		client:            client,
+		session:           session,
+		logSession:        session.WithTimeout(logTimeout),
+		group:             group,
+		logKey:            session.Key(topologyKey),
+		sharedLogKey:      client.NewSession(group).Key(departuresKey),
+		now:               time.Now,
+		propagationWindow: 3 * client.CheckTimeout(),
+		disconnectTimeout: disconnectTimeout,
+		lock:              ctxlock.New(),
+		log:               make(topologyLog),
+		nodeLogs:          make(map[elliptics.BackendRef]topologyLog),
 	}
 }
 
@@ -109,9 +117,17 @@ func (p *placement) view(ctx context.Context) (*view, error) {
 	return v, v.distrust
 }
 
-func (p *placement) currentView(ctx context.Context) (*view, error) {
+// cachedView returns the latest view, or nil if the routes have changed since it was built.
+func (p *placement) cachedView() *view {
 	v := p.current.Load()
-	if v != nil && v.routes.Is(p.client.Routes(p.group)) {
+	if v == nil || !v.routes.Is(p.client.Routes(p.group)) {
+		return nil
+	}
+	return v
+}
+
+func (p *placement) currentView(ctx context.Context) (*view, error) {
+	if v := p.cachedView(); v != nil {
 		if p.now().Before(v.expires) {
 			return v, nil
 		}
@@ -119,16 +135,16 @@ func (p *placement) currentView(ctx context.Context) (*view, error) {
 			return v, nil // Another caller is refreshing the view.
 		}
 		defer p.lock.Unlock()
-		return p.update(ctx, true), context.Cause(ctx)
+		return p.update(ctx, freshLogs), context.Cause(ctx)
 	}
 	if err := p.lock.LockContext(ctx); err != nil {
 		return nil, err
 	}
 	defer p.lock.Unlock()
-	if v := p.current.Load(); v != nil && v.routes.Is(p.client.Routes(p.group)) {
-		return v, nil // another caller has updated the view
+	if v := p.cachedView(); v != nil {
+		return v, nil // Another caller has updated the view.
 	}
-	return p.update(ctx, false), context.Cause(ctx)
+	return p.update(ctx, cachedLogs), context.Cause(ctx)
 }
 
 // refresh reads the logs of all nodes and returns a new view.
@@ -138,10 +154,10 @@ func (p *placement) refresh(ctx context.Context) (*view, error) {
 		return nil, err
 	}
 	defer p.lock.Unlock()
-	if v := p.current.Load(); v != nil && p.refreshedAt.After(begun) && v.routes.Is(p.client.Routes(p.group)) {
-		return v, nil // another caller has read the logs in the meantime
+	if v := p.cachedView(); v != nil && p.refreshedAt.After(begun) {
+		return v, nil // Another caller has read the logs in the meantime.
 	}
-	return p.update(ctx, true), context.Cause(ctx)
+	return p.update(ctx, freshLogs), context.Cause(ctx)
 }
 
 // viewForRead returns the current view for a read of the given key.
@@ -169,13 +185,13 @@ func (p *placement) viewForWrite(ctx context.Context) (*view, error) {
 	}
 	defer p.lock.Unlock()
 	if p.appendFailedAt.After(begun) {
-		// Another caller's append to the topology log failed while this caller was waiting for the
-		// lock. Return that error, so that the waiting callers do not all retry one after the
-		// other.
+		// The callers that waited for the lock share one failure, instead of retrying in turn.
 		return v, p.appendErr
 	}
-	if v, err = p.recordPending(ctx); err != nil && ctx.Err() == nil {
-		p.appendFailedAt, p.appendErr = p.now(), err
+	v, err = p.recordPending(ctx)
+	if err != nil && ctx.Err() == nil {
+		p.appendFailedAt = p.now()
+		p.appendErr = err
 	}
 	return v, err
 }
@@ -184,17 +200,16 @@ func (p *placement) viewForWrite(ctx context.Context) (*view, error) {
 // view. Pending entries announce new nodes and ring changes, and must be logged before a write.
 // Called with p.lock held.
 func (p *placement) recordPending(ctx context.Context) (*view, error) {
-	// Read the logs again first, because the apparent ring change may really be a loss of records:
-	// new disks come with new ids. p.update then logs the loss (entryLost), which voids all older
-	// entries. Only the entries that are still pending afterwards may be logged. An outdated one
-	// would be newer than the loss entry, so it would wrongly stay in effect.
-	v := p.update(ctx, true)
+	// The apparent ring change may be a loss of records, because new disks come with new ids. An
+	// update logs such a loss first, and discards the pending entries that it voids.
+	v := p.update(ctx, freshLogs)
 	readErr := v.readErr
 	if p.isUnconfirmed(v, readErr) {
 		// No log could be read within logTimeout. The write cannot proceed without the log, so try
 		// again with the normal request timeout.
-		if readErr = p.readLogs(ctx, p.session, v.backends); readErr == nil || len(p.nodeLogs) > 0 {
-			v = p.update(ctx, false)
+		readErr = p.readLogs(ctx, p.session, v.backends)
+		if readErr == nil || len(p.nodeLogs) > 0 {
+			v = p.update(ctx, cachedLogs)
 			readErr = v.readErr
 		}
 	}
@@ -213,10 +228,10 @@ func (p *placement) recordPending(ctx context.Context) (*view, error) {
 
 // isUnconfirmed reports whether the pending entries of v must not be logged yet, because no node's
 // topology log could be read. Without the log, every node appears to have just joined. Logging
-// these false joins would make the group count as unbalanced.
-//
-// The result is false if readErr indicates damage or a disk error. Such a log may never become
-// readable, so waiting for it could block writes forever. Called with p.lock held.
+// these false joins would make the group count as unbalanced. Called with p.lock held.
 func (p *placement) isUnconfirmed(v *view, readErr error) bool {
-	return len(v.pending) > 0 && len(p.nodeLogs) == 0 && readErr != nil && !kv.IsDamage(readErr) && !errors.Is(readErr, wire.ErrIO)
+	noLogWasRead := readErr != nil && len(p.nodeLogs) == 0
+	// A damaged log may never become readable, so waiting for it could block writes forever.
+	isPermanent := kv.IsDamage(readErr) || errors.Is(readErr, wire.ErrIO)
+	return len(v.pending) > 0 && noLogWasRead && !isPermanent
 }

@@ -43,7 +43,7 @@ func (p *placement) cancelLoss(ctx context.Context, v *view) *view {
 		v.readErr = fmt.Errorf("a disk has returned, and that could not be recorded: %w", errors.Join(errs...))
 		return v
 	}
-	return p.buildView(ctx, false)
+	return p.buildView(ctx, cachedLogs)
 }
 
 // voidedEntries returns the entries of the old disks that answer beside their supposed replacement.

@@ -95,9 +95,9 @@ func (p *placement) ringHistory(v *view, present []wire.ID) (rings [][]wire.ID, 
 	return rings, false
 }
 
-// isNew reports whether all nodes joined the group within creationWindow of each other. Such a
+// joinedTogether reports whether all nodes joined within creationWindow of each other. Such a
 // group was created with its current ring, so no registry can be using an earlier ring.
-func (p *placement) isNew(v *view) bool {
+func (p *placement) joinedTogether(v *view) bool {
 	list := p.members(v)
 	return len(list) < 2 || list[len(list)-1].joined.Time().Sub(list[0].joined.Time()) < creationWindow
 }
@@ -120,16 +120,13 @@ func (p *placement) members(v *view) []*member {
 		connected[pl.ID] = pl.Backend
 	}
 	disks := make(map[disk]*member)
-	for name, e := range p.log {
-		id, ok := parseIDEntry(name)
-		if !ok || e.Dropped() {
-			continue
-		}
+	for id, e := range p.log.ids() {
 		// Never merge ids that joined before the group was last balanced with ids that joined
 		// later, because ringHistory relies on that distinction.
 		d := disk{joinedUnbalanced: e.Timestamp > p.log[entryBalanced].Timestamp}
-		d.connected, ok = connected[id]
-		if !ok {
+		if ref, ok := connected[id]; ok {
+			d.connected = ref
+		} else {
 			d.missingAt = string(e.Value)
 		}
 		m := disks[d]

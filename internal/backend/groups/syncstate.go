@@ -102,7 +102,7 @@ func (p *placement) mark(ctx context.Context, lostAt format.Timestamp, m syncMar
 	}
 	p.lock.Lock()
 	defer p.lock.Unlock()
-	switch v := p.update(ctx, true); {
+	switch v := p.update(ctx, freshLogs); {
 	case v.readErr != nil || len(v.backends) == 0:
 		return v.checkBalanced()
 	case v.syncState.LostAt != lostAt:
@@ -112,7 +112,7 @@ func (p *placement) mark(ctx context.Context, lostAt format.Timestamp, m syncMar
 		if err != nil {
 			return fmt.Errorf("could not record the sync state of the group: %w", err)
 		}
-		p.update(ctx, false)
+		p.update(ctx, cachedLogs)
 		return ctx.Err()
 	}
 }
@@ -202,7 +202,7 @@ func (p *placement) checkDisks(ctx context.Context, v *view) (_ *view, ok bool) 
 				}
 				return v, false
 			}
-			v = p.buildView(ctx, false)
+			v = p.buildView(ctx, cachedLogs)
 		}
 	}
 	v.syncState = p.syncState(v)

@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 	"sync"
@@ -113,6 +114,54 @@ func (n topologyLog) newest() (ts format.Timestamp) {
 	return ts
 }
 
+// has reports whether the named entry exists, and was not dropped.
+func (n topologyLog) has(name string) bool { return n[name].Type == format.ListAdd }
+
+// isNew reports whether no process has logged a ring yet.
+func (n topologyLog) isNew() bool { return !n.has(entryBalanced) && !n.has(entryChanged) }
+
+// isBalanced reports whether the group was declared balanced after the last ring change.
+func (n topologyLog) isBalanced() bool { return n[entryBalanced].Timestamp > n[entryChanged].Timestamp }
+
+// isVerified reports whether the last scan of the group was an announced one (see entryVerified).
+func (n topologyLog) isVerified() bool {
+	return n[entryVerified].Timestamp == n[entryBalanced].Timestamp
+}
+
+// hasChanged reports whether a process has written with another ring since the group was last
+// balanced. After KV.MarkUnbalanced, both hasChanged and isBalanced are false.
+func (n topologyLog) hasChanged() bool { return n[entryChanged].Timestamp > n[entryBalanced].Timestamp }
+
+// hasChangedTo is like hasChanged, but requires that the latest ring has the given fingerprint.
+func (n topologyLog) hasChangedTo(fingerprint string) bool {
+	return n.hasChanged() && string(n[entryChanged].Value) == fingerprint
+}
+
+// ids iterates over the ids of the group, each with the entry that has logged its join.
+func (n topologyLog) ids() iter.Seq2[wire.ID, format.ListEntry] {
+	return func(yield func(wire.ID, format.ListEntry) bool) {
+		for name, e := range n {
+			id, ok := parseIDEntry(name)
+			if !ok || e.Dropped() {
+				continue
+			}
+			if !yield(id, e) {
+				return
+			}
+		}
+	}
+}
+
+// leftNodes returns the addresses of the nodes that have left permanently.
+func (n topologyLog) leftNodes() (remotes []string) {
+	for name, e := range n {
+		if remote, ok := strings.CutPrefix(name, leftPrefix); ok && !e.Dropped() {
+			remotes = append(remotes, remote)
+		}
+	}
+	return remotes
+}
+
 func idEntry(id wire.ID) string { return idPrefix + hex.EncodeToString(id[:]) }
 
 func leaveEntry(id wire.ID) string { return leavePrefix + hex.EncodeToString(id[:]) }
@@ -157,7 +206,7 @@ func (p *placement) record(ctx context.Context, v *view, entries ...format.ListE
 	if !slices.Contains(errs, nil) {
 		return v, fmt.Errorf("could not update the topology log of the group: %w", errors.Join(errs...))
 	}
-	return p.update(ctx, true), context.Cause(ctx)
+	return p.update(ctx, freshLogs), context.Cause(ctx)
 }
 
 // replicateLog gives each node the topology log entries that it lacks, such as those from before

@@ -12,53 +12,74 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 )
 
-// update builds and stores a new view. If reread is true, it reads the topology log of every node,
-// even if that log is cached. Called with p.lock held.
-func (p *placement) update(ctx context.Context, reread bool) *view {
+// This file builds a new view from the nodes' logs. Its methods are called with p.lock held.
+
+// logSource says which topology logs are read for a new view.
+type logSource int
+
+const (
+	cachedLogs logSource = iota // only the logs that are not cached
+	freshLogs                   // the logs of all nodes
+)
+
+// update builds a new view, and makes it the current one unless ctx has ended.
+func (p *placement) update(ctx context.Context, source logSource) *view {
 	begun := p.now()
-	v := p.buildView(ctx, reread)
-	first := !p.started && len(v.backends) > 0
-	p.started = p.started || first
-	if first && !v.balanced {
-		// At startup, the client connects to the nodes one after the other. The group may look
-		// unbalanced merely because some nodes are not connected yet. Wait for them, and then build
-		// the view again.
-		wait, cancel := context.WithTimeout(ctx, startTimeout)
-		defer cancel()
-		_ = p.client.Settle(wait) // ignore the error: nodes that are still not connected are treated as missing
-		p.ids, p.ringChangedAt = nil, time.Time{}
-		v = p.buildView(ctx, reread)
+	v := p.buildView(ctx, source)
+	if !p.started && len(v.backends) > 0 {
+		p.started = true
+		if !v.balanced {
+			p.awaitConnections(ctx)
+			v = p.buildView(ctx, source)
+		}
 	}
-	v, checked := p.checkDisksWithRetry(ctx, v)
-	mayBeOutOfSync := (v.readErr != nil || !checked) && !v.syncState.InSync
+	v, disksChecked := p.checkDisksWithRetry(ctx, v)
+	isComplete := disksChecked && v.readErr == nil
+	mayBeOutOfSync := !isComplete && !v.syncState.InSync
 	if mayBeOutOfSync || v.distrust != nil {
-		v.expires = p.now().Add(time.Second)
+		v.expires = p.now().Add(retryInterval)
 	}
-	if checked {
+	if disksChecked {
 		p.replicateLog(ctx, v.backends)
 	}
-	if checked && v.readErr == nil && len(v.backends) > 0 {
-		// A single group gets no marker before its first write. A process that merely reads a
-		// substitute disk would otherwise make the right disk look wiped.
-		isWritten := p.usesMarkers && len(v.pending) == 0
-		if p.replicated || isWritten {
-			p.markDisks(ctx, v)
-		}
-		p.lastLog = maps.Clone(p.log)
+	if isComplete && len(v.backends) > 0 {
+		p.rememberDisks(ctx, v)
 	}
-	if ctx.Err() == nil {
-		p.current.Store(v)
-		if reread {
-			p.refreshedAt = begun
-		}
+	if ctx.Err() != nil {
+		return v
+	}
+	p.current.Store(v)
+	if source == freshLogs {
+		p.refreshedAt = begun
 	}
 	return v
+}
+
+// awaitConnections waits at startup until the client has tried every node. It forgets the partial
+// ring, so that the later connections do not count as a ring change.
+func (p *placement) awaitConnections(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	_ = p.client.Settle(ctx) // A node that is still not connected counts as missing.
+	p.ids = nil
+	p.ringChangedAt = time.Time{}
+}
+
+// rememberDisks saves what checkDisks needs to notice a wiped or replaced disk later.
+func (p *placement) rememberDisks(ctx context.Context, v *view) {
+	// A single group gets no marker before its first write. A process that merely reads a
+	// substitute disk would otherwise make the right disk look wiped.
+	isWritten := p.usesMarkers && len(v.pending) == 0
+	if p.replicated || isWritten {
+		p.markDisks(ctx, v)
+	}
+	p.lastLog = maps.Clone(p.log)
 }
 
 // checkDisksWithRetry repeats checkDisks while a stopping node interrupts it. Such a node closes
 // its connections one at a time: the first loss starts a check, but only the last one removes the
 // node from the routes. All callers share one backoff, so that a node that stays busy delays them
-// only once. Called with p.lock held.
+// only once.
 func (p *placement) checkDisksWithRetry(ctx context.Context, v *view) (_ *view, ok bool) {
 	v, ok = p.checkDisks(ctx, v)
 	for p.isInterrupted(v) && p.retryPause < p.disconnectTimeout {
@@ -66,7 +87,7 @@ func (p *placement) checkDisksWithRetry(ctx context.Context, v *view) (_ *view, 
 		if sleep.For(ctx, p.retryPause) != nil {
 			break
 		}
-		v, ok = p.checkDisks(ctx, p.buildView(ctx, true))
+		v, ok = p.checkDisks(ctx, p.buildView(ctx, freshLogs))
 	}
 	if v.readErr == nil {
 		p.retryPause = 0
@@ -77,13 +98,13 @@ func (p *placement) checkDisksWithRetry(ctx context.Context, v *view) (_ *view, 
 // isInterrupted reports whether v would take the group out of service because of a node that may
 // be stopping.
 func (p *placement) isInterrupted(v *view) bool {
-	outOfService := v.distrust != nil || p.replicated && !v.syncState.InSync
+	outOfQuorum := p.replicated && !v.syncState.InSync
+	outOfService := outOfQuorum || v.distrust != nil
 	return outOfService && isDisconnect(v.readErr) && !errors.Is(v.readErr, errWiped)
 }
 
-// buildView builds a view by comparing the nodes' topology logs with the current routes. If all is
-// true, it also rereads the logs that are cached.
-func (p *placement) buildView(ctx context.Context, all bool) *view {
+// buildView compares the nodes' topology logs with the current routes.
+func (p *placement) buildView(ctx context.Context, source logSource) *view {
 	v := &view{routes: p.client.Routes(p.group)}
 	places := v.routes.Places()
 	var ids []wire.ID
@@ -94,27 +115,10 @@ func (p *placement) buildView(ctx context.Context, all bool) *view {
 		}
 	}
 	now := p.now()
-	if !slices.Equal(ids, p.ids) {
-		p.ringEpoch++
-	}
-	if len(ids) > 0 && !slices.Equal(ids, p.ids) {
-		if p.ids != nil {
-			p.ringChangedAt = now
-		}
-		// Reread all logs, because other registries may have logged the ring change.
-		p.ids, all = ids, true
-	}
-	if p.usesMarkers && !v.routes.Is(p.routes) {
-		// The routes change with every new connection, and whenever a server enables a backend.
-		// After such a change, even a node with the same ids may have a different disk, so read all
-		// logs and markers again.
-		p.routes, all = v.routes, true
-		p.markers = make(map[elliptics.BackendRef]topologyLog)
-	}
-	for ref := range p.nodeLogs {
-		if all || !slices.Contains(v.backends, ref) {
-			delete(p.nodeLogs, ref)
-		}
+	p.observeRing(ids, now)
+	p.observeRoutes(v)
+	if source == freshLogs {
+		clear(p.nodeLogs)
 	}
 	if len(p.nodeLogs) == 0 {
 		p.logsReadAt = now
@@ -130,11 +134,48 @@ func (p *placement) buildView(ctx context.Context, all bool) *view {
 	}
 	p.evaluate(v, places)
 	v.nodesUnknown = p.usesMarkers && len(p.log) == 0 && p.isUnconfirmed(v, v.readErr)
-	v.expires = now.Add(refreshInterval)
-	for _, left := range []time.Duration{v.propagating, v.dualWrite} {
-		if left > 0 {
-			v.expires = now.Add(min(v.expires.Sub(now), left+time.Millisecond))
+	v.expires = now.Add(v.lifetime())
+	return v
+}
+
+// observeRing notes a change of the connected ids. It then discards the cached logs, because other
+// registries may have logged the change.
+func (p *placement) observeRing(ids []wire.ID, now time.Time) {
+	if slices.Equal(ids, p.ids) {
+		return
+	}
+	p.ringEpoch++
+	if len(ids) == 0 {
+		return // Nothing can be written with an empty ring.
+	}
+	if p.ids != nil {
+		p.ringChangedAt = now
+	}
+	p.ids = ids
+	clear(p.nodeLogs)
+}
+
+// observeRoutes discards the cached logs and markers that the routes of v make unreliable.
+func (p *placement) observeRoutes(v *view) {
+	if p.usesMarkers && !v.routes.Is(p.routes) {
+		// The routes change with every new connection, and whenever a server enables a backend.
+		// Even a node with the same ids may then have a different disk.
+		p.routes = v.routes
+		p.markers = make(map[elliptics.BackendRef]topologyLog)
+		clear(p.nodeLogs)
+	}
+	maps.DeleteFunc(p.nodeLogs, func(ref elliptics.BackendRef, _ topologyLog) bool {
+		return !slices.Contains(v.backends, ref)
+	})
+}
+
+// lifetime returns the time until the next refresh, or until just after a window of the view ends.
+func (v *view) lifetime() time.Duration {
+	lifetime := refreshInterval
+	for _, remaining := range []time.Duration{v.propagating, v.dualWrite} {
+		if remaining > 0 {
+			lifetime = min(lifetime, remaining+time.Millisecond)
 		}
 	}
-	return v
+	return lifetime
 }
