@@ -124,7 +124,7 @@ func (p *placement) buildView(ctx context.Context, source logSource) *view {
 		p.logsReadAt = now
 	}
 	session := p.logSession
-	if len(p.log) == 0 && !p.replicated {
+	if len(p.log) == 0 && p.usesMarkers && !p.replicated {
 		session = p.session // Nothing can be served without a log, so wait for a slow node.
 	}
 	v.readAt = p.logsReadAt
