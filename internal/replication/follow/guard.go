@@ -2,8 +2,11 @@ package follow
 
 import (
 	"context"
+	"iter"
 	"slices"
 	"time"
+
+	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -17,13 +20,34 @@ import (
 //
 // The list has one entry for each change. The entry's name is REPOSITORY:TAG, or REPOSITORY@DIGEST
 // for the deletion of a revoked signature. Its value is the tag's new digest, or empty for a
-// deletion. Its Size field does not hold a size, but one of these states.
+// deletion. Its Size field holds the verdict.
+
+// verdict is the guard's decision about one change. The values are stored.
+type verdict uint64
+
 const (
-	admitted         = iota // the change was allowed, and counts towards Options.MaxChanged for guardWindow
-	heldByLimit             // the changes together exceed Options.MaxChanged, so all of them are held back
-	heldAsSuspicious        // only this change is held back, for the reason in change.suspicion
-	confirmed
+	admitted         verdict = iota // allowed, and counts towards Options.MaxChanged for guardWindow
+	heldByLimit                     // held back, because the changes together exceed Options.MaxChanged
+	heldAsSuspicious                // held back for the reason in change.suspicion
+	confirmed                       // allowed by an operator
 )
+
+// decision is the content of an entry of db.FollowChangesList.
+type decision struct {
+	verdict verdict
+	target  digest.Digest // empty for a deletion
+}
+
+func decisionOf(e format.ListEntry) decision {
+	return decision{verdict(e.Size), digest.Digest(e.Value)}
+}
+
+func (d decision) entry(name string, ts format.Timestamp) format.ListEntry {
+	e := format.Add(name, ts)
+	e.Size = uint64(d.verdict)
+	e.Value = []byte(d.target)
+	return e
+}
 
 const (
 	guardWindow = 24 * time.Hour
@@ -45,65 +69,99 @@ func (f *Follower) admit(ctx context.Context, all []*repository, complete bool) 
 	if err != nil {
 		return err
 	}
-	tags, planned := 0, make(map[string]*change)
+	planned := guardedChanges(all)
+	past := f.reviewDecisions(list.All(), planned, complete)
+	for _, name := range past.confirmed {
+		planned[name].held = false
+		planned[name].confirmed = true
+		delete(planned, name)
+	}
+	holdAll := len(planned) > 0 && (past.hitLimit || f.exceedsLimit(all, planned, past))
+
+	ts := records.Now()
+	var updates []format.ListEntry
+	for _, name := range past.obsolete {
+		updates = append(updates, format.Drop(name, ts))
+	}
+	for name, c := range planned {
+		d := decision{admitted, c.to.Digest}
+		if holdAll {
+			d.verdict = heldByLimit
+		} else if c.suspicion != "" {
+			d.verdict = heldAsSuspicious
+		}
+		c.held = d.verdict != admitted
+
+		stored, _ := list.Get(name)
+		newlyHeld := c.held && decisionOf(stored) != d
+		newlyAdmitted := !c.held && !past.recent[name]
+		if newlyHeld || newlyAdmitted {
+			updates = append(updates, d.entry(name, ts))
+		}
+	}
+	return appendAll(ctx, records, db.FollowChangesList(f.opt.Name), updates)
+}
+
+// guardedChanges returns the planned changes that need a decision, by the names of their entries.
+func guardedChanges(all []*repository) map[string]*change {
+	planned := make(map[string]*change)
 	for _, r := range all {
-		tags += r.tags
 		for _, c := range r.changes {
 			if !c.routine {
 				planned[c.name(r.name)] = c
 			}
 		}
 	}
-	if len(planned) > 0 {
-		tags -= f.newTags(all)
-	}
-	ts := records.Now()
-	var updates []format.ListEntry
-	counted, stopped := make(map[string]bool), false
-	for e := range list.All() {
-		switch c := planned[e.Name]; {
-		case e.Size == admitted && f.now().Sub(e.Timestamp.Time()) < guardWindow:
-			counted[e.Name] = true
-			if len(e.Value) == 0 && c == nil {
-				// The follower has recently deleted this tag. Add it back to the total, because the
-				// limit is a percentage of that total, and deletions should not lower it.
-				tags++
+	return planned
+}
+
+// pastDecisions is what the stored decisions mean for the planned changes.
+type pastDecisions struct {
+	recent      map[string]bool // the changes that were admitted within guardWindow
+	deletedTags int             // the number of recent changes that have deleted a tag
+	confirmed   []string        // the planned changes that an operator has allowed
+	obsolete    []string        // the decisions whose changes are no longer planned
+	hitLimit    bool            // a change that exceeded the limit still awaits its confirmation
+}
+
+func (f *Follower) reviewDecisions(entries iter.Seq[format.ListEntry], planned map[string]*change, complete bool) pastDecisions {
+	past := pastDecisions{recent: make(map[string]bool)}
+	for e := range entries {
+		d := decisionOf(e)
+		c, isPlanned := planned[e.Name]
+		switch {
+		case d.verdict == admitted && f.now().Sub(e.Timestamp.Time()) < guardWindow:
+			past.recent[e.Name] = true
+			if d.target == "" && !isPlanned {
+				past.deletedTags++
 			}
-		case c == nil && !complete:
-			stopped = stopped || e.Size == heldByLimit
-		case c == nil:
-			updates = append(updates, format.Drop(e.Name, ts))
-		case string(e.Value) != string(c.to.Digest):
-			// The stored decision was about moving the tag to a different digest, so it does not
-			// apply to this change.
-		case e.Size == heldByLimit:
-			stopped = true
-		case e.Size == confirmed:
-			c.held, c.confirmed = false, true
-			delete(planned, e.Name)
+		case !isPlanned && complete:
+			past.obsolete = append(past.obsolete, e.Name)
+		case isPlanned && d.target != c.to.Digest:
+			// The decision was about another digest, so it does not apply to this change.
+		case d.verdict == heldByLimit:
+			past.hitLimit = true
+		case isPlanned && d.verdict == confirmed:
+			past.confirmed = append(past.confirmed, e.Name)
 		}
 	}
-	changed := len(counted)
+	return past
+}
+
+// exceedsLimit reports whether the recent and the planned changes exceed Options.MaxChanged.
+func (f *Follower) exceedsLimit(all []*repository, planned map[string]*change, past pastDecisions) bool {
+	changed := len(past.recent)
 	for name := range planned {
-		if !counted[name] {
+		if !past.recent[name] {
 			changed++
 		}
 	}
-	stopped = stopped || f.opt.MaxChanged < 100 && changed > max(minLimit, tags*f.opt.MaxChanged/100)
-	for name, c := range planned {
-		e := format.Add(name, ts)
-		e.Value = []byte(c.to.Digest)
-		if stopped {
-			e.Size = heldByLimit
-		} else if c.suspicion != "" {
-			e.Size = heldAsSuspicious
-		}
-		c.held = e.Size != admitted
-		if old, _ := list.Get(name); c.held && (old.Size != e.Size || string(old.Value) != string(e.Value)) || !c.held && !counted[name] {
-			updates = append(updates, e)
-		}
+	// The percentage refers to the tags that existed at the start of guardWindow.
+	tags := past.deletedTags - f.newTags(all)
+	for _, r := range all {
+		tags += r.tags
 	}
-	return appendAll(ctx, records, db.FollowChangesList(f.opt.Name), updates)
+	return f.opt.MaxChanged < 100 && changed > max(minLimit, tags*f.opt.MaxChanged/100)
 }
 
 // newTags counts the tags that have arrived within guardWindow, except for those of the initial
@@ -135,12 +193,12 @@ func Confirm(ctx context.Context, s *images.Store, source string, dryRun bool) (
 	ts := records.Now()
 	var updates []format.ListEntry
 	for e := range list.All() {
-		switch e.Size {
+		switch d := decisionOf(e); d.verdict {
 		case admitted:
 			updates = append(updates, format.Drop(e.Name, ts))
 		case heldByLimit, heldAsSuspicious:
-			e.Timestamp, e.Size = ts, confirmed
-			tags, updates = append(tags, e.Name), append(updates, e)
+			tags = append(tags, e.Name)
+			updates = append(updates, decision{confirmed, d.target}.entry(e.Name, ts))
 		}
 	}
 	if dryRun || len(tags) == 0 {
