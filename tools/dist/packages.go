@@ -53,7 +53,9 @@ func (r *release) packages(t target) error {
 		if err != nil {
 			return err
 		}
-		if err := writeFile(filepath.Join(r.out, packager.ConventionalFileName(info)), func(w io.Writer) error {
+		// GitHub would rename an asset with the tilde of a prerelease, and SHA256SUMS would miss it.
+		name := strings.ReplaceAll(packager.ConventionalFileName(info), "~", ".")
+		if err := writeFile(filepath.Join(r.out, name), func(w io.Writer) error {
 			return packager.Package(info, w)
 		}); err != nil {
 			return fmt.Errorf("%s: %w", format, err)
