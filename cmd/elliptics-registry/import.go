@@ -19,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/restore"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
@@ -196,7 +197,7 @@ func (f *importFlags) importInto(cmd *cobra.Command, newImporter func(*images.St
 		if settings.Config.Bucket.Local > 0 {
 			f.options.Room = bucket.NewRoom(store, s.Headroom)
 		}
-		return f.explainFullDisk(cmd.Context(), f.runImport(cmd, newImporter(store)))
+		return f.explainFullDisk(cmd.Context(), f.runImport(cmd, newImporter(store), settings.Policy.Access))
 	})
 }
 
@@ -232,7 +233,7 @@ func useTempStore(p *config.Parameters) (remove func() error, err error) {
 	return func() error { return os.RemoveAll(dir) }, nil
 }
 
-func (f *importFlags) runImport(cmd *cobra.Command, im *importer.Importer) error {
+func (f *importFlags) runImport(cmd *cobra.Command, im *importer.Importer, rules *policy.Access) error {
 	show := cli.StartProgress(cmd, f.report.Quiet)
 	defer show.End()
 	show.Follow(func() cli.Stage { return transferStage("importing", im.Progress()) })
@@ -247,6 +248,7 @@ func (f *importFlags) runImport(cmd *cobra.Command, im *importer.Importer) error
 	if ended == nil || len(report.Repositories) > 0 || report.ProblemCount > 0 {
 		printImported(f.report.Text(cmd.OutOrStdout()), report, f.report.Quiet)
 	}
+	warnOfUnreadable(cmd, report, rules)
 	if err := f.report.Write(cmd.OutOrStdout(), report); err != nil || ended != nil {
 		return errors.Join(ended, err)
 	}
@@ -254,6 +256,28 @@ func (f *importFlags) runImport(cmd *cobra.Command, im *importer.Importer) error
 		return cli.ProblemsError{Err: fmt.Errorf("cannot import %s for the reasons above", cli.Plural(n, "item"))}
 	}
 	return nil
+}
+
+// warnOfUnreadable warns if the access rules hide imported repositories from everybody.
+func warnOfUnreadable(cmd *cobra.Command, report *importer.Report, rules *policy.Access) {
+	if rules == nil {
+		return
+	}
+	var hidden []string
+	for _, r := range report.Repositories {
+		if r.Manifests > 0 && !rules.HasReaders(r.Repository) {
+			hidden = append(hidden, r.Repository)
+		}
+	}
+	if len(hidden) == 0 {
+		return
+	}
+	const maxNames = 5
+	names := strings.Join(hidden[:min(len(hidden), maxNames)], ", ")
+	if len(hidden) > maxNames {
+		names += fmt.Sprintf(", and %d more", len(hidden)-maxNames)
+	}
+	cmd.PrintErrf("warning: no rule lets anybody pull %s; add a rule to policy.access, and reload the registry\n", names)
 }
 
 // defaultJobs is the number of blobs that a command transfers in parallel.

@@ -96,3 +96,22 @@ func TestImportFromOwnDataDirectory(t *testing.T) {
 	require.NotContains(t, r.out, "nothing to convert")
 	require.Contains(t, r.out+r.errOut, "imported 0 manifests")
 }
+
+func TestImportWarnsIfNobodyMayPull(t *testing.T) {
+	t.Chdir(t.TempDir())
+	writeLayout(t, "layout")
+	filetest.Write(t, "users", "")
+	filetest.Write(t, "registry.yml", `version: 0.1
+storage: {elliptics: {embedded: data}}
+auth: {htpasswd: {path: users, realm: registry}}
+policy:
+  access:
+    - {name: team, repositories: ["team/**", "home/{user}/**"], push: [users]}
+    - {name: upkeep, repositories: ["**"], delete: [anna], scan: ["robot:scanner"]}
+`)
+	for repository, isHidden := range map[string]bool{"team/app": false, "home/bert/app": false, "library/redis": true} {
+		r := runCommand(t, "import", "layout", repository, "--config", "registry.yml")
+		require.Contains(t, r.out, "imported 1 manifest", r.errOut)
+		require.Equal(t, isHidden, strings.Contains(r.errOut, "no rule lets anybody pull "+repository), r.errOut)
+	}
+}

@@ -122,6 +122,17 @@ func (a *Access) Allows(u User, repository string, action Action) (rule string, 
 	return "", false
 }
 
+// HasReaders reports whether any rule grants Pull or Push in a repository. It counts a home as
+// readable, because its owner may be added later.
+func (a *Access) HasReaders(repository string) bool {
+	matches := func(pattern string) bool {
+		return doublestar.MatchUnvalidated(strings.ReplaceAll(pattern, userInPath, "*"), repository)
+	}
+	return a != nil && slices.ContainsFunc(a.Rules, func(r AccessRule) bool {
+		return len(r.Pull)+len(r.Push) > 0 && slices.ContainsFunc(r.Repositories, matches)
+	})
+}
+
 // HasScanners reports whether any rule permits the action Scan.
 func (a *Access) HasScanners() bool {
 	return a != nil && slices.ContainsFunc(a.Rules, func(r AccessRule) bool { return len(r.Scan) > 0 })
