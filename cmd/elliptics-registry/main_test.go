@@ -184,3 +184,10 @@ func runInBackground(t *testing.T, s *server.Server) (stop func()) {
 	t.Cleanup(stop)
 	return stop
 }
+
+// setForTest changes a global variable until the end of a test, which must not be parallel.
+func setForTest(t *testing.T, variable *string, value string) {
+	before := *variable
+	t.Cleanup(func() { *variable = before })
+	*variable = value
+}

@@ -33,8 +33,8 @@ type imageOperator interface {
 	Free(ctx context.Context, repository string) (imageadmin.FreedQuota, error)
 }
 
-// registryTarget is the registry of a command: the one at a leading URL, or else the local one. No
-// environment variable sets the URL, because it could redirect an existing script.
+// registryTarget is the registry of a command: the one at a leading URL, or else the local one, or
+// else the one in urlVariable.
 type registryTarget struct {
 	family   commandFamily
 	needsURL bool // the command cannot open the local storage
@@ -65,6 +65,9 @@ func (t *registryTarget) attach(cmd *cobra.Command) {
 		t.url, args = cutURL(args)
 		hasOnlyURL := t.url != "" && len(args) == 0 && t.fits(args)
 		args = t.acceptPasted(args)
+		if err := t.useDefaultURL(args); err != nil {
+			return err
+		}
 		err := t.check(args)
 		if err == nil {
 			err = run(cmd, args)
@@ -80,9 +83,6 @@ func (t *registryTarget) attach(cmd *cobra.Command) {
 // check returns a usage error if the arguments after the URL do not fit the command, or if it mixes
 // the two ways to reach a registry.
 func (t *registryTarget) check(args []string) error {
-	given := t.cmd.Flags().Changed
-	needsToken := given("token-file") && t.family != statusFamily // A local status may need a login.
-	hasRemoteFlag := needsToken || given("ca")
 	lacksURL := t.url == "" && t.needsURL
 	switch {
 	case lacksURL && len(args) > 0:
@@ -93,7 +93,7 @@ func (t *registryTarget) check(args []string) error {
 		return cli.Usagef("the registry's URL must be the first argument")
 	case t.url != "" && t.hasLocalFlag():
 		return cli.Usagef("a URL cannot be combined with --config or --data")
-	case t.url == "" && hasRemoteFlag:
+	case t.url == "" && t.hasRemoteFlag():
 		return cli.Usagef("--token-file and --ca need the registry's URL as the first argument")
 	}
 	return nil
@@ -103,6 +103,12 @@ func (t *registryTarget) fits(args []string) bool { return t.checkArgs(t.cmd, ar
 
 func (t *registryTarget) hasLocalFlag() bool {
 	return t.cmd.Flags().Changed("config") || t.cmd.Flags().Changed("data")
+}
+
+func (t *registryTarget) hasRemoteFlag() bool {
+	given := t.cmd.Flags().Changed
+	needsToken := given("token-file") && t.family != statusFamily // A local status may need a login.
+	return needsToken || given("ca")
 }
 
 func cutURL(args []string) (address string, rest []string) {
