@@ -88,7 +88,7 @@ To try it: elliptics-registry serve`,
 	}
 	collect := garbageCollectCommand()
 	acceptOldFlags(collect)
-	addGroup(root, "Run", initCommand(), serveCommand(), statusCommand(), probeCommand(), dismissCommand(), healthCommand(), clusterCommand())
+	addGroup(root, "Run", serveCommand(), initCommand(), statusCommand(), probeCommand(), dismissCommand(), healthCommand(), clusterCommand())
 	addGroup(root, "Manage images", lsCommand(), rmCommand(), historyCommand(), undeleteCommand(), repositoryCommand(), purgeCommand(), runningCommand(), mirrorCommand(), followCommand())
 	addGroup(root, "Search and scan", searchCommand(), scanCommand(), exceptionCommand())
 	addGroup(root, "Maintain the storage", duCommand(), collect, fsckCommand(), scrubCommand())
@@ -98,6 +98,8 @@ To try it: elliptics-registry serve`,
 	root.AddCommand(versionCommand(), manCommand())
 	root.SetVersionTemplate(versionLine() + "\n")
 	new(logFormat).add(root)
+	addSynonyms(root)
+	markURLCommands(root)
 	cli.CheckUsage(root)
 	return root
 }

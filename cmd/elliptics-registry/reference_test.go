@@ -19,6 +19,8 @@ const referenceIntroduction = `# Commands
 
 ~elliptics-registry help COMMAND~ and the man pages explain each command in detail. ~elliptics-registry completion bash~ prints a script for shell completion, also for zsh, fish, and PowerShell.
 
+The verbs ~ls~ and ~list~ are interchangeable in every command. So are ~rm~, ~remove~, and ~delete~, and also ~add~ and ~create~.
+
 | exit status | meaning |
 | --- | --- |
 | 0 | The command succeeded. |

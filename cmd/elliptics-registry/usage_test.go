@@ -102,5 +102,5 @@ func TestVersionAndHelp(t *testing.T) {
 func TestHelpGroupsCommands(t *testing.T) {
 	help := runCommand(t, "--help").out
 	require.Regexp(t, `\nRun:\n(  .*\n)*  serve `, help)
-	require.Regexp(t, `\nAdditional Commands:\n  help .*\n  version .*\n\n`, help)
+	require.Regexp(t, `\nAdditional Commands:\n  version .*\n  help .*\n\n`, help)
 }

@@ -1,0 +1,37 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+func TestHelpStartsWithServeAndMarksURLs(t *testing.T) {
+	help := mustRun(t, "--help").out
+	assert.Regexp(t, `Run:\n  serve +\w.*\n  init +\w`, help)
+	assert.Regexp(t, `\n  token +\* \w`, help)
+	assert.Contains(t, help, urlVariable)
+	assert.Regexp(t, `(?s)\n  pull +\w.*\n  block +\* \w`, mustRun(t, "mirror", "--help").out)
+	assert.NotContains(t, mustRun(t, "bucket", "--help").out, urlVariable)
+}
+
+func TestNounsAcceptTheSameVerbs(t *testing.T) {
+	root := command()
+	for typed, meant := range map[string]string{
+		"user ls": "list", "user create": "add", "user delete": "rm", "token add": "create", "token remove": "revoke",
+		"repository delete": "rm", "cluster rm": "remove", "exception delete": "withdraw",
+	} {
+		cmd, _, err := root.Find(strings.Fields(typed))
+		require.NoError(t, err)
+		assert.Equal(t, meant, cmd.Name(), typed)
+	}
+	eachCommand(root, func(cmd *cobra.Command, name string) {
+		for _, verb := range append([]string{cmd.Name()}, cmd.Aliases...) {
+			found, _, _ := cmd.Parent().Find([]string{verb})
+			assert.Same(t, cmd, found, "another command has the name %q of %q", verb, name)
+		}
+	})
+}
