@@ -29,8 +29,8 @@ const (
 )
 
 // guideShell precedes each command of the guide. It answers the prompts, chooses a self-signed
-// certificate, and replaces Docker with Podman unless Docker runs. Exported variables last until
-// the next command.
+// certificate, and replaces Docker with Podman unless Docker runs. On the server, exported variables
+// last until the end of a block, because a reader may open a new shell for each one.
 const guideShell = `
 cd /root
 touch .variables; . ./.variables; trap 'export -p > /root/.variables' EXIT
@@ -160,6 +160,7 @@ func (r *guideReader) service(unit string) *exec.Cmd {
 // output. If the block shows output, the commands must print it.
 func (r *guideReader) follow(page, name string) string {
 	r.t.Helper()
+	r.server.run("rm", "-f", "/root/.variables")
 	var got, want string
 	for line := range strings.Lines(markedBlock(r.t, page, name)) {
 		switch prompt, script, _ := strings.Cut(line, " "); prompt {
@@ -261,6 +262,7 @@ func (r *guideReader) backUp(s3 *s3Server) {
 	r.server.appendTo("/etc/default/elliptics-registry", credentials.Replace(markedBlock(r.t, backupPage, "credentials")))
 	r.server.appendTo(packagedConfig, markedBlock(r.t, backupPage, "bucket"))
 	r.follow(backupPage, "sync")
+	r.follow(peoplePage, "reload") // The commands of earlier pages still work.
 	r.follow(backupPage, "export")
 	r.follow(backupPage, "checks")
 	require.Contains(r.t, r.follow(backupPage, "drill"), "team/app")

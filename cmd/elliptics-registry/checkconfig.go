@@ -23,6 +23,7 @@ import (
 
 const checkConfigHelp = `Check a configuration file and the files that it names, without starting anything.
 Without FILE, check the configuration of the installed package, or else ./config.yml.
+For the package's bucket, the key may also be in /etc/default/elliptics-registry.
 
 The command fails for the errors that keep "serve" from starting, and for values that
 cannot mean what they appear to, which "serve" only logs. It warns about questionable
@@ -142,11 +143,11 @@ func (f *checkConfigFlags) check(cmd *cobra.Command, s *config.Settings) (found 
 }
 
 func summarizeConfig(s *config.Settings) string {
-	where := "embedded node in " + s.Storage.Embedded
+	summary := fmt.Sprintf("listens on %s; embedded node in %s", s.Config.HTTP.Addr, s.Storage.Embedded)
 	if len(s.Storage.Nodes) > 0 {
-		where = "nodes " + strings.Join(s.Storage.Nodes, " ")
+		nodes := strings.Join(s.Storage.Nodes, " ")
+		summary = fmt.Sprintf("listens on %s; nodes %s, groups %v, namespace %s", s.Config.HTTP.Addr, nodes, s.Storage.Groups, s.Storage.Namespace)
 	}
-	summary := fmt.Sprintf("listens on %s; %s, groups %v, namespace %s", s.Config.HTTP.Addr, where, s.Storage.Groups, s.Storage.Namespace)
 	if machines := s.Storage.Cluster; len(machines) > 0 {
 		summary += fmt.Sprintf("; cluster of %s (%s), not contacted", cli.Plural(len(machines), "machine"), strings.Join(machines, ", "))
 	}

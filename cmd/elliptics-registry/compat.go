@@ -13,7 +13,7 @@ import (
 )
 
 // loadConfig loads a configuration file. acceptDistribution changes it.
-var loadConfig = config.Load
+var loadConfig = loadWithServiceKey
 
 // acceptDistribution makes the program accept Distribution's command lines and settings, if it is
 // called "registry" or runs in the compat image. It returns the arguments for root. Outside that

@@ -18,7 +18,8 @@ const CloudRole = "aws"
 // credentialsError is a failure to obtain credentials, as opposed to a failure of the bucket.
 type credentialsError struct{ error }
 
-var errNoCredentials = errors.New("no credentials for the bucket; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, " +
+// ErrNoCredentials means that no variable, file, or role supplies a key.
+var ErrNoCredentials = errors.New("no credentials for the bucket; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, " +
 	"or AWS_SHARED_CREDENTIALS_FILE, or set REGISTRY_BUCKET_CREDENTIALS=aws for the role of a cloud instance")
 
 // getenv returns an environment variable without surrounding white space, because values from
@@ -68,5 +69,5 @@ func findCredentials(opt Options) (*credentials.Credentials, string, error) {
 	case errors.Is(err, errNoProfile):
 		return nil, "", err
 	}
-	return nil, "", errNoCredentials
+	return nil, "", ErrNoCredentials
 }

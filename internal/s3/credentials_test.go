@@ -156,7 +156,7 @@ func TestWebIdentity(t *testing.T) {
 func TestRoleByDefault(t *testing.T) {
 	ClearEnvironment(t)
 	_, _, err := findCredentials(Options{})
-	require.ErrorIs(t, err, errNoCredentials)
+	require.ErrorIs(t, err, ErrNoCredentials)
 	_, source, err := findCredentials(Options{RoleByDefault: true})
 	require.NoError(t, err)
 	require.Equal(t, "the cloud role", source)
