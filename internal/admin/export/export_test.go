@@ -206,16 +206,23 @@ func TestExportCleansUpAfterKilledExport(t *testing.T) {
 	parent := t.TempDir()
 	name := filepath.Join(parent, "images.tar")
 	killed := filepath.Join(parent, workPrefix+"1")
-	require.NoError(t, os.Mkdir(killed, 0o700))
-	for _, file := range []string{workLock, "images.tar"} {
-		require.NoError(t, os.WriteFile(filepath.Join(killed, file), nil, 0o600))
+	// A kill leaves the files of a running export, without its lock.
+	first := NewExporter(s, ExportOptions{NoSync: true})
+	first.afterMoment = func() {
+		work, err := filepath.Glob(filepath.Join(parent, workPrefix+"*"))
+		require.NoError(t, err)
+		require.Len(t, work, 1)
+		require.NoError(t, os.CopyFS(killed, os.DirFS(work[0])))
 	}
+	_, err := first.Run(t.Context(), name)
+	require.NoError(t, err)
+	require.DirExists(t, killed)
 	running := NewExporter(s, ExportOptions{NoSync: true})
 	running.afterMoment = func() {
 		require.NoDirExists(t, killed)
 		runExport(t, s, name, ExportOptions{Verify: true})
 	}
-	_, err := running.Run(t.Context(), name)
+	_, err = running.Run(t.Context(), name)
 	require.NoError(t, err)
 	files, err := os.ReadDir(parent)
 	require.NoError(t, err)

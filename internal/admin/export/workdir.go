@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 )
 
 const (
@@ -13,12 +14,14 @@ const (
 	// after it is locked, because another export could otherwise mistake it for an abandoned
 	// directory and remove it.
 	unlockedPrefix = ".new-export-"
-	workLock       = ".lock" // the lock file; its name cannot collide with a repository name
+	workLock       = ".lock"
+	// workFiles is the subdirectory for the export, which removes it before each attempt.
+	workFiles = "files"
 )
 
-// newWorkDir creates a locked work directory in parent, and returns a function that removes the
-// directory. newWorkDir also removes the work directories of killed exports.
-func newWorkDir(parent string) (dir string, remove func() error, err error) {
+// newWorkDir creates a locked work directory in parent. It returns the path for the export's files,
+// and a function that removes everything. It also removes the work directories of killed exports.
+func newWorkDir(parent string) (files string, remove func() error, err error) {
 	removeAbandoned(parent)
 	unlocked, err := os.MkdirTemp(parent, unlockedPrefix)
 	if err != nil {
@@ -28,14 +31,34 @@ func newWorkDir(parent string) (dir string, remove func() error, err error) {
 	if err != nil {
 		return "", nil, errors.Join(err, os.RemoveAll(unlocked))
 	}
-	dir = filepath.Join(parent, workPrefix+strings.TrimPrefix(filepath.Base(unlocked), unlockedPrefix))
+	dir := filepath.Join(parent, workPrefix+strings.TrimPrefix(filepath.Base(unlocked), unlockedPrefix))
 	if _, err = lock(f); err == nil {
 		err = os.Rename(unlocked, dir)
 	}
 	if err != nil {
-		return "", nil, errors.Join(err, os.RemoveAll(unlocked), f.Close())
+		return "", nil, errors.Join(err, f.Close(), removeClosed(unlocked))
 	}
-	return dir, func() error { return errors.Join(os.RemoveAll(dir), f.Close()) }, nil
+	return filepath.Join(dir, workFiles), func() error { return errors.Join(f.Close(), removeWorkDir(dir)) }, nil
+}
+
+// removeWorkDir removes the lock file last, so that the next export finishes an interrupted removal.
+func removeWorkDir(dir string) error {
+	if err := removeClosed(filepath.Join(dir, workFiles)); err != nil {
+		return err
+	}
+	return removeClosed(dir)
+}
+
+// removeClosed removes a directory whose files have been closed. NFS and FUSE keep a deleted file
+// under a hidden name while it is open, and may process its closing a moment later.
+func removeClosed(dir string) error {
+	for range 10 {
+		if os.RemoveAll(dir) == nil {
+			return nil
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
+	return os.RemoveAll(dir)
 }
 
 // removeAbandoned removes the work directories of exports that are no longer running. It ignores
@@ -45,7 +68,7 @@ func removeAbandoned(parent string) {
 	for _, f := range files {
 		dir := filepath.Join(parent, f.Name())
 		if strings.HasPrefix(f.Name(), workPrefix) && isAbandoned(filepath.Join(dir, workLock)) {
-			_ = os.RemoveAll(dir)
+			_ = removeWorkDir(dir)
 		}
 	}
 }
