@@ -2,7 +2,6 @@ package db
 
 import (
 	"cmp"
-	stdjson "encoding/json"
 	"errors"
 	"fmt"
 	"mime"
@@ -148,8 +147,7 @@ func parse(content []byte, contentType string, strict bool, validation *Validati
 		if strict {
 			return invalid("%v", err)
 		}
-		p = parsed{}
-		if lenient := stdjson.Unmarshal(content, &p); lenient != nil { // retry with encoding/json, as other registries and clients parse it
+		if unmarshalLeniently(content, &p) != nil {
 			return invalid("%v", err)
 		}
 	}
@@ -203,7 +201,7 @@ func parse(content []byte, contentType string, strict bool, validation *Validati
 		d.Subject = p.Subject.Digest
 	}
 	if len(p.Layers)+len(p.Blobs)+len(p.Manifests) > maxReferences {
-		return invalid("it names more than %d blobs or manifests", maxReferences)
+		return invalid("%v", errTooManyReferences)
 	}
 	seen := make(map[digest.Digest]int)
 	add := func(field string, x *v1.Descriptor, child bool) error {
@@ -247,10 +245,12 @@ func parse(content []byte, contentType string, strict bool, validation *Validati
 // encoding/json would treat "layers" and "Layers" as the same field, and use the last one. A
 // manifest with both fields could then hide its real layers from the registry.
 func unmarshal(content []byte, v any) error {
-	err := json.Unmarshal(content, v, jsontext.AllowInvalidUTF8(true))
+	err := json.Unmarshal(content, v, strictOptions(len(content)))
 	var typ *json.SemanticError
 	var syntax *jsontext.SyntacticError
 	switch {
+	case errors.Is(err, errTooManyReferences):
+		return errTooManyReferences
 	case errors.As(err, &typ) && typ.JSONPointer == "":
 		return errors.New("not a JSON object")
 	case errors.As(err, &typ):
