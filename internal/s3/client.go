@@ -2,6 +2,7 @@ package s3
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/md5"
 	"encoding/base64"
@@ -11,6 +12,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -40,6 +42,7 @@ type client struct {
 	credentials string             // describes the source of the credentials
 	encryption  encrypt.ServerSide // the encryption that uploads request; nil for the bucket's default
 	versions    *versionDetector
+	successes   atomic.Uint64 // tells throttled requests that others make progress
 
 	downloadTimeout time.Duration
 }
@@ -50,9 +53,11 @@ func (c *client) String() string { return c.location.String() }
 // body in bytes, and a larger body gets more time. permission is the IAM action that error messages
 // name.
 func (c *client) do(ctx context.Context, permission, key string, size int, send func(ctx context.Context, key string) error) error {
-	limited, cancel := context.WithTimeout(ctx, stallTimeout+time.Duration(size/slowestUpload)*time.Second)
-	defer cancel()
-	return c.explain(ctx, permission, key, send(limited, c.location.key(key)))
+	return c.backOff(ctx, func() error {
+		limited, cancel := context.WithTimeout(ctx, stallTimeout+time.Duration(size/slowestUpload)*time.Second)
+		defer cancel()
+		return c.explain(ctx, permission, key, send(limited, c.location.key(key)))
+	})
 }
 
 // watchdog cancels a request that waits for the server for longer than a timeout. It is paused
@@ -88,7 +93,15 @@ func (c *client) Put(ctx context.Context, key string, content []byte) error {
 	})
 }
 
-func (c *client) Get(ctx context.Context, key string, offset, length int64) (io.ReadCloser, int64, error) {
+func (c *client) Get(ctx context.Context, key string, offset, length int64) (body io.ReadCloser, size int64, err error) {
+	err = c.backOff(ctx, func() (err error) {
+		body, size, err = c.get(ctx, key, offset, length)
+		return err
+	})
+	return body, size, err
+}
+
+func (c *client) get(ctx context.Context, key string, offset, length int64) (io.ReadCloser, int64, error) {
 	var opt minio.GetObjectOptions
 	if length >= 0 {
 		opt.Set("Range", fmt.Sprintf("bytes=%d-%d", offset, offset+length-1))
@@ -148,10 +161,25 @@ func ignoreNotFound(err error) error {
 }
 
 func (c *client) List(ctx context.Context, prefix string, f func(Object) error) error {
+	after := ""
+	var stopped error // An error of f must not resume the listing, even if it is about throttling.
+	err := c.backOff(ctx, func() error {
+		return c.list(ctx, prefix, after, func(o Object) bool {
+			c.countSuccess(ctx)
+			after = c.location.key(o.Key)
+			stopped = f(o)
+			return stopped == nil
+		})
+	})
+	return cmp.Or(stopped, err)
+}
+
+// list calls f for the objects whose full keys sort after the given one, until f returns false.
+func (c *client) list(ctx context.Context, prefix, after string, f func(Object) bool) error {
 	watched, dog := startWatchdog(ctx, stallTimeout)
 	defer dog.close()
 	root, noOwner := c.location.key(""), false
-	opt := minio.ListObjectsOptions{Prefix: root + prefix, Recursive: true, FetchOwner: &noOwner}
+	opt := minio.ListObjectsOptions{Prefix: root + prefix, StartAfter: after, Recursive: true, FetchOwner: &noOwner}
 	for o := range c.core.ListObjectsIter(watched, c.location.Bucket, opt) {
 		if o.Err != nil {
 			return c.explain(ctx, "s3:ListBucket", prefix, o.Err)
@@ -160,8 +188,8 @@ func (c *client) List(ctx context.Context, prefix string, f func(Object) error) 
 			continue
 		}
 		dog.pause()
-		if err := f(Object{strings.TrimPrefix(o.Key, root), o.Size, o.LastModified}); err != nil {
-			return err
+		if !f(Object{strings.TrimPrefix(o.Key, root), o.Size, o.LastModified}) {
+			return nil
 		}
 		dog.resume()
 	}
@@ -226,6 +254,7 @@ func (c *client) AbortUpload(ctx context.Context, u Upload) error {
 
 func (c *client) Uploads(ctx context.Context) (uploads []Upload, err error) {
 	err = c.do(ctx, "s3:ListBucketMultipartUploads", "", 0, func(ctx context.Context, root string) error {
+		uploads = nil
 		var page minio.ListMultipartUploadsResult
 		for first := true; first || page.IsTruncated && len(page.Uploads) > 0; first = false {
 			if page, err = c.core.ListMultipartUploads(ctx, c.location.Bucket, root, page.NextKeyMarker, page.NextUploadIDMarker, "", 1000); err != nil {

@@ -16,8 +16,9 @@ import (
 // requestError is the error of a failed request. Its text is one line that says what failed and how
 // to fix it.
 type requestError struct {
-	text     string
-	notFound bool
+	text      string
+	notFound  bool
+	throttled bool
 }
 
 func (e *requestError) Error() string { return e.text }
@@ -50,7 +51,7 @@ func (c *client) explain(ctx context.Context, permission, key string, err error)
 	if response.StatusCode == 0 {
 		return &requestError{text: c.explainNetwork(err)}
 	}
-	return &requestError{text: c.explainResponse(permission, &response)}
+	return &requestError{text: c.explainResponse(permission, &response), throttled: isThrottling(&response)}
 }
 
 func (c *client) explainNetwork(err error) string {
@@ -108,7 +109,7 @@ func (c *client) explainResponse(permission string, r *minio.ErrorResponse) stri
 		return fmt.Sprintf("%s cannot use the encryption key (%s); check bucket.encryption, and that the KMS key exists and is enabled", c.endpoint, excerpt(r.Message))
 	case r.StatusCode == http.StatusRequestEntityTooLarge:
 		return fmt.Sprintf("%s refuses large requests with status 413; raise the limit of the proxy in front of it, such as client_max_body_size of nginx", c.endpoint)
-	case r.StatusCode == http.StatusTooManyRequests, r.Code == "SlowDown":
+	case isThrottling(r):
 		return fmt.Sprintf("%s is throttling requests; if this continues, raise the server's request limit", c.endpoint)
 	case r.StatusCode >= 500:
 		return fmt.Sprintf("%s answered with status %d (%s); check the server", c.endpoint, r.StatusCode, excerpt(r.Message))

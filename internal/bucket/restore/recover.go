@@ -14,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
+	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -31,6 +32,7 @@ import (
 // images.Store first, because the old one may have cached data from the failed attempt. After any
 // other error, an operator must intervene.
 func (r *Restore) Recover(ctx context.Context) (_ *Report, err error) {
+	ctx = s3.WithBackoff(ctx)
 	begun, err := r.backup.Restoring(ctx)
 	if err != nil {
 		return nil, err

@@ -25,6 +25,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
+	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -120,6 +121,7 @@ func (r *Restore) IsAsking() bool { return r.asking.Load() }
 // until Run has succeeded. The report is nil if Run fails before it begins to copy. Run can fail
 // with bucket.ErrNotEmpty, ErrNoBackup, ErrChoice, or ErrNoRoom.
 func (r *Restore) Run(ctx context.Context) (_ *Report, err error) {
+	ctx = s3.WithBackoff(ctx)
 	begun, err := r.backup.Restoring(ctx)
 	if err != nil {
 		return nil, err

@@ -88,6 +88,7 @@ var ErrNoBackup = errors.New("holds no backup of a registry")
 
 // Open reads the catalog of a snapshot, and lists the blobs. The caller must close the Source.
 func Open(ctx context.Context, b *layout.Bucket, opt SourceOptions) (_ *Source, err error) {
+	ctx = s3.WithBackoff(ctx)
 	if _, err := b.ID(ctx); err != nil && !errors.Is(err, layout.ErrDamaged) {
 		return nil, err // The bucket is unreachable, or has a newer format.
 	}
@@ -193,7 +194,7 @@ func (s *Source) Open(ctx context.Context, repository string, d digest.Digest) (
 		return io.NopCloser(bytes.NewReader(content)), m.content.size, err
 	}
 	for _, o := range s.objects[db.PackDigest(d)] {
-		if r, size, err := s3.Open(ctx, s.bucket, layout.BlobKey(d, o.id)); !errors.Is(err, s3.ErrNotFound) {
+		if r, size, err := s3.Open(s3.WithBackoff(ctx), s.bucket, layout.BlobKey(d, o.id)); !errors.Is(err, s3.ErrNotFound) {
 			return r, size, err
 		}
 	}
