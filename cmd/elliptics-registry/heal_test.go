@@ -15,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
@@ -126,6 +127,74 @@ func TestPullHealsOnceTheBucketIsBack(t *testing.T) {
 	problemtest.Registry{URL: s.base}.Rehearse(t, "storage-content-lost", func(problem.Problem) { s.fake.Intercept(nil) })
 	s.run(0, "bucket sync")
 	s.requireHealed()
+}
+
+func TestRepairsDuringAnOutageAdviseNoDeletion(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	s := newHealingSite(t, 2)
+	s.damage(2)
+	s.stop()
+	for _, refused := range []string{"/", "/blobs/"} { // all requests, or only the downloads
+		s.fake.Intercept(func(w http.ResponseWriter, r *http.Request) bool {
+			if !strings.Contains(r.URL.Path, refused) {
+				return false
+			}
+			w.WriteHeader(http.StatusForbidden)
+			return true
+		})
+		for _, command := range []string{"scrub", "fsck --digests --offline --repair"} {
+			out := s.run(cli.StatusProblems, command)
+			require.Contains(t, out, "the bucket may have an intact copy")
+			require.NotContains(t, out, "delete")
+		}
+	}
+	s.fake.Intercept(nil)
+	s.run(0, "fsck --digests --offline --repair")
+	s.serve()
+	s.requireHealed()
+}
+
+func TestDamagedObjectIsReplacedAfterAPush(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	s := newHealingSite(t, 2)
+	b := layout.New(s.fake.Client(t))
+	for _, layer := range s.layers {
+		objects, err := b.ObjectsOf(t.Context(), digest.FromString(layer))
+		require.NoError(t, err)
+		require.NoError(t, b.Put(t.Context(), objects[0].Key, make([]byte, len(layer))))
+	}
+	s.damage(2)
+	require.Contains(t, s.run(cli.StatusProblems, "fsck --digests --repair"), "cannot use the copy")
+	s.run(cli.StatusProblems, "bucket sync")
+	for i, layer := range s.layers {
+		objects, err := b.ObjectsOf(t.Context(), digest.FromString(layer))
+		require.NoError(t, err)
+		require.Len(t, objects, 1, "nothing is deleted before the upload")
+		s.api().Push("app", registrytest.Image(layer), fmt.Sprint(i))
+	}
+	s.run(0, "bucket sync")
+	newBucketSite(t, s.fake).run(0, "restore s3://images/production --drill")
+}
+
+func TestLostLayerIsNotCalledRefilled(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	s := newEvictedSite(t)
+	s.serve()
+	s.run(0, "bucket sync")
+	deleteBlobObjects(t, s.fake.Client(t), s.layers[0])
+	problemtest.Registry{URL: s.base}.Await(t, "backup-layers-lost")
+	store, err := images.New(s.storage.Store(), images.Options{})
+	require.NoError(t, err)
+	require.Eventually(t, func() bool {
+		repairs, err := state.RepairsRecord.Load(t.Context(), store)
+		return err == nil && repairs.Value.Missing == ""
+	}, waitTimeout, 100*time.Millisecond)
+	repairs, err := state.RepairsRecord.Load(t.Context(), store)
+	require.NoError(t, err)
+	require.Zero(t, repairs.Value.Refilled)
 }
 
 func TestHealingRevivesNothing(t *testing.T) {

@@ -68,7 +68,7 @@ func missingObjectsProblem(url, missing string) problem.Problem {
 		"Check that no lifecycle rule or script deletes objects; "+refillAdvice)
 }
 
-const refillAdvice = `the registry uploads them again, at most once an hour, and "bucket sync" does so at once`
+const refillAdvice = `the registry uploads those that are intact on its disk, at most once an hour, and "bucket sync" does so at once`
 
 // lacksEvictedLayer inspects the reason's text, because that is all that a stored status keeps.
 func lacksEvictedLayer(p images.Problem) bool {

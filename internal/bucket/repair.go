@@ -70,7 +70,7 @@ func (b *Backup) heal(ctx context.Context, retries map[digest.Digest]time.Time) 
 	return next
 }
 
-// refill requests the sync that uploads missing objects, and records when that sync has finished.
+// refill requests the sync that uploads missing objects, and records the result of that sync.
 func (b *Backup) refill(ctx context.Context) error {
 	repairs, err := state.RepairsRecord.Load(ctx, b.store)
 	r := &repairs.Value
@@ -83,8 +83,15 @@ func (b *Backup) refill(ctx context.Context) error {
 	}
 	now := b.opt.Now()
 	if r.StillMissing(&saved.Value) == "" {
+		refilled, err := b.isRefilled(ctx, r, &saved.Value.Synced)
+		if err != nil {
+			return err
+		}
+		if refilled {
+			r.Refilled = now
+		}
 		r.Missing = ""
-		r.Refilled = now
+		r.Sample = nil
 		return repairs.Save(ctx)
 	}
 	requested, err := state.LastRequest(ctx, b.store)
@@ -94,9 +101,24 @@ func (b *Backup) refill(ctx context.Context) error {
 	if _, err := state.RequestSync(ctx, b.store); err != nil {
 		return err
 	}
-	b.opt.Logger.Warn("objects have disappeared from the bucket; uploading them again", "missing", r.Missing)
+	b.opt.Logger.Warn("objects have disappeared from the bucket; uploading those that the disk has", "missing", r.Missing)
 	r.Requested = now
 	return repairs.Save(ctx)
+}
+
+// isRefilled reports whether a finished sync has uploaded missing objects, and has lost none. Some
+// blobs of the sample may stay missing, because the backup omits deleted images.
+func (b *Backup) isRefilled(ctx context.Context, r *state.Repairs, synced *state.Checkpoint) (bool, error) {
+	if synced.ProblemCount > 0 {
+		return false, nil
+	}
+	for _, d := range r.Sample {
+		objects, err := b.bucket.ObjectsOf(ctx, d)
+		if err != nil || len(objects) > 0 {
+			return err == nil, err
+		}
+	}
+	return len(r.Sample) == 0, nil
 }
 
 // RepairNotices reports the recent repairs, because their causes may still exist.

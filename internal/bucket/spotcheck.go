@@ -22,6 +22,8 @@ const (
 	sampleSize = 800
 	// sampledKeys is how many objects of the newest snapshot a spot check looks for.
 	sampledKeys = 4
+	// recordedBlobs limits state.Repairs.Sample.
+	recordedBlobs = 16
 	// spotCheckTimeout limits a spot check. The backup itself reports a bucket that hangs.
 	spotCheckTimeout = 2 * time.Second
 )
@@ -67,28 +69,29 @@ func (b *Backup) checkObjects(ctx context.Context, u *uploader, prefix string) (
 	if known := repairs.Value.StillMissing(&saved.Value); known != "" || err != nil {
 		return known, err
 	}
-	missing, err = b.findMissing(ctx, u, prefix)
+	missing, blobs, err := b.findMissing(ctx, u, prefix)
 	if missing == "" || err != nil {
 		return "", err
 	}
 	repairs.Value.Missing = missing
+	repairs.Value.Sample = blobs[:min(len(blobs), recordedBlobs)]
 	repairs.Value.Request = saved.Value.Synced.Request + 1
 	return missing, repairs.Save(ctx)
 }
 
-func (b *Backup) findMissing(ctx context.Context, u *uploader, prefix string) (string, error) {
+func (b *Backup) findMissing(ctx context.Context, u *uploader, prefix string) (description string, blobs []digest.Digest, _ error) {
 	lost, err := b.findLost(ctx, u.snapshotKeys())
 	if err != nil {
-		return "", err
+		return "", nil, err
 	}
 	if slices.Contains(u.snapshotKeys(), lost) { // Objects of earlier snapshots can expire.
-		return "the newest snapshot needs " + lost, nil
+		return "the newest snapshot needs " + lost, nil, nil
 	}
-	n, err := b.countMissing(ctx, prefix, u.blobsWithPrefix(prefix))
-	if n == 0 || err != nil {
-		return "", err
+	blobs, err = b.missingBlobs(ctx, prefix, u.blobsWithPrefix(prefix))
+	if len(blobs) == 0 || err != nil {
+		return "", nil, err
 	}
-	return fmt.Sprintf("a sample lacks %d of its blobs", n), nil
+	return fmt.Sprintf("a sample lacks %d of its blobs", len(blobs)), blobs, nil
 }
 
 // blobsWithPrefix returns the inventory's blobs whose digests have a hexadecimal prefix.
@@ -107,26 +110,26 @@ func (u *uploader) blobsWithPrefix(prefix string) map[digest.Digest]bool {
 	return blobs
 }
 
-// countMissing returns how many of the expected blobs the registry has and the bucket lacks. It
+// missingBlobs returns those of the expected blobs that the registry has and the bucket lacks. It
 // modifies expected.
-func (b *Backup) countMissing(ctx context.Context, prefix string, expected map[digest.Digest]bool) (missing int, _ error) {
+func (b *Backup) missingBlobs(ctx context.Context, prefix string, expected map[digest.Digest]bool) (missing []digest.Digest, _ error) {
 	if len(expected) == 0 {
-		return 0, nil
+		return nil, nil
 	}
 	err := b.bucket.BlobsWithPrefix(ctx, "sha256/"+prefix, func(d digest.Digest, _ s3.Object) error {
 		delete(expected, d)
 		return nil
 	})
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	for d := range expected {
 		isNeeded, err := b.store.KnowsBlob(ctx, d) // A sweep or a purge deletes the others.
 		if err != nil {
-			return 0, err
+			return nil, err
 		}
 		if isNeeded {
-			missing++
+			missing = append(missing, d)
 		}
 	}
 	return missing, nil

@@ -2,12 +2,15 @@ package fsck
 
 import (
 	"context"
+	"errors"
+	"strings"
 
 	"github.com/opencontainers/go-digest"
 
 	backup "github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -57,6 +60,11 @@ func (r *run) heal(ctx context.Context, isComplete bool) {
 	if isComplete && len(deferred) > 0 {
 		if err := r.healFromBucket(ctx, bySubject); err != nil {
 			r.records.Options().Logger.Warn("cannot look for intact copies in the bucket", "error", err)
+			for _, unchecked := range bySubject {
+				for _, f := range unchecked {
+					describeUnchecked(f, err)
+				}
+			}
 		}
 	}
 	for _, f := range deferred {
@@ -70,8 +78,8 @@ func (r *run) heal(ctx context.Context, isComplete bool) {
 	}
 }
 
-// healFromBucket updates the findings that it repairs. It visits every blob in the bucket, because
-// an ID does not reveal its blob.
+// healFromBucket updates the findings whose blobs the bucket has, and removes them from bySubject.
+// It visits every blob in the bucket, because an ID does not reveal its blob.
 func (r *run) healFromBucket(ctx context.Context, bySubject map[string][]*check.Finding) error {
 	store, err := images.New(r.records, r.opt.Images)
 	if err != nil {
@@ -106,7 +114,17 @@ func (r *run) healFromBucket(ctx context.Context, bySubject map[string][]*check.
 	})
 }
 
+// describeUnchecked keeps a finding from advising the deletion of images that may be repairable.
+func describeUnchecked(f *check.Finding, failure error) {
+	f.Detail = strings.TrimPrefix(f.Detail+"; cannot check the bucket: "+failure.Error(), "; ")
+	f.Remedy = "the bucket may have an intact copy, so run the same command again when it is available, or push the image again"
+}
+
 func (r *run) describeHealing(f *check.Finding, d digest.Digest, failure error) {
+	if errors.Is(failure, s3.ErrUnavailable) {
+		describeUnchecked(f, failure)
+		return
+	}
 	if failure != nil {
 		f.Detail += "; cannot use the copy in the bucket: " + failure.Error()
 		return

@@ -3,6 +3,7 @@ package evict
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/opencontainers/go-digest"
 
@@ -25,12 +26,44 @@ func Heal(ctx context.Context, store *images.Store, b *layout.Bucket, d digest.D
 	err = errMissingObject
 	for _, o := range objects {
 		err = healFrom(ctx, store, b, o.Key, damaged)
+		if errors.Is(err, images.ErrDigestMismatch) {
+			err = retryOrCondemn(ctx, store, b, o.Key, damaged)
+		}
 		wasOvertaken := errors.Is(err, kv.ErrStale) && isRepairedOrDeleted(ctx, store, d)
 		if err == nil || wasOvertaken {
 			return nil
 		}
 	}
 	return err
+}
+
+// retryOrCondemn downloads a mismatching object again, because the network may have damaged it. If
+// it is still wrong, it is condemned, so that the backup uploads the blob after the next push. This
+// deletes nothing, because a sweep keeps all objects of a blob that the registry knows.
+func retryOrCondemn(ctx context.Context, store *images.Store, b *layout.Bucket, key string, damaged *format.Record) error {
+	s, err := ownState(ctx, store, b)
+	if err != nil {
+		return err
+	}
+	sweeps, condemned, err := b.Condemned(ctx)
+	if err != nil {
+		return err
+	}
+	if condemned[key] || !s.MayWrite() {
+		return images.ErrDigestMismatch
+	}
+	mismatch := healFrom(ctx, store, b, key, damaged)
+	if !errors.Is(mismatch, images.ErrDigestMismatch) {
+		return mismatch
+	}
+	err = b.Condemn(ctx, sweeps, []string{key})
+	if err == nil {
+		_, err = state.RequestSync(ctx, store) // The backup still relies on the object.
+	}
+	if err != nil {
+		return fmt.Errorf("%w, and the damage cannot be recorded: %w", mismatch, err)
+	}
+	return mismatch
 }
 
 func isRepairedOrDeleted(ctx context.Context, store *images.Store, d digest.Digest) bool {

@@ -45,7 +45,7 @@ func (i Inspector) Open(ctx context.Context, d digest.Digest, rec *format.Record
 // List lists the bucket once. The returned function reports whether a blob had an object of the
 // given size that was not marked for deletion. List fails if the bucket is not the registry's.
 func (i Inspector) List(ctx context.Context) (has func(d digest.Digest, size int64) bool, err error) {
-	if _, err := i.ownState(ctx); err != nil {
+	if _, err := ownState(ctx, i.store, i.bucket); err != nil {
 		return nil, err
 	}
 	_, condemned, err := i.bucket.Condemned(ctx)
@@ -124,7 +124,7 @@ func (o inspected) Failed(ctx context.Context, cause error) error {
 	} else if !errors.Is(cause, s3.ErrNotFound) {
 		return fmt.Errorf("%w: %w", images.ErrBucketUnavailable, cause)
 	}
-	if _, err := o.ownState(ctx); err != nil {
+	if _, err := ownState(ctx, o.store, o.bucket); err != nil {
 		return err
 	}
 	return loss

@@ -107,12 +107,12 @@ func (o *Objects) Check(ctx context.Context) error {
 // ownState returns the state of the backup, and fails unless the bucket holds this registry's
 // backup. Callers check this before they treat an object as lost, because a wrong prefix causes the
 // same "not found" error as a missing object.
-func (o *Objects) ownState(ctx context.Context) (*state.State, error) {
-	s, err := state.Load(ctx, o.store)
+func ownState(ctx context.Context, store *images.Store, b *layout.Bucket) (*state.State, error) {
+	s, err := state.Load(ctx, store)
 	if err != nil {
 		return nil, err
 	}
-	id, err := o.bucket.ID(ctx)
+	id, err := b.ID(ctx)
 	if err == nil && (id == "" || id != s.Value.ID) {
 		err = fmt.Errorf("this is not the registry's bucket; set bucket.url to %s", s.Value.URL)
 	}
@@ -191,7 +191,7 @@ func (o object) replaceOrQuarantine(ctx context.Context, damaged bool) (quaranti
 // is none. If damaged is true, findReplacement first confirms that this object is damaged, and
 // marks it for deletion.
 func (o object) findReplacement(ctx context.Context, damaged bool) (string, error) {
-	s, err := o.ownState(ctx)
+	s, err := ownState(ctx, o.store, o.bucket)
 	if err != nil {
 		return "", err
 	}

@@ -19,13 +19,16 @@ type Repairs struct {
 	// number Request, or any later one, uploads them again.
 	Missing string `json:"missing,omitempty"`
 	Request uint64 `json:"request,omitempty"`
+	// Sample holds some of the missing blobs. It is empty if a snapshot or its part is missing.
+	Sample []digest.Digest `json:"sample,omitempty"`
 	// Requested is when the registry itself last requested such a sync, and Refilled is when such a
-	// sync last finished.
+	// sync last uploaded missing objects and left the backup complete.
 	Requested time.Time `json:"requested,omitzero"`
 	Refilled  time.Time `json:"refilled,omitzero"`
 }
 
-// StillMissing returns Missing, or "" if the checkpoint of s has the objects again.
+// StillMissing returns Missing, or "" if the sync has finished. The checkpoint of s then reports
+// the blobs that could not be uploaded.
 func (r *Repairs) StillMissing(s *State) string {
 	if s.Synced.Request >= r.Request {
 		return ""
