@@ -126,7 +126,7 @@ func (p *put) check(ctx context.Context, references []db.Reference, announced bo
 			names = append(names, db.LinkKey(p.repository, r.Digest), db.BlobKey(r.Digest))
 		}
 	}
-	records, err := p.store.records.ReadAll(ctx, names...)
+	records, err := p.readForCheck(ctx, names)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -148,6 +148,8 @@ func (p *put) check(ctx context.Context, references []db.Reference, announced bo
 			child := records[0]
 			records = records[1:]
 			g.Go(func() (err error) {
+				ctx, release := store.AsWorker(ctx)
+				defer release()
 				found[i], err = p.findChild(ctx, r, child, announced)
 				return err
 			})
@@ -185,6 +187,21 @@ func (p *put) check(ctx context.Context, references []db.Reference, announced bo
 		return nil, nil, missing
 	}
 	return old, tags, nil
+}
+
+// readForCheck reads the named records in one batch, and abridges those of the manifest's children.
+func (p *put) readForCheck(ctx context.Context, names []string) ([]*format.Record, error) {
+	if len(p.doc.Manifests) == 0 {
+		return p.store.records.ReadAll(ctx, names...)
+	}
+	records := make([]*format.Record, len(names))
+	return records, p.store.records.EachRecord(ctx, names, func(i int, rec *format.Record) (err error) {
+		if names[i] != p.key {
+			rec, err = db.AbridgeRecord(rec)
+		}
+		records[i] = rec
+		return err
+	})
 }
 
 // checkOwner refuses a client's push to a followed repository, which only its follower may write

@@ -3,7 +3,6 @@ package images
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -345,18 +344,18 @@ func (s *Store) cleanUpAfterDeletion(ctx context.Context, repository string, d d
 // The removals have the timestamp of the deletion, which is just above the timestamp of the deleted
 // version. They therefore cannot remove the entries of a later push, which are newer.
 func (s *Store) unlistEntries(ctx context.Context, repository string, d digest.Digest, rec *format.Record) ([]store.Entries, error) {
-	var a db.ManifestAttr
-	if err := json.Unmarshal(rec.Attrs[db.AttrManifest], &a); err != nil {
-		return nil, fmt.Errorf("record of manifest %s: %w", d, err)
+	m, err := db.DescribeManifest(d, rec)
+	if err != nil {
+		return nil, err
 	}
-	reviews, err := s.referenceReviews(ctx, repository, rec, a.MediaType)
+	reviews, err := s.referenceReviews(ctx, repository, rec, m.MediaType)
 	if err != nil {
 		return nil, err
 	}
 	gone := []format.ListEntry{format.Drop(db.PackDigest(d), rec.Timestamp)}
 	lists := []store.Entries{{List: db.ManifestsList(repository), Entries: gone}}
-	if a.Subject != "" {
-		lists = append(lists, store.Entries{List: db.ReferrersList(repository, a.Subject), Entries: gone})
+	if m.Subject != "" {
+		lists = append(lists, store.Entries{List: db.ReferrersList(repository, m.Subject), Entries: gone})
 	}
 	return append(lists, reviews...), nil
 }

@@ -2,11 +2,11 @@ package images
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -55,69 +55,93 @@ func (s *Store) IsUnused(ctx context.Context) (bool, error) {
 	return list.Empty(), err
 }
 
+// referrersPageBytes is the size of the stored descriptors after which a page of referrers ends.
+const referrersPageBytes = 4 << 20
+
+var errPageFull = errors.New("the page is full")
+
 // Referrers returns one page of up to n manifests whose subject is d. The page starts after the
-// given digest. If artifactType is not "", only manifests of that type are returned. The list is
-// empty for an unknown subject or repository. Each descriptor costs one read.
+// given digest, and ends early once it exceeds 4 MiB. If artifactType is not "", only manifests of
+// that type are returned. The list is empty for an unknown subject or repository. Each descriptor
+// costs one read.
 func (s *Store) Referrers(
 	ctx context.Context, repository string, d digest.Digest, artifactType string, after digest.Digest, n int,
 ) (page []v1.Descriptor, more bool, err error) {
-	return s.ReferrersFunc(ctx, repository, d, after, n, func(t string) bool { return artifactType == "" || t == artifactType })
+	page = []v1.Descriptor{}
+	size := 0
+	wanted := func(t string) bool { return artifactType == "" || t == artifactType }
+	more, err = s.eachReferrer(ctx, repository, d, after, n, wanted, func(x v1.Descriptor, rec *format.Record) (err error) {
+		if size > referrersPageBytes {
+			return errPageFull
+		}
+		size += len(rec.Attrs[db.AttrManifest])
+		x.Annotations, err = db.Annotations[map[string]string](rec)
+		page = append(page, x)
+		return err
+	})
+	if errors.Is(err, errPageFull) {
+		return page, true, nil
+	}
+	return page, more, err
 }
 
-// ReferrersFunc is like Referrers, but returns the manifests whose artifact type satisfies wanted.
-// The others cost no reads, and do not count toward n.
-func (s *Store) ReferrersFunc(
+// Referrer is the summary of an attached manifest. Its texts are limited by db.Abridge.
+type Referrer struct {
+	Digest       digest.Digest
+	Size         int64 // in bytes
+	ArtifactType string
+	Created      string // the annotation with the creation time, or ""
+}
+
+// ReferrerSummaries is like Referrers, but its page never ends early. It returns the manifests whose
+// artifact type satisfies wanted. The others cost no reads, and do not count toward n.
+func (s *Store) ReferrerSummaries(
 	ctx context.Context, repository string, d, after digest.Digest, n int, wanted func(artifactType string) bool,
-) (page []v1.Descriptor, more bool, err error) {
+) (page []Referrer, more bool, err error) {
+	type annotations struct {
+		Created string `json:"org.opencontainers.image.created"`
+	}
+	more, err = s.eachReferrer(ctx, repository, d, after, n, wanted, func(x v1.Descriptor, rec *format.Record) error {
+		a, err := db.Annotations[annotations](rec)
+		page = append(page, Referrer{Digest: x.Digest, Size: x.Size, ArtifactType: db.Abridge(x.ArtifactType), Created: db.Abridge(a.Created)})
+		return err
+	})
+	return page, more, err
+}
+
+// eachReferrer calls f for each existing manifest in a page of referrers. The descriptor has no
+// annotations.
+func (s *Store) eachReferrer(
+	ctx context.Context, repository string, d, after digest.Digest, n int,
+	wanted func(artifactType string) bool, f func(v1.Descriptor, *format.Record) error,
+) (more bool, err error) {
 	if err := CheckDigest(d); err != nil {
-		return nil, false, err
+		return false, err
 	}
 	list, err := s.records.List(ctx, db.ReferrersList(repository, d))
 	if err != nil {
-		return nil, false, err
+		return false, err
 	}
 	from := ""
 	if after != "" {
 		from = db.PackDigest(after)
 	}
 	entries, more := list.Page(from, n, func(e format.ListEntry) bool { return wanted(string(e.Value)) })
-	found := make([]*v1.Descriptor, len(entries))
-	var g errgroup.Group
-	g.SetLimit(64)
-	for i, e := range entries {
-		g.Go(func() (err error) {
-			found[i], err = s.referrer(ctx, repository, e)
-			return err
-		})
-	}
-	if err := g.Wait(); err != nil {
-		return nil, false, err
-	}
-	page = make([]v1.Descriptor, 0, len(found))
-	for _, x := range found {
-		if x != nil {
-			page = append(page, *x)
+	var digests []string
+	for _, e := range entries {
+		if referrer, err := db.UnpackDigest(e.Name); err == nil { // Only a newer release can decode the others.
+			digests = append(digests, string(referrer))
 		}
 	}
-	return page, more, nil
-}
-
-// referrer returns the descriptor for the entry e of a list of referrers. It returns nil if the
-// entry's manifest does not exist.
-func (s *Store) referrer(ctx context.Context, repository string, e format.ListEntry) (*v1.Descriptor, error) {
-	d, err := db.UnpackDigest(e.Name)
-	if err != nil {
-		return nil, nil //nolint:nilerr // skip an entry that only a newer release can decode
-	}
-	rec, err := s.records.Read(ctx, db.ManifestKey(repository, d))
-	if err != nil || !db.Visible(rec) {
-		return nil, err
-	}
-	m, err := db.DescribeManifest(d, rec)
-	if err != nil {
-		return nil, err
-	}
-	return &v1.Descriptor{
-		MediaType: m.MediaType, Digest: d, Size: m.Size, ArtifactType: m.ArtifactType, Annotations: m.Annotations,
-	}, nil
+	key := func(referrer string) string { return db.ManifestKey(repository, digest.Digest(referrer)) }
+	return more, s.eachRecord(ctx, digests, key, func(referrer string, rec *format.Record) error {
+		if !db.Visible(rec) {
+			return nil
+		}
+		m, err := db.DescribeManifest(digest.Digest(referrer), rec)
+		if err != nil {
+			return err
+		}
+		return f(v1.Descriptor{MediaType: m.MediaType, Digest: m.Digest, Size: m.Size, ArtifactType: m.ArtifactType}, rec)
+	})
 }

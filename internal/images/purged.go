@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -100,18 +99,12 @@ func (s *Store) EachPurge(ctx context.Context, f func(PurgeMarker) error) error 
 		return err
 	}
 	keys, _ := list.Names("", list.Len())
-	for batch := range slices.Chunk(keys, announceBatch) {
-		records, err := s.records.ReadAll(ctx, batch...)
-		for _, rec := range records {
-			if m, ok := purgeMarkerOf(rec); ok && err == nil {
-				err = f(m)
-			}
+	return s.records.EachRecord(ctx, keys, func(_ int, rec *format.Record) error {
+		if m, ok := purgeMarkerOf(rec); ok {
+			return f(m)
 		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+		return nil
+	})
 }
 
 // HasContentOf reports whether the repository has the manifest or blob that a purge marker names.

@@ -237,6 +237,8 @@ func (r *remover) removeManifests(ctx context.Context, indexes bool) (used error
 // removeManifest deletes the manifest that the list entry e names. If indexes is true, it skips a
 // manifest that is not an index.
 func (r *remover) removeManifest(ctx context.Context, e format.ListEntry, indexes bool) error {
+	ctx, release := store.AsWorker(ctx)
+	defer release()
 	d, err := db.UnpackDigest(e.Name)
 	if err != nil {
 		return nil //nolint:nilerr // skip an entry that only a newer release can decode

@@ -381,7 +381,9 @@ func (r *RepositorySnapshot) Manifests(ctx context.Context, f func(digest.Digest
 			continue // the manifest was first pushed after the snapshot
 		}
 		g.Go(func() error {
-			rec, err := r.readManifest(gctx, d)
+			ctx, release := store.AsWorker(gctx)
+			defer release()
+			rec, err := r.readManifest(ctx, d)
 			if err != nil || !r.existed(rec) || rec.State == format.StateCondemned && rec.Mtime <= r.at {
 				return err
 			}

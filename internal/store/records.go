@@ -20,7 +20,7 @@ func (s *Records) Now() format.Timestamp { return s.clock.Next() }
 // Read returns the newest version of a record, which may be a tombstone. It returns nil if no
 // version is stored.
 func (s *Records) Read(ctx context.Context, name string) (*format.Record, error) {
-	rec, err := s.groups.ReadRecord(ctx, name)
+	rec, err := s.read(ctx, name)
 	if err != nil {
 		return nil, pathError("read", name, err)
 	}
@@ -45,7 +45,7 @@ func (s *Records) EachRecord(ctx context.Context, names []string, f func(i int, 
 	var stopped error
 	for from := 0; from < len(names) && stopped == nil; from += BulkReads {
 		batch := names[from:min(from+BulkReads, len(names))]
-		err := s.groups.EachRecord(ctx, batch, func(i int, rec *format.Record) bool {
+		err := s.groups.EachRecord(ctx, batch, s.read, func(i int, rec *format.Record) bool {
 			stopped = f(from+i, rec)
 			return stopped == nil
 		})

@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/base/memory"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
@@ -124,6 +126,8 @@ type Records struct {
 	// chunk, the fastest such write shows the distance to the storage, even under load.
 	nearby  atomic.Bool
 	sending atomic.Int64 // number of chunks that all ContentWriters have in flight
+
+	slots *semaphore.Weighted // limits the workers that hold large records; see AsWorker
 }
 
 // New returns a store on the groups of a kv.Store. It does no I/O.
@@ -142,6 +146,7 @@ func New(groups kv.Store, opt Options) (*Records, error) {
 		opt: opt, groups: gs, clock: gs.Clock,
 		reads:  newBudget(opt.ReadMemory),
 		writes: newBudget(opt.WriteMemory),
+		slots:  semaphore.NewWeighted(largeSlots),
 	}
 	s.lists = NewJournals(s, format.FlagsList, NewList)
 	return s, nil

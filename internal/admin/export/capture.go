@@ -21,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
 // capture holds the state of one export, which has two phases. The first phase writes all manifests
@@ -241,6 +242,8 @@ func (c *capture) repository(ctx context.Context, name string) error {
 
 // manifest writes a manifest and, if it is an index, all its children.
 func (r *repositoryCapture) manifest(ctx context.Context, d digest.Digest) error {
+	ctx, release := store.AsWorker(ctx)
+	defer release()
 	r.mu.Lock()
 	_, known := r.found[d]
 	if !known {

@@ -17,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/transfer"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -41,6 +42,7 @@ type loader struct {
 	source  *Source
 	facts   factReader
 	records *images.Loader
+	storage *store.Records
 	copier  *transfer.Copier
 	opt     loadOptions
 	// slots limits how many manifests and immutable tags are loaded at once, across all
@@ -59,7 +61,7 @@ type loader struct {
 func newLoader(source *Source, store *images.Store, opt loadOptions) *loader {
 	opt.Jobs = cmp.Or(opt.Jobs, 4)
 	l := &loader{
-		source: source, records: store.NewLoader(), opt: opt, slots: semaphore.NewWeighted(int64(opt.Jobs)),
+		source: source, records: store.NewLoader(), storage: store.Records(), opt: opt, slots: semaphore.NewWeighted(int64(opt.Jobs)),
 		purged: make(map[string]bool), report: importer.Report{Repositories: []importer.RepositoryReport{}},
 	}
 	// Use CopyPurged, so that the Copier ignores the purge markers in the store. An interrupted
@@ -216,6 +218,8 @@ func (r *repositoryLoad) loadManifests(ctx context.Context) error {
 
 // examine tries to load a manifest, and records in r.outcomes whether it was loaded or refused.
 func (r *repositoryLoad) examine(ctx context.Context, m *manifest) error {
+	ctx, release := store.AsWorker(ctx)
+	defer release()
 	loaded, err := r.loadManifest(ctx, m)
 	if err != nil && !importer.IsProblem(ctx, err) && !errors.Is(err, errNotLoaded) {
 		return err
@@ -233,6 +237,9 @@ func (r *repositoryLoad) examine(ctx context.Context, m *manifest) error {
 
 func (r *repositoryLoad) loadManifest(ctx context.Context, m *manifest) (*images.LoadedManifest, error) {
 	if err := r.checkNotPurged(m.digest); err != nil {
+		return nil, err
+	}
+	if err := r.storage.Admit(ctx, m.content.size); err != nil {
 		return nil, err
 	}
 	content, err := r.source.spool.read(m.content)

@@ -13,6 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
 // Part is a subset of the table's entries that the backup stores as one object. It is valid until
@@ -173,6 +174,8 @@ func factLine(ctx context.Context, e entry) ([]byte, error) {
 }
 
 func (c *Table) manifestLine(ctx context.Context, e entry) ([]byte, error) {
+	ctx, release := store.AsWorker(ctx)
+	defer release()
 	d, err := db.UnpackDigest(e.name)
 	if err != nil {
 		return nil, err

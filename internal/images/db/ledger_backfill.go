@@ -61,6 +61,7 @@ func (db *DB) OpenLedger(ctx context.Context, scope *policy.Scope) error {
 		return err
 	}
 	defer unlock()
+	ctx = store.WithoutWorker(ctx)
 	if db.isVerified(list) {
 		return nil
 	}

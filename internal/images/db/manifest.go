@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/go-json-experiment/json"
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -85,7 +84,6 @@ type Manifest struct {
 	// config. The OCI specification defines this fallback for referrers.
 	ArtifactType string
 	Subject      digest.Digest // "" for none
-	Annotations  map[string]string
 	Size         int64
 	Content      []byte
 	Pushed       time.Time
@@ -114,8 +112,8 @@ type ManifestAttr struct {
 // DescribeManifest decodes the metadata in a manifest's record. It does not read the manifest's
 // content, so the field Content of the result is nil.
 func DescribeManifest(d digest.Digest, rec *format.Record) (*Manifest, error) {
-	var a ManifestAttr
-	if err := json.Unmarshal(rec.Attrs[AttrManifest], &a); err != nil {
+	a, err := attrOf(rec)
+	if err != nil {
 		return nil, fmt.Errorf("record of manifest %s: %w", d, err)
 	}
 	pushed := rec.Mtime.Time()
@@ -123,7 +121,7 @@ func DescribeManifest(d digest.Digest, rec *format.Record) (*Manifest, error) {
 		pushed = *a.Pushed
 	}
 	return &Manifest{
-		Digest: d, MediaType: a.MediaType, ArtifactType: a.ArtifactType, Subject: a.Subject, Annotations: a.Annotations,
+		Digest: d, MediaType: a.MediaType, ArtifactType: a.ArtifactType, Subject: a.Subject,
 		Size: rec.Size(), Pushed: pushed, By: a.By, Origin: a.Origin, Absent: a.Absent,
 	}, nil
 }
@@ -132,8 +130,8 @@ func DescribeManifest(d digest.Digest, rec *format.Record) (*Manifest, error) {
 // rec is the manifest's record, and may be a tombstone. Upstream may still have such a manifest
 // even after it was removed here.
 func WasMirrored(rec *format.Record) bool {
-	var a ManifestAttr
-	return rec.Attrs[AttrMirrored] != nil || json.Unmarshal(rec.Attrs[AttrManifest], &a) == nil && a.Origin != ""
+	a, err := attrOf(rec)
+	return rec.Attrs[AttrMirrored] != nil || (err == nil && a.Origin != "")
 }
 
 // Tombstone returns the tombstone that permanently removes the version rec of a record. It does not
@@ -150,6 +148,9 @@ func Tombstone(rec *format.Record, now format.Timestamp) *format.Record {
 func (db *DB) Content(ctx context.Context, rec *format.Record) ([]byte, error) {
 	if rec.Content.Empty() && rec.Evicted == nil {
 		return rec.Inline, nil
+	}
+	if err := db.records.Admit(ctx, rec.Size()); err != nil {
+		return nil, err
 	}
 	b := make([]byte, rec.Size())
 	r := db.records.Reader(ctx, rec, 0, -1)

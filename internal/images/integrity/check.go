@@ -305,6 +305,8 @@ func (a *analysis) gather(ctx context.Context, name string, rec *format.Record) 
 }
 
 func (a *analysis) gatherManifest(ctx context.Context, repository string, d digest.Digest, rec *format.Record) error {
+	ctx, release := store.AsWorker(ctx)
+	defer release()
 	if rec.State == format.StateDeleted {
 		return a.suspect(ctx, db.Review{Kind: db.ReviewManifest, Repository: repository, Digest: d})
 	}

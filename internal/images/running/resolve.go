@@ -10,6 +10,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -61,7 +62,11 @@ func concurrently(ctx context.Context, n int, f func(ctx context.Context, i int)
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(maxConcurrentReads)
 	for i := range n {
-		g.Go(func() error { return f(ctx, i) })
+		g.Go(func() error {
+			ctx, release := store.AsWorker(ctx)
+			defer release()
+			return f(ctx, i)
+		})
 	}
 	return g.Wait()
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -230,6 +231,8 @@ func (r Request) apply(
 		var g errgroup.Group
 		for i, d := range batch {
 			g.Go(func() (err error) {
+				ctx, release := store.AsWorker(ctx)
+				defer release()
 				changed[i], err = change(ctx, d)
 				return err
 			})

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"time"
+	"unique"
 
 	"github.com/opencontainers/go-digest"
 
@@ -26,8 +28,8 @@ type graph struct {
 // node is an existing manifest.
 type node struct {
 	*db.Manifest
-	record       *format.Record // without the content
-	references   []db.Reference
+	record       *format.Record                // without the content
+	references   []unique.Handle[db.Reference] // interned, because images share layers
 	parts        []edge
 	isPart       bool
 	attachedTags []string // the tags that are deleted with this manifest
@@ -92,6 +94,10 @@ func readGraph(ctx context.Context, s *images.Store, repository string, manifest
 // maxName limits the bytes of a platform name, which comes from a client.
 const maxName = 100
 
+// manyBlobs is the number of blobs above which a manifest's missing blobs are dropped at once, so
+// that foreign layers, which cost their pusher nothing, cannot fill the memory.
+const manyBlobs = 1000
+
 func (g *graph) add(ctx context.Context, d digest.Digest, rec *format.Record) error {
 	if !db.Visible(rec) {
 		return nil
@@ -104,18 +110,25 @@ func (g *graph) add(ctx context.Context, d digest.Digest, rec *format.Record) er
 	if err != nil {
 		return err
 	}
-	m.Annotations = nil
-	n := &node{Manifest: m, references: doc.References}
+	m.ArtifactType = db.Abridge(m.ArtifactType)
+	n := &node{Manifest: m}
+	for _, r := range doc.References {
+		r.MediaType = "" // It can have any length.
+		n.references = append(n.references, unique.Make(r))
+	}
 	n.record = &format.Record{State: rec.State, Timestamp: rec.Timestamp, Mtime: rec.Mtime}
 	for _, entry := range doc.Manifests {
 		e := edge{to: entry.Digest}
 		if entry.Platform != nil && entry.Platform.OS != "unknown" { // BuildKit's attestations have that OS.
 			name := images.PlatformName(entry.Platform)
-			e.platform = name[:min(len(name), maxName)]
+			e.platform = strings.Clone(name[:min(len(name), maxName)])
 		}
 		n.parts = append(n.parts, e)
 	}
 	g.nodes[d] = n
+	if len(doc.Manifests) == 0 && len(n.references) > manyBlobs {
+		return g.dropMissingBlobsOf(ctx, n)
+	}
 	return nil
 }
 
@@ -155,22 +168,28 @@ func (g *graph) linkParts(digests []digest.Digest) {
 // lacks, such as foreign layers, or layers that a mirror has not fetched.
 func (g *graph) dropMissingBlobs(ctx context.Context) error {
 	for _, e := range g.withParts(g.untagged...) {
-		n := g.nodes[e.to]
-		var stored []db.Reference
-		for _, r := range n.references {
-			if (r.Optional || r.Child) && g.nodes[r.Digest] == nil {
-				_, found, err := g.store.Link(ctx, g.repository, r.Digest)
-				if err != nil {
-					return err
-				}
-				if !found {
-					continue
-				}
-			}
-			stored = append(stored, r)
+		if err := g.dropMissingBlobsOf(ctx, g.nodes[e.to]); err != nil {
+			return err
 		}
-		n.references = stored
 	}
+	return nil
+}
+
+func (g *graph) dropMissingBlobsOf(ctx context.Context, n *node) error {
+	var stored []unique.Handle[db.Reference]
+	for _, handle := range n.references {
+		if r := handle.Value(); (r.Optional || r.Child) && g.nodes[r.Digest] == nil {
+			_, found, err := g.store.Link(ctx, g.repository, r.Digest)
+			if err != nil {
+				return err
+			}
+			if !found {
+				continue
+			}
+		}
+		stored = append(stored, handle)
+	}
+	n.references = stored
 	return nil
 }
 
@@ -201,7 +220,7 @@ func (g *graph) contents(roots ...*node) map[digest.Digest]int64 {
 		n := g.nodes[e.to]
 		sizes[n.Digest] = n.Size
 		for _, r := range n.references {
-			sizes[r.Digest] = r.Size
+			sizes[r.Value().Digest] = r.Value().Size
 		}
 	}
 	return sizes

@@ -179,7 +179,7 @@ func (g *graph) describe(n *node, isRunning bool) Image {
 func (n *node) ownBytes() int64 {
 	bytes := n.Size
 	for _, r := range n.references {
-		bytes += r.Size
+		bytes += r.Value().Size
 	}
 	return bytes
 }

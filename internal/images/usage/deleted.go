@@ -14,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/untagged"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -139,6 +140,8 @@ func (f *deletedFinder) checkManifests(ctx context.Context, reviews []db.Review)
 // checkManifest adds the manifest d to the result if it is deleted and can still be restored. It
 // does the same for the manifest's tags. rec is the manifest's record.
 func (f *deletedFinder) checkManifest(ctx context.Context, repository string, d digest.Digest, rec *format.Record) error {
+	ctx, release := store.AsWorker(ctx)
+	defer release()
 	if db.Visible(rec) {
 		return f.findDeletedTags(ctx, repository, d, nil)
 	}

@@ -170,6 +170,11 @@ func (m *Mirror) Referrers(ctx context.Context, repository string, d digest.Dige
 	if nonEmpty && !m.opt.FollowDeletions {
 		page, more = remote.SortUnique(append(slices.Clone(page), cached...)), more || moreCached
 		page, more = page[:min(n, len(page))], more || len(page) > n
+		if moreCached {
+			// The cached page may have ended early, and the next page must not skip its remainder.
+			last := cached[len(cached)-1].Digest
+			page = slices.DeleteFunc(page, func(r v1.Descriptor) bool { return r.Digest > last })
+		}
 	}
 	return page, more, nil
 }

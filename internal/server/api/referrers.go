@@ -39,7 +39,7 @@ func (c *call) referrers() error {
 	index := v1.Index{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageIndex, Manifests: []v1.Descriptor{}}
 	more := n > 0
 	size := 0
-	for batch, read := firstReferrersBatch, 0; more && len(index.Manifests) < n && size < maxReferrersBytes && read < maxReferrersRead; batch *= 2 {
+	for batch, read := firstReferrersBatch, 0; more && len(index.Manifests) < n && size < maxReferrersBytes && read < maxReferrersRead; batch = min(2*batch, maxReferrersRead) {
 		var page []v1.Descriptor
 		page, more, err = c.h.store.Referrers(c.r.Context(), c.route.name, c.digest, wanted, after, min(batch, n-len(index.Manifests)))
 		if err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/inspect"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
 )
@@ -195,6 +196,8 @@ const maxRowSignatures = 16
 // v.Unchecked. If the caller knows that the image has no cosign signature tag (sha256-HEX.sig), it
 // passes false for mayHaveTag, which saves a read.
 func (h *Handler) markSigned(ctx context.Context, image imageRef, v *Assessment, mayHaveTag bool) error {
+	ctx, release := store.AsWorker(ctx)
+	defer release()
 	found, err := h.inspector.Verifier.Search(ctx, signatures.Query{
 		Trust: h.opt.Trust(), Repository: image.repository, Subject: image.digest, NoTag: !mayHaveTag, MaxReferrers: inspect.MaxAttached, MaxReads: maxRowSignatures,
 	})

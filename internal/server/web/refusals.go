@@ -8,6 +8,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/pullrules"
 )
 
@@ -82,6 +83,8 @@ func (h *Handler) refusals(r *route.Request) (*route.Page, error) {
 
 // violations returns the pull rules that an image violates for a client that is not exempt.
 func (h *Handler) violations(ctx context.Context, image imageRef) ([]pullrules.Violation, error) {
+	ctx, release := store.AsWorker(ctx)
+	defer release()
 	m, err := h.opt.Images.Manifest(ctx, image.repository, image.digest)
 	if err != nil {
 		return nil, err

@@ -62,15 +62,18 @@ const smallRecord = 32 << 10
 var oversized = new(format.Record)
 
 // EachRecord is like ReadRecords, but passes the records to f in order, until f returns false. It
-// reads a large record only when it is that record's turn.
-func (gs *Groups) EachRecord(ctx context.Context, names []string, f func(i int, rec *format.Record) bool) error {
+// calls readLarge for a large record only when it is that record's turn.
+func (gs *Groups) EachRecord(
+	ctx context.Context, names []string,
+	readLarge func(context.Context, string) (*format.Record, error), f func(i int, rec *format.Record) bool,
+) error {
 	records, err := gs.readRecords(ctx, names, smallRecord)
 	if err != nil {
 		return err
 	}
 	for i, rec := range records {
 		if rec == oversized {
-			rec, err = gs.ReadRecord(ctx, names[i])
+			rec, err = readLarge(ctx, names[i])
 		}
 		if err != nil || !f(i, rec) {
 			return err
@@ -79,10 +82,20 @@ func (gs *Groups) EachRecord(ctx context.Context, names []string, f func(i int, 
 	return nil
 }
 
+// ReadSmallRecord is like ReadRecord, but does not load a record of more than maxSize bytes.
+func (gs *Groups) ReadSmallRecord(ctx context.Context, name string, maxSize uint64) (_ *format.Record, isSmall bool, _ error) {
+	records, err := gs.readRecords(ctx, []string{name}, maxSize)
+	if err != nil || records[0] == oversized {
+		return nil, false, err
+	}
+	return records[0], true, nil
+}
+
 // readRecords may return oversized for a record of more than maxSize bytes.
 func (gs *Groups) readRecords(ctx context.Context, names []string, maxSize uint64) ([]*format.Record, error) {
 	records := make([]*format.Record, len(names))
-	if len(names) == 1 || len(names) == 2 && len(gs.IDs) == 1 { // a batch would cost more than it saves
+	areFew := len(names) == 1 || (len(names) == 2 && len(gs.IDs) == 1)
+	if areFew && maxSize == kv.MaxRecord { // a batch would cost more than it saves
 		for i, name := range names {
 			rec, err := gs.ReadRecord(ctx, name)
 			if err != nil {

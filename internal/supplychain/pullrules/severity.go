@@ -15,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
 // maxNamed limits the number of vulnerability IDs that the text of Violation.Reason lists.
@@ -234,7 +235,7 @@ func (k *check) vulnerabilities(ctx context.Context, d digest.Digest, result sca
 	if list, ok = k.fixable.Get(key); ok {
 		return list, nil
 	}
-	report, err := k.scans.Report(ctx, result)
+	report, err := k.scans.Report(store.WithoutWorker(ctx), result)
 	if err != nil {
 		return nil, err
 	}

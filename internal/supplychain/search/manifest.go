@@ -14,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
@@ -116,6 +117,8 @@ func isMissing(err error) bool {
 }
 
 func (u *update) readContent(ctx context.Context, repository string, d digest.Digest) (c content, err error) {
+	ctx, release := store.AsWorker(ctx)
+	defer release()
 	m, err := u.images.Manifest(ctx, repository, d)
 	if err != nil {
 		return c, err

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
 // Results are one page of the answer to a query.
@@ -162,6 +163,8 @@ func (r *repository) search(q *Query, set []bool) (hits []found) {
 // verify reads the manifest and the tags of a hit from the storage, because the search index may be
 // outdated. It returns the zero Hit if the manifest was deleted or no longer matches.
 func (x *Index) verify(ctx context.Context, q *Query, f found) (Hit, error) {
+	ctx, release := store.AsWorker(ctx)
+	defer release()
 	m, repository := f.manifest, f.repository.name
 	if rec, err := x.records.Read(ctx, db.ManifestKey(repository, m.digest)); err != nil || !db.Visible(rec) {
 		return Hit{}, err

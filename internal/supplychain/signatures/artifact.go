@@ -17,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/memo"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
 // The artifact types of signatures, and the media types of their layers.
@@ -51,7 +52,7 @@ type Images interface {
 	Tag(ctx context.Context, repository, tag string) (images.Tag, error)
 	Manifest(ctx context.Context, repository string, d digest.Digest) (*images.Manifest, error)
 	Blob(ctx context.Context, repository string, d digest.Digest) (*images.Blob, error)
-	Referrers(ctx context.Context, repository string, d digest.Digest, artifactType string, after digest.Digest, n int) ([]v1.Descriptor, bool, error)
+	ReferrerSummaries(ctx context.Context, repository string, d, after digest.Digest, n int, wanted func(artifactType string) bool) ([]images.Referrer, bool, error)
 }
 
 // Verifier reads and verifies signatures. It is safe for concurrent use.
@@ -157,8 +158,10 @@ func PredicateType(manifestAnnotations map[string]string, layer *v1.Descriptor) 
 	return cmp.Or(layer.Annotations["in-toto.io/predicate-type"], layer.Annotations["predicateType"], manifestAnnotations["dev.sigstore.bundle.predicateType"])
 }
 
-// Read verifies the signatures in the layers of the manifest m.
-func (v *Verifier) Read(ctx context.Context, trust *signature.TrustStore, repository string, m *images.Manifest, layers []v1.Descriptor) Artifact {
+// Read verifies the signatures in the layers of the manifest m, which has the given annotations.
+func (v *Verifier) Read(
+	ctx context.Context, trust *signature.TrustStore, repository string, m *images.Manifest, layers []v1.Descriptor, annotations map[string]string,
+) Artifact {
 	a := Artifact{Skipped: max(len(layers)-MaxPerArtifact, 0), isCosignReferrer: m.ArtifactType == TypeCosignReferrer}
 	// If there are too many layers, skip the first ones. They are the oldest, because cosign
 	// appends new signatures at the end.
@@ -171,8 +174,8 @@ func (v *Verifier) Read(ctx context.Context, trust *signature.TrustStore, reposi
 		s, err := v.verifyLayer(ctx, trust, repository, format, layer)
 		if err != nil {
 			s = &signature.Signature{Format: format}
-			if declared := PredicateType(m.Annotations, layer); declared != signature.PlainPredicate {
-				s.Statement = declared
+			if declared := PredicateType(annotations, layer); declared != signature.PlainPredicate {
+				s.Statement = db.Abridge(declared)
 			}
 		}
 		if s == nil {

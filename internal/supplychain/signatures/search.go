@@ -163,7 +163,7 @@ func (v *Verifier) candidates(ctx context.Context, q *Query) iter.Seq2[candidate
 		}
 		var after digest.Digest
 		for listed := 0; listed < q.MaxReferrers; listed += referrersPage {
-			page, more, err := v.images.Referrers(ctx, q.Repository, q.Subject, "", after, referrersPage)
+			page, more, err := v.images.ReferrerSummaries(ctx, q.Repository, q.Subject, after, referrersPage, func(string) bool { return true })
 			if err != nil {
 				yield(candidate{}, err)
 				return
@@ -202,9 +202,9 @@ func (v *Verifier) artifact(ctx context.Context, q *Query, d digest.Digest) (Art
 	if v.memory.Acquire(ctx, weight) != nil {
 		return Artifact{}, ErrBusy
 	}
-	layers := m.Document().Layers
+	doc := m.Document()
 	v.memory.Release(weight)
-	a := v.Read(ctx, q.Trust, q.Repository, m, layers)
+	a := v.Read(ctx, q.Trust, q.Repository, m, doc.Layers, doc.Annotations)
 	if a.IsFinal() {
 		v.artifacts.Put(key, cachedArtifact{a, now}, a.Weight())
 	}

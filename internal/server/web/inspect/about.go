@@ -9,6 +9,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
 // Annotation returns an annotation of the index or of its image, or else the label of that name.
@@ -31,6 +32,8 @@ func (in *Inspector) ReadAbout(ctx context.Context, repository string, d digest.
 		return a, nil
 	}
 	return route.WithSemaphore(ctx, in.summaries, 1, func() (About, error) {
+		ctx, release := store.AsWorker(ctx)
+		defer release()
 		t, err := in.Resolve(ctx, reference, "")
 		if err != nil {
 			return About{}, err

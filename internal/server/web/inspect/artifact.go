@@ -14,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/label"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/supplychain/signatures"
 )
 
@@ -168,6 +169,8 @@ func (in *Inspector) Artifact(ctx context.Context, repository string, d digest.D
 // summarize reads a manifest and the blobs that describe it, and returns a summary. The result
 // final is false if a blob was unavailable. A later call may then return a more complete summary.
 func (in *Inspector) summarize(ctx context.Context, repository string, d digest.Digest) (a Artifact, final bool, err error) {
+	ctx, release := store.AsWorker(ctx)
+	defer release()
 	m, parsed, err := in.readManifest(ctx, repository, d)
 	if err != nil {
 		return Artifact{}, false, err

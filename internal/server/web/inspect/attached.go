@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
-	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -108,13 +107,13 @@ func (in *Inspector) findAttachments(ctx context.Context, t *Target) (list []Att
 		wanted := func(artifactType string) bool {
 			return subject == t.Digest || artifactType != images.TypeBuildKitAttestation
 		}
-		referrers, more, err := in.opt.Images.ReferrersFunc(ctx, t.Repository, subject, "", MaxAttached, wanted)
+		referrers, more, err := in.opt.Images.ReferrerSummaries(ctx, t.Repository, subject, "", MaxAttached, wanted)
 		if err != nil {
 			return nil, nil, err
 		}
 		cut = cut || more
 		for _, x := range referrers {
-			add(Attached{Digest: x.Digest, Subject: subject, ArtifactType: x.ArtifactType, Bytes: x.Size, Created: x.Annotations[v1.AnnotationCreated], location: signatures.InReferrers})
+			add(Attached{Digest: x.Digest, Subject: subject, ArtifactType: x.ArtifactType, Bytes: x.Size, Created: x.Created, location: signatures.InReferrers})
 		}
 		for _, name := range images.CosignTags(subject) {
 			tag, err := in.opt.Images.Tag(ctx, t.Repository, name)

@@ -1,12 +1,9 @@
 package inspect
 
 import (
-	"context"
 	"log/slog"
 	"time"
 
-	"github.com/opencontainers/go-digest"
-	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"golang.org/x/sync/semaphore"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/memo"
@@ -16,10 +13,7 @@ import (
 )
 
 // Images is the part of images.Store that an Inspector reads.
-type Images interface {
-	signatures.Images
-	ReferrersFunc(ctx context.Context, repository string, d, after digest.Digest, n int, wanted func(artifactType string) bool) ([]v1.Descriptor, bool, error)
-}
+type Images = signatures.Images
 
 // Options configure an Inspector. All fields are required.
 type Options struct {

@@ -29,7 +29,7 @@ type Signature struct {
 
 // readSignatures verifies the signatures in a manifest, and stores the results in the artifact.
 func (in *Inspector) readSignatures(ctx context.Context, repository string, m *images.Manifest, parsed *Manifest, a *Artifact) {
-	a.Artifact = in.Verifier.Read(ctx, in.opt.Trust(), repository, m, parsed.Layers)
+	a.Artifact = in.Verifier.Read(ctx, in.opt.Trust(), repository, m, parsed.Layers, parsed.Annotations)
 	if a.Skipped > 0 {
 		a.Notices.Add("Only %d of the %d signatures in %s were checked.", signatures.MaxPerArtifact, len(parsed.Layers), display.Short(m.Digest))
 	}
