@@ -147,7 +147,7 @@ bench: ## run the benchmarks, see docs/reference/performance.md
 
 bench-compare: ## check for performance regressions against an older binary, in ten minutes: OLD=PROGRAM
 	@[ -n "$(OLD)" ] || { echo "add OLD=PROGRAM: an elliptics-registry that was built before the change" >&2; exit 1; }
-	$(GO) -C benchmarks/http run . -old "$(abspath $(OLD))" -size 128MiB -counts 0.1
+	$(GO) -C benchmarks/http run . regress -old "$(abspath $(OLD))" -size 128MiB -counts 0.1
 
 cover: ## write a coverage report to cover.html
 	$(GO) test -coverpkg=./... -coverprofile=cover.out ./...

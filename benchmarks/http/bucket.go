@@ -23,7 +23,6 @@ import (
 type buckets struct {
 	comparison
 	ours, distribution string // the paths of this project's registry and of CNCF Distribution
-	settle             time.Duration
 
 	name, endpoint string // the bucket's name, and the URL of the proxy in front of the bucket
 	proxy          *bucketProxy
@@ -41,35 +40,31 @@ func parseBucket(address string) (*url.URL, error) {
 	return u, nil
 }
 
-// run prints the table that the flags -storm, -lifecycle, -recovery, -evicted, and -images
-// select.
-func (b *buckets) run(ctx context.Context, o options, out io.Writer) (err error) {
-	u, err := parseBucket(o.bucket)
-	if err != nil {
-		return err
+// withBucket gives a command the bucket of the flag -bucket, behind a proxy that counts requests.
+func withBucket(run func(context.Context, options, *buckets) error) func(context.Context, options, comparison) error {
+	return func(ctx context.Context, o options, c comparison) error {
+		u, err := parseBucket(o.bucket)
+		if err != nil {
+			return err
+		}
+		b := &buckets{comparison: c, ours: o.ours, distribution: o.distribution, proxy: newBucketProxy(u)}
+		proxy, err := serveOn("127.0.0.1:0", b.proxy)
+		if err != nil {
+			return err
+		}
+		b.name = strings.Trim(u.Path, "/")
+		b.endpoint = "http://" + proxy.Addr
+		return errors.Join(run(ctx, o, b), proxy.Close())
 	}
-	b.proxy = newBucketProxy(u)
-	proxy, err := serveOn("127.0.0.1:0", b.proxy)
-	if err != nil {
-		return err
+}
+
+// buildDistribution builds Distribution with its s3 driver, unless -distribution names a program.
+func (b *buckets) buildDistribution(ctx context.Context) error {
+	if b.distribution != "" {
+		return nil
 	}
-	defer func() { err = errors.Join(err, proxy.Close()) }()
-	b.name, b.endpoint = strings.Trim(u.Path, "/"), "http://"+proxy.Addr
-	switch {
-	case o.storm > 0:
-		return b.printStorm(ctx, o, out)
-	case o.lifecycle:
-		return b.printLifecycle(ctx, out)
-	case o.recovery:
-		return b.printRecoveries(ctx, o, out)
-	case o.evicted && o.images > 0:
-		return b.printRestores(ctx, o.images, int64(o.layer), out)
-	case o.evicted:
-		return b.printPulls(ctx, o.rows, out)
-	case o.images > 0:
-		return b.printCosts(ctx, o.images, out)
-	}
-	return b.printSpeeds(ctx, out)
+	b.distribution = filepath.Join(b.dir, "distribution")
+	return build(ctx, ".", b.distribution, "-tags=s3", "./distribution")
 }
 
 // storage returns the YAML that configures the storage driver and the bucket of this project's
@@ -175,87 +170,4 @@ func (b *buckets) printSpeeds(ctx context.Context, out io.Writer) error {
 		printRow(out, []string{title, number(median(acknowledged[0])), number(median(synced)), number(median(acknowledged[1]))})
 	}
 	return nil
-}
-
-func (b *buckets) printCosts(ctx context.Context, images int, out io.Writer) error {
-	printHead(out, "repositories", []string{"catalog of one push, KiB", "RSS without a bucket, MiB", "peak RSS with it", "peak RSS of restore"})
-	for _, repositories := range []int{1, images} {
-		row, err := b.costs(ctx, images, repositories)
-		if err != nil {
-			return err
-		}
-		printRow(out, row)
-	}
-	return nil
-}
-
-// costs returns one row of the table of the backup's costs. It pushes all images before it
-// configures the bucket, so that the first backup has to upload everything at once.
-func (b *buckets) costs(ctx context.Context, images, repositories int) (row []string, err error) {
-	dir, prefix := filepath.Join(b.dir, unique()), unique()
-	if err := os.Mkdir(dir, 0o700); err != nil {
-		return nil, err
-	}
-	// withRegistry starts the registry, calls f, and stops the registry. f receives a function
-	// push, which pushes image number i. withRegistry returns the registry's resource use from its
-	// start until f returns.
-	withRegistry := func(prefix string, f func(push func(ctx context.Context, i int) error) error) (used counters, err error) {
-		s, err := b.start(ctx, dir, "none", prefix, 0)
-		if err != nil {
-			return used, err
-		}
-		client := load.NewClient(s.url)
-		defer client.Close()
-		err = f(func(ctx context.Context, i int) error {
-			repository, image := fmt.Sprint("bench/app", i%repositories), load.NewImage(fmt.Sprint(i), 1, 100)
-			return errors.Join(client.PutBlob(ctx, repository, image.Config), client.PutBlob(ctx, repository, image.Layers[0]),
-				client.PutManifest(ctx, repository, fmt.Sprint("v", i), image))
-		})
-		used, failed := s.counters()
-		return used, errors.Join(err, failed, s.stop())
-	}
-	b.say("pushing %d images to %d repositories", images, repositories)
-	without, err := withRegistry("", func(push func(context.Context, int) error) error { return inParallel(ctx, images, push) })
-	if err != nil {
-		return nil, err
-	}
-	b.say("backing up")
-	with, err := withRegistry(prefix, func(push func(context.Context, int) error) error {
-		if err := b.sync(ctx, dir); err != nil {
-			return err
-		}
-		b.proxy.catalog.Store(0)
-		defer time.Sleep(b.settle)
-		return errors.Join(push(ctx, images), b.sync(ctx, dir))
-	})
-	if err != nil {
-		return nil, err
-	}
-	catalog := b.proxy.catalog.Load()
-	b.say("restoring")
-	restore, err := b.command(ctx, "restore", "s3://"+b.name+"/"+prefix, "--drill", "--data", filepath.Join(dir, "restored"))
-	return []string{fmt.Sprint(repositories), fmt.Sprint(catalog >> 10), fmt.Sprint(without.resident >> 20), fmt.Sprint(with.peak >> 20), fmt.Sprint(restore.peak >> 20)},
-		errors.Join(err, os.RemoveAll(dir))
-}
-
-// runBuckets runs the benchmarks that the flag -bucket selects. It first compiles the registry
-// programs that they need, except for those that -ours or -distribution provides.
-func runBuckets(ctx context.Context, o options, c comparison) error {
-	if o.recovery && o.images < 1 {
-		return errors.New("-recovery needs -images")
-	}
-	b := buckets{comparison: c, ours: o.ours, distribution: o.distribution, settle: o.settle}
-	if b.ours == "" {
-		b.ours = filepath.Join(c.dir, "elliptics-registry")
-		if err := build(ctx, filepath.Join("..", ".."), b.ours, "./cmd/elliptics-registry"); err != nil {
-			return err
-		}
-	}
-	if b.distribution == "" && o.images == 0 && o.storm == 0 && !o.lifecycle {
-		b.distribution = filepath.Join(c.dir, "distribution")
-		if err := build(ctx, ".", b.distribution, "-tags=s3", "./distribution"); err != nil {
-			return err
-		}
-	}
-	return b.run(ctx, o, os.Stdout)
 }

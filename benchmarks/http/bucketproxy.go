@@ -19,7 +19,6 @@ const (
 // bucketProxy makes a local S3 server as slow as one in a cloud, and counts requests and bytes.
 type bucketProxy struct {
 	next       http.Handler
-	catalog    atomic.Int64 // the uploaded bytes of the backup's metadata, in indexes/ and snapshots/
 	downloaded atomic.Int64 // the bytes of all response bodies
 
 	// requests counts all finished requests. blobPuts and snapshotPuts count only the finished
@@ -43,9 +42,6 @@ func newBucketProxy(endpoint *url.URL) *bucketProxy {
 }
 
 func (p *bucketProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if r.Method == http.MethodPut && (strings.Contains(r.URL.Path, "/indexes/") || strings.Contains(r.URL.Path, "/snapshots/")) {
-		p.catalog.Add(r.ContentLength)
-	}
 	time.Sleep(bucketDelay)
 	r.Body = &throttled{ReadCloser: r.Body}
 	p.next.ServeHTTP(w, r)

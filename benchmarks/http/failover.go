@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"syscall"
@@ -29,15 +28,8 @@ var failoverSignals = []struct {
 	signal syscall.Signal
 }{{"SIGTERM", syscall.SIGTERM}, {"SIGKILL", syscall.SIGKILL}, {"SIGSTOP", syscall.SIGSTOP}}
 
-// runFailovers runs the benchmark that the flag -failover selects.
-func runFailovers(ctx context.Context, o options, dir string) error {
-	f := failovers{binary: o.ours, dir: dir, members: max(3, o.cluster), rounds: o.rounds}
-	if f.binary == "" {
-		f.binary = filepath.Join(dir, "elliptics-registry")
-		if err := build(ctx, filepath.Join("..", ".."), f.binary, "./cmd/elliptics-registry"); err != nil {
-			return err
-		}
-	}
+func runFailovers(ctx context.Context, o options, c comparison) error {
+	f := failovers{binary: o.ours, dir: c.dir, members: max(3, o.cluster), rounds: o.rounds}
 	return f.run(ctx, os.Stdout)
 }
 

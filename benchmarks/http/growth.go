@@ -30,7 +30,7 @@ func parseFill(text string) (f load.Fill, err error) {
 		name, value, _ := strings.Cut(part, "=")
 		n, err := strconv.Atoi(value)
 		if err != nil || n < 0 {
-			return f, fmt.Errorf("-growth: %q is not of the form NAME=NUMBER", part)
+			return f, fmt.Errorf("-fill: %q is not of the form NAME=NUMBER", part)
 		}
 		switch name {
 		case "tags":
@@ -40,7 +40,7 @@ func parseFill(text string) (f load.Fill, err error) {
 		case "blobs":
 			f.Blobs = n
 		default:
-			return f, fmt.Errorf("-growth: unknown name %q; expected tags, repositories or blobs", name)
+			return f, fmt.Errorf("-fill: unknown name %q; expected tags, repositories or blobs", name)
 		}
 	}
 	return f, nil

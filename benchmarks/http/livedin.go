@@ -63,11 +63,8 @@ type livedIn struct {
 	record        func(row string, value float64)
 }
 
-// runLivedIn prints a table for each size that -lived-in lists.
-func runLivedIn(ctx context.Context, o options, c comparison, out io.Writer) (err error) {
-	if o.reuse || o.cluster > 1 {
-		return errors.New("-lived-in cannot be combined with -reuse or -cluster")
-	}
+// printLivedIn prints a table for each size that -sizes lists.
+func printLivedIn(ctx context.Context, o options, c comparison, out io.Writer) (err error) {
 	company, err := newCompany(c.dir, o.teams, o.bucket)
 	if err != nil {
 		return err
@@ -83,8 +80,8 @@ func runLivedIn(ctx context.Context, o options, c comparison, out io.Writer) (er
 		defer func() { err = errors.Join(err, r.stop()) }()
 		registries = append(registries, r)
 	}
-	registries[0].maxImages = o.livedIn[0]
-	for _, size := range o.livedIn {
+	registries[0].maxImages = o.sizes[0]
+	for _, size := range o.sizes {
 		var rows []string
 		samples := make(map[string][][]float64)
 		for i, r := range registries {

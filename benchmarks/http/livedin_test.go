@@ -14,7 +14,7 @@ func TestLivedIn(t *testing.T) {
 	require.NoError(t, err)
 	var out strings.Builder
 	c := comparison{kinds: []kind{k}, rounds: 2, dir: t.TempDir(), say: t.Logf}
-	require.NoError(t, runLivedIn(t.Context(), options{livedIn: sizes, teams: 2, counts: 0.02}, c, &out))
+	require.NoError(t, printLivedIn(t.Context(), options{sizes: sizes, teams: 2, counts: 0.02}, c, &out))
 	require.Contains(t, out.String(), "| 30 images | memory-small | memory |")
 	require.Equal(t, 2, strings.Count(out.String(), "| deletion, CPU ms |"))
 	require.NotContains(t, out.String(), "refused", "this registry has no rules")

@@ -5,6 +5,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -81,16 +82,20 @@ func TestGrowth(t *testing.T) {
 	require.JSONEq(t, `{"Tags":300,"Repositories":20,"Blobs":50}`, string(note))
 }
 
-func TestStalls(t *testing.T) {
-	k, err := inMemory()
-	require.NoError(t, err)
-	var out bytes.Buffer
-	s := stalls{kinds: []kind{k}, pushes: 3, pulls: 4, settle: 300 * time.Millisecond, dir: t.TempDir(), out: &out}
-	require.NoError(t, s.run(t.Context()))
-	text := out.String()
-	for _, want := range []string{"memory, idle: ", "3 stalled PATCHes", "4 stalled pulls", "another client meanwhile: a small image pushed in", "after them"} {
-		require.Contains(t, text, want)
+func TestDocumentedCommandsParse(t *testing.T) {
+	invocation := regexp.MustCompile("benchmarks/http run \\. ([^`\n]+)")
+	documented := map[string]bool{}
+	for _, page := range []string{"docs/reference/performance.md", "CONTRIBUTING.md", "Makefile"} {
+		text, err := os.ReadFile("../../" + page)
+		require.NoError(t, err)
+		joined := strings.NewReplacer("\\\n", "", "abspath ", "").Replace(string(text))
+		for _, match := range invocation.FindAllStringSubmatch(joined, -1) {
+			cmd, _, err := parse(strings.Fields(match[1]))
+			require.NoError(t, err, match[0])
+			documented[cmd.name] = true
+		}
 	}
+	require.Len(t, documented, len(commands), "document each command, or remove it")
 }
 
 func TestStartFailureNamesTheCause(t *testing.T) {
@@ -157,21 +162,6 @@ func TestFlags(t *testing.T) {
 	}
 	_, err = selectRows("nothing")
 	require.Error(t, err)
-}
-
-// In the first run, the slow upstream registry also plays the role of the cache. In the second run,
-// that role goes to a registry that is not a cache. It lacks the images, so the run fails.
-func TestCaches(t *testing.T) {
-	address, err := freeAddress()
-	require.NoError(t, err)
-	var out bytes.Buffer
-	c := caches{kinds: []kind{running("itself", "http://"+address)}, address: address, size: 1 << 20, rounds: 1, dir: t.TempDir(), say: t.Logf}
-	require.NoError(t, c.run(t.Context(), &out))
-	require.Contains(t, out.String(), "| … sent by the upstream registry, in images | 8.0")
-	other := httptest.NewServer(memory.New())
-	t.Cleanup(other.Close)
-	c.kinds = []kind{running("other", other.URL)}
-	require.ErrorContains(t, c.run(t.Context(), &out), "404")
 }
 
 // The in-memory registry supports only the routes that add latency between the client and the

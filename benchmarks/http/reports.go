@@ -21,7 +21,7 @@ type report struct {
 	path string   // the web page's URL path; empty if the report is a command
 }
 
-// allReports lists the commands and web pages that -reports measures. It omits pages that need
+// allReports lists the commands and web pages that runReports measures. It omits pages that need
 // extra registry configuration.
 var allReports = []report{
 	{key: "ls", args: []string{"ls"}},
@@ -51,17 +51,15 @@ type cost struct {
 //
 // The server is restarted for every measurement. Otherwise, a report could benefit from caches that
 // an earlier report has filled, or compete with background work that an earlier page has started.
-func runReports(ctx context.Context, o options, reports []report, dir string) error {
+func runReports(ctx context.Context, o options, _ comparison) error {
+	reports, err := selectByKey(allReports, func(r report) string { return r.key }, o.rows)
+	if err != nil {
+		return err
+	}
 	if _, err := os.Stat(filepath.Join(o.store, "data")); o.store == "" || err != nil {
-		return errors.New("-reports needs -store with a directory that -growth has filled")
+		return errors.New("reports needs -store with a directory that growth has filled")
 	}
 	names, programs := []string{"new"}, []string{o.ours}
-	if o.ours == "" {
-		programs[0] = filepath.Join(dir, "elliptics-registry")
-		if err := build(ctx, filepath.Join("..", ".."), programs[0], "./cmd/elliptics-registry"); err != nil {
-			return err
-		}
-	}
 	if o.old != "" {
 		names, programs = []string{"old", "new"}, []string{o.old, programs[0]}
 	}

@@ -35,7 +35,7 @@ type storm struct {
 }
 
 func newStorm(c comparison, o options) *storm {
-	return &storm{comparison: c, counts: o.counts, upstream: o.cache, fleet: fleet{Login: o.login, NAT: o.nat, Nodes: o.storm, Slow: o.slow, Layer: int64(o.layer)}}
+	return &storm{comparison: c, counts: o.counts, upstream: o.cache, fleet: fleet{Login: o.login, NAT: o.nat, Nodes: o.nodes, Slow: o.slow, Layer: int64(o.layer)}}
 }
 
 // interval returns the time between the requests of a probe whose normal rate is perSecond.

@@ -12,7 +12,7 @@ func TestStorm(t *testing.T) {
 	require.NoError(t, err)
 	c := comparison{kinds: []kind{k, running("other", "http://127.0.0.1:1")}, rounds: 2, dir: t.TempDir(), say: t.Logf}
 	var out bytes.Buffer
-	require.NoError(t, newStorm(c, options{storm: 5, slow: 2, counts: 0.1, layer: 100_000}).run(t.Context(), &out))
+	require.NoError(t, newStorm(c, options{nodes: 5, slow: 2, counts: 0.1, layer: 100_000}).run(t.Context(), &out))
 	require.Contains(t, out.String(), "| failed pulls and requests in each round | 0, 0 | – |")
 	require.Regexp(t, `\| slowest TLS handshake of a node, s \| [0.]*[1-9]`, out.String())
 	require.Regexp(t, `\| tag write, p99, ms \| \d`, out.String())

@@ -262,12 +262,8 @@ func TestReceivedCountsUnreadBytes(t *testing.T) {
 func TestStalledRequestsAreCountedAndReleased(t *testing.T) {
 	b := bench(t, honest)
 	ctx := testContext(t)
-	repo, blob, err := b.large(ctx)
-	require.NoError(t, err)
-	pushes := b.Client.StallPushes(ctx, repo, 5, 1000)
-	pulls := b.Client.StallPulls(ctx, repo, blob, 7)
-	require.Eventually(t, func() bool { return pushes.Begun.Load() == 5 && pulls.Begun.Load() == 7 }, time.Minute, time.Millisecond)
+	pushes := b.Client.StallPushes(ctx, "stalled", 5, 1000)
+	require.Eventually(t, func() bool { return pushes.Begun.Load() == 5 }, time.Minute, time.Millisecond)
 	pushes.Release()
-	pulls.Release()
-	require.Zero(t, pushes.Refused.Load()+pulls.Refused.Load())
+	require.Zero(t, pushes.Refused.Load())
 }

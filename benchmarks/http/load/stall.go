@@ -88,20 +88,3 @@ func (w *waiting) Read([]byte) (int, error) {
 	<-w.ctx.Done()
 	return 0, w.ctx.Err()
 }
-
-// StallPulls starts n pulls of a blob and reads one byte of each.
-func (c *Client) StallPulls(ctx context.Context, repo string, b *Blob, n int) *Stalled {
-	return stall(ctx, n, func(ctx context.Context, s *Stalled, _ int) error {
-		resp, err := c.do(ctx, request{method: http.MethodGet, path: blobPath(repo, b.Digest), wants: []int{http.StatusOK}})
-		if err != nil {
-			return err
-		}
-		defer resp.Body.Close()
-		if err := b.Check(resp.Body, 0, 1, false); err != nil {
-			return err
-		}
-		s.Begun.Add(1)
-		<-ctx.Done()
-		return nil
-	})
-}

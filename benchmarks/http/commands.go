@@ -1,0 +1,174 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"os"
+)
+
+// command is one benchmark.
+type command struct {
+	name, summary string
+	flags         string // the names of the flags that it takes, besides -ours and -dir
+	// run gets a comparison without registries and rows.
+	run func(ctx context.Context, o options, c comparison) error
+}
+
+const (
+	rivalFlags = " distribution zot url servers groups"
+	tableFlags = " rows rounds size counts json"
+)
+
+var commands = []command{
+	{"compare", "throughput, beside other registries", "cluster reuse" + rivalFlags + tableFlags, withRivals(runComparison)},
+	{"regress", "fails if any row is slower than with the -old program", "old limit groups cluster reuse" + tableFlags, runRegression},
+	{"lived-in", "each operation under all rules, as the registry grows", "sizes teams bucket old rounds counts" + rivalFlags, withRivals(runLivedIn)},
+	{"growth", "a small registry, beside one with the content of -fill", "fill store groups" + tableFlags, runGrowth},
+	{"reports", "du, garbage-collect, and the pages on a -store that growth has filled", "store old rows rounds", runReports},
+	{"links", "real clients over TLS and long links", "cluster rows rounds size" + rivalFlags, withRivals(runLinks)},
+	{"storm", "small requests while many nodes pull an image", "nodes layer slow nat login cache bucket cluster old rounds counts" + rivalFlags, runStorm},
+	{"crowd", "peak memory with pushes that stall or outrun the disk", "pushes settle cluster" + rivalFlags, withRivals(runCrowd)},
+	{"headers", "the longest wait for response headers with a large layer", "size rounds cluster" + rivalFlags, withRivals(runHeaders)},
+	{"failover", "the longest wait when the leader of a cluster gets a signal", "cluster rounds", runFailovers},
+	{"backup", "the backup, beside Distribution's s3 driver", "bucket distribution rounds size counts", withBucket(runBackup)},
+	{"evicted", "pulls of evicted layers, beside Distribution's s3 driver", "bucket distribution rows rounds size", withBucket(runEvicted)},
+	{"recovery", "the recovery from a bucket, and the backup's lag", "bucket images layer period old rounds size", withBucket(runRecovery)},
+}
+
+// withRivals adds the registries that the flags select to the comparison of a command.
+func withRivals(run func(context.Context, options, comparison) error) func(context.Context, options, comparison) error {
+	return func(ctx context.Context, o options, c comparison) (err error) {
+		if c.kinds, err = selectKinds(ctx, o, c.dir); err != nil {
+			return err
+		}
+		return run(ctx, o, c)
+	}
+}
+
+func runComparison(ctx context.Context, o options, c comparison) (err error) {
+	if c.rows, err = selectRows(o.rows); err != nil {
+		return err
+	}
+	if o.reuse {
+		defer c.reuseServers()()
+	}
+	all, err := c.run(ctx)
+	if err != nil {
+		return err
+	}
+	return c.publish(all, "filesystem", o.json)
+}
+
+func runRegression(ctx context.Context, o options, c comparison) (err error) {
+	if o.old == "" {
+		return errors.New("regress needs -old PROGRAM")
+	}
+	if c.rows, err = selectRows(o.rows); err != nil {
+		return err
+	}
+	c.kinds = []kind{ours("old", o.old, o.groups), ours("new", o.ours, o.groups)}
+	if o.cluster > 1 {
+		c.kinds = []kind{clustered("old", o.old, o.cluster, false), clustered("new", o.ours, o.cluster, false)}
+	}
+	if o.reuse {
+		defer c.reuseServers()()
+	}
+	all, slower, err := (&changes{comparison: c, limit: o.limit}).run(ctx)
+	if err != nil {
+		return err
+	}
+	return errors.Join(c.publish(all, "old", o.json), errSlower(slower))
+}
+
+func runLivedIn(ctx context.Context, o options, c comparison) error {
+	return printLivedIn(ctx, o, c, os.Stdout)
+}
+
+func runGrowth(ctx context.Context, o options, c comparison) (err error) {
+	g := growth{comparison: c, store: o.store}
+	g.kinds = []kind{ours("small", o.ours, o.groups), ours("grown", o.ours, o.groups)}
+	if g.rows, err = selectRows(o.rows); err != nil {
+		return err
+	}
+	if g.fill, err = parseFill(o.fill); err != nil {
+		return err
+	}
+	all, err := g.run(ctx)
+	if err != nil {
+		return err
+	}
+	return g.publish(all, "small", o.json)
+}
+
+func runLinks(ctx context.Context, o options, c comparison) error {
+	routes, err := selectRoutes(o.rows)
+	if err != nil {
+		return err
+	}
+	return (&links{comparison: c, routes: routes}).run(ctx, os.Stdout)
+}
+
+func runStorm(ctx context.Context, o options, c comparison) (err error) {
+	if o.bucket != "" {
+		return withBucket(runEvictedStorm)(ctx, o, c)
+	}
+	if c.kinds, err = selectKinds(ctx, o, c.dir); err != nil {
+		return err
+	}
+	return newStorm(c, o).run(ctx, os.Stdout)
+}
+
+func runEvictedStorm(ctx context.Context, o options, b *buckets) error {
+	return b.printStorm(ctx, o, os.Stdout)
+}
+
+func runCrowd(ctx context.Context, o options, c comparison) error {
+	return (&crowd{kinds: c.kinds, pushes: o.pushes, duration: o.settle, dir: c.dir}).run(ctx, os.Stdout)
+}
+
+func runHeaders(ctx context.Context, _ options, c comparison) error {
+	return c.printHeaderWaits(ctx, os.Stdout)
+}
+
+func runBackup(ctx context.Context, _ options, b *buckets) error {
+	if err := b.buildDistribution(ctx); err != nil {
+		return err
+	}
+	return b.printSpeeds(ctx, os.Stdout)
+}
+
+func runEvicted(ctx context.Context, o options, b *buckets) error {
+	if err := b.buildDistribution(ctx); err != nil {
+		return err
+	}
+	return b.printPulls(ctx, o.rows, os.Stdout)
+}
+
+func runRecovery(ctx context.Context, o options, b *buckets) error {
+	return b.printRecoveries(ctx, o, os.Stdout)
+}
+
+// reuseServers keeps each registry running for all rows, until stop is called.
+func (c *comparison) reuseServers() (stop func()) {
+	kinds, stopAll := reuse(c.kinds, c.dir)
+	c.kinds = kinds
+	return func() {
+		if err := stopAll(); err != nil {
+			c.say("%v", err)
+		}
+	}
+}
+
+// publish prints the table, and writes all samples to jsonFile unless that is empty.
+func (c *comparison) publish(all []measurement, baseline, jsonFile string) error {
+	newTable(names(c.kinds), baseline, c.rows, all).print(os.Stdout)
+	if jsonFile == "" {
+		return nil
+	}
+	text, err := json.MarshalIndent(map[string]any{"scale": c.scale, "measurements": all}, "", "  ")
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(jsonFile, append(text, '\n'), 0o644)
+}
