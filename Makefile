@@ -77,6 +77,7 @@ lint: ## run the linters: gofmt, golangci-lint with vet, go.mod
 	@unformatted=$$(gofmt -l $$(git ls-files '*.go')); [ -z "$$unformatted" ] || { echo "not formatted: $$unformatted" >&2; exit 1; }
 	@lint=$$(GO="$(GO)" tools/install.sh golangci-lint)/golangci-lint && set -x && \
 		"$$lint" run --allow-parallel-runners --build-tags e2e ./... && \
+		"$$lint" run --allow-parallel-runners --build-tags e2e --config .golangci-new.yml ./... && \
 		for mod in benchmarks/http tools/notation tools/provider tools/browser tools/faultfs tools/clock; do (cd $$mod && "$$lint" run --allow-parallel-runners ./...) || exit 1; done
 	for mod in $$(git ls-files go.mod "*/go.mod"); do $(GO) -C "$$(dirname "$$mod")" mod tidy -diff || exit 1; done
 
