@@ -56,6 +56,7 @@
 //   - [ErrTooBig]: a read at or past the end of the record, or a [Session.PlainWrite] beyond the
 //     size that [Session.Prepare] has reserved.
 //   - [ErrTooLarge]: the reply is larger than Config.MaxReply.
+//   - [ErrChanged]: the record of a [Reader] was replaced or appended to.
 //   - [ErrNotSupported]: the server does not know the command, or has no backend for the group.
 //   - [ErrNoIndexes]: the server has no secondary indexes.
 //   - [ErrClosed]: the Client was closed.
@@ -84,9 +85,9 @@
 // limits the memory that writes hold. Further requests wait, up to the timeout. Payloads are sent
 // without copying and must not change before the call returns.
 //
-// Config.MaxReply bounds the memory that the client allocates for one reply. Read large records in
-// parts of a few MiB, and return the buffers with [Record.Release]. Write large records with
-// [Session.WriteChunked].
+// Config.MaxReply bounds the memory that the client allocates for one reply. Read large records
+// with [Session.Open], and write them with [Session.WriteChunked]. [Record.Release] returns the
+// buffer of a [Session.Read] for reuse.
 //
 // Config.WaitTimeout bounds the wait for each packet of a reply, not the whole operation. For
 // example, if three groups all hang, a read waits out the timeout three times. Use the context to

@@ -10,6 +10,10 @@ import (
 
 // These errors are status codes that servers send. The client uses some of the same codes for its
 // own errors. Methods return wrapped errors, so compare them with errors.Is.
+//
+// The error of a request to several groups matches the error of each group. In particular, it
+// matches ErrNotFound if one group lacks a record and the others are unreachable. Use Missing to
+// test whether a record does not exist.
 const (
 	ErrPermission      = wire.ErrPermission      // Session.PlainWrite was used on a record that is already committed
 	ErrNotFound        = wire.ErrNotFound        // the group has no such record
@@ -32,7 +36,8 @@ const (
 // ErrClosed is returned by a client that was closed.
 var ErrClosed = errors.New("elliptics client is closed")
 
-// ErrTooLarge is returned when a reply is larger than Config.MaxReply. Read large records in parts.
+// ErrTooLarge is returned when a reply is larger than Config.MaxReply. Read large records with
+// Session.Open. It is unrelated to ErrTooBig, the servers' status E2BIG for an offset out of range.
 var ErrTooLarge = errors.New("answer is too large for the client")
 
 // Error is the error of a single request to one group, or to one server.

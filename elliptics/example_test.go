@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"slices"
@@ -178,20 +179,30 @@ func ExampleSession_WriteChunked() {
 
 	_, err := s.WriteChunked(ctx, s.Key("novel"), strings.NewReader(text), uint64(len(text)), 512<<10)
 	fmt.Println(err)
-	total := 0
-	for offset := 0; offset < len(text); offset += 512 << 10 {
-		r, err := s.Read(ctx, s.Key("novel"), uint64(offset), 512<<10)
-		if err != nil {
-			fmt.Println(err)
-			return
-		}
-		total += len(r.Data)
-		r.Release()
+	// Output: <nil>
+}
+
+// Read a record of any size without holding it in memory.
+func ExampleSession_Open() {
+	n, stop := exampleClient()
+	defer stop()
+	ctx := context.Background()
+	s := n.NewSession(1, 2, 3)
+	if _, err := s.WriteData(ctx, s.Key("novel"), []byte("Call me Ishmael.\n")); err != nil {
+		fmt.Println(err)
+		return
 	}
-	fmt.Println(total)
-	// Output:
-	// <nil>
-	// 2100000
+
+	r, err := s.Open(ctx, s.Key("novel"))
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	// If another client replaces the record during the copy, the error is ErrChanged.
+	if _, err := io.Copy(os.Stdout, r); err != nil {
+		fmt.Println(err)
+	}
+	// Output: Call me Ishmael.
 }
 
 // List the groups that have a record, newest first.

@@ -34,7 +34,7 @@ func TestInterop(t *testing.T) {
 	for name, test := range map[string]func(*testing.T, *peer){
 		"records": interopRecords, "metadata": interopMetadata, "ranges": interopRanges, "empty": interopEmpty,
 		"appends": interopAppends, "prepared": interopPrepared, "refused": interopRefused, "conditions": interopConditions,
-		"updates": interopUpdates, "bulk": interopBulk, "large": interopLarge, "pipelined": interopPipelined,
+		"updates": interopUpdates, "bulk": interopBulk, "large": interopLarge, "pipelined": interopPipelined, "reader": interopReader,
 		"replicas": interopReplicas, "iterators": interopIterators, "indexes": interopIndexes, "servers": interopServers,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, s.sub(t, name)) })
@@ -432,6 +432,7 @@ func interopLarge(t *testing.T, p *peer) {
 	_, err = p.WriteChunked(t.Context(), chunked, bytes.NewReader(data), uint64(len(data)), 0)
 	require.NoError(t, err)
 	for _, key := range []elliptics.Key{key, chunked} {
+		requireCopy(t, data, openRecord(t, p.Session, key))
 		for _, g := range p.groups {
 			s := p.WithGroups(g)
 			r, err := s.Read(t.Context(), key, 0, 0)

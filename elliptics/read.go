@@ -27,11 +27,13 @@ func (r *Record) Release() {
 }
 
 // Read returns up to size bytes of a record from offset; size 0 means to the end. The reply is held
-// in memory, so read large records in parts of a few MiB. Read tries the groups in order until one
-// succeeds, and writes nothing back unless WithWriteBack is set.
+// in memory, so use Open for large records. Read tries the groups in order until one succeeds, and
+// writes nothing back unless WithWriteBack is set. It can therefore return an old version even
+// after a majority of the groups has acknowledged a write; ReadLatest compares the groups.
 //
-// Errors: ErrNotFound if the record is missing or not committed, ErrTooBig if offset is at or past
-// the end, ErrChecksum if the part is damaged.
+// Errors: ErrNotFound if the record is missing or not committed in some group (see Missing),
+// ErrTooBig if offset is at or past the end, ErrTooLarge if the part exceeds Config.MaxReply, and
+// ErrChecksum if the part is damaged.
 func (s *Session) Read(ctx context.Context, key Key, offset, size uint64) (*Record, error) {
 	if len(s.groups) == 1 {
 		return s.readGroup(ctx, s.groups[0], key, offset, size, s.ioFlags)
