@@ -236,12 +236,13 @@ func (f *storeFlags) backendsCommand() *cobra.Command {
 				if err != nil {
 					return fmt.Errorf("BACKEND: bad value %q; expected a number", args[1])
 				}
-				got, err := n.ControlBackend(cmd.Context(), args[0], elliptics.BackendControl{Backend: uint32(number), Command: c.command})
+				server := nodeName(n.Remotes(), args[0])
+				got, err := n.ControlBackend(cmd.Context(), server, elliptics.BackendControl{Backend: uint32(number), Command: c.command})
 				if err != nil {
 					return err
 				}
 				t := f.table(cmd.OutOrStdout(), backendHeader)
-				return errors.Join(backendRow(t, elliptics.RemoteStatus{Address: args[0]}, got), t.end())
+				return errors.Join(backendRow(t, elliptics.RemoteStatus{Address: server}, got), t.end())
 			}),
 		})
 	}

@@ -223,7 +223,7 @@ func TestEllipticsCluster(t *testing.T) {
 	require.Contains(t, c.run("", "backends", "read-only", c.cluster.Remote(0), number), "enabled")
 	_, err := c.try("data", "write", "k", "--group", "1")
 	require.ErrorContains(t, err, "read-only")
-	c.run("", "backends", "writable", c.cluster.Remote(0), number)
+	c.run("", "backends", "writable", strings.TrimSuffix(c.cluster.Remote(0), ":2"), number)
 	c.run("data", "write", "k", "--group", "1")
 	_, err = c.try("", "backends", "writable", c.cluster.Remote(0), number)
 	require.ErrorContains(t, err, "already in that state")

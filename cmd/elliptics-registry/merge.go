@@ -47,14 +47,10 @@ Only the records of this registry are moved, unless --all-namespaces is given.` 
 			if cmd.Flags().Changed("leave") && len(opt.Leaving) == 0 {
 				return cli.Usagef("--leave: no node was given")
 			}
-			for i, node := range opt.Leaving {
-				r, err := wire.ParseRemote(node)
-				if err != nil {
+			for _, node := range opt.Leaving {
+				if _, err := wire.ParseRemote(node); err != nil {
 					return cli.Usagef("--leave: %w", err)
 				}
-				// Normalize the address to host:port:family, because it is compared with the
-				// addresses in the Elliptics route table, which have that form.
-				opt.Leaving[i] = r.String()
 			}
 			opt.Rate = int64(rate)
 			settings, err := flags.loadFor(&report)
@@ -62,6 +58,9 @@ Only the records of this registry are moved, unless --all-namespaces is given.` 
 				return err
 			}
 			return withStorage(cmd, settings, func(s *backend.Storage) error {
+				for i, node := range opt.Leaving {
+					opt.Leaving[i] = nodeName(s.Nodes(), node)
+				}
 				return merge(cmd, s, opt, &report)
 			})
 		}),

@@ -147,7 +147,7 @@ any one.`,
 const nodePort = "1025"
 
 // nodeAddress completes the value of --listen. A port alone gets the host 127.0.0.1. An IP address
-// or "localhost" alone gets the port nodePort.
+// or "localhost" alone gets the port nodePort. The form host:port:family loses its family.
 func nodeAddress(s string) (string, error) {
 	if s == "" {
 		return "", nil
@@ -157,6 +157,9 @@ func nodeAddress(s string) (string, error) {
 	}
 	if host := strings.Trim(s, "[]"); host == "localhost" || net.ParseIP(host) != nil {
 		return net.JoinHostPort(host, nodePort), nil
+	}
+	if r, err := wire.ParseRemote(s); err == nil && r.Family != wire.FamilyUnix {
+		_, s = r.Dial()
 	}
 	host, port, err := net.SplitHostPort(s)
 	_, badPort := strconv.ParseUint(port, 10, 16)
