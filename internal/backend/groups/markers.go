@@ -107,7 +107,7 @@ func (p *placement) findWiped(ctx context.Context, v *view) (proof []format.List
 }
 
 // errWiped is the error of a request to a single group with a wiped node.
-var errWiped = fmt.Errorf("%w: a node has lost its records; mount its disk or, if that is gone permanently, run \"elliptics-registry merge --gone\"", elliptics.ErrNoRoute)
+var errWiped = fmt.Errorf("%w: the group refuses all requests", elliptics.ErrNoRoute)
 
 // checkSingleGroup sets v.distrust while a node may be wiped. No other group can backfill the node,
 // so requests fail until its disk returns, or until KV.MarkLost drops its marker. The node still
@@ -117,7 +117,7 @@ func (p *placement) checkSingleGroup(ctx context.Context, v *view) {
 	proof, err := p.findWiped(ctx, v)
 	switch {
 	case len(proof) > 0:
-		v.distrust = errWiped
+		v.distrust = fmt.Errorf("%w, because %w", errWiped, &kv.WipedError{Nodes: v.wipedNodes(proof)})
 	case err != nil && !kv.IsUnreadable(err): // A disk with damaged markers is not empty.
 		v.distrust = err
 	}
@@ -137,13 +137,21 @@ func (p *placement) acceptWipes(ctx context.Context, v *view) (_ *view, remotes 
 	var drops []format.ListEntry
 	for _, e := range proof {
 		drops = append(drops, p.drop(e.Name))
+	}
+	remotes = v.wipedNodes(proof)
+	v, err = p.record(ctx, v, drops...)
+	return v, remotes, err
+}
+
+// wipedNodes returns the addresses of the nodes that the result of findWiped describes.
+func (v *view) wipedNodes(proof []format.ListEntry) (remotes []string) {
+	for _, e := range proof {
 		id, _ := entryID(e.Name, proofPrefixes)
 		if node, ok := v.routes.Owner(id); ok && !slices.Contains(remotes, node.Remote) {
 			remotes = append(remotes, node.Remote)
 		}
 	}
-	v, err = p.record(ctx, v, drops...)
-	return v, remotes, err
+	return remotes
 }
 
 // missingMarkers returns the disk markers that the topology log records for a node, but that the

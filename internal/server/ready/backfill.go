@@ -4,16 +4,17 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 const (
 	noBackfill   = "no backfill can run, because too many groups have new or wiped disks; mount the old disks or, "
-	majorityLost = noBackfill + "if they are gone permanently or mounted again already, run 'elliptics-registry scrub --accept-loss'"
+	majorityLost = noBackfill + "if they are gone permanently or mounted again already, run 'elliptics-registry scrub --accept-loss'; " + kv.RemedyRecoveryTool
 	// The bucket usually has newer data than a group that survives alone.
 	majorityLostWithBucket = noBackfill + "if they are gone permanently, stop all registries, move the data of all nodes aside, " +
 		"and run 'elliptics-registry restore' to recover from the bucket; " +
-		"if the old disks are mounted again already, run 'elliptics-registry scrub --accept-loss'"
+		"if the old disks are mounted again already, run 'elliptics-registry scrub --accept-loss'; " + kv.RemedyRecoveryTool
 )
 
 // BackfillObstacle explains why the backfill of a new or wiped group cannot proceed. It returns ""

@@ -58,7 +58,7 @@ type GroupState struct {
 }
 
 // Condition is the response of /readyz. The endpoint is public, so the response contains no
-// addresses.
+// addresses, except that of a wiped node that stops the registry.
 type Condition struct {
 	Status  string       `json:"status"`
 	Needed  int          `json:"groups_needed"` // the quorum size
@@ -69,6 +69,7 @@ type Condition struct {
 	FailingTasks []string `json:"failing_tasks,omitempty"`
 
 	BackfillObstacle string `json:"-"` // why a needed backfill cannot proceed, or ""
+	HasWipedNode     bool   `json:"-"` // whether the only group refuses requests because a node was wiped
 	// NoQuorum is true if this cluster member cannot reach a quorum to confirm that its data is up
 	// to date. The metrics then report the registry as not ready, even if it still serves pulls
 	// from its possibly outdated data.
@@ -211,7 +212,11 @@ func (r *Readiness) Condition(ctx context.Context) Condition {
 		if g.backfilling {
 			problem(GroupBackfilling, "is not part of the quorum until it is backfilled")
 		}
+		wiped, isWiped := errors.AsType[*kv.WipedError](p.Err)
 		switch {
+		case isWiped:
+			c.HasWipedNode = true
+			problem(GroupUnreachable, "refuses all requests, because "+wiped.Reason())
 		case p.Err != nil && r.cluster != nil:
 			g.State = GroupUnreachable
 		case p.Err != nil:

@@ -52,8 +52,11 @@ func (m *Monitor) storageProblems(ctx context.Context) (list []problem.Problem, 
 	// If a cluster is unavailable because it has no quorum, add no problem here, because
 	// clusterProblems reports that case.
 	if c.Status == ready.StatusUnavailable && (m.storage.Cluster == nil || !c.NoQuorum) {
-		list = append(list, Unavailable.New("The registry is unavailable: "+strings.Join(c.Reasons, "; "),
-			"Start any storage that is down, and fix any failing check of the configuration's health section."))
+		remedy := "Start any storage that is down, and fix any failing check of the configuration's health section."
+		if c.HasWipedNode {
+			remedy = "To restore service, " + kv.RemedyWiped + "."
+		}
+		list = append(list, Unavailable.New("The registry is unavailable: "+strings.Join(c.Reasons, "; "), remedy))
 	}
 	var unreachable []string
 	for _, n := range m.storage.Nodes() {

@@ -32,7 +32,7 @@ const (
 // acknowledged writes. Callers put the groups before this error's text, as in "groups [1 2] have
 // new or wiped disks, and ...".
 var ErrMajorityLost = errors.New("have new or wiped disks, and the remaining groups may lack the latest changes: " +
-	"mount the old disks or, if they are gone permanently or mounted again already, run \"elliptics-registry scrub --accept-loss\"")
+	"mount the old disks or, if they are gone permanently or mounted again already, run \"elliptics-registry scrub --accept-loss\"; " + kv.RemedyRecoveryTool)
 
 // AcceptLoss is like Backfill, but proceeds even if acknowledged writes may have been lost (see
 // ErrMajorityLost). If it is interrupted, the groups that it was backfilling stay out of the
