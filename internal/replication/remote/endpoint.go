@@ -201,7 +201,7 @@ func (u *Endpoint) sendNow(ctx context.Context, method, name string, target *url
 	if err != nil {
 		return nil, err
 	}
-	resp, err := u.try(client, req)
+	resp, err := u.tryRenewing(client, req)
 	var refused *Error
 	// If the registry has denied the request, the password may have expired. Obtain the credentials
 	// again, and retry once if they have changed.
