@@ -7,6 +7,8 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"sync"
+	"time"
 )
 
 // dialGuard prevents server-side request forgery. Upstream directs the mirror to other hosts, such
@@ -48,6 +50,61 @@ func (g *dialGuard) connect(ctx context.Context, network, address string) (net.C
 	}
 	// Connect to the IP addresses that were just checked, so that a second DNS lookup cannot
 	// replace them with private addresses.
+	return g.dialFamilies(ctx, network, addresses, port)
+}
+
+// fallbackDelay is the head start of the preferred address family, as in net.Dialer.
+const fallbackDelay = 300 * time.Millisecond
+
+// dialFamilies races IPv4 against IPv6 (Happy Eyeballs, RFC 6555), and prefers the family of the
+// first address. net.Dialer does that only for names that it resolves itself.
+func (g *dialGuard) dialFamilies(ctx context.Context, network string, addresses []netip.Addr, port string) (net.Conn, error) {
+	var preferred, fallback []netip.Addr
+	for _, a := range addresses {
+		if a.Is4() == addresses[0].Is4() {
+			preferred = append(preferred, a)
+		} else {
+			fallback = append(fallback, a)
+		}
+	}
+	if len(fallback) == 0 {
+		return g.dialSerially(ctx, network, preferred, port)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	conns := make(chan net.Conn)
+	failures := make(chan error, 2)
+	race := func(family []netip.Addr) {
+		conn, err := g.dialSerially(ctx, network, family, port)
+		if err != nil {
+			failures <- err
+			return
+		}
+		select {
+		case conns <- conn:
+		case <-ctx.Done():
+			_ = conn.Close()
+			failures <- ctx.Err()
+		}
+	}
+	go race(preferred)
+	startFallback := sync.OnceFunc(func() { go race(fallback) })
+	headStart := time.AfterFunc(fallbackDelay, startFallback)
+	defer headStart.Stop()
+	var errs []error
+	for range cap(failures) {
+		select {
+		case conn := <-conns:
+			return conn, nil
+		case err := <-failures:
+			errs = append(errs, err)
+			startFallback()
+		}
+	}
+	return nil, errors.Join(errs...)
+}
+
+func (g *dialGuard) dialSerially(ctx context.Context, network string, addresses []netip.Addr, port string) (net.Conn, error) {
 	var errs []error
 	for _, a := range addresses {
 		conn, err := g.dial(ctx, network, net.JoinHostPort(a.String(), port))
