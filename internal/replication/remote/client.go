@@ -97,7 +97,7 @@ type Client struct {
 
 // NewClient returns a Client. It does no I/O.
 func NewClient(opt ClientOptions) (*Client, error) {
-	up, err := NewEndpoint(EndpointOptions{URL: opt.URL, Credentials: opt.Credentials, Dial: opt.Dial, RootCAs: opt.RootCAs, Certificates: opt.Certificates})
+	up, err := newEndpoint(EndpointOptions{URL: opt.URL, Credentials: opt.Credentials, Dial: opt.Dial, RootCAs: opt.RootCAs, Certificates: opt.Certificates})
 	if err != nil {
 		return nil, err
 	}

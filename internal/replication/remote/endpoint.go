@@ -47,7 +47,9 @@ var ManifestTypes = []string{
 
 // EndpointOptions configure an Endpoint. URL is required.
 type EndpointOptions struct {
-	URL string // such as https://registry-1.docker.io
+	// URL is an address such as https://registry-1.docker.io. The path /v2/PROJECT selects the
+	// repositories below PROJECT, as for a proxy project of Harbor.
+	URL string
 	// Name is the name under which users know the registry. If it is docker.io, the registry at URL
 	// is treated as Docker Hub or a mirror of Docker Hub.
 	Name string
@@ -72,12 +74,13 @@ type Credentials = func(ctx context.Context, refused bool) (user, password strin
 // its fields must not change after the first request.
 type Endpoint struct {
 	URL          *url.URL
-	Names        []string // canonical host names; the first is the host of URL
+	Names        []string // canonical host names; the first is the host of URL, with any project
 	IsHub        bool     // true for Docker Hub and its mirrors
 	Lookup       func(ctx context.Context, network, host string) ([]netip.Addr, error)
 	StallTimeout time.Duration // the longest time that a blob may deliver no data
 
 	http         *http.Client
+	project      string // the prefix of all repositories upstream, or ""
 	credentials  Credentials
 	header       http.Header          // added to every request
 	loginHint    string               // tells the user how to supply a password
@@ -116,6 +119,23 @@ func parse(text string) (*url.URL, error) {
 
 // NewEndpoint returns an Endpoint. It does no I/O.
 func NewEndpoint(opt EndpointOptions) (*Endpoint, error) {
+	u, err := newEndpoint(opt)
+	if err != nil {
+		return nil, err
+	}
+	project, hasProject := strings.CutPrefix(u.URL.Path, "/v2/")
+	namesAPI := strings.HasSuffix(strings.TrimSuffix(opt.URL, "/"), "/v2")
+	if hasProject && !namesAPI {
+		u.project = project
+		u.URL.Path = ""
+		// A client that names only the host means all of its repositories, not this project.
+		u.Names[0] += "/" + project
+	}
+	return u, nil
+}
+
+// newEndpoint returns an Endpoint for a whole registry, as a Client needs it.
+func newEndpoint(opt EndpointOptions) (*Endpoint, error) {
 	address, err := parse(opt.URL)
 	if err != nil {
 		return nil, err
@@ -161,10 +181,18 @@ func (u *Endpoint) Name(repository string) string {
 	return repository
 }
 
+// wireName returns the name that a repository has in requests and in the scopes of tokens.
+func (u *Endpoint) wireName(repository string) string {
+	if u.project == "" {
+		return u.Name(repository)
+	}
+	return u.project + "/" + u.Name(repository)
+}
+
 // do sends a request about a repository. The error is ErrNotFound, an *Error, or the context's
 // error.
 func (u *Endpoint) do(ctx context.Context, method, repository, path string, query url.Values, header http.Header) (*http.Response, error) {
-	name := u.Name(repository)
+	name := u.wireName(repository)
 	target := u.URL.JoinPath("v2", name, path)
 	target.RawQuery = query.Encode()
 	return u.send(ctx, method, name, target, header)
@@ -244,7 +272,8 @@ func (u *Endpoint) broken(ctx context.Context, err error, sent int64) error {
 // such as an object store or a web page. The response to r then says nothing about upstream itself.
 func (u *Endpoint) isRedirected(r *http.Request) bool {
 	api := strings.TrimSuffix(u.URL.Path, "/") + "/v2/"
-	return r.Response != nil && (HostName(r.URL.Host, r.URL.Scheme) != u.Names[0] || !strings.HasPrefix(r.URL.Path, api))
+	isOtherHost := HostName(r.URL.Host, r.URL.Scheme) != HostName(u.URL.Host, u.URL.Scheme)
+	return r.Response != nil && (isOtherHost || !strings.HasPrefix(r.URL.Path, api))
 }
 
 // retryAfterTransport records the Retry-After headers of error responses, because the errors of

@@ -21,3 +21,20 @@ func TestRedirectWithinTheAPIStaysWithUpstream(t *testing.T) {
 		require.Equal(t, want, upstream.isRedirected(r), target)
 	}
 }
+
+func TestOnlyAPathBelowTheAPINamesAProject(t *testing.T) {
+	const host = "https://registry.example.com"
+	for path, want := range map[string]string{
+		"":            "/v2/library/app",
+		"/v2/":        "/v2/library/app",
+		"/v2/hub":     "/v2/hub/library/app",
+		"/v2/a/hub/":  "/v2/a/hub/library/app",
+		"/hub":        "/hub/v2/library/app",
+		"/api/v2/hub": "/api/v2/hub/v2/library/app",
+		"/v2/hub/v2/": "/v2/hub/v2/library/app",
+	} {
+		u, err := NewEndpoint(EndpointOptions{URL: host + path, Name: "docker.io"})
+		require.NoError(t, err)
+		require.Equal(t, host+want, u.URL.JoinPath("v2", u.wireName("app")).String(), path)
+	}
+}

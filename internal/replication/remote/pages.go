@@ -54,7 +54,7 @@ var errLastPage = errors.New("no further pages are needed")
 
 // resumePages is like pages, but starts at a cursor, and advances that cursor after each page.
 func (u *Endpoint) resumePages(ctx context.Context, repository, path string, at *cursor, add func(h http.Header, content []byte) error) error {
-	name := u.Name(repository)
+	name := u.wireName(repository)
 	target := u.URL.JoinPath("v2", name, path)
 	list := strings.TrimSuffix(path+" of "+repository, " of ")
 	for page := at.pages + 1; page <= maxPages; page++ {

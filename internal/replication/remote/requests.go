@@ -45,7 +45,7 @@ func (u *Endpoint) Resolve(ctx context.Context, repository, tag string) (digest.
 // requesting the base path of the API. A 404 counts as acceptance, because proxies may hide that
 // path.
 func (u *Endpoint) AcceptsLogin(ctx context.Context, repository string) bool {
-	resp, err := u.send(ctx, http.MethodGet, u.Name(repository), u.URL.JoinPath("v2/"), nil)
+	resp, err := u.send(ctx, http.MethodGet, u.wireName(repository), u.URL.JoinPath("v2/"), nil)
 	if err == nil {
 		resp.Body.Close()
 	}
