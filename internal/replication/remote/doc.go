@@ -2,8 +2,9 @@
 // means the registry that is being read.
 //
 // An Endpoint sends single requests. It authenticates, respects rate limits, refuses redirects from
-// a public registry to private addresses, and removes credentials from errors. The pull-through
-// cache uses an Endpoint directly, because its clients retry for themselves.
+// a public registry to private addresses, and removes credentials from errors. It repeats a request
+// only to renew a login, or after a burst: a few requests that exceed a limit per second. The
+// pull-through cache uses an Endpoint directly, because its clients retry for themselves.
 //
 // A Client adds retries and deadlines, and reports content as missing only if the registry's
 // response proves it. Importing and following use a Client.

@@ -21,6 +21,7 @@ import (
 	"oras.land/oras-go/v2/registry/remote/auth"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/expiring"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 )
 
 const (
@@ -70,8 +71,8 @@ type EndpointOptions struct {
 // registry has rejected the previous result.
 type Credentials = func(ctx context.Context, refused bool) (user, password string, err error)
 
-// Endpoint sends single requests to a registry, without retries. It is safe for concurrent use, but
-// its fields must not change after the first request.
+// Endpoint sends single requests to a registry. It is safe for concurrent use, but its fields must
+// not change after the first request.
 type Endpoint struct {
 	URL          *url.URL
 	Names        []string // canonical host names; the first is the host of URL, with any project
@@ -123,6 +124,7 @@ func NewEndpoint(opt EndpointOptions) (*Endpoint, error) {
 	if err != nil {
 		return nil, err
 	}
+	u.limits.burstRetries = maxBurstRetries
 	project, hasProject := strings.CutPrefix(u.URL.Path, "/v2/")
 	namesAPI := strings.HasSuffix(strings.TrimSuffix(opt.URL, "/"), "/v2")
 	if hasProject && !namesAPI {
@@ -134,7 +136,8 @@ func NewEndpoint(opt EndpointOptions) (*Endpoint, error) {
 	return u, nil
 }
 
-// newEndpoint returns an Endpoint for a whole registry, as a Client needs it.
+// newEndpoint returns an Endpoint for a Client, which reads a whole registry and waits for rate
+// limits itself.
 func newEndpoint(opt EndpointOptions) (*Endpoint, error) {
 	address, err := parse(opt.URL)
 	if err != nil {
@@ -204,6 +207,12 @@ func (u *Endpoint) send(ctx context.Context, method, name string, target *url.UR
 		return nil, u.limited(wait)
 	}
 	resp, err := u.sendNow(ctx, method, name, target, header)
+	for range u.limits.burstRetries {
+		if !u.limits.isBurst(err) || sleep.For(ctx, burstPause) != nil {
+			break
+		}
+		resp, err = u.sendNow(ctx, method, name, target, header)
+	}
 	var refused *Error
 	if errors.As(err, &refused) && refused.IsLimit() {
 		u.limits.refused(kind, refused.RetryAfter)
@@ -250,6 +259,9 @@ func (u *Endpoint) try(client *auth.Client, req *http.Request) (*http.Response, 
 	u.lastResponse.Store(time.Now().UnixNano())
 	if !u.isRedirected(resp.Request) {
 		u.limits.observe(resp.Header)
+	}
+	if resp.StatusCode == http.StatusOK || resp.StatusCode == http.StatusNotFound {
+		u.limits.admitted()
 	}
 	if resp.StatusCode != http.StatusOK && resp.StatusCode != http.StatusPartialContent {
 		defer resp.Body.Close()

@@ -17,6 +17,10 @@ const (
 	// maxRetryAfter is the longest pause that a Retry-After header can impose. Longer pauses are
 	// shortened to this duration.
 	maxRetryAfter = time.Hour
+	// A request that is refused in a burst is repeated up to maxBurstRetries times, each after
+	// burstPause.
+	burstPause      = time.Second
+	maxBurstRetries = 5
 	// maxConnections limits the number of concurrent connections to one registry.
 	maxConnections = 600
 )
@@ -60,6 +64,8 @@ type limits struct {
 	// its quota of pulls is used up. The type Client sets this field, because it resolves tags with
 	// HEAD requests, which Docker Hub does not count as pulls.
 	ignoreQuota bool
+	// burstRetries is how often a request is repeated if it is refused in a burst.
+	burstRetries int
 
 	mu sync.Mutex
 	// until holds, for each kind of request, the time before which no such request is sent.
@@ -69,6 +75,28 @@ type limits struct {
 	// exhaustedUntil is the time until which Endpoint.IsExhausted returns true. It is set when the
 	// registry reports that its rate limit allows no more pulls.
 	exhaustedUntil time.Time
+	lastAdmitted   time.Time
+}
+
+// admitted records that a request has passed the rate limit.
+func (l *limits) admitted() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.lastAdmitted = time.Now()
+}
+
+// isBurst reports whether err is from a rate limit that will probably end within burstPause. Such
+// limits rarely send Retry-After, but they keep admitting other requests.
+func (l *limits) isBurst(err error) bool {
+	refused, ok := errors.AsType[*Error](err)
+	if !ok || !refused.IsLimit() {
+		return false
+	}
+	requested, _ := ParseRetryAfter(refused.RetryAfter)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	isAdmitting := time.Since(l.lastAdmitted) < 2*burstPause
+	return isAdmitting && requested <= burstPause && time.Now().After(l.exhaustedUntil)
 }
 
 // wait returns how long to wait before a request of this kind.
