@@ -16,9 +16,16 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
 )
 
-// listTTL is how long a list of tags or referrers from upstream is cached, so that a client can
-// page through it.
-const listTTL = 10 * time.Second
+const (
+	// listTTL is how long a list of tags or referrers from upstream is cached, so that a client can
+	// page through it.
+	listTTL = 10 * time.Second
+	// listTimeout limits the time to read all pages of a list.
+	listTimeout = 3 * time.Minute
+	// tagPageTimeout is how long a client waits for a page of tags before it gets the cached tags.
+	// It exceeds knownTagTimeout, because clients take an incomplete list for a complete one.
+	tagPageTimeout = 15 * time.Second
+)
 
 // cachedList holds the list that was requested most recently. Upstream registries differ in how
 // they order and page lists, so the mirror reads the whole list and pages it itself.
@@ -29,32 +36,51 @@ type cachedList struct {
 	list any
 }
 
+func (c *cachedList) get(key string) (list any, ok bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.list, c.key == key && time.Since(c.at) < listTTL
+}
+
+func (c *cachedList) put(key string, list any) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.key = key
+	c.at = time.Now()
+	c.list = list
+}
+
 // fetchList returns the list of tags or referrers that key identifies. If that list is not cached,
-// fetchList calls read and caches the result. limit is the longest time to wait for read.
-func fetchList[T any](ctx context.Context, m *Mirror, limit time.Duration, key string, read func(context.Context) ([]T, error)) ([]T, error) {
-	r := &m.lastList
-	r.mu.Lock()
-	if r.key == key && time.Since(r.at) < listTTL {
-		defer r.mu.Unlock()
-		return r.list.([]T), nil
+// fetchList calls read and caches the result. It waits until no page has arrived for pageTimeout.
+func fetchList[T any](ctx context.Context, m *Mirror, pageTimeout time.Duration, key string, read func(context.Context) ([]T, error)) ([]T, error) {
+	if list, ok := m.lastList.get(key); ok {
+		return list.([]T), nil
 	}
-	r.mu.Unlock()
-	list, err := m.coalesce(ctx, limit, key, func(ctx context.Context) (any, error) {
+	started := time.Now()
+	answer := m.join(key, listTimeout, func(ctx context.Context) (any, error) {
 		if err := m.readSlots.Acquire(ctx, 1); err != nil {
 			return nil, m.up.Failed(err)
 		}
 		defer m.readSlots.Release(1)
-		return read(ctx)
+		list, err := read(remote.WithPageHook(ctx, func() { m.lastPages.Put(key, time.Now(), listTimeout) }))
+		if err == nil {
+			m.lastList.put(key, list)
+		}
+		return list, err
 	})
-	if err != nil {
-		return nil, err
+	for wait := pageTimeout; wait > 0; {
+		select {
+		case a := <-answer:
+			list, _ := a.Val.([]T)
+			return list, a.Err
+		case <-time.After(wait):
+			lastPage, _ := m.lastPages.Get(key)
+			wait = time.Until(lastPage.Add(pageTimeout))
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.key = key
-	r.at = time.Now()
-	r.list = list
-	return list.([]T), nil
+	return nil, m.up.NoResponse(started)
 }
 
 // incompleteList is the error that is returned together with a tag list that contains only the
@@ -70,6 +96,15 @@ func (e *incompleteList) Warning() string {
 		why = "the upstream registry " + e.reason.Upstream + " has failed recently and was not contacted again"
 	}
 	return why + ": the list has only the tags that were pulled here"
+}
+
+// logIncompleteList logs that a client gets only the cached tags, at most once a minute for each
+// repository. Few clients show the Warning header.
+func (m *Mirror) logIncompleteList(repository string, cause error) {
+	if _, logged := m.loggedLists.Get(repository); !logged {
+		m.loggedLists.Put(repository, struct{}{}, time.Minute)
+		m.opt.Logger.Warn("cannot list the tags of the upstream registry; listing only the cached tags", "repository", repository, "error", cause)
+	}
 }
 
 // cachedTags lists the cached tags. The result ok is false if no tags are cached.
@@ -91,7 +126,7 @@ func (m *Mirror) Tags(ctx context.Context, repository, after string, n int) (pag
 	}
 	key, limit := "tags of "+repository, newTagTimeout
 	if _, _, ok := m.cachedTags(ctx, repository, "", 1); ok {
-		limit = m.knownTagTimeout
+		limit = tagPageTimeout
 	}
 	all, err := fetchList(ctx, m, limit, key, func(ctx context.Context) ([]string, error) {
 		if _, failed := m.up.isBackingOff(key); failed && limit != newTagTimeout {
@@ -109,6 +144,7 @@ func (m *Mirror) Tags(ctx context.Context, repository, after string, n int) (pag
 			if !errors.Is(failed, errBackingOff) {
 				m.up.backOff(key, m.opt.CheckInterval, failed)
 			}
+			m.logIncompleteList(repository, failed)
 			return page, more, &incompleteList{failed}
 		}
 	}

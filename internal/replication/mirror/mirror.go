@@ -102,6 +102,8 @@ type Mirror struct {
 	downloadSlots   *semaphore.Weighted
 	flights         singleflight.Group // coalesces requests for manifests, lists, and blob sizes
 	lastList        cachedList
+	lastPages       expiring.Map[time.Time]     // when the latest page of each list arrived
+	loggedLists     expiring.Map[struct{}]      // repositories whose incomplete tag list was logged
 	resumable       expiring.Map[string]        // upload IDs of interrupted downloads
 	proxyOnly       expiring.Map[struct{}]      // blobs that recently could not be stored
 	blockedTags     expiring.Map[digest.Digest] // tags that point to blocked digests upstream
@@ -316,19 +318,7 @@ func (m *Mirror) logStorageError(err, expected error) {
 // waits no longer than the given limit. The function f keeps running when its callers stop waiting.
 func (m *Mirror) coalesce(ctx context.Context, limit time.Duration, key string, f func(context.Context) (any, error)) (any, error) {
 	started := time.Now()
-	answer := m.flights.DoChan(key, func() (any, error) {
-		m.mu.Lock()
-		if m.closed {
-			m.mu.Unlock()
-			return nil, context.Canceled
-		}
-		m.wg.Add(1)
-		m.mu.Unlock()
-		defer m.wg.Done()
-		ctx, cancel := context.WithTimeout(m.ctx, newTagTimeout)
-		defer cancel()
-		return f(ctx)
-	})
+	answer := m.join(key, newTagTimeout, f)
 	late := time.NewTimer(limit)
 	defer late.Stop()
 	select {
@@ -339,6 +329,24 @@ func (m *Mirror) coalesce(ctx context.Context, limit time.Duration, key string, 
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
+}
+
+// join starts f with a timeout, unless a function with the same key is running. The channel
+// receives the result of either.
+func (m *Mirror) join(key string, timeout time.Duration, f func(context.Context) (any, error)) <-chan singleflight.Result {
+	return m.flights.DoChan(key, func() (any, error) {
+		m.mu.Lock()
+		if m.closed {
+			m.mu.Unlock()
+			return nil, context.Canceled
+		}
+		m.wg.Add(1)
+		m.mu.Unlock()
+		defer m.wg.Done()
+		ctx, cancel := context.WithTimeout(m.ctx, timeout)
+		defer cancel()
+		return f(ctx)
+	})
 }
 
 // Blob returns a blob from the cache. If the blob is not cached, the returned blob is fetched from

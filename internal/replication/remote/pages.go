@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/opencontainers/go-digest"
@@ -23,6 +24,8 @@ const (
 	// maxList limits the size of a list in bytes. maxPages limits the number of pages in a list.
 	maxList  = 8 << 20
 	maxPages = 1000
+	// largePage is the number of tags that are requested for a page. ECR refuses more.
+	largePage = 1000
 	// maxNames limits the number of names in a list. maxValues limits the number of JSON values in
 	// a manifest or a page of referrers. The limits are needed because a few bytes of JSON can
 	// decode into a large struct.
@@ -46,6 +49,43 @@ type cursor struct {
 	query string // the URL query that requests the next page
 	pages int    // the number of pages read
 	bytes int64  // the total size of the pages read
+	// keepsPageSize is true if pages are requested exactly as the registry links to them.
+	keepsPageSize bool
+}
+
+type pageHookKey struct{}
+
+// WithPageHook returns a context with which an Endpoint calls hook after each page of a list.
+func WithPageHook(ctx context.Context, hook func()) context.Context {
+	return context.WithValue(ctx, pageHookKey{}, hook)
+}
+
+// requestPage requests the page at a cursor, and enlarges it if the registry allows that.
+func (u *Endpoint) requestPage(ctx context.Context, name, path string, at *cursor) (*http.Response, error) {
+	target := u.URL.JoinPath("v2", name, path)
+	header := http.Header{"Accept": append([]string{"application/json"}, ManifestTypes...)}
+	if larger, ok := enlarge(at.query); ok && path == "tags/list" && !at.keepsPageSize {
+		target.RawQuery = larger
+		resp, err := u.send(ctx, http.MethodGet, name, target, header)
+		if !IsFinal(err) {
+			return resp, err
+		}
+		at.keepsPageSize = true
+	}
+	target.RawQuery = at.query
+	return u.send(ctx, http.MethodGet, name, target, header)
+}
+
+// enlarge changes the query of a standard link to request largePage tags. It leaves the first page
+// alone, because a registry may obey a requested size without linking to the remaining tags.
+func enlarge(query string) (larger string, ok bool) {
+	values, err := url.ParseQuery(query)
+	size, _ := strconv.Atoi(values.Get("n"))
+	if err != nil || !values.Has("last") || size >= largePage {
+		return "", false
+	}
+	values.Set("n", strconv.Itoa(largePage))
+	return values.Encode(), true
 }
 
 // errLastPage is returned by the callback of Endpoint.pages to skip the remaining pages. The
@@ -55,11 +95,9 @@ var errLastPage = errors.New("no further pages are needed")
 // resumePages is like pages, but starts at a cursor, and advances that cursor after each page.
 func (u *Endpoint) resumePages(ctx context.Context, repository, path string, at *cursor, add func(h http.Header, content []byte) error) error {
 	name := u.wireName(repository)
-	target := u.URL.JoinPath("v2", name, path)
 	list := strings.TrimSuffix(path+" of "+repository, " of ")
 	for page := at.pages + 1; page <= maxPages; page++ {
-		target.RawQuery = at.query
-		resp, err := u.send(ctx, http.MethodGet, name, target, http.Header{"Accept": append([]string{"application/json"}, ManifestTypes...)})
+		resp, err := u.requestPage(ctx, name, path, at)
 		if page > 1 && errors.Is(err, ErrNotFound) {
 			// Do not return ErrNotFound for a missing later page, because the caller would conclude
 			// that the whole list does not exist.
@@ -89,6 +127,9 @@ func (u *Endpoint) resumePages(ctx context.Context, repository, path string, at 
 			e.Sent = describeContent(content, "a list")
 			return e
 		}
+		if hook, ok := ctx.Value(pageHookKey{}).(func()); ok {
+			hook()
+		}
 		next := nextPage.FindStringSubmatch(strings.Join(resp.Header.Values("Link"), ", "))
 		if next == nil {
 			return nil
@@ -104,7 +145,9 @@ func (u *Endpoint) resumePages(ctx context.Context, repository, path string, at 
 			return &Error{Upstream: u.URL.Host, Sent: "an incomplete list", Err: fmt.Errorf(
 				"the Link header on page %d of %s does not lead to another page; check that no proxy removes the query from URLs", page, list)}
 		}
-		*at = cursor{link.RawQuery, page, at.bytes + int64(len(content))}
+		at.query = link.RawQuery
+		at.pages = page
+		at.bytes += int64(len(content))
 	}
 	return &Error{Upstream: u.URL.Host, Sent: "too long a list", Err: fmt.Errorf("%s has more than %d pages", list, maxPages)}
 }
