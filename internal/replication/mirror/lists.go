@@ -125,11 +125,12 @@ func (m *Mirror) Tags(ctx context.Context, repository, after string, n int) (pag
 		return nil, false, err
 	}
 	key, limit := "tags of "+repository, newTagTimeout
-	if _, _, ok := m.cachedTags(ctx, repository, "", 1); ok {
+	firstCached, _, hasCached := m.cachedTags(ctx, repository, "", 1)
+	if hasCached {
 		limit = tagPageTimeout
 	}
 	all, err := fetchList(ctx, m, limit, key, func(ctx context.Context) ([]string, error) {
-		if _, failed := m.up.isBackingOff(key); failed && limit != newTagTimeout {
+		if _, failed := m.up.isBackingOff(key); failed && hasCached {
 			return nil, m.up.Failed(errBackingOff)
 		}
 		if err := m.checkPublic(ctx, repository, images.ErrNameUnknown); err != nil {
@@ -140,6 +141,9 @@ func (m *Mirror) Tags(ctx context.Context, repository, after string, n int) (pag
 	hidden := errors.Is(err, images.ErrNameUnknown)
 	var failed *remote.Error
 	if errors.As(err, &failed) {
+		if len(firstCached) > 0 {
+			m.doubt.failed(images.ImageRef{Repository: repository, Tag: firstCached[0]}, true, failed)
+		}
 		if page, more, ok := m.cachedTags(ctx, repository, after, n); ok {
 			if !errors.Is(failed, errBackingOff) {
 				m.up.backOff(key, m.opt.CheckInterval, failed)

@@ -25,11 +25,13 @@ const (
 
 // doubt tracks whether upstream works. Clients often cannot tell: they get outdated tags from the
 // cache, or a 403 or 404 that looks like their own mistake. A failed request therefore only raises
-// a doubt, which Mirror.outage settles with requests that no client has chosen.
+// a doubt, which Mirror.outage settles with its own requests.
 type doubt struct {
 	mu sync.Mutex
 	// witnesses are tags of different repositories that upstream has served, the latest first.
 	witnesses []images.ImageRef
+	// lastFailed is the tag of the last failure. It is tested only if there are no witnesses.
+	lastFailed images.ImageRef
 	// first and last are the times of the failures since upstream last served a tag, or zero.
 	first, last time.Time
 	isConfirmed bool // the last test has failed
@@ -59,6 +61,7 @@ func (d *doubt) failed(tag images.ImageRef, isCached bool, err error) {
 		d.first = time.Now()
 	}
 	d.last = time.Now()
+	d.lastFailed = tag
 	d.isNoRegistry = errors.Is(err, remote.ErrProxyNotFound)
 }
 
@@ -73,7 +76,9 @@ func (m *Mirror) outage(ctx context.Context, grace time.Duration) error {
 	d := &m.doubt
 	d.mu.Lock()
 	isDue := d.isOpen() && time.Since(d.first) >= grace
-	witnesses, isNoRegistry := slices.Clone(d.witnesses), d.isNoRegistry
+	witnesses := slices.Clone(d.witnesses)
+	isNoRegistry := d.isNoRegistry
+	lastFailed := d.lastFailed
 	d.mu.Unlock()
 	if !isDue {
 		return nil
@@ -81,6 +86,9 @@ func (m *Mirror) outage(ctx context.Context, grace time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, outageTestTimeout)
 	defer cancel()
 	err := m.testUpstream(ctx, witnesses, isNoRegistry)
+	if err == nil && len(witnesses) == 0 {
+		err = m.testUnknownTag(ctx, lastFailed)
+	}
 
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -91,9 +99,9 @@ func (m *Mirror) outage(ctx context.Context, grace time.Duration) error {
 	return err
 }
 
-// testUpstream returns an error if upstream fails as a whole, or denies all witnesses.
+// testUpstream returns an error if upstream fails as a whole, or for all witnesses.
 func (m *Mirror) testUpstream(ctx context.Context, witnesses []images.ImageRef, isNoRegistry bool) error {
-	var denials []error
+	var failures []error
 	for _, w := range witnesses {
 		_, err := m.upstreamDigest(ctx, w.Repository, w.Tag)
 		if err == nil {
@@ -101,22 +109,36 @@ func (m *Mirror) testUpstream(ctx context.Context, witnesses []images.ImageRef, 
 		}
 		failed, isFailure := errors.AsType[*remote.Error](err)
 		switch {
+		case errors.Is(err, remote.ErrProxyNotFound):
+			isNoRegistry = true
+			failures = append(failures, err)
 		case !isFailure:
-			isNoRegistry = errors.Is(err, remote.ErrProxyNotFound)
+			isNoRegistry = false
 		case failed.IsTransient() || failed.IsLimit() || failed.IsLoginRefused():
 			return failed
-		case failed.IsDenied():
-			denials = append(denials, failed)
+		default:
+			failures = append(failures, failed)
 		}
 	}
-	if len(denials) > 0 && len(denials) == len(witnesses) {
-		return denials[0]
+	if len(failures) > 0 && len(failures) == len(witnesses) {
+		return failures[0]
 	}
 	err := m.up.Ping(ctx)
 	if errors.Is(err, remote.ErrNotFound) && !isNoRegistry {
 		return nil // A proxy hides the base path, and the registry behind it lacks the tags.
 	}
 	return err
+}
+
+// testUnknownTag tests upstream with a tag that it has never served. A 404 or a denial is then not
+// an error, because the client may have mistyped the name.
+func (m *Mirror) testUnknownTag(ctx context.Context, tag images.ImageRef) error {
+	_, err := m.upstreamDigest(ctx, tag.Repository, tag.Tag)
+	failed, isFailure := errors.AsType[*remote.Error](err)
+	if !isFailure || (failed.IsDenied() && !failed.IsLoginRefused()) {
+		return nil
+	}
+	return failed
 }
 
 // warnOfMissingLayer logs a blob that upstream denies or lacks, although one of its manifests lists

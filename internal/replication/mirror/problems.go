@@ -42,8 +42,8 @@ func (m *Mirror) UpstreamProblems(ctx context.Context, grace time.Duration) []pr
 	}
 	p := upstreamFailing.New("The cache gets no new images and serves outdated tags, because "+cause,
 		"Check that registry, the network, and the mirror's url and login. The log has the error.")
-	if isFailure && failed.IsDenied() {
-		p = p.Dismissible(m.up.URL.Host) // The images may have been withdrawn.
+	if isFailure && failed.IsFinal() {
+		p = p.Dismissible(m.up.URL.Host) // The failure may concern only the tested images.
 	}
 	return []problem.Problem{p}
 }
