@@ -159,6 +159,10 @@ const PulledPrecision = 24 * time.Hour
 // manifest's entry is the time of the manifest's last pull.
 const MirroredList = "mirrored:"
 
+// AbsentList returns the key of the list of the attachments that a mirrored repository's upstream
+// does not have. Package mirror defines its entries.
+func AbsentList(repo string) string { return "absent:" + repo }
+
 func RemovalKey(repository string) string { return "removal:" + repository }
 
 func RemovedList(repository, id string) string { return "removed:" + repository + "@" + id }

@@ -3,6 +3,8 @@ package mirror
 import (
 	"context"
 	"errors"
+	"slices"
+	"strings"
 	"sync"
 
 	"github.com/opencontainers/go-digest"
@@ -63,14 +65,30 @@ func (c *attachments) run(ctx context.Context) {
 		next := c.queue[0]
 		c.queue = c.queue[1:]
 		c.mu.Unlock()
-		if err := c.fetch(ctx, next.repository, next.digest); err != nil && ctx.Err() == nil {
+		if err := c.fetch(ctx, next.repository, next.digest, images.CosignTags(next.digest)); err != nil && ctx.Err() == nil {
 			c.m.opt.Logger.Debug("cannot fetch the signatures of an image", "repository", next.repository, "digest", next.digest, "error", err)
 		}
 	}
 }
 
-// fetch stores everything that is attached to an image.
-func (c *attachments) fetch(ctx context.Context, repository string, d digest.Digest) error {
+// fetchAll stores everything that is attached to an image, and the signatures of its platforms,
+// for which Podman and CRI-O look.
+func (c *attachments) fetchAll(ctx context.Context, repository string, image digest.Digest, platforms []*images.Manifest) error {
+	if err := c.fetch(ctx, repository, image, images.CosignTags(image)); err != nil {
+		return err
+	}
+	for _, p := range platforms {
+		tags := slices.DeleteFunc(images.CosignTags(p.Digest), func(tag string) bool { return !strings.HasSuffix(tag, ".sig") })
+		if err := c.fetch(ctx, repository, p.Digest, tags); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// fetch stores an image's referrers, and those of the given attached tags that exist.
+func (c *attachments) fetch(ctx context.Context, repository string, d digest.Digest, tags []string) error {
+	ctx = context.WithValue(ctx, ignoreAbsences{}, true)
 	referrers, _, err := c.m.Referrers(ctx, repository, d, "", "", maxReferrers)
 	if err != nil {
 		return err
@@ -84,7 +102,7 @@ func (c *attachments) fetch(ctx context.Context, repository string, d digest.Dig
 			return err
 		}
 	}
-	for _, tag := range images.CosignTags(d) {
+	for _, tag := range tags {
 		m, err := c.m.Tagged(ctx, repository, tag)
 		if errors.Is(err, images.ErrManifestUnknown) {
 			continue

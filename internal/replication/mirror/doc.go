@@ -26,6 +26,11 @@
 // blocked (blocks.go). If a cache of a single registry is reconfigured to cache several registries,
 // the images that it already has are reused (legacy.go).
 //
+// An absence is upstream's answer that a cached image lacks an attached tag, or has no referrers.
+// Absences are stored, and repeated during an outage (absences.go), because clients that look for
+// signatures abort after any other error. They are never guessed, because a follower takes a 404
+// for a revocation.
+//
 // The package never writes to upstream, and follows deletions only if Options.FollowDeletions is
 // set. Images that are no longer pulled are removed by package mirrorcache or, in a cache of a
 // single registry, by a retention rule (package gc).

@@ -172,7 +172,8 @@ func (m *Mirror) Tags(ctx context.Context, repository, after string, n int) (pag
 
 // Referrers merges the referrers that upstream lists with the cached referrers, so that an image
 // can still be verified after upstream has deleted the image's signature. If upstream is
-// unavailable and no referrers are cached, it returns an error instead of an empty list.
+// unavailable and no referrers are cached, it returns an empty list only if that was upstream's
+// last answer.
 func (m *Mirror) Referrers(ctx context.Context, repository string, d digest.Digest, artifactType string, after digest.Digest, n int) (page []v1.Descriptor, more bool, err error) {
 	repository = m.up.Name(repository)
 	if err := errors.Join(m.blocked(ctx, repository, "", ""), m.checkNamespace(ctx, repository, images.ErrNameUnknown)); err != nil {
@@ -181,7 +182,8 @@ func (m *Mirror) Referrers(ctx context.Context, repository string, d digest.Dige
 	key, limit := "referrers of "+repository+"@"+string(d), newTagTimeout
 	cached, moreCached, err := m.cache.referrers(ctx, repository, d, artifactType, after, n)
 	nonEmpty := err == nil && len(cached) > 0
-	if nonEmpty {
+	isKnown := nonEmpty || m.isAbsent(ctx, repository, referrersOf(d))
+	if isKnown {
 		if active, _ := m.up.isBackingOff(key); active {
 			return cached, moreCached, nil
 		}
@@ -191,13 +193,17 @@ func (m *Mirror) Referrers(ctx context.Context, repository string, d digest.Dige
 		if err := m.checkPublic(ctx, repository, images.ErrNameUnknown); err != nil {
 			return nil, err
 		}
-		return m.up.Referrers(ctx, repository, d)
+		all, err := m.up.Referrers(ctx, repository, d)
+		if err == nil {
+			m.recordAnswer(ctx, repository, referrersOf(d), len(all) > 0)
+		}
+		return all, err
 	})
 	var failed *remote.Error
 	switch {
 	case nonEmpty && errors.Is(err, images.ErrNameUnknown):
 		return cached, moreCached, nil
-	case nonEmpty && errors.As(err, &failed):
+	case isKnown && errors.As(err, &failed):
 		m.up.backOff(key, m.opt.CheckInterval, failed)
 		return cached, moreCached, nil
 	case err != nil:

@@ -112,6 +112,7 @@ type Mirror struct {
 	public          expiring.Map[struct{}]      // repositories that upstream serves anonymously
 	guarded         expiring.Map[struct{}]      // repositories in which upstream has refused a manifest; see noteRefusal
 	vanished        expiring.Map[digest.Digest] // missing parts of the images that delayed tags serve; see refuseVanished
+	refuted         expiring.Map[struct{}]      // absences that are outdated, but may still be stored
 	attachments     attachments
 	blocks          *blocks
 	doubt           doubt

@@ -166,7 +166,7 @@ func (m *Mirror) pull(ctx context.Context, upstreamRepository string, p Pull) (d
 		return done, err
 	}
 	if p.last != top.Digest {
-		if err := m.attachments.fetch(ctx, upstreamRepository, top.Digest); err != nil {
+		if err := m.attachments.fetchAll(ctx, upstreamRepository, top.Digest, list[1:]); err != nil {
 			return done, fmt.Errorf("cannot fetch the image's signatures: %w", err)
 		}
 	}

@@ -58,6 +58,12 @@ func (m *Mirror) tagged(ctx context.Context, repository, tag string) (*images.Ma
 	} else {
 		m.logStorageError(err, images.ErrManifestUnknown)
 		have = nil
+		if m.isAbsentTag(ctx, repository, tag) {
+			if last.failed {
+				return nil, unknownUpstream(key)
+			}
+			limit = m.knownTagTimeout
+		}
 	}
 	now, err := m.coalesce(ctx, limit, key, func(ctx context.Context) (any, error) { return m.compare(ctx, repository, tag) })
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
@@ -73,9 +79,16 @@ func (m *Mirror) tagged(ctx context.Context, repository, tag string) (*images.Ma
 		m.up.backOff(key, m.opt.CheckInterval, failed)
 		return m.countCached(have, true), nil
 	case errors.Is(err, remote.ErrNotFound):
-		return nil, fmt.Errorf("%s: %w in the upstream registry", key, images.ErrManifestUnknown)
+		return nil, unknownUpstream(key)
+	case errors.As(err, &failed) && m.isAbsentTag(ctx, repository, tag):
+		m.up.backOff(key, m.opt.CheckInterval, failed)
+		return nil, unknownUpstream(key)
 	}
 	return nil, err
+}
+
+func unknownUpstream(name string) error {
+	return fmt.Errorf("%s: %w in the upstream registry", name, images.ErrManifestUnknown)
 }
 
 // choose selects the manifest to serve for a tag. Normally, that is now.manifest, which the tag was
@@ -210,7 +223,7 @@ func (m *Mirror) fetchTag(ctx context.Context, repository, tag string) (*images.
 	if err == nil {
 		m.attachments.add(repository, now.Digest)
 	}
-	return now, err
+	return now, m.recordTagAnswer(ctx, repository, tag, err)
 }
 
 // revalidate asks upstream which manifest a cached tag should now point to, and returns that
