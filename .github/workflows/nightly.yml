@@ -31,3 +31,24 @@ jobs:
           go-version: "1.26"
           check-latest: true
       - run: make test-short
+
+  # The only test that contacts public registries. It waits for over an hour, until their tokens have expired.
+  upstreams:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 100
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
+        with:
+          go-version: "1.26"
+          check-latest: true
+      - run: go test ./internal/replication/mirror -run '^TestUpstreams$' -v -parallel 10 -timeout 90m -upstreams "$IMAGES"
+        env:
+          IMAGES: >-
+            docker.io/library/alpine:3
+            ghcr.io/stefanprodan/podinfo:latest
+            quay.io/prometheus/busybox:latest
+            registry.k8s.io/pause:3.10
+            public.ecr.aws/docker/library/alpine:3

@@ -8,8 +8,6 @@ import (
 	"log"
 	"net/http"
 	"net/http/httptest"
-	"net/http/httputil"
-	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -19,32 +17,21 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/longtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote/remotetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
 // privateRegistry serves two images over TLS. Its token server requires a password, and grants the
 // catalog only to the user admin.
 func privateRegistry(t *testing.T) *httptest.Server {
-	address, err := url.Parse(upstream(t, func(p *pusher) {
-		p.image("shop/app", "v1", "", "a release", nil)
-		p.image("shop/app", "nightly", "", "a nightly build", nil)
-	}))
-	require.NoError(t, err)
-	registry := httputil.NewSingleHostReverseProxy(address)
-	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		user, password, _ := r.BasicAuth()
-		token, hasToken := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
-		switch {
-		case r.URL.Path == "/token" && password == "s3cr3t":
-			_, _ = io.WriteString(w, map[string]string{"admin": `{"token":"admin"}`, "robot": `{"token":"robot"}`}[user])
-		case !hasToken || r.URL.Path == "/v2/_catalog" && token != "admin":
-			w.Header().Set("WWW-Authenticate", `Bearer realm="https://`+r.Host+`/token"`)
-			w.WriteHeader(http.StatusUnauthorized)
-		default:
-			r.Header.Del("Authorization")
-			registry.ServeHTTP(w, r)
-		}
-	}))
+	s := imagestest.NewStore(t, imagestest.NewMemStore(1), images.Options{})
+	p := &pusher{t, s}
+	p.image("shop/app", "v1", "", "a release", nil)
+	p.image("shop/app", "nightly", "", "a nightly build", nil)
+	server := httptest.NewUnstartedServer(&remotetest.Fake{Product: remotetest.Named("GitLab"), Store: s, Content: api.New(s, api.Options{})})
 	server.Config.ErrorLog = log.New(io.Discard, "", 0)
 	server.StartTLS()
 	t.Cleanup(server.Close)
@@ -64,7 +51,7 @@ func TestImportFromRunningRegistry(t *testing.T) {
 		args = strings.NewReplacer("DIR", dir, "URL", source.URL).Replace("import --data DIR/data " + args)
 		return runCommand(t, strings.Fields(args)...)
 	}
-	const robot = " --ca DIR/ca --username robot --password-file DIR/password"
+	const robot = " --ca DIR/ca --username " + remotetest.User + " --password-file DIR/password"
 	for args, want := range map[string]string{
 		"URL" + robot:                              "or name them: import " + source.URL + " team/app",
 		"URL --username robot":                     "must be given together",

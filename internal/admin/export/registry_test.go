@@ -24,6 +24,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/registrytest"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote/remotetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -216,7 +217,7 @@ func TestImportKeepsPushOrder(t *testing.T) {
 			source.fail("/api/v2.0/ping", respond(200, "Pong"))
 			source.fail("/api/v2.0/projects/shop/repositories/team%2Fapp/artifacts", func(w http.ResponseWriter, r *http.Request) {
 				artifacts := slices.Repeat([]any{struct{}{}}, 100)
-				if _, password, _ := r.BasicAuth(); password != "secret" {
+				if _, password, _ := r.BasicAuth(); password != remotetest.Password {
 					w.WriteHeader(http.StatusUnauthorized)
 				} else if r.FormValue("page") == "2" {
 					artifacts = nil

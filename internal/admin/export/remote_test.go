@@ -15,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote/remotetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
@@ -34,7 +35,7 @@ type sourceRegistry struct {
 func newRemote(t *testing.T) *sourceRegistry {
 	r := &sourceRegistry{Store: registry(t), t: t, pipes: pipetest.Listen(), faults: map[string]http.HandlerFunc{}}
 	r.handler = api.New(r.Store, api.Options{Secret: []byte("a sufficiently long secret for tests"), Followable: r.Store})
-	server := &http.Server{Handler: r}
+	server := &http.Server{Handler: remotetest.WithTokens(r)}
 	go func() { _ = server.Serve(r.pipes) }()
 	t.Cleanup(func() {
 		require.NoError(t, server.Close())
@@ -84,7 +85,7 @@ func (r *sourceRegistry) push(repository string) pusher { return pusher{r.t, r.S
 func (r *sourceRegistry) importer(filter importer.Filter, target *images.Store, opt importer.Options) *importer.Importer {
 	client, err := remote.NewClient(remote.ClientOptions{
 		URL: "http://127.0.0.1:1", Attempts: 3,
-		Credentials: func(context.Context, bool) (string, string, error) { return "robot", "secret", nil },
+		Credentials: func(context.Context, bool) (string, string, error) { return remotetest.User, remotetest.Password, nil },
 		Dial:        r.pipes.Dial,
 	})
 	require.NoError(r.t, err)

@@ -33,6 +33,12 @@ func withProduct(t *testing.T, product remotetest.Product, test func(t *testing.
 	})
 }
 
+// provesDeletions reports whether a follower replicates a product's deletions. It does not trust a
+// 404 that follows a redirect to another host.
+func provesDeletions(product remotetest.Product) bool {
+	return !slices.Contains(product.Redirects, "manifests")
+}
+
 func projectLogin(context.Context, bool) (user, password string, err error) {
 	return remotetest.User, remotetest.Password, nil
 }
@@ -68,6 +74,7 @@ func TestImportAndFollowEveryProduct(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	for _, product := range remotetest.Products {
+		product.PageSize = min(product.PageSize, 100) // Filling longer pages takes too long.
 		withProduct(t, product, func(t *testing.T, source, local *site) {
 			index := imagestest.PutIndex(t, source.Store, "shop/app", "v1", source.push("shop/app"), source.push("shop/app"))
 			imagestest.Sign(t, source.Store, "shop/app", index, ".sig", lastSeed.Add(1))
@@ -106,7 +113,10 @@ func TestImportAndFollowEveryProduct(t *testing.T) {
 			imported, report := importProject(t, source, names...)
 			require.Empty(t, report.Problems)
 			f := local.followProject(source, patterns...)
-			pass(t, f)
+			if pass(t, f).Copying > 0 { // A rate limit has delayed the downloads.
+				time.Sleep(time.Minute)
+				pass(t, f)
+			}
 			require.Equal(t, follow.StateInSync, f.RunningState())
 			for _, s := range []*site{imported, local} {
 				require.Equal(t, want, s.tags())
@@ -117,9 +127,18 @@ func TestImportAndFollowEveryProduct(t *testing.T) {
 			time.Sleep(time.Minute)
 			source.requests.Store(0)
 			pass(t, f)
-			require.LessOrEqual(t, source.requests.Load(), int64(len(want)+15), "an idle poll takes about one request for each tag")
+			allowed := int64(len(want) + 25) // Lists and new tokens take further requests.
+			if slices.Contains(product.Redirects, "manifests") || product.Limit.Window == time.Second {
+				allowed *= 2 // Redirected and throttled requests arrive twice.
+			}
+			require.LessOrEqual(t, source.requests.Load(), allowed, "an idle poll takes about one request for each tag")
 
 			require.NoError(t, source.DeleteManifest(t.Context(), "shop/team/web", want["shop/team/web:1.10"], ""))
+			if !provesDeletions(product) {
+				require.Contains(t, told(f.Pass(t.Context())), "tag 1.10")
+				require.Equal(t, want, local.tags())
+				return
+			}
 			delete(want, "shop/team/web:1.10")
 			want["shop/app:v1"] = source.push("shop/app", "v1").Digest
 			diff, err := f.Diff(t.Context(), follow.Selection{})
@@ -131,6 +150,22 @@ func TestImportAndFollowEveryProduct(t *testing.T) {
 			_, report = importProject(t, source, "shop/app", "other/app")
 			require.Len(t, report.Problems, 1)
 			require.Contains(t, told(local.followProject(source, "shop/app", "shop/team/web", "other/app").Pass(t.Context())), "other/app")
+		})
+	}
+}
+
+func TestADayOfFollowingEachService(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	for _, name := range remotetest.Services {
+		withProduct(t, remotetest.Named(name), func(t *testing.T, source, local *site) {
+			f := local.followProject(source, "shop/app")
+			for range 24 {
+				source.push("shop/app", "latest")
+				pass(t, f)
+				time.Sleep(time.Hour)
+				require.Equal(t, source.tags(), local.tags())
+			}
 		})
 	}
 }

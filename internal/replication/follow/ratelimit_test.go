@@ -47,7 +47,9 @@ func TestPollsProgressUnderRateLimits(t *testing.T) {
 			converge(t, f, source, local, product.Limit.Window)
 			source.push("shop/a", "v00")
 			source.push("shop/b", "v29", "v30")
-			require.NoError(t, source.DeleteTag(t.Context(), "shop/b", "v15", ""))
+			if provesDeletions(product) {
+				require.NoError(t, source.DeleteTag(t.Context(), "shop/b", "v15", ""))
+			}
 			converge(t, f, source, local, product.Limit.Window)
 		})
 	}
@@ -55,11 +57,11 @@ func TestPollsProgressUnderRateLimits(t *testing.T) {
 
 // Without Retry-After, a download that reaches the limit keeps trying after its pass has ended. The
 // test varies the limit, so that the limit falls on each kind of request. The smallest limit allows
-// one blob per window.
+// a new token and one blob per window.
 func TestPollsProgressWhereverTheLimitFalls(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	for requests := 5; requests <= 12; requests++ {
+	for requests := 7; requests <= 14; requests++ {
 		limit := remotetest.Limit{Requests: requests, Window: time.Hour}
 		product := remotetest.Product{Name: fmt.Sprint(requests, " requests"), Sources: []string{"invented"}, Limit: limit}
 		withProduct(t, product, func(t *testing.T, source, local *site) {

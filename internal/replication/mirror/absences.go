@@ -20,7 +20,7 @@ const (
 	// maxAbsences is the most absences that one image can have: four attached tags, and its
 	// referrers.
 	maxAbsences = 5
-	// refutedTTL is how long a process ignores an absence that it could not remove from the storage.
+	// refutedTTL is how long a process ignores an absence that it could not remove.
 	refutedTTL = 365 * 24 * time.Hour
 )
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/replication/mirror"
+	"github.com/elliptics-registry/elliptics-registry/internal/replication/remote/remotetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
@@ -45,7 +46,7 @@ func virtualOrigin(t testing.TB) (*origin, mirror.Options) {
 	store, _ := newStore(t, images.Options{})
 	o := newHandler(store)
 	o.url = "http://upstream.example"
-	return o, mirror.Options{URL: o.url, Dial: serveInMemory(t, o).dial, Lookup: lookupInMemory}
+	return o, mirror.Options{URL: o.url, Dial: serveInMemory(t, remotetest.WithTokens(o)).dial, Lookup: lookupInMemory}
 }
 
 // lookupInMemory resolves every name to a public address, without a DNS query.

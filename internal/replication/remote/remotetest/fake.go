@@ -19,16 +19,21 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// User and Password are the only login that a Fake accepts. This login may pull the repositories
-// below Project.
+// User may pull the repositories below Project. Admin may also list the catalog of every product.
+// Both have the same Password.
 const (
 	User     = "robot$shop+move"
-	Password = "secret"
+	Admin    = "admin"
+	Password = "s3cr3t"
 	Project  = "shop"
 )
+
+// storageHost is the address to which a Fake redirects.
+const storageHost = "127.0.0.2:1"
 
 // Fake is a read-only registry that serves the images of a store, and imitates the behavior of a
 // Product.
@@ -37,6 +42,8 @@ type Fake struct {
 	Store *images.Store
 	// Content serves the manifests, blobs, and referrers of Store, without authentication.
 	Content http.Handler
+	Public  bool          // everybody may pull every repository
+	Latency time.Duration // the delay of each response
 
 	mu        sync.Mutex
 	used      int // the requests that count towards the limit in the current window
@@ -47,12 +54,19 @@ var route = regexp.MustCompile(`^/v2/(.+)/(tags|manifests|blobs|referrers)/([^/]
 
 func (f *Fake) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	parts := route.FindStringSubmatch(r.URL.Path)
+	if sleep.For(r.Context(), f.Latency) != nil {
+		return
+	}
 	switch {
-	case !f.admit(w, r):
-	case r.URL.Path == "/token" && hasPassword(r):
-		send(w, map[string]string{"token": tokenFor(r.URL.Query()["scope"]...)})
+	case r.Host == storageHost && r.Header.Get("Authorization") != "":
+		http.Error(w, "only one kind of authentication is allowed", http.StatusBadRequest)
+	case r.Host == storageHost && parts != nil:
+		f.serveContent(w, r, parts[1], parts[2], parts[3])
+	case !f.Limit.PullsOnly && !f.admit(w, r):
 	case r.URL.Path == "/token":
-		refuse(w, http.StatusUnauthorized, "UNAUTHORIZED")
+		f.issueToken(w, r)
+	case r.URL.Path == "/v2/" && f.isAuthorized(r, ""):
+		send(w, struct{}{})
 	case f.Harbor && strings.HasPrefix(r.URL.Path, "/api/v2.0/"):
 		f.harborAPI(w, r)
 	case r.URL.Path == "/v2/_catalog":
@@ -65,11 +79,22 @@ func (f *Fake) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.NotFound(w, r)
 	case f.Harbor && !strings.Contains(parts[1], "/"):
 		refuse(w, http.StatusBadRequest, "BAD_REQUEST")
-	case !f.isAuthorized(r, "repository:"+parts[1]+":pull") || !strings.HasPrefix(parts[1]+"/", Project+"/"):
-		f.challenge(w, r, "repository:"+parts[1]+":pull")
-	case parts[2] == "tags":
-		f.tags(w, r, parts[1])
-	case parts[2] == "manifests" && f.MissingTag != "" && f.lacks(r.Context(), parts[1], parts[3]):
+	case !f.mayPull(r, parts[1]):
+		f.challenge(w, r, pullScope(parts[1]))
+	case f.Limit.PullsOnly && parts[2] == "manifests" && !f.admit(w, r):
+	case slices.Contains(f.Redirects, parts[2]):
+		w.Header().Set("Location", "http://"+storageHost+r.URL.RequestURI())
+		w.WriteHeader(http.StatusTemporaryRedirect)
+	default:
+		f.serveContent(w, r, parts[1], parts[2], parts[3])
+	}
+}
+
+func (f *Fake) serveContent(w http.ResponseWriter, r *http.Request, repository, kind, reference string) {
+	switch {
+	case kind == "tags":
+		f.tags(w, r, repository)
+	case kind == "manifests" && f.MissingTag != "" && f.lacks(r.Context(), repository, reference):
 		refuse(w, http.StatusNotFound, f.MissingTag)
 	default:
 		f.Content.ServeHTTP(w, r)
@@ -82,7 +107,7 @@ func (f *Fake) admit(w http.ResponseWriter, r *http.Request) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	limit := f.Limit
-	if limit.Requests == 0 || limit.PullsOnly && !strings.Contains(r.URL.Path, "/manifests/") {
+	if limit.Requests == 0 {
 		return true
 	}
 	if !time.Now().Before(f.windowEnd) {
@@ -92,7 +117,7 @@ func (f *Fake) admit(w http.ResponseWriter, r *http.Request) bool {
 	if counts {
 		f.used++
 	}
-	if limit.PullsOnly {
+	if limit.Headers {
 		w.Header().Set("RateLimit-Limit", fmt.Sprintf("%d;w=%.0f", limit.Requests, limit.Window.Seconds()))
 		w.Header().Set("RateLimit-Remaining", fmt.Sprintf("%d;w=%.0f", max(0, limit.Requests-f.used), limit.Window.Seconds()))
 	}
@@ -104,29 +129,6 @@ func (f *Fake) admit(w http.ResponseWriter, r *http.Request) bool {
 	}
 	refuse(w, http.StatusTooManyRequests, "TOOMANYREQUESTS")
 	return false
-}
-
-func hasPassword(r *http.Request) bool {
-	user, password, _ := r.BasicAuth()
-	return user == User && password == Password
-}
-
-func tokenFor(scopes ...string) string { return "for," + strings.Join(scopes, ",") + "," }
-
-func (f *Fake) isAuthorized(r *http.Request, scope string) bool {
-	if token, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer "); ok {
-		return !f.BasicAuth && strings.Contains(token, ","+scope+",")
-	}
-	return (f.BasicAuth || f.Harbor) && hasPassword(r)
-}
-
-func (f *Fake) challenge(w http.ResponseWriter, r *http.Request, scope string) {
-	if f.BasicAuth || f.Harbor && (r.Header.Get("Authorization") != "" || r.URL.Path == "/v2/_catalog") {
-		w.Header().Set("WWW-Authenticate", `Basic realm="fake"`)
-	} else {
-		w.Header().Set("WWW-Authenticate", fmt.Sprintf(`Bearer realm="http://%s/token",service="fake",scope=%q`, r.Host, scope))
-	}
-	refuse(w, http.StatusUnauthorized, "UNAUTHORIZED")
 }
 
 // lacks reports whether a request for a manifest must fail with the product's own error code,
@@ -149,17 +151,25 @@ func (f *Fake) below(ctx context.Context, parent string) []string {
 
 func (f *Fake) catalog(w http.ResponseWriter, r *http.Request) {
 	const scope = "registry:catalog:*"
+	status := f.CatalogStatus
+	if tokenOf(r).User == Admin {
+		status = 0
+	}
 	switch {
-	case !f.isAuthorized(r, scope), f.CatalogStatus == http.StatusUnauthorized:
+	case !f.isAuthorized(r, scope), status == http.StatusUnauthorized:
 		f.challenge(w, r, scope)
-	case f.CatalogStatus != 0:
-		refuse(w, f.CatalogStatus, "DENIED")
+	case status != 0:
+		refuse(w, status, "DENIED")
 	default:
 		send(w, map[string]any{"repositories": f.page(w, r, f.below(r.Context(), Project))})
 	}
 }
 
 func (f *Fake) tags(w http.ResponseWriter, r *http.Request, repository string) {
+	if _, isAllowed := f.pageSize(r); !isAllowed {
+		refuse(w, http.StatusMethodNotAllowed, "UNSUPPORTED")
+		return
+	}
 	inventory, err := f.Store.Inventory(r.Context(), repository)
 	nested := f.below(r.Context(), repository)
 	if err != nil && (!f.Nested || len(nested) == 0) {
@@ -195,6 +205,15 @@ func (f *Fake) tags(w http.ResponseWriter, r *http.Request, repository string) {
 	send(w, list)
 }
 
+// pageSize returns the length of the page that a request gets, or 0 if it is unlimited.
+func (f *Fake) pageSize(r *http.Request) (size int, isAllowed bool) {
+	requested, _ := strconv.Atoi(r.FormValue("n"))
+	if limit := cmp.Or(f.MaxPageSize, f.PageSize); limit > 0 && requested > limit {
+		return limit, !f.RefusesLargePages
+	}
+	return cmp.Or(requested, f.PageSize), true
+}
+
 // page returns the requested page of a list, and sets the link to the next page.
 func (f *Fake) page(w http.ResponseWriter, r *http.Request, names []string) []string {
 	slices.Sort(names)
@@ -204,15 +223,16 @@ func (f *Fake) page(w http.ResponseWriter, r *http.Request, names []string) []st
 		last, prefix = string(decoded), "http://"+r.Host
 	}
 	names = slices.DeleteFunc(names, func(name string) bool { return name <= last })
-	if f.PageSize == 0 || len(names) <= f.PageSize {
+	size, _ := f.pageSize(r)
+	if size == 0 || len(names) <= size {
 		return names
 	}
-	query := url.Values{"last": {names[f.PageSize-1]}}
+	query := url.Values{"last": {names[size-1]}, "n": {strconv.Itoa(size)}}
 	if f.CursorName != "" {
-		query = url.Values{f.CursorName: {base64.StdEncoding.EncodeToString([]byte(names[f.PageSize-1]))}}
+		query = url.Values{f.CursorName: {base64.StdEncoding.EncodeToString([]byte(names[size-1]))}}
 	}
 	w.Header().Set("Link", fmt.Sprintf(`<%s%s?%s>; rel="next"`, prefix, r.URL.Path, query.Encode()))
-	return names[:f.PageSize]
+	return names[:size]
 }
 
 var harborRoute = regexp.MustCompile(`^/api/v2.0/projects/([^/]+)/repositories(?:/([^/]+)/artifacts)?$`)

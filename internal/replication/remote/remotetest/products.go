@@ -1,9 +1,10 @@
-// Package remotetest imitates other registry products, so that importing and following are tested
-// against their behavior instead of this registry's.
+// Package remotetest imitates other registry products, so that the cache, followers, and imports
+// are tested against their behavior instead of this registry's.
 package remotetest
 
 import (
 	"net/http"
+	"slices"
 	"time"
 )
 
@@ -18,11 +19,22 @@ type Product struct {
 	// covers only the fields that are set, because a zero value is always just an assumption.
 	Unverified string
 
-	BasicAuth bool // clients send the password with each request, instead of a bearer token
+	BasicAuth     bool          // clients send the password with each request, instead of a bearer token
+	NoLogin       bool          // requests need neither a password nor a token
+	TokenLifetime time.Duration // the default is one minute, as in the specification of tokens
+	// ExpiredStatus, if set, is the status for an expired token. The response has no challenge.
+	ExpiredStatus int
+	Scope         string // the scope in all challenges, if it is not the repository's
+	// Redirects names the routes, such as "blobs", that lead to another host. Tests of such a
+	// product must connect to the Fake in memory, whatever the address.
+	Redirects []string
 	// CatalogStatus is the HTTP status with which the product refuses its catalog to a login that
 	// is limited to one project. 0 means that the catalog is served.
 	CatalogStatus int
 	PageSize      int // the default length of a page of a list; 0 means unlimited
+	MaxPageSize   int // the longest page that a client can request; 0 means PageSize
+	// RefusesLargePages means that a request for more than MaxPageSize fails.
+	RefusesLargePages bool
 	// CursorName, if set, makes the product paginate lists with an opaque cursor. The link to the
 	// next page is then an absolute URL, and has the cursor in the query parameter of this name.
 	CursorName  string
@@ -46,9 +58,17 @@ type Limit struct {
 	Requests   int // 0 means no limit
 	Window     time.Duration
 	RetryAfter bool // a refusal says when the window ends
-	// PullsOnly means that only GET requests for manifests count towards the limit, and that the
-	// responses for manifests have RateLimit headers.
+	// PullsOnly means that only GET requests for manifests count towards the limit.
 	PullsOnly bool
+	Headers   bool // responses have RateLimit headers
+}
+
+// Services names the products that are public registries.
+var Services = []string{"Docker Hub", "GHCR", "Quay", "registry.k8s.io", "ECR Public"}
+
+// Named returns the product with the given name. It panics if there is none.
+func Named(name string) Product {
+	return Products[slices.IndexFunc(Products, func(p Product) bool { return p.Name == name })]
 }
 
 // Products lists the imitated products.
@@ -66,11 +86,15 @@ var Products = []Product{
 		Sources: []string{"https://github.com/goharbor/harbor/issues/18305"},
 	},
 	{
-		Name: "Quay", PageSize: 100, MissingTag: "TAG_EXPIRED",
+		Name: "Quay", PageSize: 100, MissingTag: "TAG_EXPIRED", TokenLifetime: time.Hour,
+		Redirects: []string{"blobs"}, Limit: Limit{Requests: 50, Window: time.Second},
 		Sources: []string{
-			"quay/quay: endpoints/v2/{__init__,errors,manifest}.py",
+			"quay/quay: endpoints/v2/{__init__,errors,manifest,v2auth}.py",
 			"https://github.com/deitch/docker_registry2/issues/106",
+			"https://access.redhat.com/solutions/6218921",
+			"https://access.redhat.com/node/5531191",
 		},
+		Unverified: "Redirects, and the exact number of requests",
 	},
 	{
 		Name: "Quay in 2021", PageSize: 50, CursorName: "next_page",
@@ -82,18 +106,47 @@ var Products = []Product{
 		Unverified: "NoReferrers",
 	},
 	{
-		Name: "GHCR", CatalogStatus: http.StatusForbidden, PageSize: 100, NoReferrers: true,
-		Sources:    []string{"https://github.com/argoproj-labs/argocd-image-updater/issues/1660"},
-		Unverified: "CatalogStatus, NoReferrers",
+		Name: "GHCR", CatalogStatus: http.StatusForbidden, PageSize: 100, MaxPageSize: 1000, NoReferrers: true,
+		ExpiredStatus: http.StatusForbidden, Redirects: []string{"blobs"}, Limit: Limit{Requests: 44_000, Window: time.Minute},
+		Sources: []string{
+			"https://github.com/argoproj-labs/argocd-image-updater/issues/1660",
+			"https://github.com/falcosecurity/plugins/issues/1069",
+		},
+		Unverified: "CatalogStatus, MaxPageSize, NoReferrers, ExpiredStatus, Redirects",
 	},
 	{
-		Name: "Docker Hub", CatalogStatus: http.StatusUnauthorized, Limit: Limit{Requests: 100, Window: 6 * time.Hour, PullsOnly: true},
-		Sources:    []string{"docker/docs: content/manuals/docker-hub/usage/pulls.md"},
-		Unverified: "CatalogStatus, and that a refusal has no Retry-After",
+		Name: "Docker Hub", CatalogStatus: http.StatusUnauthorized, TokenLifetime: 5 * time.Minute, Redirects: []string{"blobs"},
+		Limit:      Limit{Requests: 100, Window: 6 * time.Hour, PullsOnly: true, Headers: true},
+		Sources:    []string{"docker/docs: content/manuals/docker-hub/usage/pulls.md", "https://github.com/containerd/containerd/issues/6377"},
+		Unverified: "CatalogStatus, Redirects, that a 404 counts as a pull, and that a refusal has no Retry-After",
 	},
 	{
-		Name: "ECR", BasicAuth: true, PageSize: 100, CursorName: "last",
-		Sources:    []string{"https://github.com/deitch/docker_registry2/issues/34", "https://github.com/genuinetools/reg/issues/206"},
+		Name: "registry.k8s.io", NoLogin: true, CatalogStatus: http.StatusNotFound, Nested: true,
+		Redirects: []string{"blobs", "manifests", "referrers", "tags"}, Limit: Limit{Requests: 5000, Window: time.Minute},
+		Sources: []string{
+			"kubernetes/registry.k8s.io at 02d4858fc9: the page on request handling in cmd/archeio",
+			"https://github.com/kubernetes/k8s.io/pull/5174",
+		},
+		Unverified: "Nested",
+	},
+	{
+		Name: "ECR Public", CatalogStatus: http.StatusNotFound, PageSize: 1000, RefusesLargePages: true, CursorName: "last",
+		TokenLifetime: time.Hour, ExpiredStatus: http.StatusBadRequest, Scope: "aws",
+		Redirects: []string{"blobs"}, Limit: Limit{Requests: 1, Window: time.Second, PullsOnly: true},
+		Sources: []string{
+			"https://github.com/aws/containers-roadmap/issues/2835",
+			"https://github.com/aws/aws-lambda-web-adapter/issues/429",
+			"https://github.com/CodesWhat/drydock/pull/927",
+		},
+		Unverified: "CatalogStatus, RefusesLargePages, Scope, Redirects, and that every GET of a manifest counts as a pull",
+	},
+	{
+		Name: "ECR", BasicAuth: true, PageSize: 100, MaxPageSize: 1000, RefusesLargePages: true, CursorName: "last",
+		Sources: []string{
+			"https://github.com/deitch/docker_registry2/issues/34",
+			"https://github.com/genuinetools/reg/issues/206",
+			"https://github.com/google/go-containerregistry/issues/681",
+		},
 		Unverified: "BasicAuth",
 	},
 	{
