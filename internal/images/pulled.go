@@ -156,7 +156,7 @@ func (s *Store) storePullsOf(ctx context.Context, repository string, digests map
 	}
 	entries := make([]format.ListEntry, 0, min(len(digests), db.MaxAppendEntries))
 	for d := range digests {
-		if e, ok := list.Get(db.PackDigest(d)); ok && day(e.Timestamp.Time()) == day(ts.Time()) {
+		if e, ok := list.Get(db.PackDigest(d)); ok && day(e.Timestamp.Time()) >= day(ts.Time()) {
 			continue
 		}
 		entries = append(entries, format.Add(db.PackDigest(d), ts))

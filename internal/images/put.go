@@ -620,7 +620,9 @@ func (p *put) withoutTags() *put {
 // oldest. It does no I/O.
 func (p *put) isListed(list, name string, oldest format.Timestamp) bool {
 	e, ok := p.store.records.Known(list, name)
-	return ok && !e.Dropped() && e.Timestamp >= oldest && p.hasOneGroup()
+	// A repair may since have lowered a cached timestamp from the future.
+	isCurrent := e.Timestamp >= oldest && !p.store.records.FromTheFuture(e.Timestamp)
+	return ok && !e.Dropped() && isCurrent && p.hasOneGroup()
 }
 
 // catalogEntry returns the repository's entry for the catalog, and whether that entry is known to

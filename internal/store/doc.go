@@ -18,6 +18,9 @@
 // majority and repair stale replicas (read repair). Names are opaque here: packages images and
 // driverfs give them meaning.
 //
+// A timestamp is from the future if it is more than format.MaxAhead ahead of the wall clock. A
+// write that would have to supersede it fails with quorum.ErrClock.
+//
 // The package uses a kv.Store and knows nothing of networks. It never caches a record. It does
 // cache lists, but refreshes a cached list before each use.
 //

@@ -218,6 +218,9 @@ type Entries struct {
 
 // Append adds entries to a list in a majority of the groups. The write takes the timestamp of the
 // first entry, so that entry must be at least as new as all others.
+//
+// If the caller has read the list, and an entry would lose to a different one from the future,
+// Append fails with quorum.ErrClock.
 func (s *Records) Append(ctx context.Context, name string, entries ...format.ListEntry) error {
 	return s.AppendAll(ctx, Entries{name, entries})
 }
@@ -297,7 +300,7 @@ func (s *Records) snapshot(j *Journal[*List]) *List {
 	l.damaged = j.damaged || j.torn
 	j.mu.Unlock()
 	if l.newest > 0 {
-		_ = s.groups.Observe(l.newest, l.name) // ignore the error: a timestamp in the future must not fail a read
+		s.observeList(&l)
 	}
 	return &l
 }

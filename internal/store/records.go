@@ -14,7 +14,7 @@ import (
 )
 
 // Now returns a timestamp that is newer than every timestamp that this store has issued or
-// observed.
+// observed, except for those from the future.
 func (s *Records) Now() format.Timestamp { return s.clock.Next() }
 
 // Read returns the newest version of a record, which may be a tombstone. It returns nil if no

@@ -61,6 +61,9 @@ func (s *Records) writeBatch(ctx context.Context, steps ...Step) error {
 				continue
 			}
 			j := s.lists.Get(a.List)
+			if err := s.checkSupersedes(ctx, j, a.Entries); err != nil {
+				return pathError("append to", a.List, err)
+			}
 			w, err := appendTo(j, a.Entries)
 			if err != nil {
 				return pathError("append to", a.List, err)

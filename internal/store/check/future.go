@@ -17,7 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-const remedyFuture = "if this machine's clock is correct, stop all registries and run fsck --rewrite-future"
+const remedyFuture = "if this machine's clock is correct, run fsck --rewrite-future; outside a cluster, stop all registries first"
 
 // CheckFuture reports a record or log that has a timestamp far ahead of this machine's clock. Such
 // a record cannot be changed until the clock reaches that timestamp. Chunks are not reported,
@@ -285,6 +285,11 @@ func (r *Rewriter) rewrite(ctx context.Context, g uint32, n store.Name, at kv.Re
 		}
 		return store.Remove(ctx, g, n.Key)
 	}
+	if list != "" {
+		// A running registry notices a rewritten list only if its last entry has changed or moved.
+		name := format.ListEntry{Type: format.ListName, Timestamp: 1, Name: list}
+		value = append(name.Append(nil), value...)
+	}
 	sum := sha512.Sum512(old)
 	return store.Write(ctx, g, n.Key, kv.Write{Data: [][]byte{value}, Timestamp: ts, Flags: at.Flags, IfSum: &sum})
 }
@@ -335,7 +340,7 @@ func (p *futurePlan) now(ts format.Timestamp) format.Timestamp {
 	if !ok {
 		return ts
 	}
-	return (p.base/format.Tags+format.Timestamp(i)+1)*format.Tags + ts%format.Tags
+	return (p.base/format.Tags+format.Timestamp(i)+1)*format.Tags + format.RepairedSlot + ts%format.Stamps
 }
 
 func (p *futurePlan) encode() []byte {

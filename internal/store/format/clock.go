@@ -59,15 +59,26 @@ func (t Timestamp) Next() Timestamp {
 	return next
 }
 
+// IsFuture reports whether t is more than MaxAhead ahead of now.
+func (t Timestamp) IsFuture(now time.Time) bool { return t.Time().After(now.Add(MaxAhead)) }
+
+// RepairedSlot is the slot of a microsecond (see Stamps) to which a repair moves the timestamps
+// from the future. No Clock uses it.
+const RepairedSlot = 2 * Processes * Stamps
+
+// IsRepaired reports whether a repair has replaced a time that a Clock issued. The event then
+// happened at an unknown, earlier time.
+func IsRepaired(t time.Time) bool { return t.Nanosecond()%Tags == RepairedSlot }
+
 // Spread returns a pseudorandom duration below limit, derived from t, for use as retry jitter.
 // limit must be positive.
 func (t Timestamp) Spread(limit time.Duration) time.Duration {
 	return time.Duration(uint64(t) * 0x9e3779b97f4a7c15 >> 1 % uint64(limit))
 }
 
-// Clock is a hybrid logical clock. The timestamps that it issues never repeat, and are never older
-// than the wall clock or than a timestamp that the Clock has observed. It is safe for concurrent
-// use.
+// Clock is a hybrid logical clock. Its timestamps are never older than the wall clock. They go back
+// only if they are more than MaxAhead ahead of it, as after the correction of a wrong wall clock.
+// It is safe for concurrent use.
 type Clock struct {
 	now  func() time.Time
 	slot func() Timestamp // returns a number below Processes, which determines a timestamp's last three digits
@@ -98,11 +109,11 @@ func NewClockOf(now func() time.Time, processID int) *Clock {
 }
 
 // Next returns a timestamp that is newer than every timestamp that the clock has issued or
-// observed.
+// observed, unless the wall clock has gone back by more than MaxAhead.
 func (c *Clock) Next() Timestamp {
-	wall := Timestamp(c.now().UnixMicro())
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	wall := Timestamp(c.readWall().UnixMicro())
 	if last := c.last / Tags; wall <= last {
 		wall = last + c.gap()
 	}
@@ -111,16 +122,23 @@ func (c *Clock) Next() Timestamp {
 }
 
 // Observe advances the clock to a timestamp that another process wrote. If t is more than MaxAhead
-// ahead of the wall clock, it leaves the clock unchanged and returns false.
+// ahead of the wall clock, it returns false instead.
 func (c *Clock) Observe(t Timestamp) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if t <= c.last {
-		return true
-	}
-	if t > Timestamp(c.now().Add(MaxAhead).UnixNano()) {
+	if t.IsFuture(c.readWall()) {
 		return false
 	}
-	c.last = t
+	c.last = max(c.last, t)
 	return true
+}
+
+// readWall returns the wall clock's time, and forgets c.last if it is too far ahead of that time.
+// The caller must hold c.mu, so that an outdated reading cannot reset the clock.
+func (c *Clock) readWall() time.Time {
+	now := c.now()
+	if c.last.IsFuture(now) {
+		c.last = 0
+	}
+	return now
 }

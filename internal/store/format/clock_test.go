@@ -8,10 +8,9 @@ import (
 	"pgregory.net/rapid"
 )
 
-// Each Clock is monotonic and never behind a timestamp that it has observed, whatever the wall
-// clocks show and however the processes exchange timestamps. In addition, no process issues a
-// timestamp within the range (see Stamps) that is reserved for another process's version of a
-// record.
+// Each Clock is monotonic and never behind a timestamp that it has observed, unless that timestamp
+// is more than MaxAhead ahead. In addition, no process issues a timestamp within the range (see
+// Stamps) that is reserved for another process's version of a record.
 func TestClock(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		walls := make([]time.Time, 3)
@@ -22,6 +21,16 @@ func TestClock(t *testing.T) {
 		}
 		last := make([]Timestamp, len(clocks))
 		all := make(map[Timestamp]bool)
+		next := func(t *rapid.T, i int) Timestamp {
+			ts := clocks[i].Next()
+			if !last[i].IsFuture(walls[i]) {
+				require.Greater(t, ts, last[i])
+			}
+			require.WithinRange(t, ts.Time(), walls[i], walls[i].Add(MaxAhead+time.Millisecond))
+			all[ts] = true
+			last[i] = ts
+			return ts
+		}
 		t.Repeat(map[string]func(*rapid.T){
 			"wall clock": func(t *rapid.T) {
 				i := rapid.IntRange(0, len(walls)-1).Draw(t, "process")
@@ -30,11 +39,7 @@ func TestClock(t *testing.T) {
 			},
 			"next": func(t *rapid.T) {
 				i := rapid.IntRange(0, len(clocks)-1).Draw(t, "process")
-				ts := clocks[i].Next()
-				require.Greater(t, ts, last[i])
-				require.False(t, ts.Time().Before(walls[i].Truncate(time.Microsecond)), "behind the wall clock")
-				require.False(t, all[ts], "made twice")
-				all[ts], last[i] = true, ts
+				next(t, i)
 			},
 			"observe": func(t *rapid.T) {
 				i := rapid.IntRange(0, len(clocks)-1).Draw(t, "process")
@@ -45,13 +50,10 @@ func TestClock(t *testing.T) {
 				}
 				followed := clocks[i].Observe(seen)
 				ahead := seen.Time().Sub(walls[i])
-				require.Equal(t, ahead <= MaxAhead || seen <= last[i], followed || ahead == MaxAhead)
+				require.Equal(t, ahead <= MaxAhead, followed)
+				ts := next(t, i)
 				if followed {
-					ts := clocks[i].Next()
 					require.Greater(t, ts, seen)
-					require.Greater(t, ts, last[i])
-					require.False(t, all[ts], "made twice")
-					all[ts], last[i] = true, ts
 				}
 			},
 			"": func(t *rapid.T) {
@@ -76,6 +78,7 @@ func TestNextVersion(t *testing.T) {
 		micro := rapid.Int64Range(0, 1<<50).Draw(t, "microsecond")
 		clock := NewClockOf(func() time.Time { return time.UnixMicro(micro) }, rapid.IntRange(0, Processes-1).Draw(t, "process"))
 		first := clock.Next()
+		require.False(t, IsRepaired(first.Time()))
 		ts := first.Step(Timestamp(rapid.IntRange(0, Stamps-2).Draw(t, "step")))
 		for n := range rapid.IntRange(1, 20).Draw(t, "changes") {
 			next := ts.Next()

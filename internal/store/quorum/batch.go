@@ -119,7 +119,7 @@ func (gs *Groups) readRecords(ctx context.Context, names []string, maxSize uint6
 		if rec, ok := b.agreed(answers, i); ok {
 			records[i] = rec
 			if rec != nil {
-				_ = gs.Observe(rec.Timestamp, name) // ignore the error: a wrong clock must not fail a read
+				gs.ObserveRead(rec.Timestamp, Item{Name: name})
 			}
 			continue
 		}

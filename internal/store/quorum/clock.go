@@ -3,6 +3,8 @@ package quorum
 import (
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -47,5 +49,42 @@ func (gs *Groups) Observe(ts format.Timestamp, source string) error {
 // FromTheFuture reports whether a timestamp is so far ahead of this machine's clock that Observe
 // rejects it.
 func (gs *Groups) FromTheFuture(ts format.Timestamp) bool {
-	return ts.Time().After(gs.opt.Now().Add(format.MaxAhead))
+	return ts.IsFuture(gs.opt.Now())
+}
+
+// Item identifies a record or a list.
+type Item struct {
+	Name   string
+	IsList bool
+}
+
+// maxFutureItems limits how many items from the future a process remembers.
+const maxFutureItems = 32
+
+// ObserveRead is like Observe, for a read, which a wrong clock must not fail. If the timestamp is
+// from the future, it remembers the item for FutureItems, and returns false.
+func (gs *Groups) ObserveRead(ts format.Timestamp, item Item) bool {
+	if gs.Observe(ts, item.Name) == nil {
+		return true
+	}
+	gs.mu.Lock()
+	defer gs.mu.Unlock()
+	if len(gs.future) < maxFutureItems {
+		gs.future[item] = true
+	}
+	return false
+}
+
+// FutureItems returns some of the items that were from the future when this process read them.
+func (gs *Groups) FutureItems() []Item {
+	gs.mu.Lock()
+	defer gs.mu.Unlock()
+	return slices.Collect(maps.Keys(gs.future))
+}
+
+// ForgetFutureItem removes an item from FutureItems.
+func (gs *Groups) ForgetFutureItem(item Item) {
+	gs.mu.Lock()
+	defer gs.mu.Unlock()
+	delete(gs.future, item)
 }

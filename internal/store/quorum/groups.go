@@ -84,6 +84,7 @@ type Groups struct {
 
 	mu     sync.Mutex
 	warned map[string]time.Time
+	future map[Item]bool
 }
 
 // New returns a Groups value for a store. It sends no requests. The caller must eventually call
@@ -100,7 +101,7 @@ func New(store kv.Store, opt Options) (*Groups, error) {
 	gs := &Groups{
 		Store: store, Properties: store.Properties(), IDs: ids, Need: len(ids)/2 + 1, Clock: opt.Clock,
 		opt: opt, Tasks: newTasks(), health: newHealth(len(ids), opt.ReadOrder), warned: make(map[string]time.Time),
-		groupCounts: make([]groupCounts, len(ids)), bootstrapping: semaphore.NewWeighted(1),
+		groupCounts: make([]groupCounts, len(ids)), bootstrapping: semaphore.NewWeighted(1), future: make(map[Item]bool),
 	}
 	if !opt.IgnoreSyncStates {
 		gs.tracker, _ = store.(kv.SyncTracker)

@@ -120,7 +120,7 @@ func (gs *Groups) readRecordFrom(ctx context.Context, p string, want int, enough
 			return gs.readDamaged(ctx, p, gs.quorumError(ctx, &gs.counts.readFailures, 0, []error{err}))
 		}
 		if c.Record != nil {
-			_ = gs.Observe(c.Record.Timestamp, p) // ignore the error: a wrong clock must not fail a read
+			gs.ObserveRead(c.Record.Timestamp, Item{Name: p})
 		}
 		return c.Record, nil
 	}
@@ -155,7 +155,7 @@ func (gs *Groups) readRecordFrom(ctx context.Context, p string, want int, enough
 	if newest.Record == nil {
 		return nil, nil
 	}
-	_ = gs.Observe(newest.Record.Timestamp, p) // ignore the error: a wrong clock must not fail a read
+	gs.ObserveRead(newest.Record.Timestamp, Item{Name: p})
 	have := make(map[uint32]bool)
 	for _, c := range copies {
 		if !newest.Newer(c.Value) {
