@@ -29,8 +29,9 @@ Blobs that are only in the bucket are compared with a listing, which finds missi
 truncated objects. Only --download verifies their content.
 
 --rewrite-future repairs data that a registry wrote while its clock was ahead. Such data
-otherwise cannot be changed until the time in its timestamp. Correct all clocks and stop
-all registries first.` + cli.ExitHelp,
+otherwise cannot be changed until the time in its timestamp. Correct all clocks first.
+A cluster must be running, and refuses changes during the repair. In other setups, stop
+all registries.` + cli.ExitHelp,
 		Args: cobra.NoArgs,
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
 			switch {
@@ -53,7 +54,7 @@ all registries first.` + cli.ExitHelp,
 	tool.add(cmd)
 	cmd.Flags().BoolVar(&repairs, "repair", false, "repair what is found (default: only report it)")
 	cmd.Flags().BoolVarP(&dryRun, "dry-run", "d", false, "only report, as without --repair")
-	cmd.Flags().BoolVar(&future, "rewrite-future", false, "repair data that was written while a clock was ahead; all registries must be stopped")
+	cmd.Flags().BoolVar(&future, "rewrite-future", false, "repair data that was written while a clock was ahead; outside a cluster, all registries must be stopped")
 	cmd.Flags().BoolVar(&tool.options.Digests, "digests", false, "also read every blob and manifest on the disk, and verify its digest")
 	cmd.Flags().BoolVar(&tool.options.Download, "download", false, "also download every blob that is only in the bucket, and verify its digest")
 	cmd.Flags().DurationVar(&tool.options.Grace, "grace", store.MinContentGrace, "skip data that is younger than this; the minimum is "+store.MinContentGrace.String())

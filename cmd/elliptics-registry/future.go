@@ -17,15 +17,15 @@ import (
 // rewriteFuture implements "fsck --rewrite-future", which repairs records whose timestamps are in
 // the future because a clock was ahead.
 //
-// It refuses to run while a registry is running. With an embedded node, it checks whether the data
-// directory is in use. With external nodes, it checks whether any registry has collected garbage in
-// the last 40 minutes, unless --offline is given.
+// Outside a cluster, it refuses to run while a registry is running. With an embedded node, it
+// checks whether the data directory is in use. With external nodes, it checks whether any registry
+// has run in the last 40 minutes, unless --offline is given.
 func (f *repairFlags) rewriteFuture(cmd *cobra.Command, flags *settingsFlags) error {
 	settings, err := flags.loadExisting()
 	if err != nil {
 		return err
 	}
-	if err := backend.InUse(settings.Storage); err != nil {
+	if err := backend.InUse(settings.Storage); err != nil && !backend.IsMember(settings.Storage) {
 		return fmt.Errorf("all registries must be stopped: %w", err)
 	}
 	f.options.Rename = func(list string) string { return db.CurrentReviewList(list, time.Now(), settings.Storage.KeepDeleted) }

@@ -19,6 +19,9 @@ import (
 // change only through the Raft log.
 func CheckStandalone(dir string) error { return cluster.CheckStandalone(dir) }
 
+// IsMember reports whether the storage is the data directory of a cluster member.
+func IsMember(p config.Parameters) bool { return p.Embedded != "" && cluster.Belongs(p.Embedded) }
+
 // openForWriting opens the embedded node for a registry or for a tool that changes data.
 func openForWriting(ctx context.Context, p config.Parameters, allowReadOnly bool, logger *slog.Logger) (*node.Node, error) {
 	standalone := CheckStandalone(p.Embedded)

@@ -6,14 +6,27 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 )
 
 // RewriteFuture recovers from a clock that was ahead: in every group, it rewrites the records whose
-// timestamps are in the future. No registry may be running. If a run is interrupted, the next run
-// completes the work.
-func RewriteFuture(ctx context.Context, s *backend.Storage, opt Options) (*Report, error) {
+// timestamps are in the future. It pauses the changes of a cluster. In other setups, no registry
+// may be running. If a run is interrupted, the next run completes the work.
+func RewriteFuture(ctx context.Context, s *backend.Storage, opt Options) (report *Report, err error) {
+	if !backend.IsMember(s.Parameters) {
+		return rewriteFuture(ctx, s, opt)
+	}
+	member := cluster.Control{Dir: s.Parameters.Embedded, Secret: s.Parameters.Secret}
+	err = member.WhilePaused(ctx, func(ctx context.Context) (err error) {
+		report, err = rewriteFuture(ctx, s, opt)
+		return err
+	})
+	return report, err
+}
+
+func rewriteFuture(ctx context.Context, s *backend.Storage, opt Options) (*Report, error) {
 	// No checkpoint file is needed, because the rewriter keeps its progress in the storage.
 	opt.Offline, opt.State = true, ""
 	r, err := newRun(ctx, s, "fsck --rewrite-future", opt)

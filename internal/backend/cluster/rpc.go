@@ -86,6 +86,7 @@ func (c *Cluster) handle(mux *http.ServeMux) {
 	c.handleCommands(mux)
 	c.handleLocalReads(mux)
 	c.handleComparison(mux)
+	mux.HandleFunc("POST "+pausePath, c.whenReady(c.servePause))
 	mux.HandleFunc("GET "+helloPath, func(w http.ResponseWriter, r *http.Request) {
 		h := c.hello()
 		if caller, err := peers.GreetingOf(r.Header); err == nil {

@@ -18,6 +18,11 @@ const maxBatchSize = 8 << 20
 // propose commits changes in as few log entries as their size allows. No two changes may affect the
 // same record. After an error, propose still returns the outcomes of the changes committed so far.
 func (s *KV) propose(ctx context.Context, changes ...consensus.Change) (outcomes []consensus.Outcome, err error) {
+	s.pause.mu.RLock()
+	defer s.pause.mu.RUnlock()
+	if err := s.pause.refusal(ctx); err != nil {
+		return nil, err
+	}
 	for len(changes) > 0 {
 		n, size := 1, consensus.EntrySize(changes[0])
 		for ; n < len(changes) && size+consensus.EntrySize(changes[n]) <= maxBatchSize; n++ {

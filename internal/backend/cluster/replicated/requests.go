@@ -45,7 +45,7 @@ func (r requests) Write(ctx context.Context, flags wire.Flags, io wire.IOAttr, d
 	if io.Flags&wire.IOCompareAndSwap != 0 {
 		c.IfSum = &io.Parent
 	}
-	return r.change(ctx, c)
+	return r.change(asTool(ctx), c)
 }
 
 func (r requests) Remove(ctx context.Context, id wire.ID) error {
@@ -56,7 +56,7 @@ func (r requests) Remove(ctx context.Context, id wire.ID) error {
 	if err != nil {
 		return err
 	}
-	return r.remove(ctx, id, format.RecordKindOf(old.UserFlags) == format.RecordChunk)
+	return r.remove(asTool(ctx), id, format.RecordKindOf(old.UserFlags) == format.RecordChunk)
 }
 
 func (r requests) ReadBarrier(ctx context.Context) error {

@@ -88,6 +88,7 @@ type KV struct {
 	ready         chan struct{} // closed by Start
 	repairs       atomic.Bool   // whether a background repair that repairLater has started is running
 	refuses       atomic.Pointer[error]
+	pause         pauseState
 	ctx           context.Context
 	cancel        context.CancelFunc
 
