@@ -16,6 +16,9 @@ type Tag struct {
 	// Imported is when the tag arrived from another registry, or zero. Periods count from no
 	// earlier than this time, but only Pushed determines the order of tags.
 	Imported time.Time
+	// IsMisdated means that the tag was pushed at an unknown time before Pushed. It therefore does
+	// not count as newer than any other tag.
+	IsMisdated bool
 }
 
 // Expired is a tag that the retention rules have selected for deletion. A recent pull may still
@@ -52,14 +55,17 @@ func Expire(rules []*Retention, tags []Tag, now time.Time) (expired []Expired) {
 			if !r.AppliesTo(t.Name) {
 				continue
 			}
-			seen[i]++
+			tagRank := seen[i] + 1
 			imageRank := cmp.Or(imageRanks[i][t.Image], len(imageRanks[i])+1)
-			imageRanks[i][t.Image] = imageRank
+			if !t.IsMisdated {
+				seen[i] = tagRank
+				imageRanks[i][t.Image] = imageRank
+			}
 			// A push also counts as a pull, so it keeps the tag for the longer of the two periods.
 			period := max(r.Pushed, r.Pulled)
-			kept = kept || seen[i] <= r.Newest || imageRank <= r.NewestImages || period > 0 && age < period
+			kept = kept || tagRank <= r.Newest || imageRank <= r.NewestImages || period > 0 && age < period
 			pulled = max(pulled, r.Pulled)
-			names, why = append(names, r.Name), append(why, r.reason(seen[i], imageRank, age))
+			names, why = append(names, r.Name), append(why, r.reason(tagRank, imageRank, age))
 		}
 		if len(names) > 0 && !kept {
 			expired = append(expired, Expired{Tag: t, Pulled: pulled, Rule: strings.Join(names, ", "), Why: strings.Join(why, "; ")})

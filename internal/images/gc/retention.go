@@ -225,6 +225,10 @@ func (r *retainer) readCandidates(ctx context.Context) error {
 			if !c.imported.IsZero() && !pushed.IsZero() {
 				c.pushed = pushed // After an undelete, the tag list has the time of the import.
 			}
+			if format.IsRepaired(pushed) { // A repair changes timestamps, but no times inside values.
+				c.pushed = pushed
+				c.Set = t.Record.Mtime.Time()
+			}
 			return err
 		})
 	}
@@ -252,8 +256,10 @@ func (r *retainer) expiredTags(ctx context.Context) (expired []Expired, err erro
 	}
 	var tags []policy.Tag
 	for name, c := range r.tags {
-		if c.Digest != "" {
-			tags = append(tags, policy.Tag{Name: name, Image: string(c.Digest), Pushed: c.pushed, Imported: c.imported})
+		// A tag from the future has an unknown age, so it neither expires nor displaces other tags.
+		if c.Digest != "" && c.pushed.Sub(r.now) <= format.MaxAhead {
+			isMisdated := c.imported.IsZero() && format.IsRepaired(c.pushed)
+			tags = append(tags, policy.Tag{Name: name, Image: string(c.Digest), Pushed: c.pushed, Imported: c.imported, IsMisdated: isMisdated})
 		}
 	}
 	for _, e := range policy.Expire(r.rules, tags, r.now) {
