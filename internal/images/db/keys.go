@@ -202,8 +202,8 @@ const PurgedList = "purged:"
 // RetentionPauseKey is the key of the record whose Mtime is when retention was last paused.
 const RetentionPauseKey = "retention-pause:"
 
-// DowntimeKey is the key of the record whose Mtime is when the registry last resumed after days of
-// downtime. Its content is the start of that downtime, in the format of RFC 3339.
+// DowntimeKey is the key of the record whose attributes are the timers of package clockguard. Its
+// content is the start of the last downtime, in the format of RFC 3339.
 const DowntimeKey = "downtime:"
 
 // UntaggedList returns the key of the list that records when retention first found each manifest of

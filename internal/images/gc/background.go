@@ -12,6 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/clockguard"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/lease"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -98,7 +99,7 @@ func (c *Collector) Start() (stop func()) {
 	go func() {
 		defer close(ended)
 		defer strays.Wait()
-		defer c.storeLastPulls()
+		defer c.flush()
 		l := c.newLease("")
 		var retained, handled, reviewed time.Time
 		var retry time.Duration // the pause after a failure; 0 after a success
@@ -108,10 +109,14 @@ func (c *Collector) Start() (stop func()) {
 			// Create the shared secret now, before the disks can fill up. A failure is ignored,
 			// because the first use of the secret tries to create it again.
 			_, _ = c.images.SharedSecret(ctx)
+			_ = c.clock.Update(ctx) // mayCollect tries again, and reports a failure.
 		}
 		c.readLastRun(ctx)
 		pause := firstPause(c.opt.Now().Sub(c.Stats().Completed))
 		for {
+			if !c.opt.ReadOnly && c.clock.IsPaused(ctx) {
+				pause = min(pause, clockguard.UpdateInterval)
+			}
 			full := c.waitForNextRun(ctx, pause, handled)
 			pause = cmp.Or(retry, nextPause())
 			if ctx.Err() != nil {
@@ -129,12 +134,14 @@ func (c *Collector) Start() (stop func()) {
 					continue
 				}
 			}
-			reviewed = time.Now()
+			if full || !c.clock.IsPaused(ctx) {
+				reviewed = time.Now()
+			}
 			if c.opt.ReadOnly {
 				continue
 			}
 			retention := c.records.Tasks().Task("retention")
-			ours, err := c.takeLease(ctx, l)
+			ours, err := c.mayCollect(ctx, l)
 			if err != nil {
 				c.task().Report(ctx, err)
 				retry, pause = firstRetry, firstRetry
@@ -147,6 +154,9 @@ func (c *Collector) Start() (stop func()) {
 			}
 			if !ours {
 				retention.Skip()
+				if full && c.clock.IsPaused(ctx) { // A full disk cannot wait.
+					c.runOnce(ctx)
+				}
 				retry, pause = 0, nextPause()
 				continue
 			}
@@ -256,8 +266,8 @@ func (c *Collector) storePullsPeriodically(ctx context.Context) {
 			return
 		case <-ticker.C:
 		}
-		if c.opt.Now().Before(images.ClockFloor) {
-			// The system clock shows an impossibly early time, so it has not been set yet.
+		if c.opt.Now().Before(images.ClockFloor) || c.clock.Cached().WhyRefused() != "" {
+			// The pulls stay in memory until the clock is corrected, or they would look old.
 			continue
 		}
 		attempt, cancel := context.WithTimeout(ctx, c.opt.Timeout)
@@ -266,13 +276,14 @@ func (c *Collector) storePullsPeriodically(ctx context.Context) {
 	}
 }
 
-// storeLastPulls is called at shutdown. It writes the pull times that have not been stored yet.
-func (c *Collector) storeLastPulls() {
+// flush is called at shutdown. It writes the pull times and the uptime that are not stored yet.
+func (c *Collector) flush() {
 	ctx, cancel := context.WithTimeout(context.Background(), storePullsTimeout)
 	defer cancel()
 	if err := c.images.StorePulls(ctx); err != nil {
 		c.opt.Logger.Warn("cannot record the latest pulls", "error", err)
 	}
+	_ = c.clock.Flush(ctx) // A failure only prolongs a pause.
 }
 
 // storePullsTimeout limits how long storing the pull times may delay a shutdown.
@@ -340,6 +351,15 @@ func (c *Collector) newLease(holder string) *lease.Lease {
 	return lease.New(lease.Options{Duration: leaseDuration, Holder: holder, Now: c.opt.Now})
 }
 
+// mayCollect takes the lease, unless the clock may be wrong. The lease's time is evidence for the
+// next start, so a wrong clock must not replace it.
+func (c *Collector) mayCollect(ctx context.Context, l *lease.Lease) (bool, error) {
+	if err := c.clock.Update(ctx); err != nil || c.clock.IsPaused(ctx) {
+		return false, err
+	}
+	return c.takeLease(ctx, l)
+}
+
 // takeLease tries to take the garbage collection lease, and reports whether this registry may
 // collect garbage now. The lease is not renewed during a run, because concurrent runs are safe and
 // only waste work. The timestamp of the lease's record tells when the lease was last taken.
@@ -357,9 +377,6 @@ func (c *Collector) takeLease(ctx context.Context, l *lease.Lease) (bool, error)
 	if db.Visible(rec) && !l.Available(lease.Term{Holder: string(rec.Inline), Renewed: rec.Timestamp.Time()}) {
 		return false, nil
 	}
-	if err := c.recordDowntime(ctx); err != nil {
-		return false, err
-	}
 	ts := c.records.Now()
 	mine := &format.Record{State: format.StateLive, Timestamp: ts, Mtime: ts, Name: db.CollectorLeaseKey, Inline: []byte(l.Holder())}
 	// If a registry with a wrong clock has written the lease, its timestamp is in the future, and
@@ -374,26 +391,12 @@ func (c *Collector) takeLease(ctx context.Context, l *lease.Lease) (bool, error)
 	return err == nil && rec != nil && (rec.Unknown() || string(rec.Inline) == l.Holder()), err
 }
 
-// LastRun returns when a registry last took the garbage collection lease (at), and when that lease
-// expires (again). If any registry is still running, it will take the lease again by then.
-//
-// Both times are zero if the lease was never taken. They are also zero if the lease has a time in
-// the future, because a running registry with a correct clock would have replaced that lease.
+// LastRun returns when a registry was last known to run (at), and by when any registry that is
+// still running will show that again. Both times are zero if they are unknown.
 func (c *Collector) LastRun(ctx context.Context) (at, again time.Time, err error) {
-	rec, err := c.records.Read(ctx, db.CollectorLeaseKey)
-	if err != nil || rec == nil || c.records.FromTheFuture(rec.Timestamp) {
+	at, err = c.clock.LastUse(ctx)
+	if err != nil || at.IsZero() {
 		return at, again, err
 	}
-	at = rec.Timestamp.Time()
 	return at, at.Add(leaseDuration), nil
-}
-
-// CheckClock returns an error if a registry has used this storage with a clock far ahead of this
-// machine's. It returns nil if the storage does not answer.
-func (c *Collector) CheckClock(ctx context.Context) error {
-	rec, err := c.records.Read(ctx, db.CollectorLeaseKey)
-	if err != nil || rec == nil {
-		return nil //nolint:nilerr // unreachable storage is detected elsewhere
-	}
-	return c.records.Observe(rec.Timestamp, "the garbage collection lease")
 }

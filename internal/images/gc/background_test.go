@@ -93,7 +93,7 @@ func TestReadOnlyWritesNothing(t *testing.T) {
 	})
 }
 
-// Garbage is collected even if the registry never runs for more than a few minutes at a time.
+// Garbage is collected even if the registry never runs as long as the pause after a gap.
 func TestShortSessions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
@@ -107,14 +107,14 @@ func TestShortSessions(t *testing.T) {
 			stop := gc.New(s, gc.Options{}).Start()
 			time.Sleep(time.Second)
 			f(s)
-			time.Sleep(3 * time.Minute)
+			time.Sleep(25 * time.Minute)
 			stop()
 			require.NoError(t, records.Close())
 			time.Sleep(imagestest.Day)
 		}
 		unused := imagestest.Random(1000, 9)
 		session(func(s *images.Store) { imagestest.PutBlob(t, s, "r", unused) })
-		for range 5 {
+		for range 15 {
 			session(func(*images.Store) {})
 		}
 		session(func(s *images.Store) {
@@ -156,5 +156,31 @@ func TestBackgroundFailuresAreReported(t *testing.T) {
 		groups.Start(1)
 		time.Sleep(time.Minute)
 		require.Subset(t, states(), map[string]string{"garbage-collection": "ok", "retention": "ok"})
+	})
+}
+
+func TestFullDiskAndCommandsDoNotWaitAfterAGap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start := time.Now()
+		now := func() time.Time { return images.ClockFloor.Add(time.Since(start) + imagestest.Day) } // synctest's clock starts in 2000
+		s := imagestest.Open(t, imagestest.NewMemStore(1), store.Options{Now: now}, db.Options{Now: now, Rules: retentionRule(policy.Retention{Newest: 1})})
+		imagestest.CollectedUntil(t, s.DB().Records(), now())
+		imagestest.PutImage(t, s, "r", 1, "v1")
+		imagestest.PutImage(t, s, "r", 2, "v2")
+		time.Sleep(imagestest.Day)
+
+		var refused atomic.Pointer[time.Time]
+		refused.Store(new(time.Time))
+		collector := gc.New(s, gc.Options{Refused: func() time.Time { return *refused.Load() }})
+		defer collector.Start()()
+		time.Sleep(30 * time.Minute)
+		require.Zero(t, collector.Stats().Runs)
+
+		refused.Store(new(time.Now()))
+		time.Sleep(time.Minute)
+		require.EqualValues(t, 1, collector.Stats().Runs)
+		require.Equal(t, []string{"v1", "v2"}, imagestest.TagsOf(t, s, "r"))
+		require.NoError(t, collector.ApplyRetention(t.Context(), false, func(gc.Expired) {}))
+		require.Equal(t, []string{"v2"}, imagestest.TagsOf(t, s, "r"))
 	})
 }

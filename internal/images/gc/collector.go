@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/clockguard"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
@@ -36,6 +37,7 @@ type Collector struct {
 	records    *store.Records
 	opt        *db.Options
 	background Options
+	clock      *clockguard.Guard
 	stats      statsKeeper
 	isDry      bool // its changes are discarded
 }
@@ -46,8 +48,11 @@ func New(s *images.Store, opt Options) *Collector {
 		opt.Expired = func(Expired) {}
 	}
 	d := s.DB()
-	return &Collector{db: d, images: s, records: d.Records(), opt: d.Options(), background: opt}
+	return &Collector{db: d, images: s, records: d.Records(), opt: d.Options(), background: opt, clock: clockguard.New(s)}
 }
+
+// Clock returns the guard that pauses the background work. Start keeps it up to date.
+func (c *Collector) Clock() *clockguard.Guard { return c.clock }
 
 // dryRun calls f with a Collector whose changes are discarded.
 func (c *Collector) dryRun(f func(*Collector) error) error {

@@ -22,6 +22,7 @@ func TestDowntimeExpiresNothingUntilADayAfterTheStart(t *testing.T) {
 	require.NoError(t, err)
 	collector := gc.New(a.Store, gc.Options{})
 	serve := func() {
+		require.NoError(t, collector.Clock().Update(t.Context()))
 		_, err := collector.Lease(t.Context(), "server")
 		require.NoError(t, err)
 	}
@@ -37,5 +38,6 @@ func TestDowntimeExpiresNothingUntilADayAfterTheStart(t *testing.T) {
 	a.Advance(23 * time.Hour)
 	expireNothing("on the first day")
 	a.Advance(2 * time.Hour)
+	serve()
 	require.Equal(t, []string{"imported", "pushed"}, a.Retain())
 }

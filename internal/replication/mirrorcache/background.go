@@ -103,7 +103,8 @@ func (c *Cache) enforce(ctx context.Context) error {
 	if err := c.compare(ctx); err != nil {
 		return err
 	}
-	if c.limits.Keep != nil {
+	isPaused := c.limits.IsPaused != nil && c.limits.IsPaused(ctx)
+	if c.limits.Keep != nil && !isPaused {
 		expired := func(repository string, unused time.Duration) bool {
 			keep := c.limits.Keep(repository)
 			return keep > 0 && unused > keep

@@ -34,6 +34,8 @@ type Options struct {
 	// Lacks returns how many bytes should be freed on the disk to leave space for pushes. If it is
 	// nil, the cache ignores the free disk space.
 	Lacks func() int64
+	// IsPaused reports whether Keep is suspended, because the clock may be wrong. It may be nil.
+	IsPaused func(context.Context) bool
 }
 
 // Cache keeps mirrored images within their space limit by least-recently-used (LRU) eviction. An

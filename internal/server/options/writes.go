@@ -13,7 +13,7 @@ import (
 // permit. The registry API, the web pages, and "check-access" share it, so that they agree.
 type Writes struct {
 	Config *config.Config
-	// Suspended returns why the backup makes the running registry read-only, or "". It may be nil.
+	// Suspended returns why the running registry is temporarily read-only, or "". It may be nil.
 	Suspended func() string
 }
 

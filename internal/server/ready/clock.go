@@ -1,13 +1,12 @@
 package ready
 
 import (
-	"context"
 	"log/slog"
 	"net/http"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/clockguard"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
@@ -17,26 +16,33 @@ import (
 // lose every last-write-wins comparison, and would look old enough for garbage collection.
 func RequireClock(now func() time.Time) Check {
 	return func(r *http.Request) *api.Problem {
-		changes := r.Method != http.MethodGet && r.Method != http.MethodHead && r.Method != http.MethodOptions
-		if at := now(); changes && at.Before(images.ClockFloor) {
+		if at := now(); isChange(r) && at.Before(images.ClockFloor) {
 			return api.Unavailable("changes are refused until the registry's clock is set: it says "+at.UTC().Format(time.RFC3339), nil)
 		}
 		return nil
 	}
 }
 
-// LogWrongClock logs a message if this machine's clock is not set, or if it disagrees with the
-// clocks of other registries.
-func LogWrongClock(ctx context.Context, collector *gc.Collector, log *slog.Logger) {
-	now := time.Now()
-	if now.Before(images.ClockFloor) {
-		log.Error("the clock of this machine is not set: changes are refused until it is", "clock", now.UTC())
-		return
+// RequireTrustedClock returns a check that refuses writes while the storage contradicts the clock.
+func RequireTrustedClock(guard *clockguard.Guard) Check {
+	return func(r *http.Request) *api.Problem {
+		if !isChange(r) {
+			return nil
+		}
+		if why := guard.State(r.Context()).WhyRefused(); why != "" {
+			return api.Unavailable(why, nil)
+		}
+		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, compatibilityTimeout)
-	defer cancel()
-	if err := collector.CheckClock(ctx); err != nil {
-		log.Error("the clock of this machine is behind, or that of another registry was ahead: records from the future cannot be changed; "+
-			"see 'A clock was wrong' in the runbooks", "error", err)
+}
+
+func isChange(r *http.Request) bool {
+	return r.Method != http.MethodGet && r.Method != http.MethodHead && r.Method != http.MethodOptions
+}
+
+// LogUnsetClock logs an error if this machine's clock is not set.
+func LogUnsetClock(log *slog.Logger) {
+	if now := time.Now(); now.Before(images.ClockFloor) {
+		log.Error("the clock of this machine is not set: changes are refused until it is", "clock", now.UTC())
 	}
 }

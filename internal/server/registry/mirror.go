@@ -46,6 +46,7 @@ func (h *Registry) openMirror(c *config.Config, parts Parts, opened *backend.Sto
 	if !options.ReadOnly(c) {
 		limits := options.Cache(c)
 		limits.Lacks = func() int64 { return spaceForPushes(opened) }
+		limits.IsPaused = h.Collector.Clock().IsPaused
 		h.Cache = mirrorcache.New(h.Images, limits)
 	}
 	var own []string

@@ -105,6 +105,7 @@ func New(ctx context.Context, s *config.Settings, parts Parts, opened *backend.S
 		Settings: s, Records: h.Records, Secret: h.Images.SharedSecret, PublicURL: parts.publicURL, Proxies: parts.Proxies, Audit: parts.Audit, Log: log,
 	})
 	h.Collector = gc.New(h.Images, collectOptions(s, opened, parts))
+	h.Tokens.PauseCleanupWhile(h.Collector.Clock().IsPaused)
 	served, err := h.openMirror(s.Config, parts, opened, log)
 	if err != nil {
 		return nil, err
@@ -114,7 +115,7 @@ func New(ctx context.Context, s *config.Settings, parts Parts, opened *backend.S
 	if !options.ReadOnly(s.Config) {
 		h.closers = append(h.closers, storecheck.StartBackfill(h.Records), storecheck.StartRebalancing(h.Records))
 	}
-	h.API = api.New(served, h.apiOptions(s, parts, log))
+	h.API = ready.Gate(api.New(served, h.apiOptions(s, parts, log)), ready.RequireTrustedClock(h.Collector.Clock()))
 	h.compatible = ready.RequireCompatible(h.checkCompatibility, log)
 	checking := ready.TolerateStale(ctx, &s.Storage)
 	if err := h.checkCompatibility(checking); ready.IsIncompatible(err) {
@@ -122,7 +123,7 @@ func New(ctx context.Context, s *config.Settings, parts Parts, opened *backend.S
 	}
 	h.recordProtections = protectionsRecorder(s.Storage, log)
 	h.recordProtections(s.Policy)
-	ready.LogWrongClock(checking, h.Collector, log)
+	ready.LogUnsetClock(log)
 	if err := h.newFollowers(parts.followed); err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -46,9 +47,11 @@ func (h *Registry) backupStatus() bucket.Status {
 	return bucket.Status{Standing: bucket.Current}
 }
 
-// suspended returns the reason why the backup currently forbids writes to the registry, or "" if it
-// allows them. For example, a registry that was restored as a drill is read-only.
-func (h *Registry) suspended() string { return h.backupStatus().ReadOnly }
+// suspended returns the reason why the backup or the clock currently forbids writes to the
+// registry, or "". For example, a registry that was restored as a drill is read-only.
+func (h *Registry) suspended() string {
+	return cmp.Or(h.backupStatus().ReadOnly, h.Collector.Clock().Cached().WhyRefused())
+}
 
 // outdatedReasons holds the standings that make a registry unready. The reasons are public, so they
 // name neither the bucket nor any image.

@@ -18,6 +18,7 @@ func (m *Monitor) problemSources() []problem.Source {
 		{Name: "the configuration", Check: m.reloadProblems},
 		{Name: "the configuration file", Check: m.configFileProblems, Interval: 5 * time.Second},
 		{Name: "the files of keys and CAs", Check: m.startFileProblems, Interval: 5 * time.Second},
+		{Name: "the clock", Check: m.registry.Collector.Clock().Problems},
 		{Name: "the recent crashes", Check: m.crashProblems},
 		{Name: "the CAs of clients", Check: m.newClientCACheck()},
 		{Name: "the upstream registries", Check: m.upstreamProblems, Interval: 30 * time.Second},

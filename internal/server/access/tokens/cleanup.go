@@ -28,9 +28,14 @@ func (t *Token) pastRetention(now time.Time) bool {
 
 // cleanup limits how often expired tokens are removed.
 type cleanup struct {
-	mu   sync.Mutex
-	last time.Time
+	mu       sync.Mutex
+	last     time.Time
+	isPaused func(context.Context) bool // may be nil
 }
+
+// PauseCleanupWhile keeps expired tokens while isPaused returns true, because the clock may then be
+// wrong. Call it before using the Store.
+func (s *Store) PauseCleanupWhile(isPaused func(context.Context) bool) { s.cleanup.isPaused = isPaused }
 
 // scheduleCleanup removes expired tokens in the background, at most once per cleanupInterval. It is
 // called only when a token is created or copied from another registry. No timer is needed, because
@@ -57,6 +62,9 @@ func (s *Store) scheduleCleanup() {
 // status still reports them. It revokes the tokens of removed users. It also drops obsolete list
 // entries, such as those of tokens that do not exist.
 func (s *Store) removeExpired(ctx context.Context) error {
+	if s.cleanup.isPaused != nil && s.cleanup.isPaused(ctx) {
+		return nil
+	}
 	list, err := s.records.List(ctx, tokensList)
 	if err != nil {
 		return err
