@@ -81,7 +81,7 @@ func TestCalendarOfServer(t *testing.T) {
 				s.start()
 				today += 7
 				m.pausedUntil = time.Now().Add(day)
-				clocktest.Advance(t, 2*time.Minute, 3*time.Second)
+				clocktest.Advance(t, 70*time.Minute, 3*time.Second)
 			}
 			if today == 13 || today == 47 || today == 75 {
 				monthlyJob.pull(s.node)

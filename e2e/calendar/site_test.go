@@ -39,17 +39,20 @@ func TestMain(m *testing.M) {
 
 const password = secrettest.Marker
 
+// passwordHash is computed once, because the members of a cluster compare their password files.
+var passwordHash = sync.OnceValues(func() ([]byte, error) { return bcrypt.GenerateFromPassword([]byte(password), bcrypt.MinCost) })
+
 const baseConfig = `version: 0.1
 http: {addr: %q}
 log: {accesslog: {disabled: true}}
-storage: {delete: {enabled: true}, elliptics: {embedded: %q}}
+storage: {delete: {enabled: true}, elliptics: {embedded: %q, %s}}
 auth: {htpasswd: {realm: registry, path: %q}}
 `
 
 // accessRules can be followed by other keys of the section policy.
 const accessRules = `
 policy:
-  access: [{name: all, repositories: ["**"], push: [ci], scan: [ci], admin: [ci], pull: [node]}]
+  access: [{name: all, repositories: ["**"], push: [ci], delete: [ci], scan: [ci], admin: [ci], pull: [node]}]
 `
 
 // site is a whole server with its clients.
@@ -63,15 +66,22 @@ type site struct {
 }
 
 func startSite(t *testing.T, sections string) *site {
-	hash, err := bcrypt.GenerateFromPassword([]byte(password), bcrypt.MinCost)
+	s := newSite(t, "", sections)
+	s.start()
+	return s
+}
+
+// newSite configures a site. storage holds further keys of storage.elliptics.
+func newSite(t *testing.T, storage, sections string) *site {
+	hash, err := passwordHash()
 	require.NoError(t, err)
 	users := writeFile(t, fmt.Sprintf("ci:%s\nnode:%[1]s\n", hash))
 	address := porttest.Address(t)
-	s := &site{t: t, url: "http://" + address, config: writeFile(t, fmt.Sprintf(baseConfig, address, t.TempDir(), users)+sections)}
+	s := &site{t: t, url: "http://" + address, config: writeFile(t, fmt.Sprintf(baseConfig, address, t.TempDir(), storage, users)+sections)}
 	s.ci = registrytest.New(t, s.url).As("ci", password)
 	s.node = registrytest.New(t, s.url).As("node", password)
 	s.scanner = s.ci.With(scans.Header, "1")
-	s.start()
+	s.stop = func() {}
 	t.Cleanup(func() { s.stop() })
 	return s
 }

@@ -21,6 +21,9 @@ const childVariable = "CLOCKTEST_CHILD"
 // offset is the number of seconds that both clocks are ahead.
 var offset atomic.Int64
 
+// wallError is the number of seconds that the wall clock is ahead in addition to offset.
+var wallError atomic.Int64
+
 // Test runs f, which may call Advance, in a child process. That keeps other tests and the timeout
 // of "go test" on the real clock. t must be a top-level test, and is skipped except on linux/amd64.
 func Test(t *testing.T, f func(*testing.T)) {
@@ -52,6 +55,13 @@ func Advance(t *testing.T, steps ...time.Duration) {
 		require.NoError(t, r.Close())
 		require.NoError(t, w.Close())
 	}
+}
+
+// SetError makes the wall clock wrong by the given duration, or corrects it with 0. Like a step by
+// NTP, it does not affect the monotonic clock.
+func SetError(t *testing.T, ahead time.Duration) {
+	waitUntilIdle(t)
+	wallError.Store(int64(ahead / time.Second))
 }
 
 func waitUntilIdle(t *testing.T) {

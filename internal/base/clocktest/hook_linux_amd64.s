@@ -2,13 +2,23 @@
 
 GLOBL original<>(SB), NOPTR, $8
 
-// steppedClock wraps clock_gettime, with the calling convention of C. SI points to the timespec.
+// steppedClock wraps clock_gettime, with the calling convention of C. DI is the clock, of which
+// 0 is the wall clock, and SI points to the timespec.
 TEXT steppedClock<>(SB), NOSPLIT|NOFRAME, $0
 	PUSHQ SI
+	PUSHQ DI
+	PUSHQ DI // aligns the stack
 	MOVQ  original<>(SB), AX
 	CALL  AX
+	POPQ  DI
+	POPQ  DI
 	POPQ  SI
 	MOVQ  ·offset(SB), CX
+	TESTL DI, DI
+	JNE   add
+	ADDQ  ·wallError(SB), CX
+
+add:
 	ADDQ  CX, (SI)
 	RET
 
