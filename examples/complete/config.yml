@@ -207,6 +207,7 @@ policy:
   #  newestimages: 5
   #  pushed: 30d
   #  pulled: 30d
+  #  bytes: 200GiB
   #  untagged: 7d
   #repository:            # Distribution's key, ignored
   #  classes: [image]

@@ -140,7 +140,7 @@ var attachedPattern = regexp.MustCompile(`^sha256-|\*\.(sig|att|sbom)$`)
 // "newest", whose key is present without a value. The second is a tag pattern that aims at cosign's
 // signature tags, to which retention rules never apply.
 func (k *rulesChecker) checkRetentionEffects(tags []string) {
-	for _, key := range []string{"newest", "newestimages", "pushed", "pulled"} {
+	for _, key := range []string{"newest", "newestimages", "pushed", "pulled", "bytes"} {
 		if k.has(k.at+key) && !k.given(k.at+key) { // The value is empty, perhaps because a template variable was unset.
 			k.warn(k.at+key, "has no value, so it keeps no tags; give a value, or remove the key")
 		}

@@ -79,20 +79,24 @@ func (d *decoder) rules(c *Config) *policy.Rules {
 		k.rule("retention", i, t.Name, t.Repositories)
 		k.needs("repositories", t.Repositories)
 		r := policy.Retention{
-			Name: t.Name, Repositories: t.Repositories, Tags: t.Tags, Except: t.Except, Newest: t.Newest, NewestImages: t.NewestImages,
+			Name: t.Name, Repositories: t.Repositories, Tags: t.Tags, Except: t.Except, Newest: t.Newest, NewestImages: t.NewestImages, Bytes: int64(t.Bytes),
 			Pushed: k.age("pushed", t.Pushed, time.Hour), Pulled: k.age("pulled", t.Pulled, minPulled), Untagged: k.age("untagged", t.Untagged, time.Hour),
 		}
+		// A budget without its unit would delete nearly everything, so it must stop the start.
+		lacksUnit := slices.ContainsFunc(d.tolerated, func(m mistake) bool { return m.key == k.at+"bytes" })
 		switch {
 		case t.Newest < 0:
 			d.bad(k.at+"newest", t.Newest, "a number of tags to keep")
 		case t.NewestImages < 0:
 			d.bad(k.at+"newestimages", t.NewestImages, "a number of images to keep")
+		case lacksUnit, d.given(k.at+"bytes") && t.Bytes == 0:
+			d.bad(k.at+"bytes", t.Bytes, "a size with its unit, such as 200GiB")
 		case r.OfTags():
 			k.needs("tags", t.Tags)
 		case r.Untagged == 0:
-			d.missing(k.at+"newest", "; select the tags to keep with newest, newestimages, pushed or pulled, or set untagged to limit how long untagged manifests are kept")
+			d.missing(k.at+"newest", "; select the tags to keep with newest, newestimages, pushed, pulled or bytes, or set untagged to limit how long untagged manifests are kept")
 		case len(t.Tags)+len(t.Except) > 0:
-			d.missing(k.at+"newest", "; the rule names tags, so select the ones to keep with newest, newestimages, pushed or pulled")
+			d.missing(k.at+"newest", "; the rule names tags, so select the ones to keep with newest, newestimages, pushed, pulled or bytes")
 		}
 		k.checkRetentionEffects(t.Tags)
 		if slices.ContainsFunc(d.tolerated, func(m mistake) bool { return m.key == k.at+"except" }) {

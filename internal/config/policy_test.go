@@ -20,7 +20,7 @@ policy:
     - {name: each, repositories: ["**"], tags: 1000}
     - {name: team, prefix: team, bytes: 500GiB}
   retention:
-    - {name: nightly, repositories: ["ci/**"], tags: ["nightly-*"], newest: 10, newestimages: 3, pushed: 30d, pulled: 720h, untagged: 7d}
+    - {name: nightly, repositories: ["ci/**"], tags: ["nightly-*"], newest: 10, newestimages: 3, pushed: 30d, pulled: 720h, untagged: 7d, bytes: 2GiB}
 `))
 	require.NoError(t, err)
 	require.Equal(t, &policy.Rules{
@@ -30,11 +30,18 @@ policy:
 			{Name: "team", Prefix: "team", Bytes: 500 << 30},
 		},
 		Retention: []policy.Retention{{
-			Name: "nightly", Repositories: policy.Patterns{"ci/**"}, Tags: policy.Patterns{"nightly-*"}, Newest: 10, NewestImages: 3,
+			Name: "nightly", Repositories: policy.Patterns{"ci/**"}, Tags: policy.Patterns{"nightly-*"}, Newest: 10, NewestImages: 3, Bytes: 2 << 30,
 			Pushed: 30 * 24 * time.Hour, Pulled: 30 * 24 * time.Hour, Untagged: 7 * 24 * time.Hour,
 		}},
 	}, s.Policy)
 	require.NotEmpty(t, s.File)
+}
+
+func TestMistakenBudgetIsRefused(t *testing.T) {
+	for keys, want := range map[string]string{`tags: ["*"], bytes: 200`: "with its unit", `tags: ["*"], bytes: 0`: "with its unit", "bytes: 2GiB, untagged: 2d": "retention[0].tags"} {
+		_, err := config.Load(file(t, withStorage("policy: {retention: [{name: a, repositories: [a], "+keys+"}]}")))
+		require.ErrorContains(t, err, want, keys)
+	}
 }
 
 const rulesOfAccess = `

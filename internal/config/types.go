@@ -413,5 +413,6 @@ type Policy struct {
 		Pushed       time.Duration `is:"age"`
 		Pulled       time.Duration `is:"age"`
 		Untagged     time.Duration `is:"age"`
+		Bytes        Size          `json:",omitempty"`
 	}
 }

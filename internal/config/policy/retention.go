@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/dustin/go-humanize"
 )
 
 // Tag describes a tag of a repository, as the input for evaluating retention rules.
@@ -19,6 +21,9 @@ type Tag struct {
 	// IsMisdated means that the tag was pushed at an unknown time before Pushed. It therefore does
 	// not count as newer than any other tag.
 	IsMisdated bool
+	// OverBudget lists the rules whose Bytes the tag's image exceeds. Any other rule with Bytes
+	// keeps the tag.
+	OverBudget []*Retention
 }
 
 // Expired is a tag that the retention rules have selected for deletion. A recent pull may still
@@ -63,7 +68,9 @@ func Expire(rules []*Retention, tags []Tag, now time.Time) (expired []Expired) {
 			}
 			// A push also counts as a pull, so it keeps the tag for the longer of the two periods.
 			period := max(r.Pushed, r.Pulled)
-			kept = kept || tagRank <= r.Newest || imageRank <= r.NewestImages || period > 0 && age < period
+			fits := r.Bytes > 0 && !slices.Contains(t.OverBudget, r)
+			isRecent := period > 0 && age < period
+			kept = kept || tagRank <= r.Newest || imageRank <= r.NewestImages || isRecent || fits
 			pulled = max(pulled, r.Pulled)
 			names, why = append(names, r.Name), append(why, r.reason(tagRank, imageRank, age))
 		}
@@ -108,7 +115,15 @@ func (r *Retention) reason(tagRank, imageRank int, age time.Duration) string {
 	if r.Pulled > 0 {
 		why = append(why, fmt.Sprintf("not pulled for %s", Days(r.Pulled)))
 	}
+	if r.Bytes > 0 {
+		why = append(why, r.BudgetReason())
+	}
 	return strings.Join(why, ", ")
+}
+
+// BudgetReason explains why Bytes does not keep an image.
+func (r *Retention) BudgetReason() string {
+	return "other images fill the budget of " + humanize.IBytes(uint64(r.Bytes))
 }
 
 // tooManyNewer returns a reason such as "3 newer tags, 2 are kept".

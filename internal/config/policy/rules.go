@@ -94,12 +94,18 @@ type Retention struct {
 	// signature), and is not listed in an index. Zero means that the rule does not apply to such
 	// manifests.
 	Untagged time.Duration
+	// Bytes is the budget of all of the rule's repositories together, or 0. It keeps the most
+	// recently used images that fit. Untagged images take part only if Untagged is set.
+	Bytes int64
 }
 
 // OfTags reports whether the rule applies to tags, not only to untagged manifests.
 func (r *Retention) OfTags() bool {
-	return r.Newest > 0 || r.NewestImages > 0 || r.Pushed > 0 || r.Pulled > 0
+	return r.Newest > 0 || r.NewestImages > 0 || r.Pushed > 0 || r.Pulled > 0 || r.Bytes > 0
 }
+
+// HasBudget reports whether the rule sets Bytes.
+func (r *Retention) HasBudget() bool { return r.Bytes > 0 }
 
 // AppliesTo reports whether the rule may delete a tag.
 func (r *Retention) AppliesTo(tag string) bool {

@@ -24,6 +24,7 @@
 //   - An orphan is an untagged manifest that belonged to a deleted index or image, and that nothing
 //     else refers to.
 //   - A suspect is a blob that may be garbage.
+//   - A budget is the size to which a retention rule limits its images (policy.Retention.Bytes).
 //   - The cursor is the collector's record of its progress.
 //
 // Package db defines links, condemned records, and purges. Package images defines attached tags,

@@ -25,7 +25,7 @@ func (c *Collector) retainUnlessPaused(ctx context.Context, report func(Expired)
 			return err
 		}
 		if db.Visible(pause) && c.opt.Now().Sub(pause.Mtime.Time()) < retentionPause {
-			c.opt.Logger.Warn("retention is paused, because an earlier snapshot was restored", "until", pause.Mtime.Time().Add(retentionPause).Truncate(time.Second))
+			c.opt.Logger.Warn("retention is paused, because an earlier snapshot was restored, or a list of pulls was repaired", "until", pause.Mtime.Time().Add(retentionPause).Truncate(time.Second))
 			return nil
 		}
 	}

@@ -2,22 +2,36 @@ package gc
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// PreviewRetention returns what ApplyRetention would delete in the given repositories if the
-// registry had these rules, including deferred deletions. It deletes nothing. If the error wraps
-// store.ErrSkipped, the result omits only repositories with unreadable records.
-func (c *Collector) PreviewRetention(ctx context.Context, rules *policy.Rules, repositories []string) (expired []Expired, err error) {
+// A Preview shows what ApplyRetention would delete if the registry had other rules.
+type Preview struct {
+	collector *Collector
+	rules     *policy.Rules
+	budgets   budgets
+}
+
+// PreviewRetention returns a Preview of the given rules. It does no I/O.
+func (c *Collector) PreviewRetention(rules *policy.Rules) *Preview {
+	return &Preview{collector: c, rules: rules, budgets: make(budgets)}
+}
+
+// Expired returns the deletions in the given repositories, including deferred ones. A budget is
+// measured once for all calls, in all repositories of its rule. If the error wraps
+// store.ErrSkipped, the result omits only the deletions that depend on unreadable records.
+func (p *Preview) Expired(ctx context.Context, repositories []string) (expired []Expired, err error) {
+	c := p.collector
 	_ = c.images.StorePulls(ctx) // As in a dry run, the pulls of the last second are optional.
 	err = c.dryRun(func(scratch *Collector) error {
-		scratch.images.SetRules(rules)
+		scratch.images.SetRules(p.rules)
 		var skips store.Skips
 		for _, name := range repositories {
-			r := &retainer{Collector: scratch, repository: name, rules: rules.Retained(name), now: c.opt.Now()}
+			r := &retainer{Collector: scratch, repository: name, rules: p.rules.Retained(name), budgets: p.budgets, now: c.opt.Now()}
 			r.report = func(e Expired) { expired = append(expired, e) }
 			if len(r.rules) == 0 {
 				continue
@@ -26,6 +40,11 @@ func (c *Collector) PreviewRetention(ctx context.Context, rules *policy.Rules, r
 				return err
 			}
 			expired = append(expired, r.deferred...)
+		}
+		for _, b := range p.budgets {
+			if b.Incomplete != "" {
+				return fmt.Errorf("%w: %s", store.ErrSkipped, b.Incomplete)
+			}
 		}
 		return skips.Err()
 	})

@@ -82,7 +82,7 @@ func (c *Collector) awaitPulls(ctx context.Context) error {
 
 func (c *Collector) dependsOnPulls() bool {
 	rules := c.db.Rules()
-	return rules != nil && slices.ContainsFunc(rules.Retention, func(r policy.Retention) bool { return r.Pulled > 0 || r.Untagged > 0 })
+	return rules != nil && slices.ContainsFunc(rules.Retention, func(r policy.Retention) bool { return r.Pulled > 0 || r.Untagged > 0 || r.Bytes > 0 })
 }
 
 // retainEverywhere applies the retention rules. It deletes nothing unless every group answers.
@@ -123,12 +123,13 @@ func (c *Collector) retain(ctx context.Context, readList func(context.Context, s
 	}
 	var skips store.Skips
 	var deferred []Expired
+	measured := make(budgets)
 	for e := range repositories.All() {
 		of := rules.Retained(e.Name)
 		if len(of) == 0 {
 			continue
 		}
-		r := &retainer{Collector: c, repository: e.Name, rules: of, report: report, now: c.opt.Now(), downSince: downSince}
+		r := &retainer{Collector: c, repository: e.Name, rules: of, budgets: measured, report: report, now: c.opt.Now(), downSince: downSince}
 		if err := r.run(ctx); err != nil {
 			err = fmt.Errorf("retention in %s: %w", e.Name, err)
 			if skips.Tolerate(err) != nil {
@@ -149,6 +150,7 @@ type retainer struct {
 	*Collector
 	repository string
 	rules      []*policy.Retention
+	budgets    budgets
 	report     func(Expired)
 	deferred   []Expired // filled only in a dry run
 	now        time.Time
@@ -168,6 +170,9 @@ type candidate struct {
 }
 
 func (r *retainer) run(ctx context.Context) (err error) {
+	if err := r.measureBudgets(ctx); err != nil {
+		return err
+	}
 	if r.pulled, err = r.records.List(ctx, db.PulledList(r.repository)); err != nil {
 		return err
 	}
@@ -257,10 +262,15 @@ func (r *retainer) expiredTags(ctx context.Context) (expired []Expired, err erro
 	var tags []policy.Tag
 	for name, c := range r.tags {
 		// A tag from the future has an unknown age, so it neither expires nor displaces other tags.
-		if c.Digest != "" && c.pushed.Sub(r.now) <= format.MaxAhead {
-			isMisdated := c.imported.IsZero() && format.IsRepaired(c.pushed)
-			tags = append(tags, policy.Tag{Name: name, Image: string(c.Digest), Pushed: c.pushed, Imported: c.imported, IsMisdated: isMisdated})
+		if c.Digest == "" || c.pushed.Sub(r.now) > format.MaxAhead {
+			continue
 		}
+		isMisdated := c.imported.IsZero() && format.IsRepaired(c.pushed)
+		exceeded, err := r.exceededBudgets(ctx, c.Digest, c.pushed)
+		if err != nil {
+			return nil, err
+		}
+		tags = append(tags, policy.Tag{Name: name, Image: string(c.Digest), Pushed: c.pushed, Imported: c.imported, IsMisdated: isMisdated, OverBudget: exceeded})
 	}
 	for _, e := range policy.Expire(r.rules, tags, r.now) {
 		c := r.tags[e.Name]

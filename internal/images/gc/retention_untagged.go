@@ -121,13 +121,27 @@ func (p *untaggedPass) examine(ctx context.Context, d digest.Digest) error {
 	if err != nil || p.unusedFor(pulled) < period {
 		return err
 	}
+	exceeded, err := p.exceededBudgets(ctx, d, m.Pushed)
+	if err != nil {
+		return err
+	}
+	var overBudget string
+	for _, rule := range p.rules {
+		if rule.Bytes == 0 || rule.Untagged == 0 {
+			continue
+		}
+		if !slices.Contains(exceeded, rule) {
+			return nil
+		}
+		overBudget = ", " + rule.BudgetReason()
+	}
 
 	e := Expired{Repository: p.repository, Digest: d, Rule: p.rule.Name}
 	if p.now.Sub(lostTag) < period {
-		e.Why = "untagged, limit " + policy.Days(period)
+		e.Why = "untagged, limit " + policy.Days(period) + overBudget
 		return p.deferUntil(ctx, lostTag.Add(period), e)
 	}
-	e.Why = fmt.Sprintf("untagged for %s, limit %s", policy.Days(p.now.Sub(latest(pushed, pulled, lostTag))), policy.Days(period))
+	e.Why = fmt.Sprintf("untagged for %s, limit %s", policy.Days(p.now.Sub(latest(pushed, pulled, lostTag))), policy.Days(period)) + overBudget
 	return p.deleteUnlessRunning(ctx, e, rec)
 }
 

@@ -3,8 +3,11 @@ package integrity
 import (
 	"context"
 	"fmt"
+	"slices"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -27,16 +30,51 @@ var primaryLists = []struct{ key, loss string }{
 // records, so the repair rewrites them with the entries that are still readable.
 func (a *analysis) checkPrimaryLists(ctx context.Context) error {
 	for _, list := range primaryLists {
-		damaged, err := a.records.HasDamagedReplica(ctx, list.key)
-		// Ignore the error of a server that has answered but cannot access the list, because the
-		// scan of all records reports that error.
-		if err != nil && !kv.IsRejected(err) {
-			return fmt.Errorf("every group must answer: %w", err)
+		if err := a.checkPrimaryList(ctx, list.key, list.loss, a.records.Renew); err != nil {
+			return err
 		}
-		if damaged {
-			f := check.Finding{Problem: "damaged list", Path: list.key, Detail: list.loss}
-			a.report(f, func() error { return a.records.Renew(ctx, list.key) })
+	}
+	return a.checkPullLists(ctx)
+}
+
+// checkPullLists checks the lists of pulls under a budget, where one damaged list stops retention
+// in all repositories of the rule.
+func (a *analysis) checkPullLists(ctx context.Context) error {
+	const loss = "once it is rewritten, clients have a day to pull their images again before retention relies on it"
+	pauseAndRenew := func(ctx context.Context, list string) error {
+		if _, err := gc.PauseRetention(ctx, a.images); err != nil {
+			return err
 		}
+		return a.records.Renew(ctx, list)
+	}
+	rules := a.Rules()
+	if rules == nil || len(rules.Retention) == 0 {
+		return nil
+	}
+	catalog, err := a.records.List(ctx, db.CatalogList)
+	if err != nil && !kv.IsUnreadable(err) { // The check of the catalog reports its damage.
+		return err
+	}
+	for e := range catalog.All() {
+		if !slices.ContainsFunc(rules.Retained(e.Name), (*policy.Retention).HasBudget) {
+			continue
+		}
+		if err := a.checkPrimaryList(ctx, db.PulledList(e.Name), loss, pauseAndRenew); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (a *analysis) checkPrimaryList(ctx context.Context, list, loss string, repair func(context.Context, string) error) error {
+	damaged, err := a.records.HasDamagedReplica(ctx, list)
+	// Ignore the error of a server that has answered but cannot access the list, because the scan
+	// of all records reports that error.
+	if err != nil && !kv.IsRejected(err) {
+		return fmt.Errorf("every group must answer: %w", err)
+	}
+	if damaged {
+		a.report(check.Finding{Problem: "damaged list", Path: list, Detail: loss}, func() error { return repair(ctx, list) })
 	}
 	return nil
 }

@@ -122,7 +122,8 @@ func (r *trial) rule(section string) string {
 	case "quotas":
 		keys = r.pick(keys, "prefix: shop, ", "prefix: 'home/{user}', ") + r.pick("tags: 7", "tags: 8", "tags: 15", "bytes: 9kB", "bytes: 11kB", "bytes: 22kB")
 	case "retention":
-		keys += r.pick("untagged: 5d", "tags: ['*'], newest: 3", "tags: ['nightly-*'], newestimages: 1", "tags: ['*'], pulled: 5d", "tags: ['v*'], pushed: 8d, untagged: 2d")
+		keys += r.pick("untagged: 5d", "tags: ['*'], newest: 3", "tags: ['nightly-*'], newestimages: 1", "tags: ['*'], pulled: 5d", "tags: ['v*'], pushed: 8d, untagged: 2d",
+			"tags: ['*'], bytes: 9kB", "tags: ['nightly-*'], bytes: 5kB, untagged: 2d")
 	case "pull":
 		keys += r.pick("signers: [release]", "signers: [release, staging]", "severity: high, grace: 5d", "severity: high, grace: 10d, requirescan: true")
 		keys += fmt.Sprintf(", mode: %s, exempt: ['%s']", r.pick("enforce", "enforce", "report"), r.client())

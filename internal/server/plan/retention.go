@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
@@ -19,11 +20,12 @@ const retentionBatch = 50
 // compareRetention compares what the next run of retention deletes or defers under each policy.
 func (c *comparison) compareRetention(ctx context.Context) error {
 	collector := gc.New(c.Images, gc.Options{})
+	previews := []*gc.Preview{collector.PreviewRetention(c.current.rules), collector.PreviewRetention(c.proposed.rules)}
 	for batch := range slices.Chunk(filter(c.repositories, c.retentionDiffers), retentionBatch) {
 		var expired [2][]gc.Expired
-		for i, s := range []side{c.current, c.proposed} {
+		for i, preview := range previews {
 			var err error
-			expired[i], err = collector.PreviewRetention(ctx, s.rules, batch)
+			expired[i], err = preview.Expired(ctx, batch)
 			if errors.Is(err, store.ErrSkipped) {
 				c.gap(unreadableRepositories)
 			} else if err != nil {
@@ -38,7 +40,14 @@ func (c *comparison) compareRetention(ctx context.Context) error {
 // retentionDiffers also considers the immutable rules, because retention spares immutable tags.
 func (c *comparison) retentionDiffers(repository string) bool {
 	before, after := c.current.rules.Retained(repository), c.proposed.rules.Retained(repository)
-	return !reflect.DeepEqual(before, after) || len(after) > 0 && c.immutableDiffers(repository)
+	switch {
+	case !reflect.DeepEqual(before, after):
+		return true
+	case slices.ContainsFunc(after, (*policy.Retention).HasBudget):
+		// Immutable images in other repositories use the same budget.
+		return !reflect.DeepEqual(c.current.rules.Immutable, c.proposed.rules.Immutable)
+	}
+	return len(after) > 0 && c.immutableDiffers(repository)
 }
 
 // addExpired records the deletions that the proposal adds or brings forward, and those of the next

@@ -1888,9 +1888,21 @@ components:
         more_quotas: {type: integer}
         namespaces: {type: array, items: {$ref: "#/components/schemas/SpaceLine"}}
         repositories: {type: array, items: {$ref: "#/components/schemas/SpaceLine"}, description: "The largest repositories, largest first."}
+        budgets: {type: array, items: {$ref: "#/components/schemas/Budget"}, description: Only administrators get them.}
         expiring: {type: array, items: {$ref: "#/components/schemas/Expired"}, description: The images that retention rules delete next.}
         more_expiring: {type: integer}
         notices: {type: array, items: {type: string}, description: Says what was cut or could not be read.}
+    Budget:
+      description: The images under a retention rule with the key `bytes`.
+      type: object
+      required: [rule, limit, bytes, protected]
+      properties:
+        rule: {type: string}
+        limit: {type: integer, description: The budget in bytes.}
+        bytes: {type: integer, description: The size of all images that the rule matches.}
+        protected: {type: integer, description: The size of the images that stay regardless of the limit.}
+        oldest_use: {type: string, format: date-time, description: The last use of the least recently used image that the budget keeps.}
+        incomplete: {type: string, description: "Says what is damaged. The sizes are then 0, and the rule keeps everything."}
     SpaceTotal:
       description: The size of the whole registry. Only administrators get it.
       type: object

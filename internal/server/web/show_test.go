@@ -112,3 +112,7 @@ func (expiring) ApplyRetention(_ context.Context, _ bool, found func(gc.Expired)
 	found(gc.Expired{Repository: "shop/checkout", Tag: "1.0.1", Rule: "releases", Why: "not among the newest 20, pushed 94 days ago"})
 	return nil
 }
+
+func (expiring) Budgets(context.Context) ([]gc.Budget, error) {
+	return []gc.Budget{{Rule: "CI builds", Limit: 2 << 30, Bytes: 1900 << 20, OldestUse: time.Now().Add(-12 * 24 * time.Hour)}}, nil
+}

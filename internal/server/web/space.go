@@ -30,6 +30,8 @@ type SpacePage struct {
 	// component of a repository name. Data that the repositories of a namespace share counts once.
 	Namespaces   []SpaceLine `json:"namespaces"`
 	Repositories []SpaceLine `json:"repositories"`
+	// Budgets can span any repositories, so only administrators see them.
+	Budgets []gc.Budget `json:"budgets,omitempty"`
 	// Expiring lists the images that the retention rules will remove next.
 	Expiring     []gc.Expired    `json:"expiring,omitempty"`
 	MoreExpiring int             `json:"more_expiring,omitempty"`
@@ -122,6 +124,9 @@ func (h *Handler) spacePage(r *route.Request) (*route.Page, error) {
 				v.Total.Mirrored, v.Total.MirrorSpace = s.Bytes, s.Space
 			}
 		}
+	}
+	if r.Viewer.Admin {
+		v.Budgets = now.Value.Budgets
 	}
 	for _, e := range now.Value.Expiring {
 		switch {

@@ -27,6 +27,7 @@ type Collector interface {
 	FreeBy(due time.Time) time.Time
 	// ApplyRetention is called as a dry run, to preview the retention rules.
 	ApplyRetention(ctx context.Context, dry bool, found func(gc.Expired)) error
+	Budgets(ctx context.Context) ([]gc.Budget, error)
 }
 
 // Options configure a Cache. All fields are required.

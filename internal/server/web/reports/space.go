@@ -12,6 +12,7 @@ import (
 type SpaceReport struct {
 	Shares   *usage.Shares
 	FreeBy   time.Time // when all currently unused space will have been freed
+	Budgets  []gc.Budget
 	Expiring []gc.Expired
 	// ExpiringCut is true if the list in expiring is incomplete, because the retention rules would
 	// remove more than maxExpiring images.
@@ -33,6 +34,9 @@ func (c *Cache) readSpace(ctx context.Context) (r SpaceReport, err error) {
 		last = time.Now()
 	}
 	r.FreeBy = c.opt.Collector.FreeBy(last)
+	if r.Budgets, err = c.opt.Collector.Budgets(ctx); err != nil {
+		return r, err
+	}
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	err = c.opt.Collector.ApplyRetention(ctx, true, func(e gc.Expired) {

@@ -1,0 +1,132 @@
+package gc
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// recentUse is how long a push or pull keeps an image, even if the image exceeds its budget.
+const recentUse = 48 * time.Hour
+
+// A Budget is a measurement of the images under a retention rule with the key "bytes". Sizes count
+// each manifest and blob once.
+type Budget struct {
+	Rule  string `json:"rule"`
+	Limit int64  `json:"limit"`
+	Bytes int64  `json:"bytes"` // of all images that the rule matches
+	// Protected is the size of the images that stay regardless of the limit.
+	Protected int64 `json:"protected"`
+	// OldestUse is the last use of the least recently used image that the budget keeps, or zero.
+	OldestUse time.Time `json:"oldest_use,omitzero"`
+	// Incomplete says what is damaged, or is "". Such a budget has no sizes, and keeps everything.
+	Incomplete string `json:"incomplete,omitempty"`
+
+	// excess holds the images that do not fit. They had all been unused for at least unusedFor.
+	excess    map[db.Object]bool
+	unusedFor time.Duration
+}
+
+// Budgets measures the budget of each retention rule that has one. It reads all tags and manifests
+// in the repositories of these rules.
+func (c *Collector) Budgets(ctx context.Context) (list []Budget, _ error) {
+	rules := c.db.Rules()
+	if rules == nil {
+		return nil, nil
+	}
+	for _, rule := range rules.Retention {
+		if rule.Bytes == 0 {
+			continue
+		}
+		b, err := c.measureBudget(ctx, &rule)
+		if err != nil {
+			return nil, err
+		}
+		b.excess = nil // Callers keep the result for minutes.
+		list = append(list, *b)
+	}
+	return list, nil
+}
+
+func (c *Collector) measureBudget(ctx context.Context, rule *policy.Retention) (*Budget, error) {
+	b := &Budget{Rule: rule.Name, Limit: rule.Bytes, excess: make(map[db.Object]bool)}
+	s := &budgetScan{Collector: c, rule: rule, now: c.opt.Now(), contents: make(map[db.ShortHash]*content)}
+	matched, err := s.run(ctx)
+	switch {
+	case kv.IsUnreadable(err), images.IsLost(err), errors.Is(err, errDamaged):
+		b.Incomplete = err.Error()
+	case err != nil:
+		return nil, fmt.Errorf("measure the budget of the retention rule %q: %w", rule.Name, err)
+	default:
+		b.fill(matched, s.now)
+	}
+	return b, nil
+}
+
+// fill adds the protected images, and then the others, most recently used first. The first image
+// that does not fit, and all that follow it, are in excess.
+func (b *Budget) fill(matched []*sizedManifest, now time.Time) {
+	slices.SortStableFunc(matched, func(a, b *sizedManifest) int { return b.lastUse.Compare(a.lastUse) })
+	for _, m := range matched {
+		if m.isProtected {
+			b.Protected += m.count()
+		}
+	}
+	b.Bytes = b.Protected
+	for _, m := range matched {
+		b.Bytes += m.count()
+		if m.isProtected || b.Bytes <= b.Limit {
+			b.OldestUse = now.Add(-max(now.Sub(m.lastUse), 0)).UTC()
+			continue
+		}
+		if len(b.excess) == 0 {
+			b.unusedFor = now.Sub(m.lastUse)
+		}
+		b.excess[m.Object] = true
+	}
+}
+
+// budgets holds the measurements of one pass of retention.
+type budgets map[*policy.Retention]*Budget
+
+// measureBudgets measures the budgets of the repository's rules, unless the pass has done so for an
+// earlier repository. Each measurement thus precedes all deletions in its repositories.
+func (r *retainer) measureBudgets(ctx context.Context) (err error) {
+	for _, rule := range r.rules {
+		if rule.Bytes == 0 || r.budgets[rule] != nil {
+			continue
+		}
+		if r.budgets[rule], err = r.measureBudget(ctx, rule); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// exceededBudgets returns the rules into whose budgets an image does not fit. pushed is the time of
+// its last push. A use since the measurement saves the image, as does a downtime.
+func (r *retainer) exceededBudgets(ctx context.Context, d digest.Digest, pushed time.Time) (exceeded []*policy.Retention, _ error) {
+	for _, rule := range r.rules {
+		b := r.budgets[rule]
+		if b == nil || !b.excess[db.Object{Repository: r.repository, Digest: d}] {
+			continue
+		}
+		used, err := r.lastUse(ctx, d)
+		if err != nil {
+			return nil, err
+		}
+		if r.unusedFor(latest(used, pushed)) >= b.unusedFor {
+			exceeded = append(exceeded, rule)
+		}
+	}
+	return exceeded, nil
+}
