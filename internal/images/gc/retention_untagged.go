@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -26,6 +25,7 @@ type untaggedPass struct {
 	*retainer
 	rule      *policy.Retention
 	tagPushes map[format.Timestamp]bool // the pushes that set the existing tags
+	tagged    map[digest.Digest]bool    // the manifests that the tags older than the rule's period keep
 	sightings *store.List
 	changes   []format.ListEntry // for sightings, oldest first
 }
@@ -45,9 +45,9 @@ func (r *retainer) deleteUntagged(ctx context.Context) error {
 	if err != nil && !kv.IsUnreadable(err) {
 		return err
 	}
-	p := &untaggedPass{retainer: r, rule: rule, sightings: sightings, tagPushes: make(map[format.Timestamp]bool)}
-	for e := range r.tagList.All() {
-		p.tagPushes[e.Timestamp] = true
+	p := &untaggedPass{retainer: r, rule: rule, sightings: sightings}
+	if err := p.readTags(ctx); err != nil {
+		return err
 	}
 	for e := range sightings.All() {
 		if !manifests.Has(e.Name) {
@@ -70,25 +70,52 @@ func (r *retainer) deleteUntagged(ctx context.Context) error {
 	return p.storeSightings(ctx)
 }
 
-// canSkip reports whether a manifest is too young to expire, and needs no sighting because it has
-// lost no tag. That is true of most manifests, so it takes at most one read.
-func (p *untaggedPass) canSkip(ctx context.Context, d digest.Digest, pushed format.Timestamp) (bool, error) {
-	if p.now.Sub(pushed.Time()) >= p.rule.Untagged {
-		return false, nil
+// readTags fills tagPushes and tagged. The tag list cannot prove that an old manifest is tagged,
+// because a push may fail after it has added its entry, so the old tags are read in batches.
+func (p *untaggedPass) readTags(ctx context.Context) error {
+	p.tagPushes = make(map[format.Timestamp]bool)
+	p.tagged = make(map[digest.Digest]bool)
+	var old []string
+	for e := range p.tagList.All() {
+		p.tagPushes[e.Timestamp] = true
+		if !p.isYoung(e.Timestamp) {
+			old = append(old, e.Name)
+		}
 	}
-	if p.tagPushes[pushed] {
+	for batch := range slices.Chunk(old, store.BulkReads) {
+		tags, err := p.images.ReadTags(ctx, p.repository, batch)
+		if err != nil {
+			return err
+		}
+		for _, t := range tags {
+			if t.Digest != "" && !p.images.GoesWithImage(p.repository, t.Name, t.Digest) {
+				p.tagged[t.Digest] = true
+			}
+		}
+	}
+	return nil
+}
+
+func (p *untaggedPass) isYoung(pushed format.Timestamp) bool {
+	return p.now.Sub(pushed.Time()) < p.rule.Untagged
+}
+
+// canSkip reports whether a manifest belongs to a tagged image, or is too young to expire and needs
+// no sighting because it has lost no tag. That is true of most manifests, so it takes at most one
+// read.
+func (p *untaggedPass) canSkip(ctx context.Context, d digest.Digest, pushed format.Timestamp) (bool, error) {
+	isYoung := p.isYoung(pushed)
+	if p.tagged[d] || (isYoung && p.tagPushes[pushed]) {
 		return true, nil
 	}
-	backrefs, err := p.records.List(ctx, db.BackrefList(p.repository, d))
+	users, err := p.db.Users(ctx, db.Majority, db.Object{Repository: p.repository, Digest: d})
 	if err != nil {
 		return false, err
 	}
-	for e := range backrefs.All() {
-		if strings.HasPrefix(e.Name, db.TagBackrefPrefix) {
-			return false, nil
-		}
+	if isYoung {
+		return len(users.Names(db.TagUser)) == 0, nil
 	}
-	return true, nil
+	return slices.ContainsFunc(users.Names(db.ManifestUser), func(index string) bool { return p.tagged[digest.Digest(index)] }), nil
 }
 
 // examine deletes a manifest if nothing keeps it, and if its last push, its last pull, and the loss
@@ -99,13 +126,13 @@ func (p *untaggedPass) examine(ctx context.Context, d digest.Digest) error {
 	if err != nil || !db.Visible(rec) {
 		return err
 	}
-	h, err := p.images.Holds(ctx, images.HoldQuery{Repository: p.repository, Digest: d, Record: rec})
-	if err != nil || h.Holder != "" || slices.ContainsFunc(h.Parents, isLeftToCollector) {
-		return err
-	}
 	m, err := db.DescribeManifest(d, rec)
 	// Keep a referrer, because a client may still push the image that it is attached to.
 	if err != nil || m.Subject != "" {
+		return err
+	}
+	h, err := p.images.Holds(ctx, images.HoldQuery{Repository: p.repository, Digest: d, Record: rec})
+	if err != nil || h.Holder != "" || slices.ContainsFunc(h.Parents, isLeftToCollector) {
 		return err
 	}
 	lostTag := p.lostLastTag(d, rec, h, began)
