@@ -175,6 +175,7 @@ func (s *simulation) checkRecovery() {
 		r.stopClients()
 		defer r.stop()
 	}
+	time.Sleep(30 * time.Second) // A delayed request still blocks its key.
 	deadline := time.Now().Add(2 * time.Hour)
 	for _, r := range s.registries {
 		for !r.audit(ctx) {
