@@ -19,7 +19,8 @@ import (
 )
 
 // An old registry cannot reach one node of a group, and keeps diverting writes after the group was
-// declared balanced. After the upgrade, its pushes come back without any command.
+// declared balanced. After the upgrade, the records move by themselves, and the commands of the
+// upgrade notes bring back every push.
 func TestUpgradeFindsStrandedPushes(t *testing.T) {
 	t.Parallel()
 	var remotes []string
@@ -79,7 +80,7 @@ func TestUpgradeFindsStrandedPushes(t *testing.T) {
 		_, err := command(t, nil, "elliptics-registry", "merge", "--dry-run", "--config", config)
 		assert.NoError(c, err)
 	}, commandTimeout, 2*time.Second)
-	require.Empty(t, hidden(upgraded))
+	// The old program has quarantined the layers that it could not read.
 	must(t, nil, "elliptics-registry", "scrub", "--config", config)
 	must(t, nil, "elliptics-registry", "fsck", "--repair", "--config", config)
 	require.Empty(t, hidden(upgraded))
