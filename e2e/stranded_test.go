@@ -41,8 +41,8 @@ func TestUpgradeFindsStrandedPushes(t *testing.T) {
 
 	pushed := make(map[string]registrytest.Manifest)
 	attempts := 0
-	push := func(p *process, n int) {
-		for range n {
+	push := func(p *process, n int, deadline time.Time) {
+		for i := 0; i < n && time.Now().Before(deadline); i++ {
 			attempts++
 			name := fmt.Sprint("app", attempts)
 			image := registrytest.Image(strings.Repeat(name, 20_000))
@@ -60,14 +60,15 @@ func TestUpgradeFindsStrandedPushes(t *testing.T) {
 		}
 		return names
 	}
-	// A round strands nothing if it lasts until the registry reads the topology log again.
 	var stranded []string
 	for round := 0; len(stranded) == 0; round++ {
-		require.Less(t, round, 5, "the old program strands no push")
+		require.Less(t, round, 20, "the old program strands no push")
 		isolated := serveOld(writeConfig(t, "nodes: ["+remotes[0]+"], groups: [1], waittimeout: 30s"))
-		push(isolated, 5)
+		// After 30 seconds, the registry would reread the topology log, and notice the merge.
+		deadline := time.Now().Add(20 * time.Second)
+		push(isolated, 5, deadline)
 		must(t, nil, lastThatStrands, "merge", "--config", config)
-		push(isolated, 80)
+		push(isolated, 80, deadline)
 		isolated.kill()
 		old = serveOld(config)
 		stranded = hidden(old)
