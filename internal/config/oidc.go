@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -28,14 +29,21 @@ type OIDC struct {
 	Scopes       []string `is:"words"`
 }
 
-// publicIssuers lists the OIDC issuers from which anyone can get a token for any audience. For
-// these issuers, checking the audience is not enough. The configuration must also restrict a claim
-// that identifies the token's owner, such as a GitHub organization. Each entry names that claim,
-// and describes its value for the error message.
-var publicIssuers = map[string]struct{ claim, example string }{
-	"token.actions.githubusercontent.com": {"repository_owner_id", `the number of your organization, which https://api.github.com/users/NAME has as "id"`},
-	"gitlab.com":                          {"namespace_id", "the number of your group"},
-	"accounts.google.com":                 {"hd", "your domain"},
+// publicIssuers lists the OIDC issuers from which anyone can get a token for any audience. The
+// configuration must therefore restrict one of the claims that identify the token's owner.
+var publicIssuers = map[string]struct {
+	claims []string
+	advice string // begins with the value of the first claim
+}{
+	"token.actions.githubusercontent.com": {
+		[]string{"repository_owner_id"}, `the number of your organization, which https://api.github.com/users/NAME has as "id"`,
+	},
+	"gitlab.com": {
+		[]string{"namespace_id", "groups_direct", "sub"}, "the number of your group for CI jobs, or restrict claims.groups_direct or claims.sub for people",
+	},
+	"accounts.google.com": {
+		[]string{"hd", "sub"}, "your domain, or list the IDs of the accounts in claims.sub",
+	},
 }
 
 // isSafe reports whether a URL is safe from tampering on the network: it uses HTTPS or a loopback
@@ -76,8 +84,9 @@ func (d *decoder) checkOIDC(c *Config) {
 		if o.JWKS != "" && o.SignIn {
 			d.refuse(at+"jwks", "the browser sign-in needs the issuer's own configuration; leave out jwks, or signin")
 		}
-		if p, public := publicIssuers[u.Hostname()]; public && len(o.Claims[p.claim]) == 0 {
-			d.missing(at+"claims."+p.claim, fmt.Sprintf("; %s issues tokens for this registry to anybody. Give %s", u.Hostname(), p.example))
+		isRestricted := func(claim string) bool { return len(o.Claims[claim]) > 0 }
+		if p, public := publicIssuers[u.Hostname()]; public && !slices.ContainsFunc(p.claims, isRestricted) {
+			d.missing(at+"claims."+p.claims[0], fmt.Sprintf("; %s issues tokens for this registry to anybody. Give %s", u.Hostname(), p.advice))
 		}
 		for _, claim := range sortedKeys(o.Claims) {
 			if len(o.Claims[claim]) == 0 {

@@ -62,3 +62,17 @@ func TestBadOIDC(t *testing.T) {
 		require.ErrorContains(t, err, want, text)
 	}
 }
+
+func TestClaimsThatRestrictPublicIssuers(t *testing.T) {
+	for issuer, isAccepted := range map[string]bool{
+		"https://accounts.google.com, claims: {sub: [112010400000000710080]}":         true,
+		"https://accounts.google.com, claims: {sub: []}":                              false,
+		"https://accounts.google.com, claims: {groups_direct: acme}":                  false,
+		"https://gitlab.com, claims: {sub: 42}":                                       true,
+		"https://gitlab.com, claims: {groups_direct: [acme, acme/shop]}":              true,
+		"https://token.actions.githubusercontent.com, claims: {sub: 'repo:acme/app'}": false,
+	} {
+		_, err := config.Load(file(t, embedded+"auth: {oidc: [{name: sso, audience: registry, issuer: "+issuer+"}]}\n"))
+		require.Equal(t, isAccepted, err == nil, "%s: %v", issuer, err)
+	}
+}
