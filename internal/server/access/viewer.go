@@ -21,6 +21,11 @@ const (
 // Viewer is the user who requests a page.
 type Viewer struct {
 	Name string // "" for an anonymous viewer
+	// Groups and GroupsProblem are those of the viewer's Identity.
+	Groups        []string
+	GroupsProblem string
+	// BySignIn is true if the viewer has signed in with an OIDC issuer in a browser.
+	BySignIn bool
 	// ByToken is true if the viewer authenticated with a token. Such a viewer cannot create tokens,
 	// because a new token could have more permissions or last longer than the viewer's token.
 	ByToken bool

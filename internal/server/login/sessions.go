@@ -64,6 +64,9 @@ func (s *Sessions) Viewer(r *http.Request) *access.Viewer {
 			v.RefusedCode = apicode.LoginUnchecked
 		}
 		v.Name = id.Name
+		v.Groups = id.Groups
+		v.GroupsProblem = id.GroupsProblem
+		v.BySignIn = strings.HasPrefix(id.Credential, access.PersonPrefix)
 		v.ByToken = id.Limits != nil || strings.HasPrefix(id.Credential, tokens.CredentialPrefix)
 		v.Manages = s.authorizer.Manages(id)
 	case isStranger:

@@ -70,3 +70,12 @@ func TestRevokeToken(t *testing.T) {
 	require.Contains(t, body, "The token was revoked.")
 	require.Equal(t, []string{"one"}, c.revoked)
 }
+
+func TestAccessPageShowsTheGroupsOfASignIn(t *testing.T) {
+	s := newSite(t, func(o *Options) { o.Tokens = new(clerk) })
+	require.NotContains(t, s.expect(http.StatusOK, "/ui/access"), "Your sign-in")
+	s.people.viewer.BySignIn = true
+	require.Contains(t, s.expect(http.StatusOK, "/ui/access"), "Your sign-in brought no groups.")
+	s.people.viewer.Groups = []string{"company:staff"}
+	require.Contains(t, s.expect(http.StatusOK, "/ui/access"), "these groups: company:staff.")
+}

@@ -184,7 +184,10 @@ func (h *Handler) callback(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	h.opt.OnToken(r, made)
-	h.send(w, r, http.StatusOK, page{User: id.Name, Secret: secret, Days: int(tokens.SignInLifetime / (24 * time.Hour))})
+	h.send(w, r, http.StatusOK, page{
+		User: id.Name, Groups: id.Groups, GroupsProblem: id.GroupsProblem,
+		Secret: secret, Days: int(tokens.SignInLifetime / (24 * time.Hour)),
+	})
 }
 
 // fail shows an error to the user. The details go only to the log.

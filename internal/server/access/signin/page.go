@@ -22,8 +22,10 @@ type page struct {
 	Issuers []link
 	Problem string
 
-	User, Secret string
-	Days         int
+	User, Secret  string
+	Days          int
+	Groups        []string
+	GroupsProblem string // see access.Identity
 
 	// Host and Pages are the addresses of the registry and of its web pages. Handler.send sets
 	// them.

@@ -110,6 +110,7 @@ func TestSignIn(t *testing.T) {
 	require.Equal(t, "no-store", resp.Header.Get("Cache-Control"))
 	require.Contains(t, body, "company:ann&lt;b&gt;")
 	require.NotContains(t, body, "<b>")
+	require.Contains(t, body, "these groups: <code>company:staff</code>.")
 	password := secret.FindString(body)
 	id, err := s.tokens.Login(t.Context(), "ann", password)
 	require.NoError(t, err)
@@ -138,6 +139,15 @@ func TestNameChangesHands(t *testing.T) {
 	require.ErrorIs(t, err, access.ErrRefused)
 	_, err = s.tokens.Login(t.Context(), "", second)
 	require.NoError(t, err)
+}
+
+// Dex omits the claim unless the registry requests the scope "groups".
+func TestSignInWithoutGroupsSaysSo(t *testing.T) {
+	s := newSite(t)
+	s.issuer.Person = func() oidctest.Claims { return oidctest.Claims{"sub": "1", "preferred_username": "ann"} }
+	s.issuer.Info = oidctest.Claims{"sub": "1"}
+	_, body, _ := s.get(t, s.url+"/login/with/company")
+	require.Contains(t, body, "brought no groups; the token lacks the groups claim")
 }
 
 // Some issuers provide the user name and groups only through the user info endpoint.
