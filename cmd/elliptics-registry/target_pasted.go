@@ -130,7 +130,8 @@ func (t *registryTarget) lacksAPI(address string) bool {
 func (t *registryTarget) suggestCorrection(err error, args []string) error {
 	isUnknown := imageadmin.KindOf(err) == imageadmin.Unknown || apiclient.Code(err) == apicode.NotFound
 	isMistake := isUnknown || cli.ExitStatus(err) == cli.StatusUsage
-	if !isMistake || t.family == tokenFamily { // The argument of "token revoke" can be a secret.
+	mayHaveSecret := t.family == tokenFamily || t.cmd.Name() == "rotate"
+	if !isMistake || mayHaveSecret {
 		return err
 	}
 	address, name, rest := t.intendedRegistry(args, isUnknown)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -72,7 +73,7 @@ func tokenCommand() *cobra.Command {
 		Short: "Manage tokens of robots and users",
 		Args:  cobra.NoArgs,
 	}
-	cmd.AddCommand(tokenCreateCommand(), tokenListCommand(), tokenRevokeCommand())
+	cmd.AddCommand(tokenCreateCommand(), tokenListCommand(), tokenRotateCommand(), tokenRevokeCommand())
 	return cmd
 }
 
@@ -198,7 +199,11 @@ owner must be that user, or a robot that the user manages.` + cli.ExitHelp,
 				request.Expires = time.Now().Add(after)
 			}
 			if target.url == "" {
-				return createLocalToken(cmd, &target.settings, request, asJSON)
+				settings, err := target.settings.loadWithoutURL()
+				if err != nil {
+					return err
+				}
+				return createLocalToken(cmd, settings, request, asJSON)
 			}
 			return target.call(cmd.Context(), func(c *connection) error {
 				var made newToken
@@ -219,11 +224,7 @@ owner must be that user, or a robot that the user manages.` + cli.ExitHelp,
 	return cmd
 }
 
-func createLocalToken(cmd *cobra.Command, flags *settingsFlags, request tokens.Request, asJSON bool) error {
-	settings, err := flags.loadWithoutURL()
-	if err != nil {
-		return err
-	}
+func createLocalToken(cmd *cobra.Command, settings *config.Settings, request tokens.Request, asJSON bool) (err error) {
 	if request.OwnerCredential, err = ownerCredential(settings, request.For); err != nil {
 		return err
 	}
@@ -261,6 +262,9 @@ func (t newToken) print(cmd *cobra.Command, asJSON bool) error {
 	fmt.Fprintf(messages, "token %s for %s; %s\n", t.ID, t.For, end)
 	for _, warning := range t.Warnings {
 		fmt.Fprintln(messages, "warning:", warning)
+	}
+	if len(t.Actions)+len(t.Repositories) == 0 {
+		fmt.Fprintln(messages, "the token is unrestricted, so it has all permissions of its owner")
 	}
 	_, err := fmt.Fprintln(cmd.OutOrStdout(), cli.Printable(t.Secret))
 	return err
@@ -359,7 +363,7 @@ func (l *tokenList) rows() [][]string {
 			only = append(only, string(a))
 		}
 		only = append(only, t.Repositories...)
-		row := []string{t.ID, t.For, end, used, strings.Join(only, " ")}
+		row := []string{t.ID, t.For, end, used, cmp.Or(strings.Join(only, " "), "(unrestricted)")}
 		if named {
 			row = append(row, t.Name)
 		}

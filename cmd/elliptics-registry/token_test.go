@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -34,7 +35,7 @@ func TestToken(t *testing.T) {
 	require.Zero(t, r.status, r.errOut)
 
 	listed := runIn(t, dir, "token", "list")
-	require.Regexp(t, `^ID +FOR +EXPIRES +LAST USE +ONLY FOR\n[0-9a-f]{16} +alice +never +never *\n`+id[1]+` +robot:shop-ci +\S+Z +never +pull push shop/\*\*\n$`, listed.out)
+	require.Regexp(t, `^ID +FOR +EXPIRES +LAST USE +ONLY FOR\n[0-9a-f]{16} +alice +never +never +\(unrestricted\)\n`+id[1]+` +robot:shop-ci +\S+Z +never +pull push shop/\*\*\n$`, listed.out)
 	require.NotContains(t, listed.out, strings.TrimSpace(created.out))
 	list := decodeAs[tokenList](t, runIn(t, dir, "token", "ls", "--json").out)
 	require.Len(t, list.Tokens, 2)
@@ -44,7 +45,7 @@ func TestToken(t *testing.T) {
 
 	// Changing the owner's password invalidates the token.
 	filetest.Write(t, users, usersWith(t, "another", "alice"))
-	require.Regexp(t, `\n[0-9a-f]{16} +alice +ended +never *\n`, runIn(t, dir, "token", "list").out)
+	require.Regexp(t, `\n[0-9a-f]{16} +alice +ended +never +\(unrestricted\) *\n`, runIn(t, dir, "token", "list").out)
 
 	for _, check := range []string{"fsck", "scrub"} {
 		r := runIn(t, dir, check)
@@ -97,4 +98,23 @@ func TestToken(t *testing.T) {
 	require.Contains(t, runIn(t, dir, "token", "create", "--for", "robot:shop/ci", "--expires", "8d").message(t), "limits tokens of robot:shop/ci to 7 days")
 	require.Regexp(t, `it expires at .*\nwarning: no rule in policy.access names robot:shop/ci`, runIn(t, dir, "token", "create", "--for", "robot:shop/ci").errOut)
 	require.Regexp(t, `warning: token \w+ of robot:shop/ci expires at `, runIn(t, dir, "token", "list").errOut)
+}
+
+func TestTokenRotate(t *testing.T) {
+	t.Parallel()
+	dir := serving(t, func(*pusher) {})
+	created := runIn(t, dir, "token", "create", "--for", "robot:ci", "--repositories", "team/**", "--actions", "push", "--expires", "90d", "--json")
+	old := decodeAs[newToken](t, created.out)
+	rotated := runIn(t, dir, "token", "rotate", old.ID, "--json")
+	require.Contains(t, rotated.errOut, "token revoke "+old.ID)
+	next := decodeAs[newToken](t, rotated.out)
+	require.NotEqual(t, old.Secret, next.Secret)
+	require.Equal(t, old.Repositories, next.Repositories)
+	require.Equal(t, old.Actions, next.Actions)
+	require.WithinDuration(t, *old.Expires, *next.Expires, time.Hour)
+
+	mistyped := runIn(t, dir, "token", "rotate", old.Secret+"A")
+	require.Equal(t, cli.StatusProblems, mistyped.status)
+	require.NotContains(t, mistyped.errOut, "ellreg_")
+	require.Contains(t, runIn(t, dir, "token", "create", "--for", "robot:ci").errOut, "the token is unrestricted")
 }

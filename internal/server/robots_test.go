@@ -69,8 +69,19 @@ func TestTeamRobots(t *testing.T) {
 		post(http.StatusForbidden, "lead", "create", `{"robot": "`+robot+`"}`)
 	}
 	post(http.StatusForbidden, "bob", "create", `{"robot": "shop/ci"}`)
-	post(http.StatusCreated, "root", "create", `{"robot": "shop/operator"}`)
+	operator := post(http.StatusCreated, "root", "create", `{"robot": "shop/operator"}`)
 	require.Contains(t, filetest.Read(t, audit), `"action":"token create","denied":true,"user":"lead"`)
+
+	// A rotation has the checks of a creation.
+	rotate := func(status int, user string, old web.NewToken) web.NewToken {
+		t.Helper()
+		return post(status, user, "rotate", `{"id": "`+old.ID+`"}`)
+	}
+	rotate(http.StatusNotFound, "bob", ci)
+	rotate(http.StatusForbidden, "lead", operator)
+	next := rotate(http.StatusCreated, "lead", ci)
+	require.Equal(t, http.StatusAccepted, upload(next, "shop/app"))
+	post(http.StatusOK, "lead", "revoke", `{"id": "`+next.ID+`"}`)
 
 	// A manager sees and revokes only the team's tokens, and cannot pass these rights to a token.
 	payments := post(http.StatusCreated, "root", "create", `{"robot": "payments/ci"}`)
@@ -87,6 +98,8 @@ func TestTeamRobots(t *testing.T) {
 	post(http.StatusNotFound, "bob", "revoke", `{"id": "`+ci.ID+`"}`)
 	post(http.StatusOK, "lead", "revoke", `{"id": "`+ci.ID+`"}`)
 	require.Equal(t, http.StatusUnauthorized, upload(ci, "shop/app"))
+
+	rotate(http.StatusForbidden, "root", post(http.StatusCreated, "bob", "create", `{}`))
 
 	// The response, the page, and the metrics warn of a token that will not work.
 	typo := post(http.StatusCreated, "lead", "create", `{"robot": "shop/typo", "days": 3}`)
@@ -125,6 +138,11 @@ policy:
 		var token web.NewToken
 		b := as(t, creator).Do("POST", r.url+"/ui/tokens/create", []byte(`{"robot": "shop/ci"}`), "Content-Type", "application/json").Content
 		require.NoError(t, json.Unmarshal(b, &token))
+		// An administrator's rotation keeps the creator's role.
+		old := []byte(`{"id": "` + token.ID + `"}`)
+		b = as(t, "root").Expect(http.StatusCreated, "POST", r.url+"/ui/tokens/rotate", old, "Content-Type", "application/json").Content
+		require.NoError(t, json.Unmarshal(b, &token))
+		as(t, "root").Expect(http.StatusOK, "POST", r.url+"/ui/tokens/revoke", old, "Content-Type", "application/json")
 		secrets[creator] = token.Secret
 	}
 	text := filetest.Read(t, settings.File)
@@ -147,7 +165,7 @@ policy:
 		require.Equal(t, creator == "root", allows(secret, "POST", "/ui/scans/shop/app@"+image, `{"failure": "none"}`), creator)
 	}
 	page := as(t, "root").Do("GET", r.url+"/ui/access", nil).Text()
-	require.Equal(t, 1, strings.Count(page, "the manager lead has created the token"))
+	require.Equal(t, 1, strings.Count(page, "a manager has created the token"))
 }
 
 // Without rules, everybody has the permission admin, but a leaked token of a build job must not be

@@ -90,6 +90,11 @@ func (c Commands) CreateToken(ctx context.Context, request, result any) error {
 	return c.post(ctx, "tokens/create", request, result)
 }
 
+// RotateToken creates a replacement for the token with the given ID, and decodes it into result.
+func (c Commands) RotateToken(ctx context.Context, id string, result any) error {
+	return c.post(ctx, "tokens/rotate", map[string]string{"id": id}, result)
+}
+
 func (c Commands) post(ctx context.Context, path string, request, result any) error {
 	body, err := json.Marshal(request)
 	if err != nil {

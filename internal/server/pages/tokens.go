@@ -53,22 +53,38 @@ func (p *tokenPage) Create(r *http.Request, t web.Token, creator *access.Viewer)
 	if strings.Contains(t.For, ":") && !tokens.IsRobot(t.For) {
 		return web.NewToken{}, route.NewProblem(http.StatusBadRequest, "Names of robots can only have letters, digits, and . _ - /, such as shop-ci.")
 	}
-	request := tokens.Request{Name: t.Name, For: t.For, By: creator.Name, Expires: t.Expires, Repositories: t.Repositories, Actions: t.Actions}
+	request := tokens.Request{Name: t.Name, For: t.For, Expires: t.Expires, Repositories: t.Repositories, Actions: t.Actions}
+	return p.create(r, request, creator)
+}
+
+func (p *tokenPage) Rotate(r *http.Request, id string, creator *access.Viewer) (web.NewToken, error) {
+	request, err := p.store.Replacement(r.Context(), id)
+	if errors.Is(err, tokens.ErrInvalid) || errors.Is(err, tokens.ErrTokenUnknown) {
+		return web.NewToken{}, route.NewProblem(http.StatusBadRequest, err.Error())
+	}
+	if err != nil {
+		return web.NewToken{}, err
+	}
+	return p.create(r, request, creator)
+}
+
+func (p *tokenPage) create(r *http.Request, request tokens.Request, creator *access.Viewer) (web.NewToken, error) {
+	request.By = creator.Name
 	rules := p.rules()
 	switch {
-	case !tokens.IsRobot(t.For):
-	case creator.Admin:
+	case !tokens.IsRobot(request.For):
+	case creator.Admin && request.Creator != tokens.Manager:
 		request.Creator = tokens.Administrator
 	default:
 		request.Creator = tokens.Manager
 	}
-	if key := rules.Privilege(policy.User{Name: t.For}); key != "" && request.Creator == tokens.Manager {
-		message := fmt.Sprintf("Only an administrator can create a token for %s, because a rule lists it under %s.", t.For, key)
+	if key := rules.Privilege(policy.User{Name: request.For}); key != "" && tokens.IsRobot(request.For) && !creator.Admin {
+		message := fmt.Sprintf("Only an administrator can create a token for %s, because a rule lists it under %s.", request.For, key)
 		return web.NewToken{}, route.NewProblem(http.StatusForbidden, message)
 	}
-	if p.passwords != nil && !tokens.IsRobot(t.For) {
+	if p.passwords != nil && !tokens.IsRobot(request.For) {
 		var err error
-		if request.OwnerCredential, err = p.passwords.Credential(t.For); err != nil && !errors.Is(err, access.ErrUnknown) {
+		if request.OwnerCredential, err = p.passwords.Credential(request.For); err != nil && !errors.Is(err, access.ErrUnknown) {
 			return web.NewToken{}, err
 		}
 	}
@@ -86,7 +102,7 @@ func (p *tokenPage) Create(r *http.Request, t web.Token, creator *access.Viewer)
 	p.write(r, access.ActionTokenCreate, creator.Name, &made)
 	return web.NewToken{
 		ID: made.ID, For: made.For.Name, Secret: secret, Expires: made.Expires, Warnings: made.Warnings(rules),
-		Name: made.Name, Repositories: t.Repositories, Actions: t.Actions,
+		Name: made.Name, Repositories: request.Repositories, Actions: request.Actions,
 		Created: made.Created, By: made.By, ExpiresSoon: made.ExpiresSoon(time.Now()),
 	}, nil
 }

@@ -45,9 +45,9 @@ type Access struct {
 	MayCreate bool   `json:"may_create"`
 	Secret    string `json:"secret,omitempty"` // a new token's secret, which is shown only once
 	For       string `json:"for,omitempty"`    // the owner of the new token
-	// Warnings describe mismatches between the new token and the access rules, such as a permission
-	// that no rule gives to the token's owner.
-	Warnings []string `json:"-"`
+	// Created is the new token. Replaced is the ID of its predecessor after a rotation.
+	Created  NewToken `json:"-"`
+	Replaced string   `json:"-"`
 }
 
 // ManagedRobots describes a rule in the setting policy.robots, which lets the viewer manage the
@@ -115,6 +115,12 @@ type Token struct {
 	Warnings []string `json:"warnings,omitempty"`
 }
 
+// OffersRotation reports whether the page has a button with which a viewer rotates the token.
+func (t Token) OffersRotation(v *access.Viewer) bool {
+	isOwn := t.For == v.Name && isLocalName(t.For) && !t.Ended
+	return !v.ByToken && (isOwn || strings.HasPrefix(t.For, "robot:"))
+}
+
 // NewToken is the response to a JSON request that creates a token.
 type NewToken struct {
 	ID       string    `json:"id"`
@@ -157,6 +163,8 @@ type Tokens interface {
 	// Create applies the rules in policy.robots to a new token, stores the token, and writes an
 	// audit record.
 	Create(r *http.Request, t Token, creator *access.Viewer) (NewToken, error)
+	// Rotate is like Create, for a replacement of the token with the given ID.
+	Rotate(r *http.Request, id string, creator *access.Viewer) (NewToken, error)
 	Revoke(r *http.Request, id, user string) error
 	// Events passes the audit events that precede the given time to the callback, newest first. It
 	// stops when the callback returns false. The error is access.ErrNoAuditFile if there is no
@@ -297,17 +305,24 @@ func (h *Handler) createToken(r *route.Request) (*route.Page, error) {
 		h.denied(r, access.ActionTokenCreate, err)
 		return nil, err
 	}
+	return h.showToken(r, created, "")
+}
+
+// showToken responds with a new token. replaced is the ID of its predecessor, or "".
+func (h *Handler) showToken(r *route.Request, created NewToken, replaced string) (*route.Page, error) {
 	if r.SentJSON() {
 		return &route.Page{View: &created, Status: http.StatusCreated}, nil
 	}
-	return h.accessPage(r, &Access{Secret: created.Secret, For: t.For, Warnings: created.Warnings})
+	return h.accessPage(r, &Access{Secret: created.Secret, For: created.For, Created: created, Replaced: replaced})
 }
+
+var errCreatorIsToken = route.NewProblem(http.StatusForbidden, "A token cannot create other tokens. Sign in with your password.")
 
 // requestedToken returns the token that a request describes, if the viewer may create it. The token
 // store checks the repositories and the actions.
 func (h *Handler) requestedToken(r *route.Request) (t Token, err error) {
 	if r.Viewer.ByToken {
-		return t, route.NewProblem(http.StatusForbidden, "A token cannot create other tokens. Sign in with your password.")
+		return t, errCreatorIsToken
 	}
 	t.Name = strings.TrimSpace(r.PostForm.Get("name"))
 	t.Repositories = r.Words("repositories")
@@ -337,15 +352,22 @@ func requestedOwner(r *route.Request) (string, error) {
 		return "", route.BadRequest(`The parameters "for" and "robot" cannot be combined.`)
 	case owner == "robot:":
 		return "", route.BadRequest("The name of the robot is missing after the colon.")
+	}
+	return owner, checkOwner(r, owner)
+}
+
+// checkOwner returns an error unless the viewer may create tokens for an owner.
+func checkOwner(r *route.Request, owner string) error {
+	switch {
 	case owner == r.Viewer.Name && !isLocalName(owner):
-		return "", route.BadRequest("You get a token of your own when you sign in with your provider.")
+		return route.BadRequest("You get a token of your own when you sign in with your provider.")
 	case owner != r.Viewer.Name && !strings.HasPrefix(owner, "robot:"):
-		return "", route.NewProblem(http.StatusForbidden, "A token for another user can be created only on the server. For a robot, write robot:NAME.")
+		return route.NewProblem(http.StatusForbidden, "A token for another user can be created only on the server. For a robot, write robot:NAME.")
 	case !r.Viewer.MayManage(owner):
 		message := fmt.Sprintf("Creating a token for %.120s requires the admin permission, or a rule in policy.robots that makes you its manager.", owner)
-		return "", route.NewProblem(http.StatusForbidden, message)
+		return route.NewProblem(http.StatusForbidden, message)
 	}
-	return owner, nil
+	return nil
 }
 
 // requestedLifetime returns the lifetime of a new token, or 0 if both parameters are empty.
@@ -369,6 +391,37 @@ func requestedLifetime(days, expires string) (time.Duration, error) {
 	return 0, nil
 }
 
+// errTokenUnknown does not repeat the ID, because it may be the secret.
+var errTokenUnknown = route.NotFound("There is no token with this ID, or you do not manage it.")
+
+func (h *Handler) rotateToken(r *route.Request) (*route.Page, error) {
+	if h.opt.Tokens == nil || r.Viewer.Name == "" {
+		return nil, route.NewProblem(http.StatusForbidden, "Sign in to rotate a token.")
+	}
+	id := r.PostForm.Get("id")
+	created, err := h.replaceToken(r, id)
+	if err != nil {
+		h.denied(r, access.ActionTokenCreate, err)
+		return nil, err
+	}
+	return h.showToken(r, created, id)
+}
+
+func (h *Handler) replaceToken(r *route.Request, id string) (NewToken, error) {
+	if r.Viewer.ByToken {
+		return NewToken{}, errCreatorIsToken
+	}
+	list, err := h.opt.Tokens.List(r.Context(), r.Viewer.MayManage)
+	i := slices.IndexFunc(list, func(t Token) bool { return t.ID == id && r.Viewer.MayManage(t.For) })
+	if i < 0 {
+		return NewToken{}, cmp.Or(err, error(errTokenUnknown))
+	}
+	if err := checkOwner(r, list[i].For); err != nil {
+		return NewToken{}, err
+	}
+	return h.opt.Tokens.Rotate(r.Request, id, r.Viewer)
+}
+
 func (h *Handler) revokeToken(r *route.Request) (*route.Page, error) {
 	now, err := h.accessPage(r, &Access{})
 	if err != nil {
@@ -379,7 +432,7 @@ func (h *Handler) revokeToken(r *route.Request) (*route.Page, error) {
 	}
 	id := r.PostForm.Get("id")
 	if !slices.ContainsFunc(now.View.(*Access).Tokens, func(t Token) bool { return t.ID == id }) {
-		return nil, route.NotFound("There is no token with this ID, or you do not manage it.") // The ID is not echoed, because it may be the secret.
+		return nil, errTokenUnknown
 	}
 	if err := h.opt.Tokens.Revoke(r.Request, id, r.Viewer.Name); err != nil {
 		return nil, err

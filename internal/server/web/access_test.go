@@ -22,6 +22,10 @@ func (*clerk) Create(*http.Request, Token, *access.Viewer) (NewToken, error) {
 	return NewToken{ID: "three", For: "alice", Secret: "secret"}, nil
 }
 
+func (c *clerk) Rotate(r *http.Request, _ string, v *access.Viewer) (NewToken, error) {
+	return c.Create(r, Token{}, v)
+}
+
 func (c *clerk) Revoke(_ *http.Request, id, _ string) error {
 	c.revoked = append(c.revoked, id)
 	return nil

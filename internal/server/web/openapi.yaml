@@ -632,6 +632,23 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/NewToken"}}}
         default: {$ref: "#/components/responses/Error"}
 
+  /ui/tokens/rotate:
+    post:
+      operationId: rotateToken
+      summary: Create a replacement for a token
+      description: >-
+        The new token has the same name, owner, limits, and lifetime. It requires the permissions
+        for creating that token. The old token stays valid until it is revoked.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/RotateTokenRequest"}}
+      responses:
+        "201":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/NewToken"}}}
+        default: {$ref: "#/components/responses/Error"}
+
   /ui/tokens/revoke:
     post:
       operationId: revokeToken
@@ -866,6 +883,12 @@ components:
       required: [id]
       properties:
         id: {type: string, minLength: 1, description: The ID of the exception.}
+    RotateTokenRequest:
+      type: object
+      additionalProperties: false
+      required: [id]
+      properties:
+        id: {type: string, minLength: 1, description: The ID of the old token.}
     RevokeTokenRequest:
       type: object
       additionalProperties: false

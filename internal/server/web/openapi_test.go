@@ -347,6 +347,7 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 	require.Contains(t, c.call(200, "/ui/deleted", ""), "team/app")
 	c.call(200, "/ui/free", `{"repository": "team/app"}`)
 	c.call(201, "/ui/tokens/create", `{"name": "ci", "robot": "ci", "repositories": ["a", "b"], "actions": "pull", "days": 7}`)
+	c.call(201, "/ui/tokens/rotate", `{"id": "one"}`)
 	c.call(200, "/ui/tokens/revoke", `{"id": "one"}`)
 	c.call(200, "/ui/logout", `{}`)
 	c.call(401, "/ui/login", `{"name": "alice", "password": "wrong"}`)

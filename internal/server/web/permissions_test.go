@@ -38,6 +38,7 @@ var changeRoutes = map[string]struct{ needs, body string }{
 	"dismiss":                {"admin", `{"id": "backup-dropped:5f0c9a4e"}`},
 	"plan":                   {"admin", `{"configuration": "policy: {}"}`},
 	"tokens/create":          {"admin password", `{"robot": "ci"}`},
+	"tokens/rotate":          {"admin password", `{"id": "two"}`},
 	"tokens/revoke":          {"admin password", `{"id": "one"}`},
 	"exceptions/add":         {"approve", `{"rule": "signed", "repository": "app", "target": "DIGEST", "reason": "urgent", "expires": "1d"}`},
 	"exceptions/withdraw":    {"approve,admin", `{"id": "EXCEPTION"}`}, // either suffices
@@ -86,7 +87,7 @@ func checkPermissions(t *testing.T, name string) {
 
 	for missing := range strings.FieldsSeq(change.needs) {
 		status := post(viewerWho(func(p string) bool { return !strings.Contains(missing, p) }))
-		hidesToken := name == "tokens/revoke" && missing == "admin"
+		hidesToken := (name == "tokens/revoke" || name == "tokens/rotate") && missing == "admin"
 		if missing == "pull" || hidesToken {
 			require.Equal(t, http.StatusNotFound, status, "without %s", missing)
 		} else {

@@ -201,6 +201,7 @@ func New(opt Options) *Handler {
 	}, h.undelete)
 	h.router.Page("GET /ui/access", h.access)
 	h.router.Action("/ui/tokens/create", tokenParameters, h.createToken)
+	h.router.Action("/ui/tokens/rotate", route.Parameters{"id": route.TextField.Required()}, h.rotateToken)
 	h.router.Action("/ui/tokens/revoke", route.Parameters{"id": route.TextField.Required()}, h.revokeToken)
 	h.router.Page("GET /ui/login", h.loginPage)
 	h.router.Action("/ui/login", route.Parameters{"name": route.TextField.OrBlank().Required(), "password": route.TextField.OrBlank().Required(), "next": route.PageField}, h.login)

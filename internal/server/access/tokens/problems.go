@@ -30,7 +30,7 @@ func ExpiringProblems(tokens []Token) []problem.Problem {
 	if len(expiring) == 0 {
 		return nil
 	}
-	return []problem.Problem{tokenExpiring.New("Tokens expire soon: "+problem.Examples(expiring), `Replace each token, and then run "token revoke ID".`)}
+	return []problem.Problem{tokenExpiring.New("Tokens expire soon: "+problem.Examples(expiring), `Replace each token with "token rotate ID", and then run "token revoke ID".`)}
 }
 
 // ExpiredProblems reports the tokens that have expired while they were in use.

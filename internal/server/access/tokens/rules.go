@@ -18,7 +18,7 @@ func (t *Token) LimitLifetime(rules *policy.Access, now time.Time) error {
 	case t.Expires.IsZero():
 		t.Expires = now.Add(rule.Expires)
 	case t.Expires.After(now.Add(rule.Expires)):
-		return fmt.Errorf("%w: the rule %q in policy.robots limits tokens of %s to %s; choose a shorter lifetime, or omit it",
+		return fmt.Errorf("%w: the rule %q in policy.robots limits tokens of %s to %s; create the token with a shorter lifetime, or omit it",
 			ErrInvalid, rule.Name, t.For.Name, policy.Days(rule.Expires))
 	}
 	return nil
@@ -46,7 +46,7 @@ func (t *Token) Warnings(all *policy.Rules) (warnings []string) {
 		return warnings
 	}
 	if key := all.Privilege(t.For); key != "" && t.Creator == Manager {
-		warn("the manager %s has created the token, so it does not get %s; only an administrator can create one that does", t.By, key)
+		warn("a manager has created the token or its predecessor, so it does not get %s; only an administrator can create one that does", key)
 	} else if key != "" && t.mayBeDelegated(rules) {
 		warn("the token gets %s, but its creator %s may be only a manager; revoke it, and let an administrator create another", key, t.By)
 	}

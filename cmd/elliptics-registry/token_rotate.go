@@ -1,0 +1,66 @@
+package main
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+)
+
+func tokenRotateCommand() *cobra.Command {
+	var target registryTarget
+	var asJSON bool
+	cmd := &cobra.Command{
+		Use:   "rotate [URL] ID",
+		Short: "Create a token with the same owner, limits, and lifetime as another",
+		Long: `Create a replacement for a token, and print its secret. It has the same name, owner,
+repositories, actions, and lifetime. The old token keeps working, so revoke it once its
+clients have the new one.
+
+With a URL, the command works from any machine, with the same login as "token create".` + cli.ExitHelp,
+		Args: cobra.ExactArgs(1),
+		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
+			id := tokens.IDOf(args[0])
+			rotate := rotateLocalToken
+			if target.url != "" {
+				rotate = rotateRemoteToken
+			}
+			if err := rotate(cmd, &target, id, asJSON); err != nil {
+				return err
+			}
+			cmd.PrintErrln("once its clients have the new token, revoke the old one:", target.suggest("token revoke", id))
+			return nil
+		}),
+	}
+	target.attach(cmd)
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print the token in JSON, with its secret")
+	return cmd
+}
+
+func rotateRemoteToken(cmd *cobra.Command, target *registryTarget, id string, asJSON bool) error {
+	return target.call(cmd.Context(), func(c *connection) error {
+		var made newToken
+		if err := c.Commands().RotateToken(cmd.Context(), id, &made); err != nil {
+			return err
+		}
+		return made.print(cmd, asJSON)
+	})
+}
+
+func rotateLocalToken(cmd *cobra.Command, target *registryTarget, id string, asJSON bool) error {
+	settings, err := target.settings.loadWithoutURL()
+	if err != nil {
+		return err
+	}
+	var request tokens.Request
+	err = withTokens(cmd, settings, func(store *tokens.Store, _ *access.Audit) (err error) {
+		request, err = store.Replacement(cmd.Context(), id)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	request.By = tokens.ByCommand
+	return createLocalToken(cmd, settings, request, asJSON)
+}
