@@ -58,10 +58,15 @@ var cost = bcrypt.DefaultCost
 // LowerCostInTests makes new hashes cheap for the whole process. Only TestMain may call it.
 func LowerCostInTests() { cost = bcrypt.MinCost }
 
+// Hash returns a bcrypt hash of a password.
+func Hash(password string) ([]byte, error) {
+	return bcrypt.GenerateFromPassword([]byte(password), cost)
+}
+
 // Line returns the htpasswd line for a user, with a bcrypt hash of the password and a trailing
 // newline.
 func Line(user, password string) ([]byte, error) {
-	hash, err := bcrypt.GenerateFromPassword([]byte(password), cost)
+	hash, err := Hash(password)
 	if err != nil {
 		return nil, err
 	}

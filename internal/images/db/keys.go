@@ -221,6 +221,13 @@ const (
 	WithdrawalsList = "exception-withdrawals:"
 )
 
+// AccountsList is the key of the list of accounts. RevocationsList holds the IDs of revoked tokens,
+// and of the entries of accounts that have ended. Packages accounts and tokens define the entries.
+const (
+	AccountsList    = "accounts:"
+	RevocationsList = "token-revocations:"
+)
+
 // FollowStatusKey returns the key under which the follower of a source registry stores its lease
 // and its status.
 func FollowStatusKey(source string) string { return "follower:" + source }

@@ -24,6 +24,8 @@ var primaryLists = []struct{ key, loss string }{
 	{db.DelayedList, "once it is rewritten, a delayed tag whose entries are lost counts as new, unless it is cached"},
 	{db.ExceptionsList, "once it is rewritten, an exception whose entry is lost must be approved again"},
 	{db.WithdrawalsList, "once it is rewritten, an outdated copy of the registry does not learn of a withdrawal whose entry is lost"},
+	{db.AccountsList, "once it is rewritten, an account whose entries are lost must be invited or reset"},
+	{db.RevocationsList, "once it is rewritten, an old backup can revive a token or an account whose entry is lost"},
 }
 
 // checkPrimaryLists reports each damaged list in primaryLists. These lists cannot be rebuilt from

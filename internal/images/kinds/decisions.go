@@ -37,7 +37,7 @@ func HoldsDecisions(name string) bool {
 // DecisionOf returns the decision in a line of a backup, or nil if the line holds no valid one.
 func DecisionOf(l *statefile.Line) Decision {
 	switch {
-	case l.Entry != nil && l.Entry.List == revocationsList:
+	case l.Entry != nil && l.Entry.List == db.RevocationsList:
 		return revocation{l}
 	case l.Entry != nil && l.Entry.List == db.WithdrawalsList:
 		return withdrawal{id: string(l.Entry.Name), until: time.Unix(int64(l.Entry.Size), 0)}
@@ -62,14 +62,19 @@ func loadOne(ctx context.Context, store *images.Store, k *Kind, l *statefile.Lin
 
 type revocation struct{ *statefile.Line }
 
-func (r revocation) String() string { return "the revocation of the token " + string(r.Entry.Name) }
+func (r revocation) String() string {
+	if change, user, ok := parseAccountChange(r.Entry.Value); ok {
+		return fmt.Sprintf("the %.20s of the account %.64q", change, user)
+	}
+	return "the revocation of the token " + string(r.Entry.Name)
+}
 
 func (r revocation) IsLacking(ctx context.Context, store *images.Store) (bool, error) {
 	// The entry's size is the expiry of the token, after which a registry forgets the revocation.
 	if expires := int64(r.Entry.Size); expires != 0 && expires <= store.Now().Unix() {
 		return false, nil
 	}
-	list, err := store.DB().Records().List(ctx, revocationsList)
+	list, err := store.DB().Records().List(ctx, db.RevocationsList)
 	return err == nil && !list.Has(string(r.Entry.Name)), err
 }
 

@@ -14,19 +14,16 @@ var (
 		InMixedParts: func(l *statefile.Line) bool { return l.Blocked != nil },
 	}
 	Tokens = &Kind{
-		Keys: []string{"token:", tokensList}, Treatment: AsFacts, Name: "tokens", Codec: tokenCodec, FromNewest: true,
+		Keys: []string{"token:", tokensList, db.AccountsList}, Treatment: AsFacts, Name: "tokens", Codec: tokenCodec, FromNewest: true,
 		InMixedParts: func(l *statefile.Line) bool { return l.Token != nil },
 	}
 	Exceptions = &Kind{Keys: []string{db.ExceptionsList}, Treatment: AsFacts, Name: "exceptions", Codec: copyLists(once), FromNewest: true, OnlyNewest: true}
 	Findings   = &Kind{Keys: []string{"scan:", "scans:"}, Treatment: AsFacts, Name: "findings", Codec: findingCodec, Hourly: true, OfScans: true, FromNewest: true}
 )
 
-const (
-	tokensList      = "tokens:"
-	revocationsList = "token-revocations:"
-)
+const tokensList = "tokens:"
 
-var revocations = &Kind{Keys: []string{revocationsList}, Treatment: AsFacts, Name: "token-revocations", Codec: copyLists(once), FromNewest: true}
+var revocations = &Kind{Keys: []string{db.RevocationsList}, Treatment: AsFacts, Name: "token-revocations", Codec: copyLists(once), FromNewest: true}
 
 var withdrawals = &Kind{Keys: []string{db.WithdrawalsList}, Treatment: AsFacts, Name: "exception-withdrawals", Codec: copyLists(once), FromNewest: true}
 

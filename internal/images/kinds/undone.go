@@ -27,12 +27,15 @@ type Undone struct {
 
 	mu       sync.Mutex
 	commands map[string]time.Time // the time of the decision that each command repeats
+	// accountChanges holds the commands for the changes of accounts that the snapshot lacks, by the
+	// ID of the revocation.
+	accountChanges map[string]string
 }
 
 // NewUndone reads the decisions of a registry whose changes up to backedUp are in its backup. Pass
 // the snapshot's manifests, tokens, blocks, and exceptions to See, and then call Commands.
 func NewUndone(ctx context.Context, store *images.Store, backedUp time.Time) (*Undone, error) {
-	revoked, err := entryTimes(ctx, store, revocationsList)
+	revoked, err := entryTimes(ctx, store, db.RevocationsList)
 	if err != nil {
 		return nil, err
 	}
@@ -41,6 +44,10 @@ func NewUndone(ctx context.Context, store *images.Store, backedUp time.Time) (*U
 		return nil, err
 	}
 	u := &Undone{revoked: revoked, withdrawn: withdrawn, purged: make(map[string]time.Time), commands: make(map[string]time.Time)}
+	u.accountChanges, err = accountChangesSince(ctx, store, backedUp)
+	if err != nil {
+		return nil, err
+	}
 	blocks, err := store.Blocks(ctx)
 	if err != nil {
 		return nil, err
@@ -70,6 +77,17 @@ func entryTimes(ctx context.Context, store *images.Store, name string) (map[stri
 	return times, nil
 }
 
+func accountChangesSince(ctx context.Context, store *images.Store, since time.Time) (map[string]string, error) {
+	list, err := store.DB().Records().List(ctx, db.RevocationsList)
+	commands := make(map[string]string)
+	for e := range list.All() {
+		if change, user, ok := parseAccountChange(e.Value); ok && !e.Timestamp.Time().Before(since) {
+			commands[e.Name] = change.command(user)
+		}
+	}
+	return commands, err
+}
+
 func blockCommand(image string) string { return "mirror block " + image }
 
 // See examines a line of the snapshot.
@@ -86,6 +104,8 @@ func (u *Undone) See(l *statefile.Line) {
 		if when, ok := u.revoked[id]; ok {
 			u.commands["token revoke "+id] = when
 		}
+	case l.Entry != nil && l.Entry.List == db.RevocationsList:
+		delete(u.accountChanges, string(l.Entry.Name))
 	case l.Entry != nil && l.Entry.List == db.ExceptionsList:
 		id := exceptions.IDOf(string(l.Entry.Name))
 		if when, ok := u.withdrawn[id]; ok {
@@ -117,13 +137,16 @@ func (u *Undone) repeatPurge(name string, pushed time.Time) (added bool) {
 func (u *Undone) Commands() []string {
 	u.mu.Lock()
 	defer u.mu.Unlock()
+	for id, command := range u.accountChanges {
+		u.commands[command] = u.revoked[id]
+	}
 	return slices.SortedFunc(maps.Keys(u.commands), func(a, b string) int {
 		return cmp.Or(u.commands[a].Compare(u.commands[b]), cmp.Compare(a, b))
 	})
 }
 
-// EndedBy returns the IDs of the registry's tokens that some of the decisions revoke, and those of
-// its exceptions that they withdraw.
+// EndedBy returns the IDs of the registry's tokens and parts of accounts that some of the decisions
+// revoke, and those of its exceptions that they withdraw.
 func EndedBy(ctx context.Context, store *images.Store, decisions []Decision) (ids []string, err error) {
 	list, err := store.DB().Records().List(ctx, tokensList)
 	if err != nil {
@@ -139,7 +162,11 @@ func EndedBy(ctx context.Context, store *images.Store, decisions []Decision) (id
 		}
 	}
 	for _, d := range decisions {
-		if r, ok := d.(revocation); ok && list.Has(string(r.Entry.Name)) {
+		r, ok := d.(revocation)
+		if !ok {
+			continue
+		}
+		if _, _, isOfAccount := parseAccountChange(r.Entry.Value); isOfAccount || list.Has(string(r.Entry.Name)) {
 			ids = append(ids, string(r.Entry.Name))
 		}
 	}
