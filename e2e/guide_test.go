@@ -88,6 +88,7 @@ func (r *guideReader) pushAndSetRules() {
 
 	r.onServer("sed -i '/^policy:/,$d' " + packagedConfig)
 	r.server.appendTo(packagedConfig, markedBlock(r.t, peoplePage, "rules"))
+	r.onServer("sed -i 's/^  accounts:.*/  " + strings.TrimSpace(markedBlock(r.t, peoplePage, "groups")) + "/' " + packagedConfig)
 	r.follow(peoplePage, "reload")
 }
 
@@ -190,6 +191,14 @@ func (r *guideReader) push(login, image string) string {
 	return r.onLaptop("docker push -q --creds " + login + " my-image " + publicName + "/" + image + " && printf pushed || true")
 }
 
+// addColleague returns the login of the guide's colleague, who has used the invitation.
+func (r *guideReader) addColleague() string {
+	_, code, _ := strings.Cut(r.follow(peoplePage, "colleague"), "#")
+	r.onLaptop("curl -fsS -d password=s3cr3t-of-bob -d code=" + strings.Fields(code)[0] + " https://" + publicName + "/ui/invitation")
+	r.follow(peoplePage, "permissions")
+	return "bob:s3cr3t-of-bob"
+}
+
 // addRobot returns the login of the guide's CI job.
 func (r *guideReader) addRobot() string {
 	r.follow(peoplePage, "robot")
@@ -213,7 +222,7 @@ func TestGuide(t *testing.T) {
 	r := goLive(t)
 	r.onLaptop("skopeo inspect --no-creds docker://registry.example.com/public/my-image:1")
 
-	bob := "bob:" + strings.Split(r.follow(peoplePage, "colleague"), "\n")[1]
+	bob := r.addColleague()
 	require.Equal(t, "pushed", r.push(bob, "team/app:latest"))
 	require.Contains(t, r.push(bob, "public/app:1"), "denied")
 	require.Contains(t, r.onLaptop("! skopeo inspect --no-creds docker://registry.example.com/team/app"), "authentication")

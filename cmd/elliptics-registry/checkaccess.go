@@ -40,8 +40,9 @@ func checkAccessCommand() *cobra.Command {
 		Use:   "check-access USER REPOSITORY[:TAG|@DIGEST]",
 		Short: "Show what a user may do with a repository, and by which rules",
 		Long: `Show what a user may do with a repository, and by which rules of policy.access. It
-reads only the configuration and the htpasswd file, so rules can be tested before a
-registry uses them. For a user who cannot log in, it still lists the matching rules.
+reads only the configuration, the htpasswd file, and the accounts, so rules can be tested
+before a registry uses them. For a user who cannot log in, it still lists the matching
+rules.
 
 USER is a name as in rules: alice, robot:shop-ci, keycloak:ann, or anonymous for
 clients without a login. A token may permit less than its user's rules.
@@ -79,11 +80,17 @@ a pull is refused, or will be within 14 days. That needs access to the storage.`
 				fmt.Fprintln(cmd.ErrOrStderr(), "warning:", cli.Printable(mistake))
 			}
 			repository, mirrored := options.FullName(settings, image.Repository)
-			list := permissions(settings, user, repository)
 			refusal, err := whyLoginFails(settings.Config, user.Name)
 			if err != nil {
 				fmt.Fprintf(cmd.ErrOrStderr(), "warning: cannot check whether %s exists: %v\n", cli.Printable(user.Name), explainPermission(err))
 			}
+			if refusal != "" {
+				if a := readAccounts(cmd, settings).Find(user.Name); a != nil {
+					user.Groups = a.Groups()
+					refusal = ""
+				}
+			}
+			list := permissions(settings, user, repository)
 			if refusal != "" {
 				fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s cannot log in, and has only anonymous access: %s\n", cli.Printable(user.Name), cli.Printable(refusal))
 				user = policy.User{}

@@ -45,7 +45,9 @@ var examplePlaces = map[string]string{
 	"ttl":                 "proxy: {remoteurl: 'https://registry.example.com', %s}",
 	"format":              "notifications: {endpoints: [{name: example, url: 'https://example.com', %s}]}",
 	"name":                "auth: {oidc: [{issuer: 'https://example.com', audience: a, %s}]}",
-	"signin":              "auth: {oidc: [{name: example, issuer: 'https://example.com', audience: a, %s}]}",
+	"accounts":            "auth: {%s}",
+	"groups_direct":       "auth: {oidc: [{name: example, issuer: 'https://gitlab.com', audience: a, claims: {%s}}]}",
+	"signin scopes":       "auth: {oidc: [{name: example, issuer: 'https://example.com', audience: a, %s}]}",
 	"fullnameOverride envFrom extraVolumes admins scanner cluster cluster.replicas persistence secretHooks": helmValues,
 	"apiVersion imagePullPolicy on mirrors id_tokens":                                                       otherProgram,
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
@@ -65,7 +66,7 @@ func restoreCommand() *cobra.Command {
 	choiceVars(fs, &f.options.Choice)
 	fs.BoolVar(&f.options.Claim, "claim", false, "replace the registry that wrote the backup")
 	fs.BoolVar(&f.drill, "drill", false, "create a read-only copy that never writes to the bucket")
-	fs.BoolVar(&f.tokens, "tokens", false, "also restore the tokens; only use this if nobody could have modified the backup")
+	fs.BoolVar(&f.tokens, "tokens", false, "also restore the tokens and accounts; only use this if nobody could have modified the backup")
 	fs.IntVar(&f.options.Jobs, "jobs", restore.DefaultJobs, "`number` of blobs to transfer in parallel")
 	return cmd
 }
@@ -160,6 +161,7 @@ func (f *restoreFlags) restore(t *bucketTool, b *layout.Bucket) error {
 	f.printNextStep(t, b, report)
 	if f.tokens && f.options.Choice != (restore.Choice{}) {
 		warnOfLaterTokens(t.cmd, tokenStore, report.Time)
+		warnOfLaterAccounts(t.cmd, accounts.New(t.storage.Store()), report.Time)
 	}
 	if err := groups.CheckComplete(); err != nil {
 		fmt.Fprintf(t.cmd.ErrOrStderr(), "warning: %v; run \"scrub\" once all nodes answer\n", err)
@@ -183,6 +185,20 @@ func warnOfLaterTokens(cmd *cobra.Command, store *tokens.Store, taken time.Time)
 		if !t.Created.Before(taken.Truncate(time.Second)) {
 			fmt.Fprintf(w, "warning: the token %s of %s was created after the snapshot, and stays valid; to revoke it: %s\n",
 				t.ID, t.For.Name, suggestLocal(cmd, "token revoke", t.ID))
+		}
+	}
+}
+
+// warnOfLaterAccounts is like warnOfLaterTokens, for accounts.
+func warnOfLaterAccounts(cmd *cobra.Command, store *accounts.Store, taken time.Time) {
+	current, err := store.Read(cmd.Context())
+	if err != nil {
+		cmd.PrintErrln("warning: cannot list the restored accounts:", err)
+		return
+	}
+	for _, a := range current.All() {
+		if a.ChangedSince(taken) {
+			cmd.PrintErrf("warning: the account %q was created or changed after the snapshot, and stays valid; \"user rm\" removes it\n", a.Name)
 		}
 	}
 }

@@ -184,7 +184,8 @@ func openTool(cmd *cobra.Command, settings *config.Settings) (*backend.Storage, 
 func onlyReads(cmd *cobra.Command) bool {
 	isSet := func(flag string) bool { return cmd.Flag(flag).Value.String() == "true" }
 	switch strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ") {
-	case "bucket snapshots", "bucket status", "cluster rejoin", "du", "export", "follow status", "history", "ls", "mirror blocked", "token list":
+	case "bucket snapshots", "bucket status", "cluster rejoin", "du", "export", "follow status", "history", "ls", "mirror blocked", "token list",
+		"user add", "user list":
 		return true
 	case "fsck":
 		return !isSet("repair") && !isSet("rewrite-future")

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/export"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
@@ -137,6 +138,8 @@ var jsonDocuments = map[string]struct {
 	"scrub":                          {"scrub", fsck.Report{}},
 	"token create":                   {"token create --for robot:ci --actions pull --expires 1d", newToken{}},
 	"token list":                     {"token list", tokenList{}},
+	"token rotate":                   {"", newToken{}},             // TestTokenRotate runs it
+	"user invite":                    {"", apiclient.Invitation{}}, // TestAccountCommands runs it
 	"token revoke":                   {"token revoke TOKEN", tokenEntry{}},
 	"undelete":                       {"undelete shop/gone@DELETED", imageadmin.Restoration{}},
 	"elliptics backends":             {"elliptics backends", backendDocument{}},

@@ -53,7 +53,7 @@ const urlHelp = "\n\nWith a URL, the command works from any machine, with the pe
 // attach defines the flags, and lets the command take a URL before its own arguments. The command's
 // Args and RunE do not see that URL.
 func (t *registryTarget) attach(cmd *cobra.Command) {
-	if !t.needsURL {
+	if !t.needsURL && cmd.Flags().Lookup("config") == nil {
 		t.settings.addWithLookup(cmd)
 	}
 	t.api.add(cmd.Flags())

@@ -67,7 +67,8 @@ func (t *registryTarget) withName(name string, args []string) ([]string, bool) {
 
 // hasLocalRegistry reports whether this machine has any store or configuration, even a broken one.
 func (t *registryTarget) hasLocalRegistry() bool {
-	if t.hasLocalFlag() || findConfig() != "" || os.Getenv(directoryVariable) != "" {
+	hasPasswordFile := t.cmd.Flags().Changed("file")
+	if t.hasLocalFlag() || hasPasswordFile || findConfig() != "" || os.Getenv(directoryVariable) != "" {
 		return true
 	}
 	settings, err := config.Default("")

@@ -18,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 )
 
@@ -85,7 +86,7 @@ func withTokens(cmd *cobra.Command, settings *config.Settings, tool func(*tokens
 		return err
 	}
 	return withStorage(cmd, settings, func(s *backend.Storage) error {
-		err := tool(tokens.New(s.Store(), tokens.Options{Check: localOwners(settings)}), audit)
+		err := tool(tokens.New(s.Store(), localOwners(settings, s)), audit)
 		switch {
 		case errors.Is(err, tokens.ErrInvalid):
 			return cli.UsageError{Err: err}
@@ -96,24 +97,25 @@ func withTokens(cmd *cobra.Command, settings *config.Settings, tool func(*tokens
 	})
 }
 
-// localOwners returns a function that checks a token's owner against the users in the htpasswd
-// file, for use as tokens.Options.Check. It returns nil if the registry does not use an htpasswd
-// file, or if the file cannot be read.
-func localOwners(settings *config.Settings) func(context.Context, access.Identity) error {
+// localOwners returns the options that check a token's owner against the htpasswd file and the
+// accounts. They check nothing if there is no readable htpasswd file.
+func localOwners(settings *config.Settings, s *backend.Storage) tokens.Options {
 	passwords := settings.Config.Auth.HTPasswd
 	if passwords == nil || settings.Config.Auth.Token != nil {
-		return nil
+		return tokens.Options{}
 	}
-	users, err := access.NewPasswords(passwords.Path, slog.New(slog.DiscardHandler))
+	file, err := access.NewPasswords(passwords.Path, slog.New(slog.DiscardHandler))
 	if err != nil {
-		return nil
+		return tokens.Options{}
 	}
-	return func(ctx context.Context, id access.Identity) error {
+	users := &access.Users{File: file, Accounts: accounts.New(s.Store()), Rules: func() *policy.Access { return settings.Policy.Access }}
+	check := func(ctx context.Context, id access.Identity) error {
 		if strings.Contains(id.Name, ":") { // a user of an OIDC issuer, who cannot be checked here
 			return nil
 		}
 		return users.Check(ctx, id)
 	}
+	return tokens.Options{Check: check, Users: users}
 }
 
 // checkTokenOwner checks the syntax of --for.
@@ -128,11 +130,11 @@ func checkTokenOwner(name string) error {
 	return cli.Usagef("--for: %q: users of an issuer get a token by signing in; expected robot:NAME, or a user of auth.htpasswd", name)
 }
 
-// ownerCredential returns a value derived from the current password of a user in the htpasswd file.
+// ownerCredential returns a value derived from the current password of a user or an account.
 // A token stores this value, so that the token becomes invalid when the password changes. The
 // result is "" for robots, and for users of an OIDC issuer or a token server. ownerCredential fails
 // for an unknown user, whose token would not work.
-func ownerCredential(settings *config.Settings, name string) (string, error) {
+func ownerCredential(cmd *cobra.Command, settings *config.Settings, name string) (string, error) {
 	passwords := settings.Config.Auth.HTPasswd
 	// Robots and OIDC users, whose names contain a colon, have no password in the htpasswd file.
 	// Neither do the users of a token server.
@@ -148,6 +150,9 @@ func ownerCredential(settings *config.Settings, name string) (string, error) {
 	}
 	credential, err := users.Credential(name)
 	if errors.Is(err, access.ErrUnknown) {
+		if credential := readAccounts(cmd, settings).Find(name).Credential(); credential != "" {
+			return credential, nil
+		}
 		return "", cli.Usagef("--for: there is no user %q in %s; for a robot, give robot:%s", name, passwords.Path, name)
 	}
 	return credential, err
@@ -215,7 +220,7 @@ owner must be that user, or a robot that the user manages.` + cli.ExitHelp,
 		}),
 	}
 	target.attach(cmd)
-	cmd.Flags().StringVar(&owner, "for", "", "owner of the token: robot:`NAME`, or a user of auth.htpasswd")
+	cmd.Flags().StringVar(&owner, "for", "", "owner of the token: robot:`NAME`, an account, or a user of auth.htpasswd")
 	cmd.Flags().StringVar(&name, "name", "", "`name` that identifies the token, such as laptop")
 	cmd.Flags().StringSliceVar(&repositories, "repositories", nil, "restrict the token to repositories that match these `patterns`, such as 'shop/**'")
 	cmd.Flags().StringSliceVar(&actions, "actions", nil, "restrict the token to these `actions`: pull, push, delete, admin, scan, report")
@@ -225,7 +230,7 @@ owner must be that user, or a robot that the user manages.` + cli.ExitHelp,
 }
 
 func createLocalToken(cmd *cobra.Command, settings *config.Settings, request tokens.Request, asJSON bool) (err error) {
-	if request.OwnerCredential, err = ownerCredential(settings, request.For); err != nil {
+	if request.OwnerCredential, err = ownerCredential(cmd, settings, request.For); err != nil {
 		return err
 	}
 	t, err := request.Token(settings.Policy.Access, time.Now())

@@ -17,19 +17,26 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
 )
 
 func userCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "user",
 		Short: "Manage the users who log in with a password",
-		Long: `Manage the users in the file auth.htpasswd.path. A running registry notices each change
-immediately. In a cluster, copy the changed file to the other machines.
+		Long: `Manage the users who log in with a password. There are two kinds:
 
-Exit status: 0 success, 1 failed, 2 wrong usage or a bad configuration.`,
+Accounts are stored in the registry, and need auth.accounts. Create them from any machine
+with "user invite". Their users choose and change their passwords in the browser.
+
+"user add" and "user passwd" edit the file auth.htpasswd.path on the server. A running
+registry notices each change immediately. In a cluster, copy the file to the other machines.
+
+Exit status: 0 success, 1 failed, 2 wrong usage or a bad configuration, 3 the registry
+at a URL was unreachable or failed.`,
 		Args: cobra.NoArgs,
 	}
-	cmd.AddCommand(userAddCommand(), userPasswdCommand(), userRmCommand(), userListCommand())
+	cmd.AddCommand(userInviteCommand(), userSetGroupsCommand(), userAddCommand(), userPasswdCommand(), userRmCommand(), userListCommand())
 	return cmd
 }
 
@@ -38,14 +45,17 @@ func userAddCommand() *cobra.Command {
 	var source passwordSource
 	cmd := &cobra.Command{
 		Use:   "add NAME",
-		Short: "Add a user, and print a generated password",
-		Args:  cobra.ExactArgs(1),
+		Short: "Add a user to the password file, and print a generated password",
+		Args:  oneNameWithoutURL(`to add a colleague from any machine, run "user invite URL NAME"`),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name := args[0]
 			if err := htpasswd.CheckName(name); err != nil {
 				return cli.UsageError{Err: err}
 			}
 			return users.setPassword(cmd, &source, access.ActionUserAdd, name, func(password string) error {
+				if readAccounts(cmd, users.settings).Find(name) != nil {
+					return fmt.Errorf(`%q is the name of an account; choose another name, or remove the account with "user rm"`, name)
+				}
 				if err := createFile(users.path, nil, true); err != nil && !errors.Is(err, fs.ErrExist) {
 					return err
 				}
@@ -58,13 +68,25 @@ func userAddCommand() *cobra.Command {
 	return cmd
 }
 
+// oneNameWithoutURL checks the arguments of a command that works only on the server.
+func oneNameWithoutURL(instead string) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		if len(args) > 1 && cli.IsURL(args[0]) {
+			return cli.Usagef("this command edits the password file, and takes no URL; %s", instead)
+		}
+		return cobra.ExactArgs(1)(cmd, args)
+	}
+}
+
+const accountPasswordHint = `an account changes its password on the Access page, and "user invite URL NAME --reset" replaces a forgotten one`
+
 func userPasswdCommand() *cobra.Command {
 	var users userFile
 	var source passwordSource
 	cmd := &cobra.Command{
 		Use:   "passwd NAME",
 		Short: "Change a user's password, which also invalidates the user's tokens",
-		Args:  cobra.ExactArgs(1),
+		Args:  oneNameWithoutURL(accountPasswordHint),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name := args[0]
 			return users.setPassword(cmd, &source, access.ActionUserPasswd, name, func(password string) error {
@@ -80,18 +102,20 @@ func userPasswdCommand() *cobra.Command {
 func userRmCommand() *cobra.Command {
 	var users userFile
 	cmd := &cobra.Command{
-		Use:   "rm NAME",
+		Use:   "rm [URL] NAME",
 		Short: "Remove a user, which also invalidates the user's tokens",
 		Long: `Remove a user. The user's password, tokens, and browser sessions stop working immediately,
 and a later user with the same name does not inherit them. The user's images stay, and so do
-the tokens that the user created for robots.`,
+the tokens that the user created for robots.
+
+With a URL, remove an account from any machine. The login must be an administrator's password.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name := args[0]
 			if err := users.find(); err != nil {
 				return err
 			}
-			if err := users.change(cmd, access.ActionUserRemove, name, func() error { return htpasswd.Remove(cmd.Context(), users.path, name) }); err != nil {
+			if err := users.remove(cmd, name); err != nil {
 				return err
 			}
 			cmd.PrintErrf("removed the user %q\n", name)
@@ -102,7 +126,25 @@ the tokens that the user created for robots.`,
 		},
 	}
 	users.addFlags(cmd)
+	acceptURL(cmd, removeRemoteAccount)
 	return cmd
+}
+
+// remove removes a name from the file and from the accounts. A user of the file is removed even if
+// the storage fails.
+func (f *userFile) remove(cmd *cobra.Command, name string) error {
+	removeAccount := func() error { return removeLocalAccount(cmd, f.settings, name) }
+	inFile, _, _ := credentials.ReadPasswords(f.path) // The change reports an unreadable file.
+	if inFile[name] == nil && readAccounts(cmd, f.settings).Find(name) != nil {
+		return withAudit(f.settings, false, &access.Record{Action: access.ActionUserRemove, For: name}, removeAccount)
+	}
+	if err := f.change(cmd, access.ActionUserRemove, name, func() error { return htpasswd.Remove(cmd.Context(), f.path, name) }); err != nil {
+		return err
+	}
+	if err := removeAccount(); err != nil && !errors.Is(err, accounts.ErrUnknown) {
+		cmd.PrintErrln("warning: cannot check for an account with the same name:", err)
+	}
+	return nil
 }
 
 // namesUser reports whether a group or a rule lists a user by name.
@@ -123,8 +165,8 @@ func namesUser(a *policy.Access, name string) bool {
 func userListCommand() *cobra.Command {
 	var users userFile
 	cmd := &cobra.Command{
-		Use:   "list",
-		Short: "List the users, one on each line",
+		Use:   "list [URL]",
+		Short: "List the users and accounts, one on each line",
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := users.find(); err != nil {
@@ -137,14 +179,24 @@ func userListCommand() *cobra.Command {
 			for _, mistake := range mistakes {
 				cmd.PrintErrln(mistake)
 			}
-			for _, name := range slices.Sorted(maps.Keys(passwords)) {
-				fmt.Fprintln(cmd.OutOrStdout(), cli.Printable(name))
+			names := slices.Collect(maps.Keys(passwords))
+			for _, a := range readAccounts(cmd, users.settings).All() {
+				names = append(names, a.Name)
 			}
+			printUsers(cmd, names)
 			return nil
 		},
 	}
 	users.addFlags(cmd)
+	acceptURL(cmd, listRemoteUsers)
 	return cmd
+}
+
+func printUsers(cmd *cobra.Command, names []string) {
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		fmt.Fprintln(cmd.OutOrStdout(), cli.Printable(name))
+	}
 }
 
 // userFile is the htpasswd file that the flags of a command select.
@@ -200,6 +252,8 @@ func (f *userFile) change(cmd *cobra.Command, action, name string, edit func() e
 	switch {
 	case errors.Is(err, htpasswd.ErrExists):
 		return fmt.Errorf(`the user %q already exists; change the password with "user passwd"`, name)
+	case errors.Is(err, htpasswd.ErrNotFound) && action == access.ActionUserPasswd && mayHaveAccounts(f.settings):
+		return fmt.Errorf("there is no user %q in %s; %s", name, f.path, accountPasswordHint)
 	case errors.Is(err, htpasswd.ErrNotFound):
 		return fmt.Errorf(`there is no user %q in %s; see "user list"`, name, f.path)
 	case errors.Is(err, syscall.EROFS), errors.Is(err, syscall.EBUSY):

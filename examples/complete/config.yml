@@ -61,6 +61,8 @@ http:
 #  htpasswd:
 #    realm: registry.example.com
 #    path: /etc/elliptics-registry/htpasswd
+#  accounts:      # users who are invited, and stored in the registry; needs policy.access
+#    groups: []   # the groups of policy.groups that administrators may assign
 #auth:
 #  token:
 #    realm: https://auth.example.com/token

@@ -117,6 +117,9 @@ func CheckUsage(root *cobra.Command) {
 			case cmd.HasSubCommands() && len(args) > 0:
 				return unknownCommand(cmd, args[0])
 			case want != nil && want(cmd, args) != nil:
+				if own, ok := errors.AsType[UsageError](want(cmd, args)); ok {
+					return own
+				}
 				if len(args) > 0 && IsURL(args[0]) && cmd.Flag("config") != nil && cmd.Flag("ca") == nil {
 					return RefuseURL(args[0])
 				}
@@ -199,7 +202,7 @@ func helpOn(cmd *cobra.Command, args []string) error {
 // the same.
 var otherCommands = map[string]string{
 	"backup":    `use "bucket sync" for the continuous backup, or "export" for a copy`,
-	"password":  `use "user passwd"`,
+	"password":  `use "user passwd", or the Access page for an account`,
 	"prune":     `use "garbage-collect"`,
 	"reload":    `send SIGHUP to the registry, as "systemctl reload elliptics-registry" does`,
 	"retention": `set policy.retention in the configuration, and preview it with "garbage-collect --dry-run"`,

@@ -216,6 +216,7 @@ func (d *decoder) checkAuth(a *Auth) {
 	if d.has("auth.token") && a.Token == nil {
 		a.Token = new(Token)
 	}
+	d.checkAccounts(a)
 	needs := func(kind string, keys ...string) {
 		for _, key := range keys {
 			if !d.given("auth." + kind + "." + key) {

@@ -14,15 +14,16 @@ import (
 // clients describes the users and groups that can log in under a configuration. The configuration
 // check uses it to find entries in access rules that match no client.
 type clients struct {
-	issuers map[string]bool // for each OIDC issuer's name, whether its users have groups
-	groups  []string        // the names in policy.groups
-	local   []string        // users of auth.htpasswd
-	file    string          // the htpasswd file
-	foreign bool            // auth.token is set, so only an external server knows the users
+	issuers  map[string]bool // for each OIDC issuer's name, whether its users have groups
+	groups   []string        // the names in policy.groups
+	local    []string        // users of auth.htpasswd
+	file     string          // the htpasswd file
+	foreign  bool            // auth.token is set, so only an external server knows the users
+	accounts bool            // auth.accounts is set, so the storage can hold more users
 }
 
 func newClients(c *Config) *clients {
-	k := &clients{issuers: make(map[string]bool), groups: sortedKeys(c.Policy.Groups), foreign: c.Auth.Token != nil}
+	k := &clients{issuers: make(map[string]bool), groups: sortedKeys(c.Policy.Groups), foreign: c.Auth.Token != nil, accounts: c.Auth.Accounts != nil}
 	for _, o := range c.Auth.OIDC {
 		k.issuers[o.Name] = k.issuers[o.Name] || o.Groups != ""
 	}
@@ -77,7 +78,7 @@ func (k *clients) whyUnmatched(entry string) (why string, mayChange bool) {
 	case onlyIssuers:
 		issuer := sortedKeys(k.issuers)[0]
 		return fmt.Sprintf("there are no users without an issuer; write %s:%s for one of %[1]s", issuer, entry), false
-	case len(k.local) > 0:
+	case len(k.local) > 0 && !k.accounts:
 		why = fmt.Sprintf("no user in %s has this name yet", k.file)
 		if best, near := suggest.Nearest(entry, k.local); near {
 			why += "; did you mean " + best + "?"
@@ -128,6 +129,9 @@ func (k *rulesChecker) checkClients(key string, list []string) {
 // The exception is a local group, such as group:leads, which can if one of its members can.
 func (k *rulesChecker) mayBeLocal(entry string) bool {
 	if group, ok := policy.LocalGroup(entry); ok {
+		if k.clients.accounts && slices.Contains(k.config.Auth.Accounts.Groups, group) {
+			return true
+		}
 		return slices.ContainsFunc(k.config.Policy.Groups[group], func(member string) bool { return !strings.Contains(member, ":") && k.mayBeLocal(member) })
 	}
 	return !strings.Contains(entry, ":") && (k.clients.file != "" || k.clients.foreign)

@@ -90,7 +90,7 @@ func (s *Settings) InFile(err error) error {
 // after a restart.
 func (s *Settings) NeedRestart(newer *Settings) []string {
 	return slices.DeleteFunc(changedKeys(s.root, newer.root, ""), func(key string) bool {
-		return key == "loglevel" || key == "log.level" || key == "signatures" || isBelow(key, "policy") || isBelow(key, "status")
+		return key == "loglevel" || key == "log.level" || key == "signatures" || isBelow(key, "policy") || isBelow(key, "status") || isBelow(key, accountsKey)
 	})
 }
 

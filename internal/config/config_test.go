@@ -94,7 +94,7 @@ func TestBadConfigurations(t *testing.T) {
 		embedded + "log: {level: loud}\n":                                                                      `log.level: bad value "loud"; expected error, warn, info or debug`,
 		embedded + "log: {formatter: xml}\n":                                                                   `log.formatter: bad value "xml"; expected text, json or logstash`,
 		embedded + "log: {accesslog: {disable: true}}\n":                                                       "log.accesslog.disable: unknown key; did you mean disabled?",
-		embedded + "auth: {silly: {realm: x, service: s}}\n":                                                   "auth.silly: unknown key; known are htpasswd, oidc, token",
+		embedded + "auth: {silly: {realm: x, service: s}}\n":                                                   "auth.silly: unknown key; known are accounts, htpasswd, oidc, token",
 		embedded + "auth: {htpasswd: {realm: x}, token: {}}\n":                                                 "auth: bad value; expected one of htpasswd and token",
 		embedded + "auth: {htpasswd: {realm: x}}\n":                                                            "auth.htpasswd.path: missing",
 		embedded + "auth: {htpasswd: {realm: x, path: /no/such/file}}\n":                                       "auth.htpasswd.path: stat /no/such/file: no such file or directory",

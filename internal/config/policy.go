@@ -170,7 +170,7 @@ func (k *rulesChecker) access(c *Config) *policy.Access {
 	for _, name := range sortedKeys(p.Groups) {
 		k.checkClients("policy.groups."+name, p.Groups[name])
 	}
-	access := &policy.Access{Groups: p.Groups}
+	access := &policy.Access{Groups: p.Groups, Accounts: k.accounts(c)}
 	for i, t := range p.Access {
 		k.rule("access", i, t.Name, t.Repositories)
 		clients := map[string][]string{"pull": t.Pull, "push": t.Push, "delete": t.Delete, "admin": t.Admin, "scan": t.Scan, "report": t.Report}

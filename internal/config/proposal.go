@@ -16,7 +16,7 @@ import (
 
 // proposedSections are the sections that make up a proposal. They hold no secrets, and a reload
 // applies them.
-var proposedSections = []string{"policy", "signatures"}
+var proposedSections = []string{"policy", "signatures", accountsKey}
 
 func isProposed(key string) bool {
 	return slices.ContainsFunc(proposedSections, func(section string) bool { return isBelow(key, section) })
@@ -25,7 +25,7 @@ func isProposed(key string) bool {
 // Proposal is the part of a configuration file that a running registry needs in order to preview
 // the file's policy.
 type Proposal struct {
-	// Text is a YAML document with only the sections policy and signatures, without comments.
+	// Text is a YAML document with only the proposedSections, without comments.
 	Text       string
 	Signatures []Authority
 
@@ -54,6 +54,11 @@ func ReadProposal(path string) (*Proposal, error) {
 		return nil, inFile(path, wrong)
 	}
 	sections := &yaml.Node{Kind: yaml.MappingNode}
+	if c.Auth.Accounts != nil {
+		auth := &yaml.Node{Kind: yaml.MappingNode}
+		yamldoc.Put(auth, "accounts", onlyValues(yamldoc.Get(yamldoc.Get(root, "auth"), "accounts")))
+		yamldoc.Put(sections, "auth", auth)
+	}
 	for _, name := range proposedSections {
 		if section := yamldoc.Get(root, name); section != nil {
 			yamldoc.Put(sections, name, onlyValues(section))
@@ -109,8 +114,12 @@ func (s *Settings) Propose(text string) (*Proposed, error) {
 		return nil, err
 	}
 	for i := 0; i < len(root.Content); i += 2 {
-		if name := root.Content[i].Value; !slices.Contains(proposedSections, name) {
-			return nil, fmt.Errorf("the section %.64q cannot be previewed; send only %s", name, strings.Join(proposedSections, " and "))
+		name, section := root.Content[i].Value, root.Content[i+1]
+		if name == "auth" && len(section.Content) == 2 && section.Content[0].Value == "accounts" {
+			name = accountsKey
+		}
+		if !slices.Contains(proposedSections, name) {
+			return nil, fmt.Errorf("the section %.64q cannot be previewed; send only %s", name, strings.Join(proposedSections, ", "))
 		}
 	}
 	d := &decoder{variables: make(map[*yaml.Node]string), places: make(places)}
@@ -118,6 +127,7 @@ func (s *Settings) Propose(text string) (*Proposed, error) {
 	c := *s.Config
 	c.Policy = Policy{}
 	c.Signatures = nil
+	c.Auth.Accounts = nil
 	d.section(root, reflect.ValueOf(&c).Elem(), field{typ: reflect.TypeFor[Config]()}, "")
 	d.decoded = len(d.wrong)
 	d.checkSignatures(c.Signatures)
@@ -133,5 +143,7 @@ func (s *Settings) Propose(text string) (*Proposed, error) {
 }
 
 func setsProposedKey(variable string) bool {
-	return slices.ContainsFunc(proposedSections, func(section string) bool { return strings.HasPrefix(variable, variablePrefix+strings.ToUpper(section)) })
+	return slices.ContainsFunc(proposedSections, func(section string) bool {
+		return strings.HasPrefix(variable, variablePrefix+strings.ToUpper(strings.ReplaceAll(section, ".", "_")))
+	})
 }

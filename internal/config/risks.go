@@ -25,7 +25,7 @@ func (s *Settings) AccessRisks() (risks []string) {
 		risks = append(risks, "no rule in policy.access gives admin to anyone who can log in, so nobody can see the status or manage all tokens remotely; "+
 			"add a rule such as {name: operators, admin: [alice]}")
 	}
-	return risks
+	return append(risks, privilegedGroupRisks(s.Policy)...)
 }
 
 // whyEveryAccountCanPush returns "" unless an arbitrary service account of the issuer may push.
@@ -52,8 +52,12 @@ func (s *Settings) hasAdministrator() bool {
 		why, _ := clients.whyUnmatched(entry)
 		return why == ""
 	}
+	isAssignable := func(entry string) bool {
+		group, ok := policy.LocalGroup(entry)
+		return ok && s.Policy.Access.IsAssignable(group)
+	}
 	return slices.ContainsFunc(s.Policy.Access.Rules, func(rule policy.AccessRule) bool {
-		return slices.ContainsFunc(expandGroups(s.Policy.Access, rule.Admin), canLogIn)
+		return slices.ContainsFunc(rule.Admin, isAssignable) || slices.ContainsFunc(expandGroups(s.Policy.Access, rule.Admin), canLogIn)
 	})
 }
 

@@ -79,6 +79,7 @@ type Auth struct {
 	HTPasswd *HTPasswd
 	Token    *Token
 	OIDC     []OIDC
+	Accounts *Accounts `json:",omitempty"`
 }
 
 // HTPasswd configures password authentication with an htpasswd file.

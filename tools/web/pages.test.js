@@ -1,4 +1,5 @@
 // Every page and every action, in a real browser.
+import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { after, before, test } from "node:test";
@@ -65,8 +66,8 @@ async function open(t, path, options) {
   const page = await context.newPage();
   /** @type {string[]} */
   const messages = [];
-  // The browser also logs an error for a missing page or a required login.
-  page.on("console", (m) => { if (m.type() === "error" && !/\/ui\/(nothing|access|image\/shop\/gone:1)$/.test(m.location().url)) messages.push(m.text()); });
+  // The browser also logs an error for a missing page, a required login, or a refused password.
+  page.on("console", (m) => { if (m.type() === "error" && !/\/ui\/(nothing|access|invitation|accounts\/password|image\/shop\/gone:1)$/.test(m.location().url)) messages.push(m.text()); });
   page.on("pageerror", (e) => messages.push(String(e)));
   t.after(() => assert.deepEqual(messages, []));
   await page.goto(new URL(path, registry.url).href);
@@ -370,4 +371,67 @@ policy: {access: [{name: all, repositories: ["**"], push: [alice], admin: [alice
   await page.getByRole("button", { name: "Search" }).click();
   await page.getByRole("cell", { name: /^token create/ }).first().waitFor();
   await accessible(page);
+});
+
+test("a colleague is invited, pushes, changes the password, and is removed", async (t) => {
+  const team = await start(`version: 0.1
+http: {addr: "127.0.0.1:0"}
+storage: {elliptics: {embedded: DIR/data}}
+auth: {htpasswd: {realm: test, path: DIR/htpasswd}, accounts: {groups: [developers, testers]}}
+policy:
+  groups: {developers: [alice], testers: []}
+  access: [{name: team, repositories: ["team/**"], push: ["group:developers"]}, {name: operators, admin: [alice]}]
+`, { htpasswd: "alice:$2a$04$33A816fFnBJuFEjnhWvs6uzyP42onmjjJsFk4qqCXtF7XhXuHDnYm\n" }); // the password is alice
+  t.after(() => team.stop());
+  /** @param {string} password */
+  const push = (password) => execFileSync("skopeo", [
+    "--insecure-policy", "copy", "--dest-tls-verify=false", "--dest-creds", `bob:${password}`,
+    "tarball:-", team.url.replace("http", "docker") + "/team/app:1",
+  ], { input: Buffer.alloc(1024), stdio: "pipe", timeout: 120_000 });
+  /** @param {import("playwright-core").Page} page
+   * @param {string} button
+   * @param {Record<string, string>} [fields] by label */
+  const submit = async (page, button, fields = {}) => {
+    for (const [label, value] of Object.entries(fields)) await page.getByLabel(label, { exact: true }).fill(value);
+    await Promise.all([page.waitForEvent("load"), page.getByRole("button", { name: button }).click()]);
+    await accessible(page);
+  };
+
+  const alice = await open(t, team.url + "/ui/login?next=/ui/access");
+  await submit(alice, "Sign in", { Name: "alice", Password: "alice" });
+  await alice.getByLabel("developers").check();
+  await submit(alice, "Invite", { "User name": "bob" });
+  const link = await alice.locator(".copy code").innerText();
+
+  const bob = await open(t, link, { colorScheme: "dark", viewport: { width: 390, height: 800 } });
+  await bob.reload(); // opening the link does not use it up
+  await submit(bob, "Set password", { "New password": "first s3cr3t", "Repeat it": "a typo" });
+  await bob.getByRole("alert").getByText("passwords differ").waitFor();
+  await submit(bob, "Set password", { "New password": "first s3cr3t", "Repeat it": "first s3cr3t" });
+  await bob.getByText("Your name is bob.").waitFor();
+  push("first s3cr3t");
+
+  await bob.getByLabel("Permissions").selectOption("Everything");
+  await submit(bob, "Create token");
+  await bob.getByText("Rotate", { exact: true }).click();
+  await submit(bob, "Yes, rotate");
+  await bob.getByText(/It is unrestricted.*revoke it below/).waitFor();
+  const token = await bob.locator(".copy code").innerText();
+  push(token);
+
+  const second = { "New password": "second s3cr3t", "Repeat it": "second s3cr3t" };
+  await submit(bob, "Change password", { "Current password": "wrong", ...second });
+  await bob.getByRole("alert").getByText("current password is wrong").waitFor();
+  await submit(bob, "Set password", { "Current password": "first s3cr3t", ...second });
+  push("second s3cr3t");
+  assert.throws(() => push("first s3cr3t"), /invalid username/);
+  assert.throws(() => push(token), /invalid username/);
+
+  await alice.getByRole("link", { name: "Back to the accounts" }).click();
+  await alice.getByLabel("Manage bob").click();
+  await accessible(alice);
+  await submit(alice, "Remove account");
+  assert.throws(() => push("second s3cr3t"), /invalid username/);
+  await bob.goto(team.url + "/ui/access");
+  await bob.getByText("Sign in to see your tokens.").waitFor();
 });

@@ -41,7 +41,8 @@ type User struct {
 	// Name is "alice" for a local user, "robot:shop-ci" for a robot, and "keycloak:ann" for a user
 	// of the issuer "keycloak". A local name has no colon.
 	Name string
-	// Groups lists the user's groups at the OIDC issuer, such as "keycloak:staff".
+	// Groups lists the user's groups at the OIDC issuer, such as "keycloak:staff", or the stored
+	// groups of an account, whose names have no colon.
 	Groups []string
 	// Delegated is true if the client's robot token was created by a team's manager (see
 	// RobotRule.Managers) and not by an administrator. Such a client never gets the rights that
@@ -57,6 +58,8 @@ type Access struct {
 	// AccessRule.Pull, but cannot be local groups themselves.
 	Groups map[string][]string
 	Robots []RobotRule
+	// Accounts is nil unless accounts can log in.
+	Accounts *Accounts
 
 	indexed map[string]members // see IndexGroups
 }
@@ -206,7 +209,8 @@ func (r *AccessRule) covers(repository, user string) bool {
 func (a *Access) names(list []string, u User) bool {
 	return slices.ContainsFunc(list, func(entry string) bool {
 		if group, ok := LocalGroup(entry); ok {
-			return a.membersOf(group).include(u)
+			isAssigned := slices.Contains(u.Groups, group) && a.IsAssignable(group)
+			return isAssigned || a.membersOf(group).include(u)
 		}
 		return Named(entry, u)
 	})

@@ -46,3 +46,16 @@ func (r *AccessRule) SharedHomes(other *AccessRule) (own, others string, shared 
 	}
 	return "", "", false
 }
+
+// HomeOf returns the patterns of the repositories in a user's homes.
+func (a *Access) HomeOf(user string) (home Patterns) {
+	for _, rule := range a.Rules {
+		name, hasHome := rule.HomeName(user)
+		for _, pattern := range rule.Repositories {
+			if hasHome && IsHome(pattern) {
+				home = append(home, strings.ReplaceAll(pattern, userInPath, name))
+			}
+		}
+	}
+	return home
+}

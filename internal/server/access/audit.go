@@ -32,6 +32,9 @@ const (
 	ActionTokenCreate = "token create"
 	ActionTokenRevoke = "token revoke"
 	ActionUserAdd     = "user add"
+	ActionUserInvite  = "user invite"
+	ActionUserReset   = "user invite --reset"
+	ActionUserGroups  = "user set-groups"
 	ActionUserPasswd  = "user passwd"
 	ActionUserRemove  = "user rm"
 	ActionDismiss     = "dismiss"
@@ -64,8 +67,9 @@ type Record struct {
 	Reason  string `json:"reason,omitempty"`  // why the action was denied or failed
 	Request string `json:"request,omitempty"` // request ID in the access log
 
-	Environment string `json:"environment,omitempty"` // the environment whose list of running images is changed
-	Problem     string `json:"problem,omitempty"`     // the ID of the problem that is dismissed
+	Environment string   `json:"environment,omitempty"` // the environment whose list of running images is changed
+	Problem     string   `json:"problem,omitempty"`     // the ID of the problem that is dismissed
+	Groups      []string `json:"groups,omitempty"`      // the groups that an account is given
 	// Exception is the exception to a pull rule that is approved or withdrawn.
 	Exception *exceptions.Exception `json:"exception,omitempty"`
 }

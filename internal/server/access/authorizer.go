@@ -27,6 +27,8 @@ type Options struct {
 	// Sources are tried in order to verify a password. A *Passwords source must be last. Otherwise
 	// it would count tokens for other sources as wrong passwords, and rate-limit the client.
 	Sources []Source
+	// Users provides the groups of accounts for each request. It may be nil.
+	Users *Users
 	// External checks the tokens of another token server. If nil, the Authorizer issues tokens
 	// itself.
 	External func(r *http.Request, access []api.Access) (user string, err error)
@@ -170,7 +172,15 @@ const SecretPrefix = "ellreg_"
 // homebrewPlaceholder is the bearer token that Homebrew sends when it has no credentials.
 const homebrewPlaceholder = "QQ=="
 
-func (a *Authorizer) authenticate(r *http.Request) (s authentication, err error) {
+func (a *Authorizer) authenticate(r *http.Request) (authentication, error) {
+	s, err := a.checkHeader(r)
+	if err == nil {
+		s.User, err = a.opt.Users.WithGroups(r.Context(), s.User)
+	}
+	return s, err
+}
+
+func (a *Authorizer) checkHeader(r *http.Request) (s authentication, err error) {
 	scheme, rest, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	bearer, isBearer := strings.TrimSpace(rest), strings.EqualFold(scheme, "Bearer")
 	switch {
@@ -489,6 +499,9 @@ func (a *Authorizer) challenge(r *http.Request, access []api.Access, reason stri
 	}
 	return c
 }
+
+// PublicURL returns the address at which the client of a request reaches the registry.
+func (a *Authorizer) PublicURL(r *http.Request) *url.URL { return a.host(r) }
 
 // host returns the registry's base URL for the WWW-Authenticate challenge. Clients send their
 // passwords to this URL. If no public address is configured, the URL is derived from the request.

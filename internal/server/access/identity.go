@@ -6,9 +6,11 @@ import (
 	"encoding/hex"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
 )
 
 // Identity is an authenticated client; the zero value is an anonymous one.
@@ -27,6 +29,11 @@ type Identity struct {
 	// GroupsProblem explains why some or all of the user's groups are unknown. It is empty if there
 	// is no such problem.
 	GroupsProblem string
+}
+
+// ByPassword reports whether the client has logged in with the password of a user or an account.
+func (id Identity) ByPassword() bool {
+	return strings.HasPrefix(id.Credential, passwordPrefix) || accounts.IsCredential(id.Credential)
 }
 
 // PersonPrefix is the prefix of the Identity.Credential of a user who has signed in with an OIDC

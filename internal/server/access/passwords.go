@@ -89,12 +89,16 @@ func (p *Passwords) Login(ctx context.Context, user, password string) (Identity,
 	if err != nil {
 		return Identity{}, err
 	}
-	hash, known := users[user]
-	err = p.throttle.check(ctx, user, password, hash)
+	return p.verify(ctx, user, password, users[user], credentialOf(user, users[user]))
+}
+
+// verify compares a password with a hash, which is nil for an unknown user.
+func (p *Passwords) verify(ctx context.Context, user, password string, hash []byte, credential string) (Identity, error) {
+	err := p.throttle.check(ctx, user, password, hash)
 	switch {
 	case err == nil:
-		return Identity{User: policy.User{Name: user}, Credential: credentialOf(user, hash)}, nil
-	case known:
+		return Identity{User: policy.User{Name: user}, Credential: credential}, nil
+	case hash != nil:
 		return Identity{User: policy.User{Name: user}}, err
 	case errors.Is(err, ErrRefused):
 		err = ErrUnknown

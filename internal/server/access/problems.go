@@ -1,20 +1,26 @@
 package access
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"os"
 	"runtime"
+	"slices"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/failure"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
 )
 
 var (
 	passwordsUnreadable = problem.Define("auth-passwords-unreadable", problem.Critical)
 	passwordIgnored     = problem.Define("auth-password-ignored", problem.Warning)
 	noUsers             = problem.Define("auth-no-users", problem.Warning)
+	accountHidden       = problem.Define("auth-account-hidden", problem.Warning)
+	accountsDamaged     = problem.Define("auth-accounts-damaged", problem.Critical)
 	auditFailing        = problem.Define("audit-failing", problem.Warning)
 	// keyUnknown is only a notice, because anybody can forge a token that causes it.
 	keyUnknown = problem.Define("auth-key-unknown", problem.Notice)
@@ -40,6 +46,28 @@ func PasswordProblems(file string, expectsUsers bool) (list []problem.Problem) {
 		}
 	}
 	return list
+}
+
+// Problems reports the accounts that cannot log in. A nil *Users has none.
+func (u *Users) Problems(ctx context.Context) ([]problem.Problem, error) {
+	if u == nil || !u.Rules().HasAccounts() {
+		return nil, nil
+	}
+	current, err := u.Accounts.Read(ctx)
+	if errors.Is(err, accounts.ErrDamaged) {
+		return []problem.Problem{accountsDamaged.New("The stored accounts are damaged, so none of them can log in.",
+			`Run "scrub". If the problem remains, run "fsck --repair", which keeps only the readable entries, and check the accounts on the Access page.`)}, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	names, _ := u.File.Names() // PasswordProblems reports an unreadable file.
+	hidden := slices.DeleteFunc(names, func(name string) bool { return current.Find(name) == nil })
+	if len(hidden) == 0 {
+		return nil, nil
+	}
+	return []problem.Problem{accountHidden.New("Accounts cannot log in, because the password file has users with the same names: "+problem.Examples(hidden),
+		"Delete these lines from the file, or remove the accounts on the Access page.")}, nil
 }
 
 // Problems reports an audit log whose last record could not be written.

@@ -72,6 +72,9 @@ func (a *Authorizer) SignedIn(ctx context.Context, session string) (Identity, er
 	if err == nil && signedOut {
 		err = fmt.Errorf("%w: the session was ended", ErrRefused)
 	}
+	if err == nil {
+		id.User, err = a.opt.Users.WithGroups(ctx, id.User)
+	}
 	if err != nil {
 		return Identity{}, err
 	}

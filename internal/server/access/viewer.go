@@ -26,6 +26,8 @@ type Viewer struct {
 	GroupsProblem string
 	// BySignIn is true if the viewer has signed in with an OIDC issuer in a browser.
 	BySignIn bool
+	// ByPassword is true if the viewer has given a password, and HasAccount if it is an account's.
+	ByPassword, HasAccount bool
 	// ByToken is true if the viewer authenticated with a token. Such a viewer cannot create tokens,
 	// because a new token could have more permissions or last longer than the viewer's token.
 	ByToken bool
@@ -70,6 +72,10 @@ func (v *Viewer) MayPull(repository string) bool { return v.May(Pull, repository
 func (v *Viewer) MayManage(owner string) bool {
 	return v.Admin || owner == v.Name || slices.ContainsFunc(v.Manages, func(r policy.RobotRule) bool { return r.Covers(owner) })
 }
+
+// MayManageAccounts reports whether the viewer is an administrator in person. A token or a CI job
+// could otherwise give itself lasting access.
+func (v *Viewer) MayManageAccounts() bool { return v.Admin && (v.ByPassword || v.BySignIn) }
 
 // MayScan reports whether the viewer may store scan results.
 func (v *Viewer) MayScan(repository string) bool { return v.May(Scan, repository) }

@@ -28,9 +28,9 @@ import (
 // an htpasswd file and OIDC issuers. These methods can be set up before the storage is opened.
 type Methods struct {
 	sources []access.Source
-	// Passwords checks logins against the htpasswd file, and is also listed in sources. It is nil
-	// unless auth.htpasswd is configured.
-	Passwords *access.Passwords
+	// Users checks passwords, and is also listed in sources. It is nil unless auth.htpasswd is
+	// configured. NewService connects it to the accounts.
+	Users *access.Users
 	// Issuers checks the tokens of OIDC issuers, and is also listed in sources. It is nil unless
 	// auth.oidc is configured.
 	Issuers *oidc.Source
@@ -60,10 +60,11 @@ func NewMethods(c *config.Config, log *slog.Logger) (l Methods, err error) {
 		l.sources = append(l.sources, l.Issuers)
 	}
 	if c.Auth.HTPasswd != nil {
-		if l.Passwords, err = access.NewPasswords(c.Auth.HTPasswd.Path, log); err != nil {
+		l.Users = new(access.Users)
+		if l.Users.File, err = access.NewPasswords(c.Auth.HTPasswd.Path, log); err != nil {
 			return l, fmt.Errorf("auth.htpasswd.path: %w", err)
 		}
-		l.sources = append(l.sources, l.Passwords)
+		l.sources = append(l.sources, l.Users)
 	}
 	if c.Auth.Token == nil {
 		return l, nil
@@ -96,19 +97,19 @@ func (l *Methods) tokens(s *config.Settings, records *store.Records, log *slog.L
 		return access.ErrUnknown
 	}
 	removed := func(user string, since time.Time) bool {
-		return l.isLocal(user) && l.Passwords.Removed(user, since)
+		return l.isLocal(user) && l.Users.File.Removed(user, since)
 	}
-	return tokens.New(records, tokens.Options{Check: exists, Removed: removed, ReadOnly: options.ReadOnly(s.Config), Logger: log})
+	return tokens.New(records, tokens.Options{Check: exists, Removed: removed, Users: l.Users, ReadOnly: options.ReadOnly(s.Config), Logger: log})
 }
 
-// isLocal reports whether only the password file can define a user with this name.
+// isLocal reports whether only the password file or an account can have this name.
 func (l *Methods) isLocal(user string) bool {
-	return l.Passwords != nil && l.external == nil && !strings.Contains(user, ":")
+	return l.Users != nil && l.external == nil && !strings.Contains(user, ":")
 }
 
-// LacksPassword reports whether a user should be in the password file, but is not.
+// LacksPassword reports whether a user should be in the password file or an account, but is not.
 func (l *Methods) LacksPassword(user string) bool {
-	return l.isLocal(user) && l.Passwords.Removed(user, time.Time{})
+	return l.isLocal(user) && l.Users.File.Removed(user, time.Time{}) && l.Users.Accounts.Last().Find(user) == nil
 }
 
 // AreNeeded reports whether a client without a login lacks full access.
@@ -132,7 +133,7 @@ func newAuthorizer(methods *Methods, stored *tokens.Store, parts Options) *acces
 		return nil
 	}
 	opt := access.Options{
-		Rules: s.Policy.Access, Sources: append([]access.Source{stored}, methods.sources...), External: methods.external,
+		Rules: s.Policy.Access, Sources: append([]access.Source{stored}, methods.sources...), Users: methods.Users, External: methods.external,
 		Secret: parts.Secret, SignOuts: stored, Host: parts.PublicURL, Prefix: s.Config.HTTP.Prefix, Audit: parts.Audit, Logger: parts.Log,
 		Client:        func(r *http.Request) string { return observe.ExchangeOf(r).Client },
 		ID:            func(r *http.Request) string { return observe.ExchangeOf(r).ID },

@@ -7,7 +7,9 @@ import (
 	"net/url"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/observe"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
@@ -18,6 +20,7 @@ import (
 type Options struct {
 	Settings  *config.Settings
 	Records   *store.Records
+	Rules     func() *policy.Rules                  // returns the current rules
 	Secret    func(context.Context) ([]byte, error) // returns the key that signs sessions
 	PublicURL *url.URL                              // the public URL from http.host; nil if that is not set
 	Proxies   observe.TrustedProxies
@@ -36,6 +39,10 @@ type Service struct {
 func NewService(methods *Methods, opt Options) Service {
 	if methods.Issuers != nil {
 		methods.Issuers.SetCache(issuerMemory{opt.Records, options.ReadOnly(opt.Settings.Config)})
+	}
+	if users := methods.Users; users != nil {
+		users.Accounts = accounts.New(opt.Records)
+		users.Rules = func() *policy.Access { return opt.Rules().Access }
 	}
 	stored := methods.tokens(opt.Settings, opt.Records, opt.Log)
 	authorizer := newAuthorizer(methods, stored, opt)

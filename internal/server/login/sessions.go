@@ -14,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidc"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/signin"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
@@ -67,6 +68,8 @@ func (s *Sessions) Viewer(r *http.Request) *access.Viewer {
 		v.Groups = id.Groups
 		v.GroupsProblem = id.GroupsProblem
 		v.BySignIn = strings.HasPrefix(id.Credential, access.PersonPrefix)
+		v.ByPassword = id.ByPassword()
+		v.HasAccount = accounts.IsCredential(id.Credential)
 		v.ByToken = id.Limits != nil || strings.HasPrefix(id.Credential, tokens.CredentialPrefix)
 		v.Manages = s.authorizer.Manages(id)
 	case isStranger:

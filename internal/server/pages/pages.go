@@ -43,7 +43,7 @@ func New(h *registry.Registry, state *ready.Readiness, m *status.Monitor, log *s
 			h.Audit.Write(record)
 		},
 	}
-	opt.Plan = plan.New(plan.Options{Settings: h.Settings, Images: h.Images, PullRules: h.PullRules, Tokens: h.Tokens}).Plan
+	opt.Plan = plan.New(plan.Options{Settings: h.Settings, Images: h.Images, PullRules: h.PullRules, Tokens: h.Tokens, Users: h.Logins.Users}).Plan
 	if notifier := h.Notifier; notifier != nil {
 		opt.FoundCritical = func(r *http.Request, user, repository string, d digest.Digest, findings []scan.Finding) {
 			notifier.Notify(r, api.Event{Action: api.ActionVulnerability, Repository: repository, Digest: d, User: user, Findings: findings})
@@ -56,10 +56,11 @@ func New(h *registry.Registry, state *ready.Readiness, m *status.Monitor, log *s
 		opt.Cache = h.Cache.Stats
 	}
 	if h.Authorizer != nil {
-		opt.Tokens = &tokenPage{store: h.Tokens, passwords: h.Logins.Passwords, audit: h.Audit, rules: h.Images.Rules}
+		opt.Tokens = &tokenPage{store: h.Tokens, users: h.Logins.Users, audit: h.Audit, rules: h.Images.Rules}
 	}
-	if h.Logins.Passwords != nil {
-		opt.Users = h.Logins.Passwords.Names
+	if users := h.Logins.Users; users != nil {
+		opt.Users = users.File.Names
+		opt.Accounts = web.AccountOptions{Store: users.Accounts, Logins: h.Authorizer, Removed: h.Tokens.RevokeOfAccount}
 	}
 	if h.PublicURL != nil {
 		opt.Host = h.PublicURL.Host

@@ -18,10 +18,10 @@ import (
 
 // tokenPage gives the web pages access to the token store and to the audit log.
 type tokenPage struct {
-	store     *tokens.Store
-	passwords *access.Passwords // the users of the htpasswd file; nil without auth.htpasswd
-	audit     *access.Audit
-	rules     func() *policy.Rules // the current rules
+	store *tokens.Store
+	users *access.Users // nil without auth.htpasswd
+	audit *access.Audit
+	rules func() *policy.Rules // the current rules
 }
 
 func (p *tokenPage) List(ctx context.Context, selected func(owner string) bool) ([]web.Token, error) {
@@ -82,9 +82,9 @@ func (p *tokenPage) create(r *http.Request, request tokens.Request, creator *acc
 		message := fmt.Sprintf("Only an administrator can create a token for %s, because a rule lists it under %s.", request.For, key)
 		return web.NewToken{}, route.NewProblem(http.StatusForbidden, message)
 	}
-	if p.passwords != nil && !tokens.IsRobot(request.For) {
+	if p.users != nil && !tokens.IsRobot(request.For) {
 		var err error
-		if request.OwnerCredential, err = p.passwords.Credential(request.For); err != nil && !errors.Is(err, access.ErrUnknown) {
+		if request.OwnerCredential, err = p.users.Credential(r.Context(), request.For); err != nil && !errors.Is(err, access.ErrUnknown) {
 			return web.NewToken{}, err
 		}
 	}
@@ -137,6 +137,8 @@ func (p *tokenPage) Events(before time.Time, each func(web.Event) bool) error {
 			e.What += ":" + strings.Join(r.Tags, ", ")
 		case r.Digest != "":
 			e.What += "@" + string(r.Digest)
+		case len(r.Groups) > 0:
+			e.What = r.For + " in " + strings.Join(r.Groups, ", ")
 		case r.For != "":
 			e.What = r.For
 		}

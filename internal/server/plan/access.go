@@ -35,7 +35,7 @@ func (s *side) may(l login, repository string, action policy.Action) bool {
 	return ok
 }
 
-// listClients finds the users of the password file and the owners of valid tokens.
+// listClients finds the users of the password file, the accounts, and the owners of valid tokens.
 func (c *comparison) listClients(ctx context.Context) error {
 	if !c.accessDiffers && !c.pullRulesDiffer() {
 		return nil
@@ -49,6 +49,15 @@ func (c *comparison) listClients(ctx context.Context) error {
 		for name := range users {
 			logins[name] = []login{{Identity: access.Identity{User: policy.User{Name: name}}}}
 		}
+	}
+	accounts, err := c.Users.ActiveAccounts(ctx)
+	if err != nil {
+		return err
+	}
+	c.current.accounts = accounts
+	c.proposed.accounts = accounts
+	for _, user := range accounts {
+		logins[user.Name] = []login{{Identity: access.Identity{User: user}}}
 	}
 	stored, err := c.Tokens.List(ctx)
 	if err != nil && stored == nil {

@@ -37,6 +37,7 @@ func rulesByID(rules *policy.Rules) map[ruleID][]any {
 	}
 	for name, members := range rules.Access.Groups {
 		add("group", name, members)
+		add("group", name, rules.Access.IsAssignable(name))
 	}
 	return all
 }

@@ -37,12 +37,23 @@ func (s *side) expand(list []string) (clients []string) {
 	for _, entry := range slices.Compact(slices.Sorted(slices.Values(list))) {
 		if group, ok := policy.LocalGroup(entry); ok && s.rules.Access != nil {
 			clients = append(clients, s.rules.Access.Groups[group]...)
+			clients = append(clients, s.accountsIn(group)...)
 		} else {
 			clients = append(clients, entry)
 		}
 	}
 	slices.Sort(clients)
 	return slices.Compact(clients)
+}
+
+// accountsIn returns the names of the accounts whose stored membership in a group counts.
+func (s *side) accountsIn(group string) (names []string) {
+	for _, user := range s.accounts {
+		if slices.Contains(user.Groups, group) && s.rules.Access.IsAssignable(group) {
+			names = append(names, user.Name)
+		}
+	}
+	return names
 }
 
 // missingClients returns the entries of an expanded list that another one does not include.

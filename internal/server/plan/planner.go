@@ -36,12 +36,13 @@ var (
 // InvalidError means that a registry would refuse the proposal. It has one line for each mistake.
 type InvalidError struct{ error }
 
-// Options connect a Planner to the registry. All fields are required.
+// Options connect a Planner to the registry. All fields except Users are required.
 type Options struct {
 	Settings  *config.Settings // the settings with which the registry started
 	Images    *images.Store    // also provides the current policy
 	PullRules *pullrules.Checker
 	Tokens    *tokens.Store
+	Users     *access.Users
 }
 
 // Planner computes one plan at a time, because the preview of retention keeps its deletions in
@@ -71,6 +72,7 @@ type side struct {
 	trust       *signature.TrustStore
 	permissions access.Permissions
 	checker     *pullrules.Checker
+	accounts    []policy.User // set by listClients
 }
 
 func (p *Planner) newSide(rules *policy.Rules, trust *signature.TrustStore) side {
@@ -118,6 +120,11 @@ func (p *Planner) Plan(ctx context.Context, r Request) (*Plan, error) {
 	defer p.busy.Unlock()
 
 	c.current = p.newSide(p.opt.Images.Rules(), p.opt.PullRules.Trust())
+	if after := proposed.Policy.Access; c.current.rules.Access.HasAccounts() && after != nil && !after.HasAccounts() {
+		// The file may hold only a policy.
+		after.Accounts = c.current.rules.Access.Accounts
+		c.notChecked("turning off auth.accounts, which the file lacks")
+	}
 	c.proposed = p.newSide(proposed.Policy, trust)
 	err = c.run(ctx)
 	switch {

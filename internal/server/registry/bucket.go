@@ -84,6 +84,9 @@ func (h *Registry) newBackup(ctx context.Context, b *layout.Bucket) error {
 		HasPeers: h.hasPeers, Server: !options.ReadOnly(h.Settings.Config), Tasks: h.Records.Tasks(), Logger: h.log,
 	})
 	h.Tokens.Withhold(h.Backup.Withholds)
+	if users := h.Logins.Users; users != nil {
+		users.Accounts.Withhold(h.Backup.Withholds)
+	}
 	if c := h.Storage.Cluster; c != nil {
 		c.ReportEviction(func() (bool, int64) { return resident > 0, h.Backup.Status().EvictedBytes })
 	}

@@ -102,7 +102,8 @@ func New(ctx context.Context, s *config.Settings, parts Parts, opened *backend.S
 		h.Images.Watch(h.notifyOfChange)
 	}
 	h.Service = login.NewService(&h.Logins, login.Options{
-		Settings: s, Records: h.Records, Secret: h.Images.SharedSecret, PublicURL: parts.publicURL, Proxies: parts.Proxies, Audit: parts.Audit, Log: log,
+		Settings: s, Records: h.Records, Rules: h.Images.Rules, Secret: h.Images.SharedSecret,
+		PublicURL: parts.publicURL, Proxies: parts.Proxies, Audit: parts.Audit, Log: log,
 	})
 	h.Collector = gc.New(h.Images, collectOptions(s, opened, parts))
 	h.Tokens.PauseCleanupWhile(h.Collector.Clock().IsPaused)

@@ -61,6 +61,7 @@ func digestsOfFiles(running *config.Settings) map[string]string {
 func digestsInEffect(started, reloaded *config.Settings, trust *signature.TrustStore) map[string]string {
 	c := started.Config
 	auth := c.Auth
+	auth.Accounts = reloaded.Config.Auth.Accounts
 	if auth.HTPasswd != nil {
 		auth.HTPasswd = &config.HTPasswd{Realm: auth.HTPasswd.Realm}
 	}

@@ -47,7 +47,7 @@ func namesLocalUsers(rules *policy.Access) bool {
 }
 
 // clientsOf returns the clients that list selects from the rules. It replaces each local group with
-// its members.
+// its members, but also keeps a group that accounts can be in.
 func clientsOf(rules *policy.Access, list func(*policy.AccessRule) []string) (clients []string) {
 	if rules == nil {
 		return nil
@@ -56,6 +56,9 @@ func clientsOf(rules *policy.Access, list func(*policy.AccessRule) []string) (cl
 		for _, client := range list(&rules.Rules[i]) {
 			if group, ok := policy.LocalGroup(client); ok {
 				clients = append(clients, rules.Groups[group]...)
+				if rules.IsAssignable(group) {
+					clients = append(clients, client)
+				}
 			} else {
 				clients = append(clients, client)
 			}
@@ -89,7 +92,9 @@ func (m *Monitor) administratorProblems(ctx context.Context) ([]problem.Problem,
 // users of an issuer or of an external token server can, because only that server knows them.
 func (m *Monitor) hasAdministrator(ctx context.Context, admins []string) (bool, error) {
 	isOfIssuer := func(client string) bool {
-		return client == "users" || strings.Contains(client, ":") && !strings.HasPrefix(client, "robot:")
+		_, isLocalGroup := policy.LocalGroup(client)
+		hasIssuer := strings.Contains(client, ":") && !strings.HasPrefix(client, "robot:") && !isLocalGroup
+		return client == "users" || hasIssuer
 	}
 	if m.config.Auth.Token != nil || len(m.config.Auth.OIDC) > 0 && slices.ContainsFunc(admins, isOfIssuer) {
 		return true, nil
@@ -106,6 +111,13 @@ func (m *Monitor) hasAdministrator(ctx context.Context, admins []string) (bool, 
 		if isAdmin(access.Identity{User: policy.User{Name: name}}) {
 			return true, nil
 		}
+	}
+	accounts, err := m.registry.Logins.Users.ActiveAccounts(ctx)
+	if err != nil {
+		return false, err
+	}
+	if slices.ContainsFunc(accounts, func(u policy.User) bool { return isAdmin(access.Identity{User: u}) }) {
+		return true, nil
 	}
 	list, err := m.registry.Tokens.List(ctx)
 	return slices.ContainsFunc(list, func(t tokens.Token) bool {

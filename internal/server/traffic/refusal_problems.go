@@ -16,7 +16,7 @@ const (
 	refusedLogin  = "Clients cannot log in with credentials that used to work"
 	refusedRight  = "Requests that used to work are refused"
 	refusedPath   = "Clients get status 404 for images or routes that worked before a restart, or before retention deleted them"
-	refusedUser   = "Clients try to log in as users who are no longer in the password file"
+	refusedUser   = "Clients try to log in as users who have no account, and are no longer in the password file"
 	refusedByRule = "Since the rules were changed, requests that used to work are always refused"
 	refusedReport = "Reports of running images keep being refused, so new images are not protected"
 	// Strangers can cause these two, so they are only notices.

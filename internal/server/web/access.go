@@ -225,6 +225,7 @@ func (h *Handler) accessPage(r *route.Request, v *Access) (*route.Page, error) {
 	v.MayCreate = !r.Viewer.ByToken && (r.Viewer.Admin || len(v.Robots) > 0 || isLocalName(r.Viewer.Name))
 	if r.Viewer.Admin {
 		v.Directory = h.readDirectory(&v.Notices)
+		h.addAccounts(r, v.Directory, &v.Notices)
 	}
 	if r.Viewer.Admin && r.WantsJSON() {
 		if err := h.readAudit(v, false); err != nil {

@@ -13,6 +13,10 @@ type Directory struct {
 	Users  []LocalUser  `json:"users,omitempty"`
 	Groups []LocalGroup `json:"groups,omitempty"`
 	Rules  []AccessRule `json:"rules,omitempty"`
+	// HasAccounts is true if accounts are on. They can be given the AssignableGroups.
+	HasAccounts      bool      `json:"has_accounts,omitempty"`
+	Accounts         []Account `json:"accounts,omitempty"`
+	AssignableGroups []string  `json:"assignable_groups,omitempty"`
 	// Unrestricted is true without policy.access, in which case every user may do everything.
 	Unrestricted bool `json:"unrestricted,omitempty"`
 }
@@ -78,4 +82,15 @@ func (h *Handler) readDirectory(notices *display.Notices) *Directory {
 		d.Rules = append(d.Rules, AccessRule{r.Name, r.Repositories, r.UserFrom, grants})
 	}
 	return d
+}
+
+// MembersOf returns the members of a group in the configuration, followed by the accounts in it.
+func (d *Directory) MembersOf(group LocalGroup) []string {
+	members := slices.Clone(group.Members)
+	for _, a := range d.Accounts {
+		if a.IsIn(group.Name) && !slices.Contains(members, a.Name) {
+			members = append(members, a.Name)
+		}
+	}
+	return members
 }

@@ -615,6 +615,94 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/Access"}}}
         default: {$ref: "#/components/responses/Error"}
 
+  /ui/accounts/invite:
+    post:
+      operationId: inviteUser
+      summary: Create or reset an account
+      description: >-
+        It requires the admin permission, and a password or a sign-in instead of a token.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/InviteUserRequest"}}
+      responses:
+        "201":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Invitation"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/accounts/groups:
+    post:
+      operationId: setGroups
+      summary: Replace the groups of an account
+      description: >-
+        It requires the admin permission, and a password or a sign-in instead of a token.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/SetGroupsRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/ChangedAccount"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/accounts/remove:
+    post:
+      operationId: removeAccount
+      summary: Remove an account
+      description: >-
+        It requires the admin permission, and a password or a sign-in instead of a token.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/RemoveAccountRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/ChangedAccount"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/accounts/password:
+    post:
+      operationId: changePassword
+      summary: Change the password of your own account
+      description: >-
+        The change ends the sessions and tokens of the account.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/ChangePasswordRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/ChangedAccount"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/invitation:
+    get:
+      operationId: getInvitationForm
+      summary: Check that accounts are on
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/PasswordForm"}}}
+        default: {$ref: "#/components/responses/Error"}
+    post:
+      operationId: acceptInvitation
+      summary: Use an invitation to set a password
+      description: >-
+        It needs no login, and works once for each invitation.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/AcceptInvitationRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/ChangedAccount"}}}
+        default: {$ref: "#/components/responses/Error"}
+
   /ui/tokens/create:
     post:
       operationId: createToken
@@ -883,6 +971,41 @@ components:
       required: [id]
       properties:
         id: {type: string, minLength: 1, description: The ID of the exception.}
+    InviteUserRequest:
+      type: object
+      additionalProperties: false
+      required: [name]
+      properties:
+        name: {type: string, minLength: 1, description: The name of the account.}
+        groups: {$ref: "#/components/schemas/Strings", description: "Groups from auth.accounts.groups. By default, a reset keeps the groups."}
+        reset: {type: boolean, description: "End the password, sessions, and tokens of an existing account."}
+    SetGroupsRequest:
+      type: object
+      additionalProperties: false
+      required: [name]
+      properties:
+        name: {type: string, minLength: 1, description: The name of the account.}
+        groups: {$ref: "#/components/schemas/Strings", description: "Groups from auth.accounts.groups. The default is none."}
+    RemoveAccountRequest:
+      type: object
+      additionalProperties: false
+      required: [name]
+      properties:
+        name: {type: string, minLength: 1, description: The name of the account.}
+    ChangePasswordRequest:
+      type: object
+      additionalProperties: false
+      required: [current, password]
+      properties:
+        current: {type: string, minLength: 1, description: The current password.}
+        password: {type: string, minLength: 1, description: "The new password, with at least 8 characters and at most 72 bytes."}
+    AcceptInvitationRequest:
+      type: object
+      additionalProperties: false
+      required: [code, password]
+      properties:
+        code: {type: string, minLength: 1, description: "The link of the invitation, or its fragment."}
+        password: {type: string, minLength: 1, description: "The new password, with at least 8 characters and at most 72 bytes."}
     RotateTokenRequest:
       type: object
       additionalProperties: false
@@ -2417,6 +2540,41 @@ components:
         groups: {type: array, items: {$ref: "#/components/schemas/LocalGroup"}}
         rules: {type: array, items: {$ref: "#/components/schemas/AccessRule"}}
         unrestricted: {type: boolean, description: "There is no policy.access, so every user may do everything."}
+        has_accounts: {type: boolean, description: Accounts are on.}
+        accounts: {type: array, items: {$ref: "#/components/schemas/Account"}}
+        assignable_groups: {type: array, items: {type: string}}
+    Account:
+      description: A user whose password is stored in the registry.
+      type: object
+      required: [name, has_password]
+      properties:
+        name: {type: string}
+        groups: {type: array, items: {type: string}}
+        admin: {type: boolean}
+        has_password: {type: boolean}
+        invited_until: {type: string, format: date-time, description: It is present while an invitation is valid.}
+    Invitation:
+      description: A new invitation.
+      type: object
+      required: [name, url, expires]
+      properties:
+        name: {type: string}
+        groups: {type: array, items: {type: string}}
+        url: {type: string, description: "The secret link, which cannot be shown again."}
+        expires: {type: string, format: date-time}
+        warnings: {type: array, items: {type: string}, description: The rules and the home that come with the name.}
+    ChangedAccount:
+      description: The account that a request has changed.
+      type: object
+      required: [name]
+      properties:
+        name: {type: string}
+        warnings: {type: array, items: {type: string}}
+    PasswordForm:
+      description: The form for a new password.
+      type: object
+      properties:
+        error: {type: string}
     LocalUser:
       description: A user of the htpasswd file.
       type: object

@@ -40,6 +40,11 @@ var changeRoutes = map[string]struct{ needs, body string }{
 	"tokens/create":          {"admin password", `{"robot": "ci"}`},
 	"tokens/rotate":          {"admin password", `{"id": "two"}`},
 	"tokens/revoke":          {"admin password", `{"id": "one"}`},
+	"accounts/invite":        {"admin password", `{"name": "dave"}`},
+	"accounts/groups":        {"admin password", `{"name": "carol", "groups": "developers"}`},
+	"accounts/remove":        {"admin password", `{"name": "carol"}`},
+	"accounts/password":      {"password", `{"current": "long s3cr3t", "password": "other s3cr3t"}`},
+	"invitation":             {"", `{"code": "CODE", "password": "long s3cr3t"}`},
 	"exceptions/add":         {"approve", `{"rule": "signed", "repository": "app", "target": "DIGEST", "reason": "urgent", "expires": "1d"}`},
 	"exceptions/withdraw":    {"approve,admin", `{"id": "EXCEPTION"}`}, // either suffices
 	"login":                  {"", `{"name": "alice", "password": "secret"}`},
@@ -48,7 +53,7 @@ var changeRoutes = map[string]struct{ needs, body string }{
 
 func viewerWho(has func(permission string) bool) access.Viewer {
 	return access.Viewer{
-		Name: "bob", Users: true, Admin: has("admin"), ByToken: !has("password"),
+		Name: "bob", Users: true, Admin: has("admin"), ByToken: !has("password"), ByPassword: has("password"), HasAccount: has("password"),
 		May:      func(action, _ string) bool { return has(action) },
 		Approves: func(*policy.PullRule, string) bool { return has("approve") },
 	}
@@ -78,7 +83,7 @@ func checkPermissions(t *testing.T, name string) {
 	s.run("production", "app:1")
 	e, err := exceptions.Approve(t.Context(), s.images, exceptions.Exception{Rule: "signed", Repository: "app", Target: d, Reason: "urgent", By: "bob"}, time.Hour)
 	require.NoError(t, err)
-	fill := strings.NewReplacer("{reference...}", "app@"+d, "DIGEST", d, "EXCEPTION", e.ID).Replace
+	fill := strings.NewReplacer("{reference...}", "app@"+d, "DIGEST", d, "EXCEPTION", e.ID, "CODE", s.withAccounts()).Replace
 	change := changeRoutes[name]
 	post := func(viewer access.Viewer, header ...string) int {
 		s.people.viewer = viewer

@@ -32,6 +32,8 @@ var documentTypes = map[string]any{
 	"/ui/waiting":             WaitingImages{},
 	"POST /ui/delete":         DeleteResult{}, "POST /ui/undelete": RestoreResult{}, "POST /ui/tokens/create": NewToken{}, "POST /ui/tokens/revoke": RevokedToken{}, "POST /ui/login": Session{},
 
+	"POST /ui/accounts/invite": Invitation{}, "POST /ui/accounts/remove": ChangedAccount{}, "/ui/invitation": PasswordForm{},
+
 	"/ui/untagged": UntaggedPage{}, "POST /ui/untagged/delete": CleanupResult{},
 
 	"/ui/running": EnvironmentList{}, "POST /ui/running/report": running.Receipt{}, "POST /ui/running/confirm": running.Release{},

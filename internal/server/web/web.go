@@ -105,6 +105,8 @@ type Options struct {
 	Tokens Tokens
 	// Users returns the names of the local users. By default, there are none.
 	Users func() ([]string, error)
+	// Accounts is required if the rules can turn accounts on.
+	Accounts AccountOptions
 	// Plan previews a policy. If it is nil, POST /ui/plan is not served.
 	Plan func(context.Context, plan.Request) (*plan.Plan, error)
 	// SharedStorage is true if other machines may serve the same registry. Each machine has its own
@@ -203,6 +205,7 @@ func New(opt Options) *Handler {
 	h.router.Action("/ui/tokens/create", tokenParameters, h.createToken)
 	h.router.Action("/ui/tokens/rotate", route.Parameters{"id": route.TextField.Required()}, h.rotateToken)
 	h.router.Action("/ui/tokens/revoke", route.Parameters{"id": route.TextField.Required()}, h.revokeToken)
+	h.addAccountRoutes()
 	h.router.Page("GET /ui/login", h.loginPage)
 	h.router.Action("/ui/login", route.Parameters{"name": route.TextField.OrBlank().Required(), "password": route.TextField.OrBlank().Required(), "next": route.PageField}, h.login)
 	h.router.Action("/ui/logout", route.Parameters{}, h.logout)

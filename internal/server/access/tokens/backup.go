@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -12,6 +13,8 @@ import (
 // hash of its secret. The records of OIDC sign-ins are not saved. After a restore, a token that
 // depends on its owner's last sign-in (Token.SignIn) therefore works only once the owner has signed
 // in again.
+//
+// The accounts follow the tokens, so that every kind of backup treats both alike.
 func (s *Store) Save(ctx context.Context, f func(stored []byte) error) error {
 	list, err := s.records.List(ctx, tokensList)
 	if err != nil {
@@ -33,12 +36,15 @@ func (s *Store) Save(ctx context.Context, f func(stored []byte) error) error {
 			return err
 		}
 	}
-	return nil
+	return accounts.New(s.records).Save(ctx, f)
 }
 
-// Restore stores a token from the output of Save, unless the token already exists or is known to
+// Restore stores a token or an account from the output of Save, unless it exists or is known to
 // have been revoked. It fails with ErrInvalid if the data is invalid.
 func (s *Store) Restore(ctx context.Context, stored []byte) (restored bool, err error) {
+	if accounts.IsSaved(stored) {
+		return accounts.New(s.records).Restore(ctx, stored)
+	}
 	rec := &format.Record{State: format.StateLive, Inline: stored}
 	t, err := parseToken("of a backup", rec)
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -19,12 +20,12 @@ const (
 	signOutPrefix = "signout:"
 	tokensList    = "tokens:"
 	usesList      = "token-uses:"
-	revokedList   = "token-revocations:"
+	revokedList   = db.RevocationsList
 )
 
 // version is the format version of stored tokens. Older programs ignore unknown fields, but refuse
 // unknown versions. A new field that restricts a token therefore needs a new version, or else older
-// programs would accept the token without the restriction.
+// programs would accept the token without the restriction. In backups, version 2 is an account.
 const version = 1
 
 // storedToken is the content of a token's record, in JSON.

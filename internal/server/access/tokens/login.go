@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -136,11 +137,30 @@ func (s *Store) revokeIfOwnerRemoved(ctx context.Context, id, user string, creat
 	if s.opt.ReadOnly || !s.opt.Removed(user, created) {
 		return
 	}
+	// An account is never in the password file. Only its removal revokes its tokens, so that they
+	// survive a failing storage, and a time without auth.accounts.
+	if t, _ := s.read(ctx, id); t == nil || accounts.IsCredential(t.OwnerCredential) {
+		return
+	}
 	if _, err := s.remove(ctx, id); err != nil {
 		s.opt.Logger.Warn("cannot revoke the token of a removed user", "token", id, "user", user, "error", err)
 		return
 	}
 	s.opt.Logger.Info("revoked the token of a removed user", "token", id, "user", user)
+}
+
+// RevokeOfAccount revokes the tokens of a removed account. It only tidies up, because these tokens
+// no longer work, so it merely logs a failure.
+func (s *Store) RevokeOfAccount(ctx context.Context, name string) {
+	list, err := s.listAll(ctx, func(owner string) bool { return owner == name })
+	for _, t := range list {
+		if err == nil && accounts.IsCredential(t.OwnerCredential) {
+			_, err = s.remove(ctx, t.ID)
+		}
+	}
+	if err != nil {
+		s.opt.Logger.Warn("cannot revoke the tokens of a removed account", "user", name, "error", err)
+	}
 }
 
 // recordUse stores the day on which a token was last used. It writes at most once a day.

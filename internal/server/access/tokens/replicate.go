@@ -52,7 +52,7 @@ func (s *Store) ExportRobots(ctx context.Context) ([]byte, error) {
 		return nil, err
 	}
 	for e := range revoked.All() {
-		if string(e.Value) != localRevocation && !s.hasExpired(e.Size) {
+		if len(e.Value) == 0 && !s.hasExpired(e.Size) {
 			all.Revoked[e.Name] = e.Size
 		}
 	}
@@ -120,7 +120,7 @@ func (s *Store) hasExpired(expires uint64) bool {
 }
 
 // localRevocation is the value of an entry in revokedList whose token does not belong to a robot.
-// Follower registries copy neither such a token nor its revocation.
+// Follower registries copy neither such a token nor any revocation that has a value.
 const localRevocation = "local"
 
 // recordRevocation adds a token to the list of revocations, which keeps a backup from bringing the

@@ -89,6 +89,9 @@ type Options struct {
 	// time, when the user is known to have existed. The Store revokes the tokens of a removed user,
 	// so that a new user with the same name does not inherit them. Removed may be nil.
 	Removed func(user string, since time.Time) bool
+	// Users gives the tokens of accounts their current groups in the results of Create and List.
+	// It may be nil.
+	Users *access.Users
 	// ReadOnly disables the writes that the Store makes on its own: recording a token's last use,
 	// removing expired tokens, and revoking the tokens of removed users.
 	ReadOnly bool
@@ -213,10 +216,17 @@ func (s *Store) Create(ctx context.Context, t Token) (Token, string, error) {
 	}
 	s.cache.invalidate(id) // The cache may say that the token does not exist.
 	s.scheduleCleanup()
+	s.addGroups(ctx, &t)
 	if t.SignIn {
 		err = s.limitPersonal(ctx, t.For.Name)
 	}
 	return t, secret, err
+}
+
+// addGroups gives an account's token the owner's groups, if they can be read. They only serve
+// reports, because each request looks them up again.
+func (s *Store) addGroups(ctx context.Context, t *Token) {
+	t.For, _ = s.opt.Users.WithGroups(ctx, t.For)
 }
 
 // maxConcurrentReads limits how many tokens List reads concurrently.
@@ -272,6 +282,7 @@ func (s *Store) listAll(ctx context.Context, selected func(owner string) bool) (
 			if why, err := s.whyInvalid(gctx, &t.Token); err == nil {
 				t.Ended = why != ""
 			}
+			s.addGroups(gctx, &t.Token)
 			found[i] = t
 			return nil
 		})

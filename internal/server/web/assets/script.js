@@ -81,6 +81,14 @@ function prepare(root) {
 for (const form of /** @type {NodeListOf<HTMLFormElement>} */ (document.querySelectorAll("form[data-live]"))) searchLive(form);
 prepare(document);
 
+// The link of an invitation has the code in its fragment, which never reaches a server's log.
+const code = /** @type {HTMLInputElement | null} */ (document.querySelector("input[data-fragment]"));
+if (code) {
+  const fill = () => { code.value = location.hash.slice(1) || code.value; };
+  window.addEventListener("hashchange", fill);
+  fill();
+}
+
 // A long action takes several requests, and each response is a page with a progress bar.
 const unfinished = /** @type {HTMLFormElement | null} */ (document.querySelector("form[data-continue]"));
 if (unfinished) {

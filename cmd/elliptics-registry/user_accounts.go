@@ -1,0 +1,55 @@
+package main
+
+import (
+	"errors"
+
+	"github.com/spf13/cobra"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+)
+
+// mayHaveAccounts reports whether accounts are on, and the registry has already created its
+// storage. settings may be nil.
+func mayHaveAccounts(settings *config.Settings) bool {
+	if settings == nil || !settings.Policy.Access.HasAccounts() {
+		return false
+	}
+	_, isMissing := errors.AsType[cli.UsageError](checkStore(settings.Storage))
+	return !isMissing
+}
+
+// readAccounts returns the accounts of the local registry. If the storage fails, it warns and
+// returns none, because the password file must remain usable.
+func readAccounts(cmd *cobra.Command, settings *config.Settings) *accounts.Snapshot {
+	if !mayHaveAccounts(settings) {
+		return new(accounts.Snapshot)
+	}
+	var current *accounts.Snapshot
+	err := withStorage(cmd, settings, func(s *backend.Storage) (err error) {
+		current, err = accounts.New(s.Store()).Read(cmd.Context())
+		return err
+	})
+	if err != nil {
+		cmd.PrintErrln("warning: the accounts are ignored, because they cannot be read:", err)
+		return new(accounts.Snapshot)
+	}
+	return current
+}
+
+// removeLocalAccount removes an account with its tokens, or fails with accounts.ErrUnknown.
+func removeLocalAccount(cmd *cobra.Command, settings *config.Settings, name string) error {
+	if !mayHaveAccounts(settings) {
+		return accounts.ErrUnknown
+	}
+	return withStorage(cmd, settings, func(s *backend.Storage) error {
+		err := accounts.New(s.Store()).Remove(cmd.Context(), name)
+		if err == nil {
+			tokens.New(s.Store(), tokens.Options{}).RevokeOfAccount(cmd.Context(), name)
+		}
+		return err
+	})
+}

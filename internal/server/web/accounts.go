@@ -1,0 +1,234 @@
+package web
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/htpasswd"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/accounts"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/display"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web/route"
+)
+
+// AccountOptions connect the pages to the accounts.
+type AccountOptions struct {
+	Store  *accounts.Store
+	Logins AccountLogins
+	// Removed is called after the removal of an account.
+	Removed func(ctx context.Context, name string)
+}
+
+// AccountLogins is the part of access.Authorizer that the pages for accounts use.
+type AccountLogins interface {
+	SignIn(r *http.Request, user, password string) (id access.Identity, session string, err error)
+	PublicURL(r *http.Request) *url.URL
+}
+
+// Account is a user whose password is stored in the registry.
+type Account struct {
+	Name         string    `json:"name"`
+	Groups       []string  `json:"groups,omitempty"` // the stored groups that count
+	Admin        bool      `json:"admin,omitempty"`
+	HasPassword  bool      `json:"has_password"`
+	InvitedUntil time.Time `json:"invited_until,omitzero"` // set while an invitation is valid
+}
+
+// IsIn reports whether the account has been given a group.
+func (a Account) IsIn(group string) bool { return slices.Contains(a.Groups, group) }
+
+// Invitation is the response to inviting a user.
+type Invitation struct {
+	Name    string    `json:"name"`
+	Groups  []string  `json:"groups,omitempty"`
+	URL     string    `json:"url"` // ends with the secret code
+	Expires time.Time `json:"expires"`
+	// Warnings say what the user gets because of the name alone.
+	Warnings []string `json:"warnings,omitempty"`
+}
+
+// ChangedAccount is the response to any other change of an account.
+type ChangedAccount struct {
+	Name     string   `json:"name"`
+	Warnings []string `json:"warnings,omitempty"`
+}
+
+func (h *Handler) addAccountRoutes() {
+	name := route.TextField.Required()
+	h.router.Action("/ui/accounts/invite", route.Parameters{"name": name, "groups": route.ListField, "reset": route.BoolField}, h.invite)
+	h.router.Action("/ui/accounts/groups", route.Parameters{"name": name, "groups": route.ListField}, h.setGroups)
+	h.router.Action("/ui/accounts/remove", route.Parameters{"name": name}, h.removeAccount)
+
+	secret := route.TextField.OrBlank().Required()
+	repeated := route.FieldType{BlankInForm: true, FormOnly: true}
+	h.router.Page("GET /ui/invitation", h.invitationPage)
+	h.router.Action("/ui/invitation", route.Parameters{"code": secret, "password": secret, "repeated": repeated}, h.acceptInvitation)
+	h.router.Action("/ui/accounts/password", route.Parameters{"current": secret, "password": secret, "repeated": repeated}, h.changePassword)
+}
+
+func (h *Handler) addAccounts(r *route.Request, d *Directory, notices *display.Notices) {
+	rules := h.accessRules()
+	if !rules.HasAccounts() {
+		return
+	}
+	d.HasAccounts = true
+	d.AssignableGroups = rules.Accounts.Groups
+	current, err := h.opt.Accounts.Store.Read(r.Context())
+	if err != nil {
+		h.opt.Logger.Warn("cannot list the accounts", "error", err)
+		notices.Add("The accounts could not be read. The registry's log has the reason.")
+		return
+	}
+	for _, stored := range current.All() {
+		a := Account{Name: stored.Name, Groups: assignedGroups(stored, rules), HasPassword: stored.PasswordHash() != nil}
+		_, a.Admin = rules.Allows(policy.User{Name: a.Name, Groups: a.Groups}, "", policy.Admin)
+		if until := stored.InvitedUntil(); until.After(h.opt.Now()) {
+			a.InvitedUntil = until
+		}
+		d.Accounts = append(d.Accounts, a)
+	}
+}
+
+func assignedGroups(a *accounts.Account, rules *policy.Access) []string {
+	return slices.DeleteFunc(a.Groups(), func(group string) bool { return !rules.IsAssignable(group) })
+}
+
+var errAccountsOff = route.NewProblem(http.StatusConflict, "Accounts are off. To turn them on, add auth.accounts and policy.access to the configuration.")
+
+// checkAccountChange returns the audit record for an administrator's request, which names the
+// account and its groups. It fails unless the request is permitted.
+func (h *Handler) checkAccountChange(r *route.Request, action string) (access.Record, error) {
+	record := access.Record{Action: action}
+	rules := h.accessRules()
+	// A registry that is read-only because of its backup still lets administrators lock people out.
+	isUrgent := action == access.ActionUserRemove && !r.Viewer.ReadOnly
+	switch {
+	case r.Viewer.IsVisitor():
+		return record, route.ErrNoLogin
+	case !rules.HasAccounts():
+		return record, errAccountsOff
+	case !r.Viewer.MayManageAccounts():
+		return record, r.Deny(record, "Managing accounts requires the admin permission, and a password or a sign-in instead of a token.")
+	case r.Viewer.WhyNoRelease != "" && !isUrgent:
+		return record, r.Deny(record, r.Viewer.WhyNoRelease)
+	}
+	record.For = strings.TrimSpace(r.PostForm.Get("name"))
+	if err := htpasswd.CheckName(record.For); err != nil {
+		return record, route.BadRequest("This name cannot be used: %s.", err)
+	}
+	record.Groups = slices.Compact(slices.Sorted(slices.Values(r.Words("groups"))))
+	for _, group := range record.Groups {
+		if !rules.IsAssignable(group) {
+			return record, route.BadRequest("The group %.64q cannot be assigned, because auth.accounts.groups allows only %q.", group, rules.Accounts.Groups)
+		}
+	}
+	return record, nil
+}
+
+// explainAccountError converts the client's mistakes to a route.Problem.
+func explainAccountError(err error) error {
+	if invalid, ok := errors.AsType[accounts.InvalidError](err); ok {
+		return route.BadRequest("Nothing was changed, because %s.", invalid)
+	}
+	switch {
+	case errors.Is(err, accounts.ErrUnknown):
+		return route.NotFound("There is no account with this name. Users of the password file can be changed only on the server.")
+	case errors.Is(err, accounts.ErrExists):
+		return route.NewProblem(http.StatusConflict, "This account already exists. To replace its password or its invitation, reset it on the Access page or with --reset.")
+	case errors.Is(err, accounts.ErrInvitation):
+		return route.NewProblem(http.StatusForbidden, "This invitation is wrong, used, or expired. Ask an administrator for a new one.")
+	case errors.Is(err, accounts.ErrOutdated):
+		return errWrongPassword
+	}
+	return err
+}
+
+func (h *Handler) invite(r *route.Request) (*route.Page, error) {
+	action := access.ActionUserInvite
+	if r.IsSet("reset") {
+		action = access.ActionUserReset
+	}
+	record, err := h.checkAccountChange(r, action)
+	if err != nil {
+		return nil, err
+	}
+	inFile, err := h.opt.Users()
+	if err != nil {
+		return nil, err
+	}
+	if slices.Contains(inFile, record.For) {
+		return nil, route.NewProblem(http.StatusConflict, "The password file has a user with this name. Choose another name, or remove that user on the server.")
+	}
+	warnings, err := h.inheritance(r.Context(), record.For)
+	if err != nil {
+		return nil, err
+	}
+	a, code, err := h.opt.Accounts.Store.Invite(r.Context(), record.For, record.Groups, r.IsSet("reset"))
+	r.Audit(record.WithOutcome(err))
+	if err != nil {
+		return nil, explainAccountError(err)
+	}
+	// Browsers send a fragment neither in requests nor in the Referer header.
+	link := h.opt.Accounts.Logins.PublicURL(r.Request).JoinPath("ui/invitation")
+	link.Fragment = code
+	v := &Invitation{Name: a.Name, Groups: assignedGroups(a, h.accessRules()), URL: link.String(), Expires: a.InvitedUntil(), Warnings: warnings}
+	return &route.Page{Title: "Invitation", Section: "access", Template: "invited.html", View: v, Status: http.StatusCreated}, nil
+}
+
+// inheritance describes the rules and the home that belong to any user with a name.
+func (h *Handler) inheritance(ctx context.Context, name string) (warnings []string, err error) {
+	rules := h.opt.Running.Store.Rules()
+	if naming := rules.Naming(name); len(naming) > 0 {
+		warnings = append(warnings, fmt.Sprintf("these rules name %s, and apply to any user with this name: %s", name, strings.Join(naming, ", ")))
+	}
+	home := rules.Access.HomeOf(name)
+	if len(home) == 0 {
+		return warnings, nil
+	}
+	repositories, _, err := h.opt.Running.Store.Repositories(ctx, "", math.MaxInt)
+	if slices.ContainsFunc(repositories, home.Match) {
+		warnings = append(warnings, fmt.Sprintf("the home %s has repositories, which belong to any user with this name", strings.Join(home, ", ")))
+	}
+	return warnings, err
+}
+
+func (h *Handler) setGroups(r *route.Request) (*route.Page, error) {
+	record, err := h.checkAccountChange(r, access.ActionUserGroups)
+	if err != nil {
+		return nil, err
+	}
+	err = h.opt.Accounts.Store.SetGroups(r.Context(), record.For, record.Groups)
+	r.Audit(record.WithOutcome(err))
+	if err != nil {
+		return nil, explainAccountError(err)
+	}
+	return h.confirmed(r, "access", "Saved the groups of "+record.For+".", &ChangedAccount{Name: record.For}), nil
+}
+
+func (h *Handler) removeAccount(r *route.Request) (*route.Page, error) {
+	record, err := h.checkAccountChange(r, access.ActionUserRemove)
+	if err != nil {
+		return nil, err
+	}
+	name := record.For
+	err = h.opt.Accounts.Store.Remove(r.Context(), name)
+	r.Audit(record.WithOutcome(err))
+	if err != nil {
+		return nil, explainAccountError(err)
+	}
+	h.opt.Accounts.Removed(r.Context(), name)
+	warnings, _ := h.inheritance(r.Context(), name) // The removal has succeeded anyway.
+	if inFile, _ := h.opt.Users(); slices.Contains(inFile, name) {
+		warnings = append(warnings, `the password file also has a user with this name, whom "user rm" removes on the server`)
+	}
+	message := strings.Join(append([]string{"Removed the account " + name}, warnings...), "; ") + "."
+	return h.confirmed(r, "access", message, &ChangedAccount{Name: name, Warnings: warnings}), nil
+}
