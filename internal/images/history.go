@@ -3,6 +3,7 @@ package images
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
 // Author returns a user's name as tag histories store it. It quotes a name that begins with a
@@ -53,25 +55,32 @@ func (s *Store) History(ctx context.Context, repository, tag string) ([]TagVersi
 	if t.Set.IsZero() {
 		return nil, fmt.Errorf("%s:%s: %w", repository, tag, ErrTagUnknown)
 	}
-	seen := make(map[digest.Digest]TagVersion)
 	var list []TagVersion
+	var digests []string
 	for _, c := range append([]db.TagChange{t.TagChange}, t.History...) {
 		if c.Set.IsZero() {
 			continue
 		}
-		now, ok := seen[c.Digest]
-		if !ok && c.Digest != "" {
-			rec, err := s.records.Read(ctx, db.ManifestKey(repository, c.Digest))
-			if err != nil {
-				return nil, err
-			}
-			now.There = db.Visible(rec)
-			if db.Restorable(rec) {
-				now.Until = s.db.RestorableUntil(rec)
-			}
-			seen[c.Digest] = now
+		list = append(list, TagVersion{Digest: c.Digest, Set: c.Set, By: c.By, With: c.With})
+		if c.Digest != "" && !slices.Contains(digests, string(c.Digest)) {
+			digests = append(digests, string(c.Digest))
 		}
-		list = append(list, TagVersion{Digest: c.Digest, Set: c.Set, By: c.By, With: c.With, There: now.There, Until: now.Until})
+	}
+	key := func(d string) string { return db.ManifestKey(repository, digest.Digest(d)) }
+	err = s.eachRecord(ctx, digests, key, func(d string, rec *format.Record) error {
+		for i := range list {
+			if string(list[i].Digest) != d {
+				continue
+			}
+			list[i].There = db.Visible(rec)
+			if db.Restorable(rec) {
+				list[i].Until = s.db.RestorableUntil(rec)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
 	}
 	return list, nil
 }

@@ -1,6 +1,15 @@
 package images
 
-import "strings"
+import (
+	"regexp"
+	"strings"
+)
+
+// A bare number is not a version, because it may be a build number or a commit.
+var versionPattern = regexp.MustCompile(`^(v\d+|\d+\.\d+)($|[._-])`)
+
+// IsVersion reports whether a tag looks like a version number, such as "1.2" or "v2-rc1".
+func IsVersion(tag string) bool { return versionPattern.MatchString(tag) }
 
 // CompareVersions compares two tags as version numbers. It compares runs of digits by their numeric
 // value, so 1.10 sorts after 1.9. A release sorts after its release candidates.

@@ -80,6 +80,8 @@ type Image struct {
 	Immutable  bool `json:"immutable,omitempty"` // a policy rule forbids changing or deleting the tag
 	MayDelete  bool `json:"may_delete"`
 	MayRestore bool `json:"may_restore"`
+
+	OtherTags
 }
 
 // Reference returns the image's name for use in links.
@@ -108,6 +110,8 @@ type TagVersion struct {
 	Current    bool          `json:"current,omitempty"`
 	Restorable bool          `json:"restorable,omitempty"`
 	There      bool          `json:"-"` // the image still exists, and is not the tag's current image
+
+	OtherTags
 }
 
 // maxSharing limits how many other repositories the page lists for a shared layer.
@@ -172,6 +176,10 @@ func (h *Handler) image(r *route.Request) (*route.Page, error) {
 		return err
 	})
 	g.Go(func() (err error) { v.Pulled, err = h.opt.Images.LastPull(ctx, repository, t.Digest); return err })
+	g.Go(func() (err error) {
+		v.OtherTags, err = h.otherTags(ctx, imageRef{repository, t.Tag, t.Digest})
+		return err
+	})
 	if t.Tag != "" {
 		g.Go(func() (err error) { v.History, err = h.history(ctx, repository, t.Tag, v.MayRestore); return err })
 	}
@@ -301,9 +309,20 @@ func (h *Handler) history(ctx context.Context, repository, tag string, mayRestor
 	if err != nil {
 		return nil, err
 	}
+	var existing []digest.Digest
+	for _, v := range versions {
+		if v.There {
+			existing = append(existing, v.Digest)
+		}
+	}
+	tags, err := h.opt.Images.TagsOf(ctx, repository, maxOtherTags, existing...)
+	if err != nil {
+		return nil, err
+	}
 	list := make([]TagVersion, 0, len(versions))
 	for i, v := range versions {
 		now := TagVersion{Digest: v.Digest, Set: v.Set, By: v.By, Current: i == 0, There: v.There && v.Digest != versions[0].Digest}
+		now.OtherTags = tagsExcept(tag, tags[v.Digest])
 		if !v.Until.IsZero() {
 			now.Until = &v.Until
 		}

@@ -1242,6 +1242,8 @@ components:
         may_restore: {type: boolean}
         assessment: {$ref: "#/components/schemas/Assessment"}
         exceptions: {type: array, items: {$ref: "#/components/schemas/RuleException"}, description: "The exceptions for the whole image."}
+        other_tags: {type: array, items: {type: string}, description: "The other tags of the image, versions first."}
+        more_tags: {type: boolean, description: The image may have further tags.}
     PullCommand:
       description: A shell command that downloads an image.
       type: object
@@ -1634,6 +1636,8 @@ components:
         until: {type: string, format: date-time, description: The end of the restore period.}
         current: {type: boolean}
         restorable: {type: boolean}
+        other_tags: {type: array, items: {type: string}, description: "The other tags of the image, versions first."}
+        more_tags: {type: boolean, description: The image may have further tags.}
     Packages:
       description: The packages in an SBOM or, without one, in the last scan.
       type: object

@@ -86,7 +86,7 @@ type Namespace struct {
 type Repository struct {
 	Name   string `json:"name"`
 	Tags   int    `json:"tags"`
-	Newest string `json:"newest,omitempty"` // the tag that was set last; the HTML page skips build caches
+	Newest string `json:"newest,omitempty"` // the tag that was set last; the HTML page skips build caches, and prefers a version
 	Bytes  *int64 `json:"bytes"`            // the repository's size; nil if it has not been computed yet
 	// Partial means that Bytes is a lower bound, because the repository has too many manifests to
 	// read.
@@ -307,12 +307,22 @@ func (h *Handler) describeRepositories(r *route.Request, rows []Repository) {
 	_ = g.Wait()
 }
 
+// describeRepository sets row.About, and replaces row.Newest with a version of the same image.
+func (h *Handler) describeRepository(ctx context.Context, row *Repository) error {
+	if err := h.findNewestImage(ctx, row); err != nil {
+		return err
+	}
+	version, err := h.versionOf(ctx, row, row.About.Digest)
+	row.Newest = cmp.Or(version, row.Newest)
+	return err
+}
+
 // maxBuildCaches limits how many tags are read to find one that is not a build cache.
 const maxBuildCaches = 20
 
-// describeRepository sets row.About. A build often writes its cache after its image, so if
+// findNewestImage sets row.About. A build often writes its cache after its image, so if
 // row.Newest is a build cache, the newest other tag replaces it.
-func (h *Handler) describeRepository(ctx context.Context, row *Repository) (err error) {
+func (h *Handler) findNewestImage(ctx context.Context, row *Repository) (err error) {
 	row.About, err = h.aboutTag(ctx, row.Name, row.Newest)
 	if err != nil || row.About.Kind != label.BuildCache {
 		return err

@@ -18,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/imageadmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/mirroradmin"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/memo"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
@@ -43,6 +44,7 @@ type Images interface {
 	reports.Images
 	inspect.Images
 	TagList(ctx context.Context, repository string) ([]images.TagEntry, error)
+	TagsOf(ctx context.Context, repository string, limit int, manifests ...digest.Digest) (map[digest.Digest]images.TagNames, error)
 	Immutable(repository, tag string) bool
 	LastPull(ctx context.Context, repository string, d digest.Digest) (time.Time, error)
 	History(ctx context.Context, repository, tag string) ([]images.TagVersion, error)
@@ -130,6 +132,7 @@ type Handler struct {
 	inspector *inspect.Inspector
 	reports   *reports.Cache
 	readers   readers
+	versions  memo.Cache[versionKey, string]
 	// seenScans is set once the registry is known to have stored a vulnerability scan. The menu
 	// uses it to decide whether to link to the vulnerabilities, without reading the storage.
 	seenScans atomic.Bool
@@ -162,6 +165,7 @@ func New(opt Options) *Handler {
 	}
 	opt.Commands.Freeing = new(ctxlock.New())
 	h := &Handler{opt: opt, readers: newReaders()}
+	h.versions.Capacity = maxVersions
 	h.router = route.New(route.Options{
 		Viewer: opt.Sessions.Viewer, Base: h.Base, Render: h.render, BodyRules: bodyRules, Audit: opt.Audit, Logger: opt.Logger,
 	})

@@ -18,7 +18,10 @@ func (t *Target) Annotation(config *v1.Image, name string) string {
 }
 
 // About is what the list of repositories says about a repository's newest image.
-type About struct{ Kind, Description string }
+type About struct {
+	Digest            digest.Digest
+	Kind, Description string
+}
 
 const (
 	maxAbouts      = 10_000 // the capacity of the cache
@@ -40,6 +43,7 @@ func (in *Inspector) ReadAbout(ctx context.Context, repository string, d digest.
 		}
 		config, err := in.ReadConfig(ctx, repository, t.Image)
 		a := About{
+			Digest:      d,
 			Kind:        classify(t.Parsed, false, nil),
 			Description: fmt.Sprintf("%.*s", maxDescription, t.Annotation(config, v1.AnnotationDescription)),
 		}
