@@ -26,7 +26,8 @@ paths:
       parameters:
         - {name: q, in: query, schema: {type: string}, description: Words to search for in names.}
         - {name: in, in: query, schema: {type: string}, description: "A namespace, such as shop/."}
-        - {name: sort, in: query, schema: {enum: [pushed, name, size]}, description: The order.}
+        - {name: sort, in: query, schema: {enum: [pushed, name, size, tags, pulled]}, description: The order.}
+        - {name: reverse, in: query, schema: {enum: [1]}, description: Reverses the order.}
         - {name: page, in: query, schema: {type: integer}, description: "The page number, from 1."}
         - {name: n, in: query, schema: {enum: [50, 500]}, description: The number of rows. The default is 50.}
       responses:
@@ -43,6 +44,7 @@ paths:
         - {name: name, in: path, required: true, schema: {type: string}, description: The repository.}
         - {name: q, in: query, schema: {type: string}, description: Text to search for in tags.}
         - {name: sort, in: query, schema: {enum: [pushed, version]}, description: The order.}
+        - {name: reverse, in: query, schema: {enum: [1]}, description: Reverses the order.}
         - {name: page, in: query, schema: {type: integer}, description: "The page number, from 1."}
       responses:
         "200":
@@ -1065,6 +1067,7 @@ components:
         next: {type: string, description: The query string of the next page.}
         incomplete: {type: boolean, description: "Some repositories have not been read yet, so sizes are missing and the order can be wrong."}
         notices: {type: array, items: {type: string}}
+        reverse: {type: boolean}
     Namespace:
       description: A common prefix of repository names.
       type: object
@@ -1117,6 +1120,7 @@ components:
         description: {type: string}
         source: {type: string, description: "The annotation or label org.opencontainers.image.source, which can be any text."}
         public: {type: boolean, description: Clients can pull without a login.}
+        reverse: {type: boolean}
     UntaggedPage:
       description: A page of a repository's untagged images, newest first.
       type: object

@@ -33,9 +33,8 @@ const (
 type Repositories struct {
 	Search    string `json:"search,omitempty"`
 	Namespace string `json:"namespace,omitempty"` // the name prefix that the list is limited to, such as "team/"; "" for all
-	// Sort is "pushed" (newest first), "name", or "size" (largest first).
-	Sort  string `json:"sort"`
-	Total int    `json:"total"` // the number of matching repositories
+	Order
+	Total int `json:"total"` // the number of matching repositories
 	// Namespaces are the name prefixes one level below the prefix in the field Namespace, like the
 	// subdirectories of a directory.
 	Namespaces   []Namespace  `json:"namespaces,omitempty"`
@@ -121,7 +120,8 @@ func (r Repository) RunningScan() *inspect.ScanStatus {
 
 func (h *Handler) repositories(r *route.Request) (*route.Page, error) {
 	v := &Repositories{Search: strings.ToLower(strings.TrimSpace(r.Query("q"))), Namespace: r.Query("in"), Repositories: []Repository{}}
-	v.Sort, v.Rows = r.Choice("sort", "pushed", "name", "size"), r.Rows(pageSize, largePage)
+	v.Order = requestedOrder(r, "pushed", "name", "size", "tags", "pulled")
+	v.Rows = r.Rows(pageSize, largePage)
 	known := h.reports.Catalog.Names.Get(r.Context(), 50*time.Millisecond)
 	v.Incomplete = known.At.IsZero()
 	names, err := h.reports.Catalog.All(r.Context()) // list the current names, not cached ones
@@ -137,6 +137,9 @@ func (h *Handler) repositories(r *route.Request) (*route.Page, error) {
 		v.Letters = letters(r.URL.Query(), names, len(v.Namespace), v.Rows)
 	}
 	h.sort(names, v.Sort)
+	if v.Reverse {
+		slices.Reverse(names)
+	}
 
 	from := r.PageIndex() * v.Rows
 	shown := names[min(from, len(names)):min(from+v.Rows, len(names))]
@@ -192,8 +195,7 @@ func (h *Handler) assessRepositories(ctx context.Context, viewer *access.Viewer,
 	return nil
 }
 
-// sort sorts repository names in the given order, using the sizes and push times that the catalog
-// has cached.
+// sort sorts repository names in the given order, using the rows that the catalog has cached.
 func (h *Handler) sort(names []string, order string) {
 	if order == "name" {
 		return
@@ -212,6 +214,10 @@ func (h *Handler) sort(names []string, order string) {
 			rows[i] = row{name, math.MaxInt64}
 		case order == "size":
 			rows[i] = row{name, l.Bytes}
+		case order == "tags":
+			rows[i] = row{name, int64(l.Tags)}
+		case order == "pulled":
+			rows[i] = row{name, l.Pulled.Unix()}
 		default:
 			rows[i] = row{name, l.Pushed.UnixNano()}
 		}
@@ -237,6 +243,7 @@ func letters(query url.Values, names []string, prefixLength, rows int) (list []L
 			continue
 		}
 		query.Set("sort", "name")
+		query.Del("reverse")
 		list = append(list, Letter{letter, pageQuery(query, i/rows+1) + "#r-" + name})
 	}
 	return list
@@ -266,7 +273,7 @@ func namespaces(names []string, within string) (list []Namespace) {
 // pageQuery returns the address of another page of a list, relative to the current page.
 func pageQuery(query url.Values, n int) string {
 	q := url.Values{}
-	for _, key := range []string{"q", "in", "sort", "n", "severity"} {
+	for _, key := range []string{"q", "in", "sort", "reverse", "n", "severity"} {
 		if v := query.Get(key); v != "" {
 			q.Set(key, v)
 		}

@@ -3,7 +3,9 @@ package web
 import (
 	"fmt"
 	"html"
+	"net/http"
 	"net/url"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -60,4 +62,35 @@ func TestTagsOfOneImage(t *testing.T) {
 	_, body = s.press(body, "Delete")
 	require.Contains(t, body, "Deleted 3 tags.")
 	require.Equal(t, 1, strings.Count(body, `<td class="tagname">`))
+}
+
+func TestHeadingsSort(t *testing.T) {
+	s := newSite(t)
+	for _, image := range []string{"team/c:1.10", "team/c:1.9", "team/a:1", "team/b:1", "other:1"} {
+		repository, tag, _ := strings.Cut(image, ":")
+		s.images.Pulled("team/a", s.image(repository, "ci", amd64, []string{"RUN"}, [][]byte{[]byte(image)}, tag).Digest)
+	}
+	rows := regexp.MustCompile(`class="name[^>]*[/:]([\w.]+)">`)
+	for _, test := range []struct{ page, clicks, want, direction string }{
+		{"/ui/?in=team/", "Name", "a b c", "ascending"},
+		{"/ui/?in=team/", "Name Name", "c b a", "descending"},
+		{"/ui/?in=team/", "Pushed", "c a b", "ascending"},
+		{"/ui/?q=team", "Pushed Tags", "c a b", "descending"},
+		{"/ui/?q=team", "Pulled", "a b c", "descending"},
+		{"/ui/repository/team/c", "Tags", "1.10 1.9", "descending"},
+		{"/ui/repository/team/c", "Tags Tags", "1.9 1.10", "ascending"},
+	} {
+		path, _, _ := strings.Cut(test.page, "?")
+		body := s.expect(http.StatusOK, test.page)
+		for title := range strings.FieldsSeq(test.clicks) {
+			link := regexp.MustCompile(`href="([^"]*)">` + title + `</a></th>`).FindStringSubmatch(body)
+			body = s.expect(http.StatusOK, path+html.UnescapeString(link[1]))
+		}
+		var names []string
+		for _, row := range rows.FindAllStringSubmatch(body, -1) {
+			names = append(names, row[1])
+		}
+		require.Equal(t, test.want, strings.Join(names, " "), test)
+		require.Contains(t, body, `aria-sort="`+test.direction, test)
+	}
 }

@@ -26,10 +26,10 @@ type RepositoryPage struct {
 	Partial bool      `json:"partial,omitempty"` // Bytes is a lower bound, because the repository has too many manifests to read
 	Pushed  time.Time `json:"pushed"`
 	Search  string    `json:"search,omitempty"`
-	Sort    string    `json:"sort"` // "pushed" (newest first) or "version" (highest first)
 	Matches int       `json:"matches"`
 	Images  []TagLine `json:"images"`
 
+	Order
 	Paging
 
 	HasScans   bool   `json:"-"` // a listed tag has a scan status
@@ -101,7 +101,7 @@ func (h *Handler) repository(r *route.Request) (*route.Page, error) {
 	}
 	v := &RepositoryPage{Name: name, Search: strings.TrimSpace(r.Query("q")), Images: []TagLine{}, MayDelete: r.Viewer.MayDelete(name)}
 	v.Public = h.isPublic(r.Viewer, name)
-	v.Sort = r.Choice("sort", "pushed", "version")
+	v.Order = requestedOrder(r, "pushed", "version")
 	tags, err := h.opt.Images.TagList(r.Context(), name)
 	if err != nil {
 		return nil, err
@@ -117,9 +117,9 @@ func (h *Handler) repository(r *route.Request) (*route.Page, error) {
 	v.Matches = len(tags)
 	from := r.PageIndex() * pageSize
 	if v.Sort == "version" {
-		first(tags, from+pageSize, func(a, b images.TagEntry) int { return images.CompareVersions(b.Name, a.Name) })
+		first(tags, from+pageSize, func(a, b images.TagEntry) int { return v.directed(images.CompareVersions(b.Name, a.Name)) })
 	} else {
-		first(tags, from+pageSize, func(a, b images.TagEntry) int { return b.Set.Compare(a.Set) })
+		first(tags, from+pageSize, func(a, b images.TagEntry) int { return v.directed(b.Set.Compare(a.Set)) })
 	}
 	shown := tags[min(from, len(tags)):min(from+pageSize, len(tags))]
 	if v.Images, err = h.tagLines(r.Context(), r.Viewer, name, shown, signatures); err != nil {
